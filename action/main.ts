@@ -3,7 +3,7 @@ import { appendFile } from 'node:fs/promises'
 import { EOL } from 'node:os'
 import { delimiter } from 'node:path'
 import { getErrorMessage } from '../src/base/errors.ts'
-import { findPrivateCa } from '../src/client/mirror-trust.ts'
+import { loadUserSpecifiedCa } from '../src/client/mirror-trust.ts'
 import { downloadCommandPackage } from './download-package.ts'
 import { unpackCommandPackage } from './unpack-command.ts'
 
@@ -23,7 +23,7 @@ async function run(): Promise<void> {
   const url = readUrl()
   rejectOtherVersionInputs()
   const requested = PROGRAMS.flatMap(readRequestedProgram)
-  const ca = await findPrivateCa(url, {
+  const ca = await loadUserSpecifiedCa(url, {
     caFile: readInput('ca-file') ?? (env.TERRAMIRROR_CA_FILE || undefined),
     caFingerprint: readInput('ca-fingerprint') ?? (env.TERRAMIRROR_CA_FINGERPRINT || undefined),
   })

@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { appendFile, chmod, copyFile, mkdir, mkdtemp, rename, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
-import { INSTALLED_MIRROR_FILES } from '../src/base/runtime/installed-mirror.ts'
+import { INSTALL_SOURCE_MIRROR_FILES } from '../src/base/runtime/install-source-mirror.ts'
 
 interface UnpackOptions {
   /** The command is unpacked into a new subdirectory of this directory. */
@@ -23,8 +23,8 @@ export async function unpackCommandPackage(archive: Buffer, { parent, url, ca = 
   // The arguments contain no path, because the tar of Git for Windows treats "D:" as a host.
   execFileSync('tar', ['-xof', '-'], { cwd: root, input: gunzipSync(archive), stdio: 'pipe' })
   await rename(join(root, 'package'), lib)
-  await writeFile(join(lib, INSTALLED_MIRROR_FILES.url), url.href)
-  await appendFile(join(lib, INSTALLED_MIRROR_FILES.ca), ca.join('\n'))
+  await writeFile(join(lib, INSTALL_SOURCE_MIRROR_FILES.url), url.href)
+  await appendFile(join(lib, INSTALL_SOURCE_MIRROR_FILES.ca), ca.join('\n'))
   await mkdir(bin)
   const program = join(lib, 'dist', 'terramirror.js')
   if (process.platform === 'win32') {

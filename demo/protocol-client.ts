@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import type { MirrorIndexJson, MirrorVersionJson } from '../src/terraform/protocol/network-mirror.ts'
-import { assertVersion, sortByVersion } from '../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow, sortByVersion } from '../src/terraform/protocol/versions/version.ts'
 import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
 import { type DemoClient, type DemoProviderRequirement, LOCK_FILE, PROVIDER_INSTALL_DIR } from './client.ts'
 import type { DemoMirror } from './mirror.ts'
@@ -61,7 +61,7 @@ async function installOne(task: {
     return { url, body }
   }
   const { versions } = JSON.parse((await get(`${source}/index.json`)).body.toString()) as MirrorIndexJson
-  const newest = sortByVersion(Object.keys(versions).map(assertVersion), (version) => version).at(-1)
+  const newest = sortByVersion(Object.keys(versions).map(parseVersionOrThrow), (version) => version).at(-1)
   const version = locked?.version ?? newest
   if (version === undefined) throw new InstallError(`  ${source} has no version`)
   const metadata = await get(`${source}/${version}.json`)

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import manifest from '../package.json' with { type: 'json' }
-import type { SigningKey } from '../src/terraform/protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../src/terraform/protocol/unverified-release.ts'
 import { parseSha256Sums } from '../src/terraform/verify/sha256sums.ts'
 import { verifySignature } from '../src/terraform/verify/signature.ts'
 import { computeFileSha256 } from './archive.ts'
@@ -69,7 +69,7 @@ export async function verifyPackagedNode(
 async function downloadSigned(url: string, { keysUrl, fingerprints }: NodeReleaseSource): Promise<Uint8Array> {
   const data = await (await download(url)).bytes()
   const signature = await (await download(`${url}.sig`)).bytes()
-  const keys: SigningKey[] = []
+  const keys: PublicSigningKey[] = []
   for (const fingerprint of fingerprints)
     keys.push({ asciiArmor: await (await download(`${keysUrl}${fingerprint}.asc`)).text(), document: {} })
   const rules = { now: new Date(), expiredKeys: 'accept', upstreamUrl: url } as const

@@ -3,10 +3,10 @@ import { existsSync, readFileSync } from 'node:fs'
 import { CommanderError } from 'commander'
 import { MirrorError } from './base/errors.ts'
 import type { Log } from './base/log.ts'
-import { keepCodeFilesOpen } from './base/runtime/program-files.ts'
+import { keepOwnCodeFilesOpen } from './base/runtime/own-code-files.ts'
 import { PROJECT_ROOT_URL } from './base/runtime/project-root.ts'
 import { CommandError } from './command-line/command-error.ts'
-import { type ConfigFileOptions, loadConfigFromOptions } from './command-line/config-options.ts'
+import { type ConfigCliOptions, loadConfigFromOptions } from './command-line/config-options.ts'
 import { printCommandFailure } from './command-line/report-failure.ts'
 import { redactConfig } from './config/redact-config.ts'
 import type { Config } from './config/schema.ts'
@@ -32,7 +32,7 @@ const program = await createCliProgram({
 })
 
 /** Serves until SIGTERM or SIGINT, then shuts down gracefully. A second signal exits immediately. */
-async function serve(options: ConfigFileOptions): Promise<void> {
+async function serve(options: ConfigCliOptions): Promise<void> {
   const warnings: string[] = []
   const files: { path: string; text: string }[] = []
   const config = await loadConfigFromOptions(options, {
@@ -77,7 +77,7 @@ async function serve(options: ConfigFileOptions): Promise<void> {
     return
   }
   try {
-    keepCodeFilesOpen()
+    keepOwnCodeFilesOpen()
   } catch (error) {
     log.warn({ err: error }, 'cannot keep the program files open; stop the mirror before you upgrade it')
   }
@@ -107,7 +107,7 @@ function listenForSignals(log: Log, stopping: PromiseWithResolvers<number>): voi
 function reloadOnChange(
   started: Promise<RunningServer>,
   parts: {
-    options: ConfigFileOptions
+    options: ConfigCliOptions
     file: { path: string; text: string } | undefined
     config: Config
     stopped: AbortSignal

@@ -1,10 +1,10 @@
 import { fileURLToPath } from 'node:url'
 import { Command } from 'commander'
 import { PROJECT_ROOT_URL } from './base/runtime/project-root.ts'
-import { CLIENT_COMMANDS } from './client/commands/client-commands.ts'
+import { CLIENT_SIDE_SUBCOMMANDS } from './client/commands/client-commands.ts'
 import { addClientConfigCommand } from './client/commands/client-config.ts'
 import { findDefaultMirrorUrl } from './client/login/default-mirror.ts'
-import { addConfigOptions, type ConfigFileOptions, loadConfigFromOptions } from './command-line/config-options.ts'
+import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from './command-line/config-options.ts'
 import { groupCommandsInHelp, HELP_LAYOUT } from './command-line/help.ts'
 import { addLazyCommands } from './command-line/lazy-commands.ts'
 import { findNearestWord } from './config/nearest-word.ts'
@@ -48,7 +48,7 @@ interface ProgramParts {
   readonly version: string
   /** The arguments of the program. Only the commands that they name are loaded completely. */
   readonly args: readonly string[]
-  readonly serve: (options: ConfigFileOptions) => Promise<void>
+  readonly serve: (options: ConfigCliOptions) => Promise<void>
 }
 
 /** Joins the commands of all parts into one command line. */
@@ -63,7 +63,7 @@ export async function createCliProgram({ version, args, serve }: ProgramParts): 
     .addHelpText('after', EXAMPLES)
     .addHelpText('after', describeManual)
   addServerCommands(program, serve)
-  await addLazyCommands(program, CLIENT_COMMANDS, args)
+  await addLazyCommands(program, CLIENT_SIDE_SUBCOMMANDS, args)
   addClientConfigCommand(program)
   addConfigCommand(program)
   addDoctorCommand(program)
@@ -84,24 +84,24 @@ function describeManual(): string {
 }
 
 function addServerCommands(program: Command, serve: ProgramParts['serve']): void {
-  addConfigOptions(program.command('serve', { isDefault: true }))
+  addConfigCliOptions(program.command('serve', { isDefault: true }))
     .description('run the mirror (the default command)')
     // Unknown commands end up here, because `serve` is the default.
     .argument('[nothing...]')
     .usage('[options]')
     .addHelpText('after', SERVE_HELP)
     .showHelpAfterError(`(${HOW_TO_SET})`)
-    .action(async ([unknown]: string[], options: ConfigFileOptions) => {
+    .action(async ([unknown]: string[], options: ConfigCliOptions) => {
       if (unknown !== undefined) program.error(`error: ${explainUnknown(program, unknown)}`, { exitCode: 2 })
       if (program.args[0] !== 'serve') process.stdout.write(NO_COMMAND)
       await serve(options)
     })
 
-  addConfigOptions(program.command('healthcheck'))
+  addConfigCliOptions(program.command('healthcheck'))
     .description('exit with 0 if the mirror on this machine is healthy, else 1')
-    .action(async (options: ConfigFileOptions) => {
-      const { findHealthProblem } = await import('./server/startup/health-check.ts')
-      const problem = await findHealthProblem(await loadConfigFromOptions(options))
+    .action(async (options: ConfigCliOptions) => {
+      const { findLocalMirrorHealthProblem } = await import('./server/startup/health-check.ts')
+      const problem = await findLocalMirrorHealthProblem(await loadConfigFromOptions(options))
       if (problem === undefined) return
       process.stderr.write(`terramirror: ${problem}\n`)
       process.exitCode = 1

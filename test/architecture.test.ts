@@ -39,7 +39,7 @@ const LAYERS = [
 
 /** The files that build a part of the server without starting it. */
 const PASSIVE_SERVER =
-  /^server\/(startup\/(origin-upstreams|bucket-location|admin-token|health-check|signed-export)|listener\/malformed-requests)\./
+  /^server\/(startup\/(origin-upstreams|s3-connection-settings|admin-token|health-check|signed-export)|listener\/malformed-requests)\./
 const UPSTREAM_INTERFACES =
   /^server\/upstream\/(provider-upstream|module-upstream|parent-upstream|git-repository-store)\./
 
@@ -65,7 +65,7 @@ const BOUNDARIES: readonly { promise: string; from: RegExp; denies: (target: str
     from: /^server\/(http|admin|ui)\//,
     denies: (to) =>
       /^(config|base\/tls|terraform\/(verify|hcl))\//.test(to) ||
-      /^server\/(upstream|policy|access\/(?!access-gate)|store\/(?!blob-store|journal))/.test(to),
+      /^server\/(upstream|policy|access\/(?!caller-authenticator)|store\/(?!blob-store|journal))/.test(to),
   },
   {
     promise: 'the store imports only from base',

@@ -2,7 +2,7 @@ import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
-import { type ErrorCode, type ErrorFields, MirrorError } from '../src/base/errors.ts'
+import { type ErrorCode, type ErrorFieldsByCode, MirrorError } from '../src/base/errors.ts'
 import { loadConfig } from '../src/config/load.ts'
 import { toErrorResponse } from '../src/server/http/responses/error-response.ts'
 import { formatStartNotice } from '../src/server/startup/start-notice.ts'
@@ -23,7 +23,7 @@ const errors = readFileSync(join(ROOT, 'src/base/errors.ts'), 'utf8')
 /** These errors end the process before it serves requests. */
 const STARTUP_ERRORS = ['CONFIGURATION']
 
-const union = errors.slice(errors.indexOf('interface ErrorFields'), errors.indexOf('export type ErrorCode'))
+const union = errors.slice(errors.indexOf('interface ErrorFieldsByCode'), errors.indexOf('export type ErrorCode'))
 const codes = [...union.matchAll(/^ {2}([A-Z_]+):/gm)].flatMap(([, code = '']) => code)
 
 /** Status by code, as the tables in docs/troubleshooting.md have it. */
@@ -43,7 +43,7 @@ describe('docs/troubleshooting.md', () => {
   const statuses = documented()
 
   it.each(codes.filter((code) => !STARTUP_ERRORS.includes(code)))('lists %s with its real HTTP status', (code) => {
-    const error = new MirrorError(code as ErrorCode, '', {} as ErrorFields[ErrorCode])
+    const error = new MirrorError(code as ErrorCode, '', {} as ErrorFieldsByCode[ErrorCode])
     expect(statuses.get(code)).toMatch(new RegExp(`^${toErrorResponse(error, '').status}\\b`))
   })
 

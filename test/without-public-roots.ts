@@ -8,12 +8,12 @@ import * as git from '../src/server/upstream/git/git-environment.ts'
  */
 
 // Vitest runs this again for each file, with the same modules.
-if (!Object.getOwnPropertyDescriptor(git, 'makeGitEnvironment')?.value) {
-  const { makeGitEnvironment } = git
-  const value: typeof makeGitEnvironment = async (parts) => ({
-    ...(await makeGitEnvironment(parts)),
+if (!Object.getOwnPropertyDescriptor(git, 'prepareGitFetchEnvironment')?.value) {
+  const { prepareGitFetchEnvironment } = git
+  const value: typeof prepareGitFetchEnvironment = async (parts) => ({
+    ...(await prepareGitFetchEnvironment(parts)),
     GIT_SSL_CAPATH: '/nonexistent',
   })
-  Object.defineProperty(git, 'makeGitEnvironment', { value })
+  Object.defineProperty(git, 'prepareGitFetchEnvironment', { value })
   Object.defineProperty(certificates, 'listDefaultRootCas', { value: () => [] })
 }

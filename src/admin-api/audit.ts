@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { createPageSchema, pageQuerySchema, timestampSchema } from './common.ts'
+import { createPaginatedSchema, paginationQuerySchema, timestampSchema } from './common.ts'
 
 export const AUDIT_RESULTS = ['done', 'refused', 'failed'] as const
 
@@ -8,7 +8,7 @@ const dateOrTime = z.union([z.iso.date(), z.iso.datetime({ offset: true })], {
 })
 
 /** `GET /audit`. An entry must match all filters. Letter case is ignored. */
-export const AuditQuery = pageQuerySchema.extend({
+export const AuditQuery = paginationQuerySchema.extend({
   who: z.string().max(300).optional().describe('A part of the operator, identity, subject, source address or signer.'),
   action: z.string().max(64).optional().describe('The start of the action: `purge` also finds `purgeModule`.'),
   target: z.string().max(512).optional().describe('A part of the target, or of one of the `versions`.'),
@@ -56,7 +56,7 @@ export const AuditCoverage = z.object({
 })
 export type AuditCoverage = z.infer<typeof AuditCoverage>
 
-export const AuditPage = createPageSchema(AuditLogLine).extend({ coverage: AuditCoverage })
+export const AuditPage = createPaginatedSchema(AuditLogLine).extend({ coverage: AuditCoverage })
 
 /** Returns the first `max` versions of an entry, followed by a count of the rest. */
 export function truncateAuditVersions({ versions = [], versionCount = 0 }: AuditLogLine, max?: number): string[] {
@@ -68,7 +68,7 @@ export function truncateAuditVersions({ versions = [], versionCount = 0 }: Audit
  * Lists the caveats to read before concluding from the audit log that something did not happen. Shown by commands and
  * the console.
  */
-export function describeAuditCoverage(coverage: AuditCoverage, formatTime: (time: string) => string): string[] {
+export function listAuditLogCaveats(coverage: AuditCoverage, formatTime: (time: string) => string): string[] {
   const { since, mayHaveDropped, hasDamagedLines, replica } = coverage
   const dropped = mayHaveDropped ? '; older entries may have been dropped to limit its size' : ''
   return [

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { ApiErrorBody, byteCountSchema, createPageSchema, sha256DigestSchema, timestampSchema } from './common.ts'
+import { ApiErrorBody, byteCountSchema, createPaginatedSchema, sha256DigestSchema, timestampSchema } from './common.ts'
 import { WarmedGitRef } from './jobs.ts'
 
 /** The response to `DELETE /packages/…` and `DELETE /modules/…`. Pinned items are kept, and listed in `pinned`. */
@@ -16,7 +16,7 @@ export type PurgeResult = z.infer<typeof PurgeResult>
 export const PurgeQuery = z.strictObject({ forget: z.enum(['true', 'false']).prefault('false') })
 
 /** `POST /purge`: removes the unpinned items that match all conditions. */
-export const CleanupRequest = z.strictObject({
+export const PurgeUnpinnedRequest = z.strictObject({
   /** One provider, module, program or repository, optionally with a version, or a name prefix. */
   prefix: z.string().trim().max(600).prefault(''),
   /** A duration such as `90d` in which the version was not imported, downloaded or requested by a client. */
@@ -25,15 +25,15 @@ export const CleanupRequest = z.strictObject({
   only: z.array(z.string().max(1_000)).max(100_000).optional(),
   dryRun: z.boolean().prefault(false),
 })
-export type CleanupRequest = z.infer<typeof CleanupRequest>
+export type PurgeUnpinnedRequest = z.infer<typeof PurgeUnpinnedRequest>
 
 /** After a dry run, `removed` and `bytes` say what would be removed, and `items` has the details. */
-export const CleanupResult = PurgeResult.extend({
+export const PurgeUnpinnedResult = PurgeResult.extend({
   dryRun: z.boolean(),
   items: z.array(z.object({ item: z.string(), size: byteCountSchema, unusedSince: timestampSchema })).optional(),
   warnings: z.array(z.string()),
 })
-export type CleanupResult = z.infer<typeof CleanupResult>
+export type PurgeUnpinnedResult = z.infer<typeof PurgeUnpinnedResult>
 
 /** `POST /refresh`: queries the origin immediately. Without a version, it refreshes the version list. */
 export const RefreshRequest = z.strictObject({
@@ -98,7 +98,7 @@ export const PinSet = z.object({
   bytes: byteCountSchema,
 })
 export type PinSet = z.infer<typeof PinSet>
-export const PinSetPage = createPageSchema(PinSet)
+export const PinSetPage = createPaginatedSchema(PinSet)
 
 /** `POST /verify`: starts a job that rehashes the cache. */
 export const VerifyRequest = z.strictObject({

@@ -14,12 +14,12 @@ export const byteCountSchema = z.int().nonnegative()
 export const sha256DigestSchema = z.string().regex(/^[0-9a-f]{64}$/)
 
 /** A page of a list. `next` is the `cursor` of the following page, or null on the last page. */
-export function createPageSchema<Item extends z.ZodType>(item: Item) {
+export function createPaginatedSchema<Item extends z.ZodType>(item: Item) {
   return z.object({ items: z.array(item), next: z.string().nullable() })
 }
 
 /** The query parameters that every list accepts. */
-export const pageQuerySchema = z.strictObject({
+export const paginationQuerySchema = z.strictObject({
   cursor: z.string().max(1_000).optional(),
   limit: z.coerce.number().int().min(1).max(500).prefault(100),
 })
@@ -41,7 +41,7 @@ export const ApiErrorBody = z.object({
 export type ApiErrorBody = z.infer<typeof ApiErrorBody>
 
 /** How a cached item was authenticated. */
-export const itemAuthenticationSchema = z.discriminatedUnion('rule', [
+export const itemVerificationMethodSchema = z.discriminatedUnion('rule', [
   z.object({
     rule: z.literal('signed-checksums'),
     signer: z.object({
@@ -61,4 +61,4 @@ export const itemAuthenticationSchema = z.discriminatedUnion('rule', [
 /** Use cases return API types in this immutable form. */
 export type DeepReadonly<T> = T extends object ? { readonly [K in keyof T]: DeepReadonly<T[K]> } : T
 
-export type ItemAuthentication = z.infer<typeof itemAuthenticationSchema>
+export type ItemVerificationMethod = z.infer<typeof itemVerificationMethodSchema>

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { itemAuthenticationSchema } from './common.ts'
+import { itemVerificationMethodSchema } from './common.ts'
 
 /** `GET /explain?address=&version=`; the address is a provider's or a module's. */
 export const ExplainQuery = z.strictObject({
@@ -23,7 +23,7 @@ export const ExplainFinding = z.object({
   code: z.string().optional(),
   upstreamUrl: z.string().optional(),
   at: z.string().optional(),
-  authentication: itemAuthenticationSchema.optional(),
+  authentication: itemVerificationMethodSchema.optional(),
 })
 export type ExplainFinding = z.infer<typeof ExplainFinding>
 

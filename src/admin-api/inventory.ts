@@ -2,9 +2,9 @@ import { z } from 'zod'
 import type { ItemKind } from '../terraform/protocol/item-address.ts'
 import {
   byteCountSchema,
-  createPageSchema,
-  itemAuthenticationSchema,
-  pageQuerySchema,
+  createPaginatedSchema,
+  itemVerificationMethodSchema,
+  paginationQuerySchema,
   sha256DigestSchema,
   timestampSchema,
 } from './common.ts'
@@ -18,7 +18,7 @@ const scope = z
 export const StatisticsQuery = z.strictObject({ scope })
 
 /** `GET /packages`. `q` matches any part of the item's name. */
-export const PackageListQuery = pageQuerySchema.extend({
+export const PackageListQuery = paginationQuerySchema.extend({
   scope,
   published: z.enum(['true', 'false']).optional().describe('Also list what in-house origins have beyond the cache.'),
   details: z.enum(['true', 'false']).optional().describe('With `published`: read those items, for their digests.'),
@@ -52,7 +52,7 @@ export const CachedPackage = z.object({
   digest: sha256DigestSchema,
   /** `zh:` first, then `h1:` where it is computed. */
   hashes: z.array(z.string()),
-  authentication: itemAuthenticationSchema,
+  authentication: itemVerificationMethodSchema,
   /** The download URL, without its query string. */
   archiveUrl: z.string(),
   ...usage,
@@ -105,7 +105,7 @@ const uncached = z.object({
   hits: z.int(),
   pins: usage.pins,
 })
-const UncachedPackage = uncached.extend({
+const UncachedInHousePackage = uncached.extend({
   type: z.string(),
   platform: z.string(),
   ...CachedPackage.pick({
@@ -116,16 +116,16 @@ const UncachedPackage = uncached.extend({
     archiveUrl: true,
   }).partial().shape,
 })
-export type UncachedPackage = z.infer<typeof UncachedPackage>
-const UncachedModule = uncached.extend({
+export type UncachedInHousePackage = z.infer<typeof UncachedInHousePackage>
+const UncachedInHouseModule = uncached.extend({
   name: z.string(),
   targetSystem: z.string(),
   ...CachedModule.pick({ digest: true, source: true, revision: true, calls: true }).partial().shape,
 })
-export type UncachedModule = z.infer<typeof UncachedModule>
+export type UncachedInHouseModule = z.infer<typeof UncachedInHouseModule>
 
 /** Only with `published=true`: an item of an in-house origin that is not cached. `details` adds its optional keys. */
-export type UncachedItem = UncachedPackage | UncachedModule
+export type UncachedInHouseItem = UncachedInHousePackage | UncachedInHouseModule
 
 /** `GET /repositories`; `address` names one repository, as `git::https://github.com/acme/net`. */
 export const RepositoryListQuery = PackageListQuery.pick({
@@ -176,20 +176,20 @@ function published<T extends z.ZodType>(row: T) {
   }
 }
 
-export const CachedRepositoryPage = createPageSchema(CachedRepository).extend({ replica, indexedAt })
-export const CachedPackagePage = createPageSchema(CachedPackage).extend({
+export const CachedRepositoryPage = createPaginatedSchema(CachedRepository).extend({ replica, indexedAt })
+export const CachedPackagePage = createPaginatedSchema(CachedPackage).extend({
   replica,
   indexedAt,
-  ...published(UncachedPackage),
+  ...published(UncachedInHousePackage),
 })
-export const CachedModulePage = createPageSchema(CachedModule).extend({
+export const CachedModulePage = createPaginatedSchema(CachedModule).extend({
   replica,
   indexedAt,
-  ...published(UncachedModule),
+  ...published(UncachedInHouseModule),
 })
 
 /** The path below which each kind is listed and purged. It is also the kind's key in statistics. */
-export const API_COLLECTION_BY_KIND: Record<ItemKind, Collection> = { provider: 'packages', module: 'modules' }
+export const API_PATH_SEGMENT_BY_KIND: Record<ItemKind, Collection> = { provider: 'packages', module: 'modules' }
 type Collection = 'packages' | 'modules'
 
 function perCollection<T>(schema: T): Record<Collection, T> {
@@ -197,10 +197,10 @@ function perCollection<T>(schema: T): Record<Collection, T> {
 }
 
 /** A page of any of these lists. */
-export const CachedItemPage = createPageSchema(z.union([CachedPackage, CachedModule])).extend({
+export const CachedItemPage = createPaginatedSchema(z.union([CachedPackage, CachedModule])).extend({
   replica,
   indexedAt,
-  ...published(z.union([UncachedPackage, UncachedModule])),
+  ...published(z.union([UncachedInHousePackage, UncachedInHouseModule])),
 })
 export type CachedItemPage = z.infer<typeof CachedItemPage>
 

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { byteCountSchema, createPageSchema, pageQuerySchema, timestampSchema } from './common.ts'
+import { byteCountSchema, createPaginatedSchema, paginationQuerySchema, timestampSchema } from './common.ts'
 
 /** The result for one item of a job. `held`: it was cached already. */
 export const JobItemOutcome = z.enum(['done', 'held', 'notPublished', 'refused', 'failed'])
@@ -83,13 +83,13 @@ export const Job = z.object({
 export type Job = z.infer<typeof Job>
 
 /** One job with a page of its items. */
-export const JobWithItems = Job.extend(createPageSchema(JobItem).shape)
+export const JobWithItems = Job.extend(createPaginatedSchema(JobItem).shape)
 
 /** `GET /jobs` */
-export const JobPage = createPageSchema(Job)
+export const JobListResponse = createPaginatedSchema(Job)
 
 /** `GET /jobs/:id` pages through the items. `outcome` filters them, and `failed` matches every kind of failure. */
-export const JobItemsQuery = pageQuerySchema.extend({ outcome: JobItemOutcome.optional() })
+export const JobItemsQuery = paginationQuerySchema.extend({ outcome: JobItemOutcome.optional() })
 
 /**
  * A `job` event has the job without its items. An `item` event has one item. The last event is a `job` in a final

@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { createPageSchema, pageQuerySchema, timestampSchema } from './common.ts'
+import { createPaginatedSchema, paginationQuerySchema, timestampSchema } from './common.ts'
 
 /** `GET /policy`. Without `policy`, only the global policy is applied. */
-export const HiddenItemsQuery = pageQuerySchema.extend({
+export const HiddenItemsQuery = paginationQuerySchema.extend({
   policy: z.string().max(64).optional(),
   days: z.coerce.number().int().min(1).max(3_650).prefault(7),
 })
@@ -17,4 +17,4 @@ export const PolicyHiddenItem = z.object({
 })
 export type PolicyHiddenItem = z.infer<typeof PolicyHiddenItem>
 
-export const PolicyHiddenItemPage = createPageSchema(PolicyHiddenItem)
+export const PolicyHiddenItemPage = createPaginatedSchema(PolicyHiddenItem)

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { PurgeQuery } from './changes.ts'
 import { timestampSchema } from './common.ts'
-import { FetchHistoryEntry, UsageCoverage } from './usage.ts'
+import { FetchHistoryCoverage, FetchHistoryEntry } from './usage.ts'
 
 /** `POST /publish` */
 export const PublishQuery = z.strictObject({
@@ -43,7 +43,7 @@ export const UnpublishPreview = z.object({
   fetches: z.array(FetchHistoryEntry),
   /** False if `history.callers` is off. */
   recording: z.boolean(),
-  coverage: UsageCoverage.optional(),
+  coverage: FetchHistoryCoverage.optional(),
 })
 export type UnpublishPreview = z.infer<typeof UnpublishPreview>
 

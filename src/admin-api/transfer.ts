@@ -36,16 +36,18 @@ export const ExportQuery = z.strictObject({
 })
 
 /** The result for one item of an import. `held`: it was cached already. */
-export const ImportedItem = JobItem.pick({ item: true, reason: true, code: true }).extend({ outcome: JobItemOutcome })
-export type ImportedItem = z.infer<typeof ImportedItem>
+export const ImportItemResult = JobItem.pick({ item: true, reason: true, code: true }).extend({
+  outcome: JobItemOutcome,
+})
+export type ImportItemResult = z.infer<typeof ImportItemResult>
 
 /** Why a root that worked before a transfer may fail after it. */
-export const TransferGap = z.object({
+export const ExportDependencyGap = z.object({
   reason: z.string(),
   /** The line that was added to the wanted list, if another transfer can close the gap. */
   wanted: z.string().optional(),
 })
-export type TransferGap = z.infer<typeof TransferGap>
+export type ExportDependencyGap = z.infer<typeof ExportDependencyGap>
 
 /** The trusted key that signed an export. */
 export const ExportSigner = z.object({
@@ -65,11 +67,11 @@ export function formatExportSigner({ userId, fingerprint }: Pick<ExportSigner, '
 
 /** `POST /import`: all received items in order, and what the import changes for clients. */
 export const ImportResult = z.object({
-  items: z.array(ImportedItem),
+  items: z.array(ImportItemResult),
   next: z.null(),
   /** Sentences, such as one for each branch that moved. */
   changes: z.array(z.string()).optional(),
-  gaps: z.array(TransferGap).optional(),
+  gaps: z.array(ExportDependencyGap).optional(),
   /** Only if a signature was verified. */
   signer: ExportSigner.optional(),
 })

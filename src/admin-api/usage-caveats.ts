@@ -1,10 +1,13 @@
-import type { UsageCoverage } from './usage.ts'
+import type { FetchHistoryCoverage } from './usage.ts'
 
 /**
  * Lists the caveats to read before concluding from the fetch history that an item is unused. Shown by commands and the
  * console.
  */
-export function describeUsageCoverage(coverage: UsageCoverage, formatTime: (time: string) => string): string[] {
+export function listFetchHistoryCaveats(
+  coverage: FetchHistoryCoverage,
+  formatTime: (time: string) => string,
+): string[] {
   const { since, droppedUntil, listedWithoutFetch: listed, similar, isFleet } = coverage
   const dropped =
     droppedUntil === null

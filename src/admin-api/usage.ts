@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { createPageSchema, pageQuerySchema, timestampSchema } from './common.ts'
+import { createPaginatedSchema, paginationQuerySchema, timestampSchema } from './common.ts'
 
 /** `GET /usage` */
-export const UsageQuery = pageQuerySchema.extend({
+export const FetchHistoryQueryParams = paginationQuerySchema.extend({
   address: z
     .string()
     .max(512)
@@ -25,7 +25,7 @@ export const FetchHistoryEntry = z.object({
 export type FetchHistoryEntry = z.infer<typeof FetchHistoryEntry>
 
 /** How complete the fetch history is. */
-export const UsageCoverage = z.object({
+export const FetchHistoryCoverage = z.object({
   /** The history has the last fetch of every version that was fetched after this time. */
   since: timestampSchema,
   /** Callers whose last fetch was at this time or earlier may have been dropped. Null if the history is complete. */
@@ -37,10 +37,10 @@ export const UsageCoverage = z.object({
   /** False for a single mirror, which cannot lack the fetches of other replicas. Missing if that is not known. */
   isFleet: z.boolean().optional(),
 })
-export type UsageCoverage = z.infer<typeof UsageCoverage>
+export type FetchHistoryCoverage = z.infer<typeof FetchHistoryCoverage>
 
 /** `recording` is false if `history.callers` is off. Then, and from older mirrors, `coverage` is missing. */
-export const UsagePage = createPageSchema(FetchHistoryEntry).extend({
+export const FetchHistoryResponse = createPaginatedSchema(FetchHistoryEntry).extend({
   recording: z.boolean(),
-  coverage: UsageCoverage.optional(),
+  coverage: FetchHistoryCoverage.optional(),
 })

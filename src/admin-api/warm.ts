@@ -135,4 +135,4 @@ export const WarmStartedResponse = Job.extend({ warnings })
 export const WarmResult = JobWithItems.extend({ pin: PinSet.optional(), warnings })
 
 /** The 422 response to a request that waits: the standard error fields, plus the result. */
-export const WarmFailure = z.union([WarmResult.extend(ApiErrorBody.shape), WarmPlan.extend(ApiErrorBody.shape)])
+export const WarmFailureResponse = z.union([WarmResult.extend(ApiErrorBody.shape), WarmPlan.extend(ApiErrorBody.shape)])

@@ -9,7 +9,7 @@ import type { TokenHolder } from './token-holder.ts'
  */
 
 /** The fields of each error code. */
-export interface ErrorFields {
+export interface ErrorFieldsByCode {
   /** Input that no legitimate client sends: NUL, path traversal, excessive length, an impossible host. */
   HOSTILE_INPUT: { input: string; reason: string }
   /** An address or version outside the grammar that the clients accept; `hint` says what to do if we know. */
@@ -162,15 +162,15 @@ export interface ErrorFields {
   SHUTTING_DOWN: Record<string, never>
 }
 
-export type ErrorCode = keyof ErrorFields
+export type ErrorCode = keyof ErrorFieldsByCode
 
 /** An expected error with a code. Narrow it with `error.is('CODE')`, which types `fields`. */
 export class MirrorError<C extends ErrorCode = ErrorCode> extends Error {
   override readonly name = 'MirrorError'
   readonly code: C
-  readonly fields: ErrorFields[C]
+  readonly fields: ErrorFieldsByCode[C]
 
-  constructor(code: C, message: string, fields: ErrorFields[C], cause?: unknown) {
+  constructor(code: C, message: string, fields: ErrorFieldsByCode[C], cause?: unknown) {
     super(message, cause === undefined ? undefined : { cause })
     this.code = code
     this.fields = fields
@@ -269,7 +269,7 @@ export function isVerificationError(error: unknown): error is MirrorError<Verifi
 }
 
 /** The codes for a client that fails authentication. */
-export const ACCESS_DENIED_CODES = [
+export const AUTHENTICATION_ERROR_CODES = [
   'CREDENTIALS_MISSING',
   'TOKEN_UNKNOWN',
   'TOKEN_EXPIRED',

@@ -60,7 +60,7 @@ export function findMirrorCredentials(
   if (tokenFile !== undefined) return { source: tokenFile, getToken: () => readTokenFile(tokenFile) }
   const token = env[TOKEN_ENV_VARIABLE]?.trim()
   if (token) return { source: TOKEN_ENV_VARIABLE, getToken: async () => checkToken(token, TOKEN_ENV_VARIABLE) }
-  const job = findGitHubCredentials(audience)
+  const job = findGitHubOidcCredentials(audience)
   if (login === undefined) return job
   if (job !== undefined) {
     warn(
@@ -71,7 +71,7 @@ export function findMirrorCredentials(
 }
 
 /** Undefined unless this is a job of GitHub Actions that may request OIDC tokens. */
-export function findGitHubCredentials(audience: string): MirrorCredentials | undefined {
+export function findGitHubOidcCredentials(audience: string): MirrorCredentials | undefined {
   const { env } = process
   const url = URL.parse(env.ACTIONS_ID_TOKEN_REQUEST_URL ?? '')
   if (url === null || !env.ACTIONS_ID_TOKEN_REQUEST_TOKEN) return undefined

@@ -7,7 +7,7 @@ import { hostname } from 'node:os'
 import { join, resolve, sep } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { tryOrUndefined } from '../base/errors.ts'
-import { fallbackIfMissing, getErrnoCode } from '../base/files/storage-error.ts'
+import { fallbackIfFileMissing, getErrnoCode } from '../base/files/storage-error.ts'
 
 /**
  * To take the lock, a process puts a claim file into the directory. It has the lock if it then finds no other live
@@ -40,7 +40,7 @@ export async function lockDirectory(directory: string, signal: AbortSignal): Pro
     using attempt = new DisposableStack()
     // The directory may be removed at any time, even while `mkdir` looks at it.
     await create().catch(create)
-    const own = await fallbackIfMissing(placeClaim(resolve(directory), attempt), undefined)
+    const own = await fallbackIfFileMissing(placeClaim(resolve(directory), attempt), undefined)
     const competitor = own === undefined ? undefined : await findCompetingClaim(resolve(directory), own)
     // A competitor that checked before our socket was listening has removed our claim.
     if (own !== undefined && competitor === undefined && existsSync(join(directory, own))) {
@@ -104,7 +104,7 @@ function removeClaim(file: string): void {
 
 /** A live claim other than `own`. Its `connection` closes when it is withdrawn. Dead claims are removed. */
 async function findCompetingClaim(directory: string, own: string): Promise<{ connection?: Socket } | undefined> {
-  for (const name of await fallbackIfMissing(readdir(directory), [])) {
+  for (const name of await fallbackIfFileMissing(readdir(directory), [])) {
     const [, mount, isSocket] = CLAIM.exec(name) ?? []
     if (mount === undefined || name === own) continue
     if (isSocket && own.startsWith(`lock-${mount}-`)) {
@@ -115,7 +115,7 @@ async function findCompetingClaim(directory: string, own: string): Promise<{ con
         if (!['ECONNREFUSED', 'ENOENT', 'ENOTSOCK'].includes(getErrnoCode(error) ?? '')) return {}
       }
     } else {
-      const { mtimeMs } = await fallbackIfMissing(stat(join(directory, name)), { mtimeMs: 0 })
+      const { mtimeMs } = await fallbackIfFileMissing(stat(join(directory, name)), { mtimeMs: 0 })
       if (Date.now() - mtimeMs < HEARTBEAT_TIMEOUT_MS) return {}
     }
     await rm(join(directory, name), { force: true })

@@ -4,13 +4,13 @@ import { MirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { createHttpAgent } from '../base/net/http-transport.ts'
 import {
+  CallerAccessProfile,
   CLIENT_PROFILE_PATH,
-  ClientProfile,
+  EXPECTED_IDENTITY_HEADER,
   RELATIVE_LINKS_HEADER,
-  REQUIRE_IDENTITY_HEADER,
 } from '../terraform/protocol/client-profile.ts'
 import { type ClientHttpRequest, readSmallBody, sendClientRequest } from './http-request.ts'
-import { createResumableResponse, type MirrorResponseStream } from './resumed-response.ts'
+import { createResumableResponse, type MirrorResponseStream } from './resumable-response.ts'
 import type { GetToken } from './token-renewal.ts'
 
 /** A mirror that has evicted an archive fetches it again before it responds, and counts the use without us. */
@@ -105,8 +105,8 @@ export class MirrorConnection implements Disposable {
   }
 
   /** @throws MirrorError `UPSTREAM_INVALID` if the server sends something else; the errors of `fetch` */
-  async fetchProfile(): Promise<ClientProfile> {
-    const { data } = ClientProfile.safeParse(parseJsonObject(await this.fetch(CLIENT_PROFILE_PATH)))
+  async fetchProfile(): Promise<CallerAccessProfile> {
+    const { data } = CallerAccessProfile.safeParse(parseJsonObject(await this.fetch(CLIENT_PROFILE_PATH)))
     if (data !== undefined) return data
     const { host, origin } = this.#endpoint.url
     const reason = 'it is not a Terramirror server'
@@ -164,7 +164,7 @@ export class MirrorConnection implements Disposable {
         'user-agent': CLIENT_COMMAND_USER_AGENT,
         ...request.headers,
         [RELATIVE_LINKS_HEADER]: 'true',
-        ...(this.requiredIdentity && { [REQUIRE_IDENTITY_HEADER]: this.requiredIdentity }),
+        ...(this.requiredIdentity && { [EXPECTED_IDENTITY_HEADER]: this.requiredIdentity }),
         ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
       }
       // Joined as text, so that no path can lead to another host.
@@ -183,7 +183,7 @@ export class MirrorConnection implements Disposable {
 /** A mirror that has accepted this caller. The caller disposes of it. */
 export interface ConnectedMirror extends Disposable {
   readonly connection: MirrorConnection
-  readonly profile: ClientProfile
+  readonly profile: CallerAccessProfile
   readonly isBuiltIn: boolean
   /** Whether connecting to a team's mirror used a private CA, and credentials. */
   readonly hasPrivateCa?: boolean
@@ -194,7 +194,10 @@ export interface ConnectedMirror extends Disposable {
 }
 
 /** Fetches the profile. The result owns the connection, which is closed if this fails. */
-export async function openMirrorConnection(connection: MirrorConnection, isBuiltIn: boolean): Promise<ConnectedMirror> {
+export async function completeMirrorHandshake(
+  connection: MirrorConnection,
+  isBuiltIn: boolean,
+): Promise<ConnectedMirror> {
   using opened = new DisposableStack()
   const profile = await opened.use(connection).fetchProfile()
   connection.requiredIdentity = profile.identity

@@ -18,7 +18,7 @@ export interface CaTrustOptions {
  * The CA certificates that the user named, as PEM. Undefined if the user named none.
  * @throws MirrorError `CONFIGURATION`; `UPSTREAM_UNREACHABLE` for a fingerprint
  */
-export async function findPrivateCa(
+export async function loadUserSpecifiedCa(
   mirror: URL,
   { caFile, caFingerprint }: CaTrustOptions,
 ): Promise<string[] | undefined> {

@@ -4,7 +4,7 @@ import { type Hostname, parseHostname } from '../terraform/protocol/hostname.ts'
 const PREFIX = 'TF_TOKEN_'
 
 /** The tokens in `TF_TOKEN_*` variables, by registry. As in Terraform, `_` means a dot and `__` a hyphen. */
-export function readRegistryTokens(env: NodeJS.ProcessEnv): Map<Hostname, string> {
+export function readTfTokenVariables(env: NodeJS.ProcessEnv): Map<Hostname, string> {
   const tokens = new Map<Hostname, string>()
   for (const [name, token] of Object.entries(env)) {
     if (!name.startsWith(PREFIX) || !token) continue

@@ -3,8 +3,8 @@ import { formatHcl1 } from '../terraform/hcl/hcl1-format.ts'
 import { isBearerToken } from '../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import type { MirrorCredentials } from './credentials.ts'
-import { isCliConfigurationPiped, readCombinedCliConfiguration } from './exec/user-cli-configuration.ts'
-import { readRegistryTokens } from './registry-tokens.ts'
+import { isCliConfigurationPiped, readTerraformAndTofuCliConfig } from './exec/user-cli-configuration.ts'
+import { readTfTokenVariables } from './registry-tokens.ts'
 
 /**
  * The token that Terraform or OpenTofu would send to the mirror, such as from `terraform login`. Undefined for a mirror
@@ -17,10 +17,10 @@ export async function findTerraformCredentials({
 }: URL): Promise<MirrorCredentials | undefined> {
   if (protocol !== 'https:' || pathname !== '/') return undefined
   const isPiped = await isCliConfigurationPiped(process.env)
-  const configuration = isPiped ? [] : await readCombinedCliConfiguration('terraform', process.env, () => undefined)
+  const configuration = isPiped ? [] : await readTerraformAndTofuCliConfig('terraform', process.env, () => undefined)
   const { credentials } = parseCliConfig(formatHcl1(configuration), 'terraform')
   const token =
-    readRegistryTokens(process.env).get(host as Hostname) ??
+    readTfTokenVariables(process.env).get(host as Hostname) ??
     credentials.findLast(({ label }) => label.toLowerCase().replace(/:443$/, '') === host)?.token
   if (token === undefined || !isBearerToken(token)) return undefined
   return { source: `Terraform's credentials for ${host}`, getToken: async () => token }

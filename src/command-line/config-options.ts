@@ -3,12 +3,12 @@ import { type LoadConfigOptions, loadConfig } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
 import { collectRepeatedOption } from './text-files.ts'
 
-export interface ConfigFileOptions {
+export interface ConfigCliOptions {
   readonly config?: string
   readonly set: readonly string[]
 }
 
-export function addConfigOptions(command: Command): Command {
+export function addConfigCliOptions(command: Command): Command {
   return command
     .option('--config <file>', 'configuration file; default: config.yaml or config.yml here, if there is one')
     .option('--set <key=value>', 'override one setting, e.g. listen.port=9443', collectRepeatedOption, [])
@@ -19,7 +19,7 @@ export function addConfigOptions(command: Command): Command {
  * @throws MirrorError `CONFIGURATION`
  */
 export function loadConfigFromOptions(
-  { config: file, set }: ConfigFileOptions,
+  { config: file, set }: ConfigCliOptions,
   loadOptions: Pick<LoadConfigOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile'> = {},
 ): Promise<Config> {
   return loadConfig({ file, ...loadOptions, set, cwd: process.cwd(), env: process.env })

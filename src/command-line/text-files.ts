@@ -11,7 +11,7 @@ export function collectRepeatedOption(value: string, previous: readonly string[]
  * The text of a file that an option names; `-` is standard input.
  * @throws CommandError (usage)
  */
-export async function readTextFile(file: string): Promise<string> {
+export async function readTextFileOrStdin(file: string): Promise<string> {
   try {
     return decodeTextFile(file === '-' ? await buffer(process.stdin) : await readFile(file), file)
   } catch (error) {

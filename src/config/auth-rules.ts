@@ -1,6 +1,6 @@
 import { isLoopback } from '../base/net/loopback.ts'
 import { isGlobSuperset } from '../terraform/protocol/glob.ts'
-import { type AuthConfig, type IdentityConfig, isHttpsUrl } from './auth-schema.ts'
+import { type AuthConfig, isHttpsUrl, type OidcIdentityConfig } from './auth-schema.ts'
 import type { ReportConfigProblem, SettingPath } from './schema-path.ts'
 
 /** The settings that `auth` must be consistent with. */
@@ -29,7 +29,7 @@ const ALWAYS_ISSUED: Readonly<Record<string, readonly string[]>> = {
 }
 
 /** With `strictAccess`, a token that lacks such a claim is rejected, so it cannot move on to a later identity. */
-export function isMandatoryClaim(issuer: string, name: string): boolean {
+export function isClaimAlwaysIssued(issuer: string, name: string): boolean {
   return ['iss', 'aud', 'sub', ...(ALWAYS_ISSUED[issuer] ?? [])].includes(name)
 }
 
@@ -116,8 +116,8 @@ export function validateAuthConfig({ auth, policies, listen }: AuthRelatedSettin
 }
 
 function checkRole(
-  identity: IdentityConfig,
-  earlier: readonly IdentityConfig[],
+  identity: OidcIdentityConfig,
+  earlier: readonly OidcIdentityConfig[],
   report: (message: string) => void,
 ): void {
   const { admin, claims } = identity
@@ -135,7 +135,7 @@ function checkRole(
 }
 
 /** True if a token that matches `narrow` certainly has the issuer, audience and claims of `wide`. */
-export function identitySubsumes(wide: IdentityConfig, narrow: IdentityConfig): boolean {
+export function identitySubsumes(wide: OidcIdentityConfig, narrow: OidcIdentityConfig): boolean {
   return (
     wide.issuer === narrow.issuer &&
     wide.audience === narrow.audience &&
@@ -144,13 +144,13 @@ export function identitySubsumes(wide: IdentityConfig, narrow: IdentityConfig): 
 }
 
 /** Identifies where an identity's signing keys come from. Identities with the same source share the keys. */
-export function getIdentityKeySource({ issuer, keys, keysUrl, address }: IdentityConfig): string {
+export function getIdentityKeySource({ issuer, keys, keysUrl, address }: OidcIdentityConfig): string {
   return JSON.stringify([issuer, keys ?? [keysUrl, address]])
 }
 
 /** Only discovery needs the issuer to be a URL. */
 function checkKeySource(
-  { issuer, keys, keysUrl }: IdentityConfig,
+  { issuer, keys, keysUrl }: OidcIdentityConfig,
   report: (key: string, message: string) => void,
 ): void {
   if (keys !== undefined && keysUrl !== undefined) report('keysUrl', 'set either "keys" or "keysUrl", not both')
@@ -162,7 +162,7 @@ function checkKeySource(
 }
 
 /** Earlier releases accepted any claims for Google. A configuration that one of them could load must keep starting. */
-function isTolerated({ issuer, admin }: IdentityConfig, { login }: AuthConfig): boolean {
+function isTolerated({ issuer, admin }: OidcIdentityConfig, { login }: AuthConfig): boolean {
   return (
     normalizeIssuer(issuer) === GOOGLE_ISSUER && (admin ?? login?.publicClientSecret ?? login?.browser) === undefined
   )
@@ -176,7 +176,7 @@ function normalizeIssuer(issuer: string): string {
 
 /** Reports an identity that anyone can match. */
 export function checkIdentityRestrictsOwner(
-  { issuer, claims }: IdentityConfig,
+  { issuer, claims }: OidcIdentityConfig,
   report: (message: string) => void,
 ): void {
   const owners = PUBLIC_ISSUERS[normalizeIssuer(issuer)]

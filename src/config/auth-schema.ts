@@ -16,7 +16,7 @@ import {
 export type AuthConfig = z.output<ReturnType<typeof authSectionSchema>>
 
 /** One kind of JWT that is accepted. */
-export type IdentityConfig = AuthConfig['identities'][number]
+export type OidcIdentityConfig = AuthConfig['identities'][number]
 
 /** How people sign in. */
 export type LoginConfig = NonNullable<AuthConfig['login']>

@@ -4,9 +4,9 @@ import {
   GITHUB_ACTIONS_ISSUER,
   getIdentityKeySource,
   identitySubsumes,
-  isMandatoryClaim,
+  isClaimAlwaysIssued,
 } from './auth-rules.ts'
-import type { AuthConfig, IdentityConfig } from './auth-schema.ts'
+import type { AuthConfig, OidcIdentityConfig } from './auth-schema.ts'
 import { isDenyAllPolicy, isPatternListSuperset, isPolicySuperset } from './policy-comparison.ts'
 import type { PolicyRules } from './policy-schema.ts'
 import type { Config } from './schema.ts'
@@ -46,7 +46,7 @@ export function reportAuthWarnings({ auth, policies, strictAccess }: Config, rep
 }
 
 /** After a key rotation, an outdated key source looks like another cluster. Any source can be a copy, or cached. */
-function explainMixedSources(stricter: IdentityConfig, later: IdentityConfig): string {
+function explainMixedSources(stricter: OidcIdentityConfig, later: OidcIdentityConfig): string {
   const setting = (['keys', 'keysUrl'] as const).find((name) => stricter[name] !== later[name]) ?? 'address'
   const line = `${setting}: ${JSON.stringify(later[setting] ?? stricter[setting])}`
   return `if the keys of ${stricter.name} are out of date, its tokens match ${later.name}, which can allow more; if they have one signer, use \`${line}\` as the key source of both, or else give each its own audience`
@@ -59,10 +59,10 @@ function reviewAnonymous(
   report: ReportConfigProblem,
 ): void {
   if (anonymous === 'refuse') return
-  const leadsToAnonymous = (identity: IdentityConfig, claim: string): boolean => {
+  const leadsToAnonymous = (identity: OidcIdentityConfig, claim: string): boolean => {
     const { [claim]: _, ...rest } = identity.claims
     const lacking = { ...identity, claims: { sub: '*', ...rest } }
-    return !isMandatoryClaim(identity.issuer, claim) && !identities.some((other) => identitySubsumes(other, lacking))
+    return !isClaimAlwaysIssued(identity.issuer, claim) && !identities.some((other) => identitySubsumes(other, lacking))
   }
   const [first] = identities
     .filter((each) => !isPolicySuperset(getPolicy(each), getPolicy({ policy: anonymous })))
@@ -80,24 +80,25 @@ function reviewAnonymous(
 
 /** Why an identity that blocks one person or repository may not have that effect. */
 function findUnreachedBlock(
-  block: IdentityConfig,
-  all: readonly IdentityConfig[],
+  block: OidcIdentityConfig,
+  all: readonly OidcIdentityConfig[],
   getPolicy: GetPolicy,
 ): string | undefined {
-  const isBlock = (identity: IdentityConfig): boolean => {
+  const isBlock = (identity: OidcIdentityConfig): boolean => {
     const rules = getPolicy(identity)
     return rules !== undefined && isDenyAllPolicy(rules) && identity.admin === undefined
   }
   const others = all.filter((each) => !isBlock(each))
   if (!isBlock(block) || !namesOneHolder(block) || others.length === 0) return undefined
   // An earlier identity for the same holder is a deliberate exception.
-  const isBefore = (other: IdentityConfig) => all.indexOf(other) < all.indexOf(block) && !identitySubsumes(block, other)
+  const isBefore = (other: OidcIdentityConfig) =>
+    all.indexOf(other) < all.indexOf(block) && !identitySubsumes(block, other)
   const first = others.find((other) => isBefore(other) && mayShareTokens(other, block))
   if (first) return `${block.name} does not block a token that matches ${first.name} first; move it above ${first.name}`
   if (!others.some(({ issuer, audience }) => issuer === block.issuer && audience === block.audience))
     return `${block.name} blocks no token that another identity accepts; copy "issuer" and "audience" from the identity that it should override`
   const overridden = others.filter((other) => mayShareTokens(other, block))
-  const isBlockedAt = ({ audience }: IdentityConfig) =>
+  const isBlockedAt = ({ audience }: OidcIdentityConfig) =>
     all.some((each) => isBlock(each) && repeatsBlock(each, { ...block, audience }))
   const open = others.find(
     (other) => !isBlockedAt(other) && servesHolder({ ...other, audience: block.audience }, block, overridden),
@@ -106,19 +107,23 @@ function findUnreachedBlock(
   return `${block.name} blocks tokens only for its own audience, and ${open.name} accepts another one; add a copy of ${block.name} with a new name and \`audience: ${JSON.stringify(open.audience)}\``
 }
 
-function namesOneHolder({ claims }: IdentityConfig): boolean {
+function namesOneHolder({ claims }: OidcIdentityConfig): boolean {
   return Object.entries(claims).some(([name, value]) => ONE_HOLDER.test(name) && !value.includes('*'))
 }
 
 /** Entra ID gives a person another `sub` for each audience. */
-function repeatsBlock(other: IdentityConfig, block: IdentityConfig): boolean {
+function repeatsBlock(other: OidcIdentityConfig, block: OidcIdentityConfig): boolean {
   const sub = ENTRA_ID.test(block.issuer) && block.claims.sub && other.claims.sub
   return identitySubsumes(other, { ...block, claims: { ...block.claims, ...(sub && { sub }) } })
 }
 
 /** One issuer name may cover several clusters, or both jobs and people. They differ in their keys or claims. */
-function servesHolder(other: IdentityConfig, block: IdentityConfig, overridden: readonly IdentityConfig[]): boolean {
-  const isAlike = (known: IdentityConfig): boolean =>
+function servesHolder(
+  other: OidcIdentityConfig,
+  block: OidcIdentityConfig,
+  overridden: readonly OidcIdentityConfig[],
+): boolean {
+  const isAlike = (known: OidcIdentityConfig): boolean =>
     getIdentityKeySource(other) === getIdentityKeySource(known) &&
     mayShareTokens(other, known) &&
     Object.keys(other.claims).every((name) => name in known.claims || name in block.claims)
@@ -126,7 +131,7 @@ function servesHolder(other: IdentityConfig, block: IdentityConfig, overridden: 
 }
 
 /** A pattern for one repository is left alone, because that repository has only one form of `sub`. */
-function reviewGitHubSubject({ issuer, claims }: IdentityConfig, report: (message: string) => void): void {
+function reviewGitHubSubject({ issuer, claims }: OidcIdentityConfig, report: (message: string) => void): void {
   const [, owner, rest] = /^repo:([^*/@]+)\/([^:]*\*(?::.*)?)$/.exec(claims.sub ?? '') ?? []
   if (issuer !== GITHUB_ACTIONS_ISSUER || owner === undefined) return
   report(
@@ -166,13 +171,13 @@ function reviewMissingPolicies(
 }
 
 function reviewMissingClaims(
-  identity: IdentityConfig,
-  stricter: readonly IdentityConfig[],
+  identity: OidcIdentityConfig,
+  stricter: readonly OidcIdentityConfig[],
   report: (message: string) => void,
 ): void {
-  const listUnchecked = ({ claims }: IdentityConfig) =>
+  const listUnchecked = ({ claims }: OidcIdentityConfig) =>
     Object.keys(claims).filter(
-      (name) => !isMandatoryClaim(identity.issuer, name) && !Object.hasOwn(identity.claims, name),
+      (name) => !isClaimAlwaysIssued(identity.issuer, name) && !Object.hasOwn(identity.claims, name),
     )
   const claims = [...new Set(stricter.flatMap(listUnchecked))].map((name) => JSON.stringify(name))
   if (claims.length === 0) return
@@ -186,7 +191,7 @@ function reviewMissingClaims(
   )
 }
 
-function mayShareTokens(a: IdentityConfig, b: IdentityConfig): boolean {
+function mayShareTokens(a: OidcIdentityConfig, b: OidcIdentityConfig): boolean {
   const rulesOut = (value: string, pattern: string) =>
     value.includes('*') ? !startsAlike(value, pattern) : !matchesGlob(pattern.toLowerCase(), value.toLowerCase())
   const areDisjoint = Object.entries(a.claims).some(([name, pattern]) => {
@@ -202,7 +207,7 @@ function startsAlike(...patterns: [string, string]): boolean {
   return a.startsWith(b) || b.startsWith(a)
 }
 
-function coversRole(wide: IdentityConfig['admin'], narrow: IdentityConfig['admin']): boolean {
+function coversRole(wide: OidcIdentityConfig['admin'], narrow: OidcIdentityConfig['admin']): boolean {
   if (narrow === undefined || wide?.role === 'write' || (wide?.role === 'read' && narrow.role === 'metrics'))
     return true
   return wide?.role === narrow.role && isPatternListSuperset(wide.addresses ?? [], narrow.addresses ?? [])

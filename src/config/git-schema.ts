@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { REPOSITORY_GLOB_SYNTAX } from '../terraform/protocol/repository-address.ts'
+import { VALID_REPOSITORY_GLOB_REGEX } from '../terraform/protocol/repository-address.ts'
 import { hostAndPortSchema } from './address-schemas.ts'
 import { booleanSettingSchema, enumSettingSchema } from './value-schemas.ts'
 
@@ -11,7 +11,7 @@ const URL_PREFIX = /^(?:[a-z]+:\/\/)?(?:[\w.%-]+@)?[\w.:[\]/~%-]+[/:]$/
 export function gitHostSchema() {
   const pattern = z
     .string()
-    .regex(REPOSITORY_GLOB_SYNTAX, { error: 'expected a repository such as acme/net, acme/* or platform/**' })
+    .regex(VALID_REPOSITORY_GLOB_REGEX, { error: 'expected a repository such as acme/net, acme/* or platform/**' })
     .refine((text) => !text.endsWith('.git'), { error: 'expected a repository without .git at its end' })
   return z.strictObject({
     include: z

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { describeErrno } from '../base/files/storage-error.ts'
+import { getErrnoCodeOrUnknown } from '../base/files/storage-error.ts'
 import { tryDecodeTextFile } from '../base/files/text-file.ts'
 import type { SettingPath } from './schema-path.ts'
 
@@ -17,7 +17,7 @@ export interface UnexpandedShellVariable {
 const MAX_FILE_BYTES = 1_000_000
 const PLACEHOLDER = /\$?\$\{([^}]*)(\}?)/g
 
-export interface InterpolationSource {
+export interface InterpolationContext {
   readonly env: NodeJS.ProcessEnv
   /** Relative paths of `${file:PATH}` are resolved against it. */
   readonly directory: string
@@ -31,7 +31,7 @@ export interface InterpolationSource {
  */
 export async function interpolatePlaceholders(
   value: unknown,
-  context: InterpolationSource,
+  context: InterpolationContext,
   path: SettingPath = [],
 ): Promise<unknown> {
   if (typeof value === 'string') return interpolateText(value, context, path)
@@ -46,7 +46,7 @@ export async function interpolatePlaceholders(
   return Object.fromEntries(await Promise.all(entries))
 }
 
-async function interpolateText(text: string, context: InterpolationSource, path: SettingPath): Promise<string> {
+async function interpolateText(text: string, context: InterpolationContext, path: SettingPath): Promise<string> {
   let result = ''
   let end = 0
   for (const match of text.matchAll(PLACEHOLDER)) {
@@ -60,7 +60,7 @@ async function interpolateText(text: string, context: InterpolationSource, path:
   return result + text.slice(end)
 }
 
-async function resolvePlaceholder(name: string, context: InterpolationSource, path: SettingPath): Promise<string> {
+async function resolvePlaceholder(name: string, context: InterpolationContext, path: SettingPath): Promise<string> {
   const [, kind, argument = ''] = /^(env|file):(.+)$/s.exec(name) ?? []
   if (kind === 'env') {
     const value = context.env[argument]
@@ -73,7 +73,7 @@ async function resolvePlaceholder(name: string, context: InterpolationSource, pa
   return ''
 }
 
-async function readPlaceholderFile(name: string, context: InterpolationSource, path: SettingPath): Promise<string> {
+async function readPlaceholderFile(name: string, context: InterpolationContext, path: SettingPath): Promise<string> {
   const file = resolve(context.directory, name)
   try {
     const bytes = await readFile(file)
@@ -82,7 +82,7 @@ async function readPlaceholderFile(name: string, context: InterpolationSource, p
     else if ('problem' in decoded) context.report(path, `file ${file} ${decoded.problem}`)
     else return decoded.text.replace(/\r?\n$/, '')
   } catch (error) {
-    context.report(path, `file ${file} cannot be read (${describeErrno(error)})`)
+    context.report(path, `file ${file} cannot be read (${getErrnoCodeOrUnknown(error)})`)
   }
   return ''
 }

@@ -3,7 +3,7 @@ import { readFile, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
 import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
-import { describeErrno, getErrnoCode } from '../base/files/storage-error.ts'
+import { getErrnoCode, getErrnoCodeOrUnknown } from '../base/files/storage-error.ts'
 import { tryDecodeTextFile } from '../base/files/text-file.ts'
 import { isProxyUrl } from './address-schemas.ts'
 import { reportAuthWarnings } from './auth-warnings.ts'
@@ -15,7 +15,7 @@ import { listSettingsOverriddenByParent } from './parent-settings.ts'
 import { reportPolicyWarnings } from './policy-warnings.ts'
 import { type Config, createConfigSchema, createConfigSectionsSchema } from './schema.ts'
 import { findSchemaAtPath, formatSettingPath, type SettingPath, unwrapSchema } from './schema-path.ts'
-import { type ConfigProblem, listConfigProblems } from './schema-problems.ts'
+import { type ConfigProblem, zodIssuesToConfigProblems } from './schema-problems.ts'
 import { bearerTokenSchema } from './value-schemas.ts'
 
 /** Sections whose keys are hosts. */
@@ -80,7 +80,7 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
   const written = wrapSingleValuesInLists(filled, sections)
   const parsed = createConfigSchema(sections).safeParse(written)
   if (!parsed.success) {
-    assertNoProblems(listConfigProblems(sections, parsed.error.issues), locate)
+    assertNoProblems(zodIssuesToConfigProblems(sections, parsed.error.issues), locate)
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
   for (const path of listSettingsOverriddenByParent(parsed.data))
@@ -167,7 +167,7 @@ async function openDocument({
   } catch (error) {
     if (error instanceof MirrorError) throw error
     if (file === undefined && getErrnoCode(error) === 'ENOENT') return defaults
-    const message = `configuration file ${relative(cwd, path) || path} cannot be read (${describeErrno(error)})`
+    const message = `configuration file ${relative(cwd, path) || path} cannot be read (${getErrnoCodeOrUnknown(error)})`
     throw new MirrorError('CONFIGURATION', message, {}, error)
   }
 }

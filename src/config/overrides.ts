@@ -2,7 +2,12 @@ import { parse } from 'yaml'
 import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
 import { isJsonObject } from '../base/json.ts'
-import { getRecordValueSchema, getSchemaProperties, listSchemaUnionOptions, type SettingPath } from './schema-path.ts'
+import {
+  getSchemaProperties,
+  getZodRecordValueSchema,
+  listSchemaUnionOptions,
+  type SettingPath,
+} from './schema-path.ts'
 import { describeUnknownSetting } from './schema-problems.ts'
 
 /** One `--set KEY=VALUE`. */
@@ -53,7 +58,7 @@ function resolvePath(labels: readonly string[], schema: z.core.$ZodType, setting
   for (const { key, rest, child } of listSteps(labels, schema, settings)) {
     const inner = isJsonObject(settings) ? settings[key] : undefined
     const found = resolvePath(rest, child, inner)
-    const isNewEntry = rest.length === 0 && inner === undefined && getRecordValueSchema(schema) !== undefined
+    const isNewEntry = rest.length === 0 && inner === undefined && getZodRecordValueSchema(schema) !== undefined
     if (found !== undefined) return { ...found, path: [key, ...found.path], isNewEntry: found.isNewEntry || isNewEntry }
   }
   return undefined
@@ -67,7 +72,7 @@ interface Step {
 
 /** The ways to read the first key, the best first. */
 function listSteps(labels: readonly string[], schema: z.core.$ZodType, settings: unknown): readonly Step[] {
-  const value = getRecordValueSchema(schema)
+  const value = getZodRecordValueSchema(schema)
   const keys = getSchemaProperties(schema)
   const known = isJsonObject(settings) ? Object.keys(settings) : []
   const steps = labels.flatMap((_, index): Step[] => {
@@ -83,7 +88,7 @@ function listSteps(labels: readonly string[], schema: z.core.$ZodType, settings:
 /** The most likely path of a key that does not exist: for the message. */
 function guessPath(labels: readonly string[], schema: z.core.$ZodType): SettingPath {
   const [label = '', ...rest] = labels
-  if (getRecordValueSchema(schema) !== undefined && rest.length > 0)
+  if (getZodRecordValueSchema(schema) !== undefined && rest.length > 0)
     return [labels.slice(0, -1).join('.'), ...labels.slice(-1)]
   const child = getSchemaProperties(schema).get(label)
   return child === undefined || rest.length === 0 ? labels : [label, ...guessPath(rest, child)]

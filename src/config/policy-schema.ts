@@ -3,7 +3,7 @@ import { isMirrorError } from '../base/errors.ts'
 import { type AddressPattern, parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
 import { findProgramByName } from '../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../terraform/protocol/provider-address.ts'
-import { REPOSITORY_GLOB_SYNTAX } from '../terraform/protocol/repository-address.ts'
+import { VALID_REPOSITORY_GLOB_REGEX } from '../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion, type Version } from '../terraform/protocol/versions/version.ts'
 import { parseVersionConstraint } from '../terraform/protocol/versions/version-constraint.ts'
 import { parseHostOrIp } from './host-setting.ts'
@@ -157,6 +157,6 @@ function parseRepositories(text: string): string | undefined {
   const [, name = '', path = ''] = /^([^/]+)\/(.+?)(?:\.git)?$/.exec(text) ?? []
   const key = name === '*' ? { host: name } : parseHostOrIp(name)
   // A single name is most often an owner, which would match nothing. `.git` says that it is a repository.
-  const isPath = REPOSITORY_GLOB_SYNTAX.test(path) && (/\/|\*\*/.test(path) || text.endsWith('.git'))
+  const isPath = VALID_REPOSITORY_GLOB_REGEX.test(path) && (/\/|\*\*/.test(path) || text.endsWith('.git'))
   return 'host' in key && /[.:*]|^localhost$/.test(name) && isPath ? `${key.host}/${path}`.toLowerCase() : undefined
 }

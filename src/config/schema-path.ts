@@ -40,7 +40,7 @@ export function getSchemaProperties(schema: z.core.$ZodType): ReadonlyMap<string
 }
 
 /** The schema of a record's values; undefined if the schema is no record. */
-export function getRecordValueSchema(schema: z.core.$ZodType): z.core.$ZodType | undefined {
+export function getZodRecordValueSchema(schema: z.core.$ZodType): z.core.$ZodType | undefined {
   const inner = unwrapSchema(schema)
   return inner instanceof z.ZodRecord ? inner.valueType : undefined
 }
@@ -49,7 +49,7 @@ export function getRecordValueSchema(schema: z.core.$ZodType): z.core.$ZodType |
 export function findSchemaAtPath(schema: z.core.$ZodType, path: SettingPath): z.core.$ZodType | undefined {
   const [key, ...rest] = path
   if (key === undefined) return schema
-  const next = getSchemaProperties(schema).get(String(key)) ?? getRecordValueSchema(schema) ?? listElement(schema)
+  const next = getSchemaProperties(schema).get(String(key)) ?? getZodRecordValueSchema(schema) ?? listElement(schema)
   return next === undefined ? undefined : findSchemaAtPath(next, rest)
 }
 
@@ -60,7 +60,7 @@ function listElement(schema: z.core.$ZodType): z.core.$ZodType | undefined {
 
 /** Every key that the schema knows, `*` for the key of a record: `listen.tls.certFile`, `origins.*.token`. */
 export function listSettingPaths(schema: z.core.$ZodType, path: readonly string[] = []): (readonly string[])[] {
-  const value = getRecordValueSchema(schema)
+  const value = getZodRecordValueSchema(schema)
   const children = value === undefined ? [...getSchemaProperties(schema)] : ([['*', value]] as const)
   return children.flatMap(([key, child]) => [[...path, key], ...listSettingPaths(child, [...path, key])])
 }

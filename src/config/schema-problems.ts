@@ -14,7 +14,7 @@ export interface ConfigProblem {
 type Issue = z.core.$ZodIssue
 
 /** Converts zod's issues, with one problem for each invalid key. */
-export function listConfigProblems(schema: z.core.$ZodType, issues: readonly Issue[]): ConfigProblem[] {
+export function zodIssuesToConfigProblems(schema: z.core.$ZodType, issues: readonly Issue[]): ConfigProblem[] {
   return issues.flatMap((issue) => describeIssue(schema, issue, []))
 }
 

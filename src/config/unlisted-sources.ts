@@ -1,7 +1,7 @@
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import { findProgramByAddress } from '../terraform/protocol/programs.ts'
 import {
-  isRepositoryName,
+  hasGitSourcePrefix,
   normalizeRepositoryPath,
   parseRepositoryModuleCall,
 } from '../terraform/protocol/repository-address.ts'
@@ -17,7 +17,7 @@ export function suggestOriginAndGitSettings({ origins, git }: Config, addresses:
   const includes = new Map(Object.entries(git).map(([host, { include }]) => [host, include]))
   let lacksRepository = false
   for (const address of addresses) {
-    if (isRepositoryName(address)) {
+    if (hasGitSourcePrefix(address)) {
       const repository = parseRepositoryModuleCall(address)?.address
       if (repository === undefined) continue
       const include = includes.get(repository.host) ?? []

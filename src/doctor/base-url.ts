@@ -1,12 +1,12 @@
 import { isJsonObject, type JsonObject } from '../base/json.ts'
-import { splitHostname } from '../terraform/protocol/hostname.ts'
+import { splitHostnameAndPort } from '../terraform/protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
-import type { AccessCheckInputs } from './access/access-checks.ts'
-import { detectAuthMode, trySignInWithToken } from './access/sign-in.ts'
+import type { DoctorAuthCheckInputs } from './access/auth-checks.ts'
+import { detectAuthMode, probeMirrorWithToken } from './access/token-probe.ts'
 import { type SampleCachedPackage, sampleCachedPackages } from './cached-package.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
-import { parseErrorResponse, parseProbeResponseJson, probeMirrorUrl } from './mirror-probe.ts'
+import { parseProbeErrorResponse, parseProbeResponseJson, probeMirrorUrl } from './mirror-probe.ts'
 import { type ProbeCredentials, type ProbeResponse, sendProbeRequest } from './probe-request.ts'
 
 /** Where to request metadata, and with which credentials. Like clients, we request archives without credentials. */
@@ -17,8 +17,8 @@ interface ProbeOptions {
 }
 
 /** Checks the metadata, an archive and service discovery as clients get them, possibly through a reverse proxy. */
-export async function checkBaseUrl(
-  inputs: AccessCheckInputs,
+export async function checkResponsesAtBaseUrl(
+  inputs: DoctorAuthCheckInputs,
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
@@ -36,7 +36,7 @@ export async function checkBaseUrl(
   const mode = (await detectAuthMode(baseUrl, signal)) ?? 'none'
   const token = given ?? routes.find(({ mirror, token }) => token && mirror.href === baseUrl.href)?.token
   const { login } =
-    token && mode !== 'none' ? await trySignInWithToken({ mirror: baseUrl, mode, token }, context, signal) : {}
+    token && mode !== 'none' ? await probeMirrorWithToken({ mirror: baseUrl, mode, token }, context, signal) : {}
   const needsToken = createFindingFactory('base URL: documents').skipped(
     'they require a valid token; pass --token-file FILE',
   )
@@ -112,7 +112,7 @@ async function findVisiblePackage(
     const { versions } = parseProbeResponseJson(response) ?? {}
     const isHidden = isJsonObject(versions)
       ? !(cached.version in versions)
-      : response.status === 404 && parseErrorResponse(response).code !== undefined
+      : response.status === 404 && parseProbeErrorResponse(response).code !== undefined
     if (!isHidden) return cached
   }
   return undefined
@@ -129,7 +129,7 @@ function getProviderUrl({ hostname, namespace, type }: ProviderAddress, { baseUr
 function requestedProvider({ config, providers, isOffline }: DoctorContext): ProviderAddress | undefined {
   if (isOffline || config.mode === 'sealed') return undefined
   const [first] = providers.map((text) => parseProviderAddressText(text))
-  return first !== undefined && splitHostname(first.hostname).port === undefined ? first : undefined
+  return first !== undefined && splitHostnameAndPort(first.hostname).port === undefined ? first : undefined
 }
 
 function findLinks({ archives }: JsonObject): ReadonlyMap<string, string> {
@@ -155,7 +155,7 @@ async function fetchMetadata(
   if (status !== 200) {
     return {
       finding: report.problem(
-        `${url.href} returned status ${status}: ${parseErrorResponse(response).text}`,
+        `${url.href} returned status ${status}: ${parseProbeErrorResponse(response).text}`,
         'See the logs of the mirror and the proxy.',
       ),
     }

@@ -1,7 +1,7 @@
 import { awaitUnlessAborted } from '../base/concurrency/await-unless-aborted.ts'
 import { isMirrorError } from '../base/errors.ts'
 import type { SharedBucketConfig } from '../config/shared-schema.ts'
-import { resolveBucketLocation } from '../server/startup/bucket-location.ts'
+import { loadS3ConnectionSettings } from '../server/startup/s3-connection-settings.ts'
 import { probeBucket } from '../server/store/bucket/bucket-probe.ts'
 import { FleetKeyring } from '../server/store/bucket/fleet-keys.ts'
 import { openS3Bucket } from '../server/store/bucket/s3-bucket.ts'
@@ -17,7 +17,7 @@ export async function checkBucketAccess(
   const report = createFindingFactory('bucket')
   if (isOffline) return [report.skipped('not checked, because of --offline')]
   try {
-    using bucket = openS3Bucket(await resolveBucketLocation(shared, config.upstream, env))
+    using bucket = openS3Bucket(await loadS3ConnectionSettings(shared, config.upstream, env))
     await awaitUnlessAborted(probeBucket(bucket, new FleetKeyring(shared.key), { join: false }), signal)
     return [report.ok(`${bucket.name}: permissions, conditional writes and the key are correct`)]
   } catch (error) {

@@ -5,7 +5,7 @@ import { tryDecodeTextFile } from '../base/files/text-file.ts'
 import { parseCliConfig } from '../terraform/hcl/cli-config.ts'
 import { FileFault } from '../terraform/hcl/file-fault.ts'
 import { TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
-import { checkClientCredentials, findRoutesToMirror } from './access/client-credentials.ts'
+import { checkCliConfigCredentials, findMirrorRoutesInCliConfig } from './access/client-credentials.ts'
 import { stripUrlCredentials } from './access/url-credentials.ts'
 import type { LoadedCliConfigFile } from './cli-config-file.ts'
 import { checkCliConfigDirectories } from './client-directories.ts'
@@ -38,7 +38,7 @@ export async function checkCliConfigFile(
     ...(await checkCliConfigDirectories(cliConfig)),
     ...installation.findings,
     ...hosts.findings,
-    ...checkClientCredentials(cliConfig),
+    ...checkCliConfigCredentials(cliConfig),
   ]
   const noMirrorProblem = report.problem(
     `${path} does not point to a mirror`,
@@ -94,7 +94,7 @@ export async function loadCliConfigFile(
 /** Warns if other users can read a file that contains a token. */
 async function checkPermissions(cliConfig: LoadedCliConfigFile): Promise<DoctorFinding[]> {
   const { settings, absolutePath: file } = cliConfig
-  const isInUrl = findRoutesToMirror(cliConfig).some(({ token, location }) => token?.source === location)
+  const isInUrl = findMirrorRoutesInCliConfig(cliConfig).some(({ token, location }) => token?.source === location)
   const { mode } = await stat(file)
   if ((mode & 0o077) === 0 || !(isInUrl || settings.credentials.some(({ token }) => token))) return []
   return [report.warning(`${file} contains a token, and other users can read it`, `chmod 0600 ${file}`)]

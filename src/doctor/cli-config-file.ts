@@ -15,7 +15,7 @@ export interface LoadedCliConfigFile {
   readonly context: DoctorContext
 }
 
-export interface CliConfigFindings {
+export interface CliConfigCheckResult {
   readonly findings: readonly DoctorFinding[]
   /** The base URLs of the mirrors that the file points to. */
   readonly mirrors: readonly URL[]

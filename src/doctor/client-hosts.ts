@@ -1,13 +1,13 @@
 import { parseOrUndefined } from '../base/errors.ts'
 import type { HostBlock } from '../terraform/hcl/cli-config.ts'
 import { displayHostname, parseHostname } from '../terraform/protocol/hostname.ts'
-import type { CliConfigFindings, LoadedCliConfigFile } from './cli-config-file.ts'
+import type { CliConfigCheckResult, LoadedCliConfigFile } from './cli-config-file.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 const report = createFindingFactory('client file')
 const SERVICES = { 'providers.v1': 'providers', 'modules.v1': 'modules' } as const
 
-export function checkHostBlocks(file: LoadedCliConfigFile): CliConfigFindings {
+export function checkHostBlocks(file: LoadedCliConfigFile): CliConfigCheckResult {
   const results = file.settings.hosts.map((block) => checkHostBlock(block, file))
   return {
     findings: results.flatMap(({ findings }) => findings),
@@ -18,7 +18,7 @@ export function checkHostBlocks(file: LoadedCliConfigFile): CliConfigFindings {
 function checkHostBlock(
   { label, line, services }: HostBlock,
   { formatLocation }: LoadedCliConfigFile,
-): CliConfigFindings {
+): CliConfigCheckResult {
   const where = formatLocation(line)
   const host = parseOrUndefined(() => parseHostname(label))
   if (host === undefined) {

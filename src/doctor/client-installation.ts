@@ -5,15 +5,15 @@ import {
   InstallationMethodMatcher,
   parseInstallationPattern,
   removeRedundantPatterns,
-} from '../terraform/hcl/provider-patterns.ts'
+} from '../terraform/hcl/installation-patterns.ts'
 import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.ts'
-import type { CliConfigFindings, LoadedCliConfigFile } from './cli-config-file.ts'
+import type { CliConfigCheckResult, LoadedCliConfigFile } from './cli-config-file.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
 const report = createFindingFactory('client file')
 
 /** Checks `provider_installation` against the rules that clients apply silently. */
-export function checkProviderInstallationBlock(file: LoadedCliConfigFile): CliConfigFindings {
+export function checkProviderInstallationBlock(file: LoadedCliConfigFile): CliConfigCheckResult {
   const [installation, second] = file.settings.installations
   if (installation === undefined) return { findings: [], mirrors: [] }
   const findings: DoctorFinding[] = []
@@ -39,7 +39,7 @@ export function checkProviderInstallationBlock(file: LoadedCliConfigFile): CliCo
   return { findings, mirrors: results.flatMap((each) => each.mirrors) }
 }
 
-function checkMirrorUrl({ text, line }: StringWithLine, { formatLocation }: LoadedCliConfigFile): CliConfigFindings {
+function checkMirrorUrl({ text, line }: StringWithLine, { formatLocation }: LoadedCliConfigFile): CliConfigCheckResult {
   const where = formatLocation(line)
   const problem = (fault: string, remedy: string) => ({
     findings: [report.problem(`${where}: ${fault}`, remedy)],

@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import { pluralize } from '../base/plural.ts'
-import { addMirrorOptions, chooseMirror } from '../client/commands/mirror-options.ts'
+import { addMirrorConnectionFlags, chooseMirror } from '../client/commands/mirror-options.ts'
 import { parseBaseUrl } from '../command-line/base-url.ts'
 import { usageError } from '../command-line/command-error.ts'
-import { addConfigOptions, type ConfigFileOptions } from '../command-line/config-options.ts'
+import { addConfigCliOptions, type ConfigCliOptions } from '../command-line/config-options.ts'
 import { print, printJson } from '../command-line/terminal/output.ts'
 import { collectRepeatedOption } from '../command-line/text-files.ts'
 import type { DoctorFinding } from './finding.ts'
@@ -21,7 +21,7 @@ Exit codes:
   0 no problems, possibly warnings   1 problems found   2 usage error
 `
 
-interface Options extends ConfigFileOptions {
+interface Options extends ConfigCliOptions {
   readonly clientConfig?: string
   readonly tokenFile?: string
   readonly baseUrl?: string
@@ -35,8 +35,8 @@ interface Options extends ConfigFileOptions {
  * renew a login.
  */
 export function addDoctorCommand(program: Command): void {
-  const command = addConfigOptions(program.command('doctor'))
-  addMirrorOptions(command, 'show what the holder of this token or JWT would see; default: TERRAMIRROR_TOKEN')
+  const command = addConfigCliOptions(program.command('doctor'))
+  addMirrorConnectionFlags(command, 'show what the holder of this token or JWT would see; default: TERRAMIRROR_TOKEN')
     .description('diagnose a mirror or a client, and suggest fixes')
     .option('--client-config <file>', 'also check this Terraform or OpenTofu CLI configuration, such as ~/.terraformrc')
     .option('--base-url <url>', 'the URL that clients use, which may be a reverse proxy; default: publicUrl')

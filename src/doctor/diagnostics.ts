@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { access } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fallbackIfMissing } from '../base/files/storage-error.ts'
+import { fallbackIfFileMissing } from '../base/files/storage-error.ts'
 import { silentLog } from '../base/log.ts'
 import type { MirrorChoice } from '../client/commands/mirror-options.ts'
 import { CommandError } from '../command-line/command-error.ts'
@@ -9,12 +9,12 @@ import { listConfigFiles } from '../config/config-file.ts'
 import type { LoadConfigOptions } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
 import { asCanonicalProviderAddress } from '../terraform/protocol/provider-address.ts'
-import { createAccessChecks } from './access/access-checks.ts'
-import { findRoutesToMirror } from './access/client-credentials.ts'
+import { createDoctorAuthChecks } from './access/auth-checks.ts'
+import { findMirrorRoutesInCliConfig } from './access/client-credentials.ts'
 import { readTokenFromFileOrEnv } from './access/client-token.ts'
 import { redactUrlsInFinding } from './access/url-credentials.ts'
 import { checkAdminListener } from './admin-listener.ts'
-import { checkBaseUrl, findClientFacingUrl } from './base-url.ts'
+import { checkResponsesAtBaseUrl, findClientFacingUrl } from './base-url.ts'
 import { checkConfiguredCertificate } from './certificate.ts'
 import { type DoctorCheck, runDoctorChecks } from './check.ts'
 import { checkCliConfigFile, loadCliConfigFile } from './cli-config-check.ts'
@@ -23,9 +23,9 @@ import { checkDataAndStateDirectories } from './directories.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { checkMirrorUsedByExec } from './exec-mirror.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
-import { checkGitClient } from './git-client.ts'
+import { checkGitVersionAndConfig } from './git-client.ts'
 import { checkDataDirLock, readDataDirLockState } from './lock.ts'
-import { createOriginChecks } from './origins.ts'
+import { createDoctorOriginChecks } from './origins.ts'
 import { findOwnerIfUnreadable } from './other-user.ts'
 import { checkParentMirror } from './parent.ts'
 import { checkUpstreamProxy } from './proxy.ts'
@@ -89,7 +89,7 @@ async function isOnlyExecHere(options: DiagnosticsOptions): Promise<boolean> {
   if (config === undefined) return true
   // Many projects have a directory named `data`. One that this user cannot open may be a mirror's.
   return (
-    (await fallbackIfMissing(access(join(config.dataDir, 'format')), 'missing').catch(() => 'closed')) === 'missing'
+    (await fallbackIfFileMissing(access(join(config.dataDir, 'format')), 'missing').catch(() => 'closed')) === 'missing'
   )
 }
 
@@ -143,9 +143,9 @@ async function diagnoseMirror(options: DiagnosticsOptions): Promise<readonly Doc
     { name: 'proxy', run: (signal) => checkUpstreamProxy(context, signal) },
     ...(Object.keys(config.git).length === 0
       ? []
-      : [{ name: 'git', run: (signal: AbortSignal) => checkGitClient(context, signal) }]),
+      : [{ name: 'git', run: (signal: AbortSignal) => checkGitVersionAndConfig(context, signal) }]),
     ...createBucketChecks(context),
-    ...createOriginChecks(context),
+    ...createDoctorOriginChecks(context),
     ...(config.parent ? [{ name: 'parent', run: (signal: AbortSignal) => checkParentMirror(context, signal) }] : []),
     ...clientChecks,
   ]
@@ -165,13 +165,13 @@ async function createClientChecks(options: DiagnosticsOptions, context: DoctorCo
   const client = clientFile === undefined ? undefined : await loadCliConfigFile(clientFile, cwd, context)
   const inputs = {
     given: token && 'value' in token ? token : undefined,
-    routes: client && 'settings' in client ? findRoutesToMirror(client) : [],
+    routes: client && 'settings' in client ? findMirrorRoutesInCliConfig(client) : [],
     clientUrl: findClientFacingUrl(context),
   }
   return [
-    { name: 'base URL', run: (signal) => checkBaseUrl(inputs, context, signal) },
+    { name: 'base URL', run: (signal) => checkResponsesAtBaseUrl(inputs, context, signal) },
     { name: 'client file', run: async (signal) => (client ? checkCliConfigFile(client, signal) : []) },
-    ...createAccessChecks(inputs, context),
+    ...createDoctorAuthChecks(inputs, context),
     { name: 'token', run: async () => (token && 'verdict' in token ? [token] : []) },
   ]
 }

@@ -3,7 +3,7 @@ import { access, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
-import { DATA_DIRECTORY_FORMAT } from '../server/store/disk/data-directory.ts'
+import { DATA_FORMAT_VERSION } from '../server/store/disk/data-directory.ts'
 import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../server/store/disk/file-systems.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
@@ -76,15 +76,15 @@ async function nearestDirectory(path: string): Promise<{ found: string; exists: 
 
 async function checkFormat(dataDir: string): Promise<DoctorFinding | undefined> {
   const text = await readFile(join(dataDir, 'format'), 'utf8').catch(() => undefined)
-  if (text === undefined || text.trim() === String(DATA_DIRECTORY_FORMAT)) return undefined
+  if (text === undefined || text.trim() === String(DATA_FORMAT_VERSION)) return undefined
   const isNumber = /^\d+\s*$/.test(text)
   const found = isNumber ? `format ${text.trim()}` : `a "format" file that contains no number`
   const remedy = isNumber
     ? 'Use the version of the mirror that wrote it'
-    : `Restore the file (its content is ${DATA_DIRECTORY_FORMAT})`
+    : `Restore the file (its content is ${DATA_FORMAT_VERSION})`
   const report = createFindingFactory('data folder')
   return report.problem(
-    `${dataDir} has ${found}, and this version reads format ${DATA_DIRECTORY_FORMAT}`,
+    `${dataDir} has ${found}, and this version reads format ${DATA_FORMAT_VERSION}`,
     `${remedy}, or choose another dataDir.`,
   )
 }

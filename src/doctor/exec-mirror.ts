@@ -1,5 +1,5 @@
 import { getErrorMessage, isMirrorError, type MirrorError } from '../base/errors.ts'
-import { type MirrorChoice, openChosenMirror } from '../client/commands/mirror-options.ts'
+import { connectToChosenMirror, type MirrorChoice } from '../client/commands/mirror-options.ts'
 import type { ConnectedMirror } from '../client/mirror-connection.ts'
 import { stripUrlCredentials } from './access/url-credentials.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
@@ -24,7 +24,7 @@ export async function checkMirrorUsedByExec(
       createFindingFactory('credentials').warning(redact(text), 'Check that the caller is the intended one.'),
     )
   try {
-    using mirror = await openChosenMirror(choice, warn)
+    using mirror = await connectToChosenMirror(choice, warn)
     const found = [
       report.ok(`exec would use ${name}, which responds`),
       ...(choice.kind === 'team' ? describeConnection(mirror, choice.url) : []),

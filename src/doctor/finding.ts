@@ -1,11 +1,11 @@
 /** `warning`: works, but should be improved. `skipped`: could not or should not be checked. */
-export type FindingStatus = 'ok' | 'warning' | 'problem' | 'skipped'
+export type DoctorFindingStatus = 'ok' | 'warning' | 'problem' | 'skipped'
 
 /** One line of a check's result. It never contains a secret. */
 export interface DoctorFinding {
   /** What was checked, e.g. `data folder`, `origin registry.acme.example`. */
   readonly check: string
-  readonly verdict: FindingStatus
+  readonly verdict: DoctorFindingStatus
   /** What is right, or what is wrong and why. */
   readonly text: string
   /** What to do about it; given with every warning and problem. */

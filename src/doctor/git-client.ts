@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
-import { getTrustDirectory } from '../base/tls/tls-identity.ts'
+import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
 import { checksOutLfsFiles, LIST_LFS_FILTERS_ARGS } from '../terraform/protocol/git-lfs.ts'
 import { listGitUrlPrefixes } from '../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../terraform/protocol/git-version.ts'
@@ -19,7 +19,10 @@ const SAMPLE_REPOSITORY = 'owner/name.git'
 type Git = (...args: string[]) => Promise<string>
 
 /** Checks that git is installed, and that git on this machine fetches the served repositories from the mirror. */
-export async function checkGitClient(context: DoctorContext, signal: AbortSignal): Promise<readonly DoctorFinding[]> {
+export async function checkGitVersionAndConfig(
+  context: DoctorContext,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> {
   const { config, baseUrl, env } = context
   const git = async (...args: string[]): Promise<string> =>
     (await promisify(execFile)('git', args, { env, signal })).stdout.trim()

@@ -1,9 +1,9 @@
 import { tmpdir } from 'node:os'
 import { isMirrorError } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
-import { openOriginDirectory } from '../server/in-house/origin.ts'
-import { checkProviderRelease, findBrokenModuleLinks } from '../server/in-house/release-check.ts'
-import type { InHouseModuleRelease, OriginFileProblem } from '../server/in-house/releases.ts'
+import { openInHouseDirectory } from '../server/in-house/origin.ts'
+import { findBrokenModuleSymlinks, findProviderReleaseProblems } from '../server/in-house/release-check.ts'
+import type { InHouseFileProblem, InHouseModuleRelease } from '../server/in-house/releases.ts'
 import { getModuleSizeLimits } from '../server/startup/origin-upstreams.ts'
 import { DiskTempWorkspaceFactory } from '../server/store/disk/workspaces.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
@@ -11,7 +11,7 @@ import { formatItemAddress, type ItemAddress } from '../terraform/protocol/item-
 import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
 
-type OpenedDirectory = Awaited<ReturnType<typeof openOriginDirectory>>
+type OpenedDirectory = Awaited<ReturnType<typeof openInHouseDirectory>>
 
 /** Reads an in-house origin's directory as the mirror does, and verifies as many releases as time allows. */
 export async function checkInHouseOrigin(
@@ -21,7 +21,7 @@ export async function checkInHouseOrigin(
 ): Promise<DoctorFinding[]> {
   const report = createFindingFactory(`origin ${hostname}`)
   const findings: DoctorFinding[] = []
-  const addProblem = ({ path, level, text, remedy }: OriginFileProblem): void =>
+  const addProblem = ({ path, level, text, remedy }: InHouseFileProblem): void =>
     void findings.push((level === 'rejected' ? report.problem : report.warning)(`${path} ${text}`, remedy))
   const parts = {
     config,
@@ -33,7 +33,7 @@ export async function checkInHouseOrigin(
   const root = config.origins[hostname]?.filesystem
   const counts = { provider: 0, module: 0 }
   try {
-    const directory = await openOriginDirectory(hostname, parts)
+    const directory = await openInHouseDirectory(hostname, parts)
     findings.push(...checkOriginKeys(directory, report))
     for (const item of await directory.scan(signal)) {
       for (const check of await listReleaseChecks(directory, item, signal)) {
@@ -61,7 +61,7 @@ async function listReleaseChecks({ store, rules }: OpenedDirectory, item: ItemAd
   if (item.kind === 'provider') {
     return (await store.providers(item.address))
       .filter(({ packages }) => packages.length > 0 && rules.keys?.length !== 0)
-      .map((release) => () => checkProviderRelease(release, rules))
+      .map((release) => () => findProviderReleaseProblems(release, rules))
   }
   return (await store.modules(item.address))
     .filter(({ isComplete }) => isComplete)
@@ -91,10 +91,10 @@ async function checkModule(
   name: string,
   release: InHouseModuleRelease,
   signal: AbortSignal,
-): Promise<OriginFileProblem[]> {
+): Promise<InHouseFileProblem[]> {
   try {
     await using tree = await release.open(signal)
-    return findBrokenModuleLinks(name, tree)
+    return findBrokenModuleSymlinks(name, tree)
   } catch (error) {
     if (!isMirrorError(error) || !error.is('MODULE_INVALID')) throw error
     const remedy = "Replace it with the module's directory, or with a zip or tar.gz of it."

@@ -1,9 +1,9 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/directory-lock.ts'
+import { LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/data-directory-lock.ts'
 import {
   createLockHolder,
-  isCopiedLock,
+  isLockFromCopiedDirectory,
   isLockHolderAlive,
   isLockHolderLocal,
   parseLockHolder,
@@ -26,7 +26,7 @@ export async function readDataDirLockState(dataDir: string): Promise<DataDirLock
   if (holder === undefined) return { kind: 'stale', holder: `an unknown process (${file} is damaged)` }
   const name = `process ${holder.pid} on ${holder.hostname}, since ${holder.since}`
   const thisProcess = await createLockHolder('', dataDir)
-  if (isLockHolderLocal(holder, thisProcess) && !isCopiedLock(holder, thisProcess))
+  if (isLockHolderLocal(holder, thisProcess) && !isLockFromCopiedDirectory(holder, thisProcess))
     return { kind: (await isLockHolderAlive(holder, thisProcess)) ? 'running' : 'stale', holder: name }
   return { kind: Date.now() - stats.mtimeMs > LOCK_HEARTBEAT_TIMEOUT_MS ? 'stale' : 'elsewhere', holder: name }
 }

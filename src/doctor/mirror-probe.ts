@@ -7,7 +7,7 @@ import { getErrnoCode } from '../base/files/storage-error.ts'
 import { type JsonObject, parseJsonObject } from '../base/json.ts'
 import { parseCertificates } from '../base/net/ca-certificates.ts'
 import { getUnbracketedHostname } from '../base/net/host-port.ts'
-import { getTrustDirectory } from '../base/tls/tls-identity.ts'
+import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
 import { stripUrlCredentials, toBasicAuthHeader } from './access/url-credentials.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
@@ -67,11 +67,11 @@ async function requestHealth(url: URL, context: DoctorContext, signal: AbortSign
  * those paths then identifies the mirror.
  */
 async function isBehindGateway(health: ProbeResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
-  if (health.status !== 404 || parseErrorResponse(health).code !== undefined) return false
+  if (health.status !== 404 || parseProbeErrorResponse(health).code !== undefined) return false
   const response = await sendProbeRequest(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
   return (
     response !== undefined &&
-    ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(parseErrorResponse(response).code ?? '')
+    ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(parseProbeErrorResponse(response).code ?? '')
   )
 }
 
@@ -156,13 +156,13 @@ function describeResponse(
       'Point clients directly to that address, or remove the redirect from the proxy.',
     )
   }
-  if (headers['x-request-id'] !== undefined && parseErrorResponse(response).code === 'ROUTE_NOT_FOUND') {
+  if (headers['x-request-id'] !== undefined && parseProbeErrorResponse(response).code === 'ROUTE_NOT_FOUND') {
     return report.problem(
       `the mirror receives ${pathname} as part of each path, and returns 404`,
       `Configure the proxy to remove ${pathname} before it forwards a request.`,
     )
   }
-  if (parseErrorResponse(response).code === 'UNAUTHORIZED') {
+  if (parseProbeErrorResponse(response).code === 'UNAUTHORIZED') {
     return report.problem(
       `${href} is the mirror's admin port`,
       'Use its port for clients (listen.port, 8443 by default).',
@@ -197,7 +197,7 @@ export function parseProbeResponseJson(response: ProbeResponse): JsonObject | un
 }
 
 /** `code` is set only if the error response comes from the mirror. */
-export function parseErrorResponse(response: ProbeResponse): { code: string | undefined; text: string } {
+export function parseProbeErrorResponse(response: ProbeResponse): { code: string | undefined; text: string } {
   const { code, error } = parseProbeResponseJson(response) ?? {}
   return {
     code: typeof code === 'string' && /^[A-Z_]+$/.test(code) ? code : undefined,

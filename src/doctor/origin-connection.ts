@@ -13,7 +13,7 @@ import { createSsrfSafeDialer, type TcpDialer } from '../server/upstream/git/dia
 import { createTlsTrustStore, type TlsTrustStore } from '../server/upstream/tls-trust-store.ts'
 import { lacksSecureRenegotiation } from '../server/upstream/upstream-errors.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
-import { splitHostname } from '../terraform/protocol/hostname.ts'
+import { splitHostnameAndPort } from '../terraform/protocol/hostname.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
 
@@ -114,7 +114,7 @@ async function findDnsProblem(
   report: FindingFactory,
 ): Promise<DoctorFinding | undefined> {
   if (settings.address !== undefined) return undefined
-  const { host } = splitHostname(hostname)
+  const { host } = splitHostnameAndPort(hostname)
   try {
     for (const { address } of await lookup(host, { all: true })) {
       const denial = findBlockedAddressError(host, address, settings.allowPrivateAddresses)
@@ -173,7 +173,7 @@ async function handshake(
   socket: Socket,
   { hostname, roots, signal }: { hostname: Hostname; roots: TlsTrustStore; signal: AbortSignal },
 ): Promise<HandshakeResult> {
-  const { host } = splitHostname(hostname)
+  const { host } = splitHostnameAndPort(hostname)
   const secureContext = roots.find(`${host}:443`)
   const { promise, resolve } = Promise.withResolvers<HandshakeResult>()
   const secure = connectTls({

@@ -23,7 +23,7 @@ const WELL_KNOWN_PROVIDERS: Readonly<Record<string, string>> = {
 }
 
 /** The checks of all origins except wildcards, and of the local clock against their clocks. */
-export function createOriginChecks(context: DoctorContext): readonly DoctorCheck[] {
+export function createDoctorOriginChecks(context: DoctorContext): readonly DoctorCheck[] {
   const named = Object.entries(context.config.origins)
     .filter(([key]) => !key.startsWith('*.'))
     .map(([key, settings]) => ({ hostname: parseHostname(key), settings }))
@@ -155,7 +155,7 @@ export function openDoctorUpstreams({ config, log, now }: DoctorContext): Promis
       received: () => undefined,
       retried: () => undefined,
     },
-    states: new OriginHealthTracker({
+    originHealth: new OriginHealthTracker({
       origins: config.origins,
       findOriginKey: (host) => matchConfiguredOrigin(keys, host),
       now: clock,

@@ -1,6 +1,6 @@
 import { isMirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
-import { CLIENT_PROFILE_PATH, ClientProfile } from '../terraform/protocol/client-profile.ts'
+import { CallerAccessProfile, CLIENT_PROFILE_PATH } from '../terraform/protocol/client-profile.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
@@ -19,7 +19,7 @@ export async function checkParentMirror(context: DoctorContext, signal: AbortSig
     if (!isMirrorError(error)) throw error
     return [report.problem(error.message, 'Check parent.url, parent.caFile and parent.tokenFile.')]
   }
-  const { data: profile } = ClientProfile.safeParse(parseJsonObject(body))
+  const { data: profile } = CallerAccessProfile.safeParse(parseJsonObject(body))
   if (profile === undefined) return [report.problem(`${parent?.url} is not a Terramirror`, 'Check parent.url.')]
   const findings = [report.ok(`${parent?.url} serves this sidecar${profile.identity ? ` as ${profile.identity}` : ''}`)]
   if (profile.ignoresToken) {

@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
 import { urlToHttpOptions } from 'node:url'
 import { readCertificates } from '../base/net/ca-certificates.ts'
-import { createHttpAgent, readResponseBody, selectProxy, sendHttpRequest } from '../base/net/http-transport.ts'
-import { getTrustDirectory } from '../base/tls/tls-identity.ts'
-import { PROBE_HEADER } from '../terraform/protocol/probe.ts'
+import { createHttpAgent, getProxyEnvForUrl, readResponseBody, sendHttpRequest } from '../base/net/http-transport.ts'
+import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../terraform/protocol/diagnostic-request.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { readGoRootCertificates } from './go-roots.ts'
 
@@ -57,14 +57,14 @@ export async function sendProbeRequest(
   const headers = {
     'user-agent': 'Terraform/1.11.4',
     'accept-encoding': 'gzip',
-    [PROBE_HEADER]: '1',
+    [DIAGNOSTIC_REQUEST_HEADER]: '1',
     ...options.headers,
     ...(login && { authorization: login.authorization }),
   }
   const request = { method, headers, signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]) }
   const tls = { ca: login?.roots, allowPartialTrustChain: true, rejectUnauthorized: login !== undefined }
   const sendThroughProxy = async () =>
-    isSecure && selectProxy(url)
+    isSecure && getProxyEnvForUrl(url)
       ? await sendHttpRequest(url, {
           ...request,
           agent: createHttpAgent(url, { ...tls, keepAlive: false }),

@@ -2,7 +2,7 @@ import { createServer } from 'node:net'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { toBindAddress, toLocalConnectAddress } from '../config/address-schemas.ts'
 import type { Config } from '../config/schema.ts'
-import { findHealthProblem } from '../server/startup/health-check.ts'
+import { findLocalMirrorHealthProblem } from '../server/startup/health-check.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 import { isHealthyResponse } from './mirror-probe.ts'
@@ -19,7 +19,7 @@ export async function checkPublicListener(
   if (port === 0) return [report.ok('listen.port is 0: the system chooses a free port')]
   if (otherUser !== undefined) return [await checkWithoutFileAccess(config, otherUser, signal)]
   if (!isRunning) return [await checkPortAvailable({ check: 'listener', key: 'listen', host, port })]
-  const problem = await findHealthProblem(config)
+  const problem = await findLocalMirrorHealthProblem(config)
   if (problem === undefined) return [report.ok(`the mirror responds on ${host} port ${port}`)]
   const remedy = 'If the configuration has changed since the start, restart the mirror. Otherwise see its log.'
   return [report.problem(`the mirror is running, but ${problem}`, remedy)]

@@ -17,7 +17,7 @@ import {
   statSeedFile,
 } from '../server/store/disk/seed-files.ts'
 import { invalidExportError } from '../server/store/export-entry.ts'
-import { findSignatureFiles, readSignatureFiles } from '../terraform/verify/signature-files.ts'
+import { findExportSignatureFiles, readExportSignatureFiles } from '../terraform/verify/signature-files.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createFindingFactory, type DoctorFinding } from './finding.ts'
 
@@ -94,7 +94,8 @@ async function inspect(seed: string, record: SeedImportRecord, { config, now }: 
       const read = () => readSeedFile(file, signal)
       if (await findImportedSeedFile(record, file, read)) continue
       newPaths.push(path)
-      const signature = config.trustedExportKeys && (await readSignatureFiles(await findSignatureFiles(path)))
+      const signature =
+        config.trustedExportKeys && (await readExportSignatureFiles(await findExportSignatureFiles(path)))
       const verify = await prepareExportVerification(config, { layout: 'export', signature }, now())
       await verify?.(read)
       for await (const address of readAddresses(read())) addresses.add(address)

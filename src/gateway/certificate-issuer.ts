@@ -5,11 +5,11 @@ import {
 } from '../base/tls/certificate-authority.ts'
 import { isNamePermittedByCa } from '../base/tls/certificate-names.ts'
 import { CERTIFICATE_RENEWAL_WINDOW_MS, issueServerCertificate } from '../base/tls/server-certificate.ts'
-import type { ClusterSnapshot } from './kubernetes/cluster.ts'
+import type { KubeClusterSnapshot } from './kubernetes/cluster.ts'
 import { decodeSecretValue, getNamespacedName, type SecretOrConfigMap } from './kubernetes/objects.ts'
 import type { KubeWriteRequest } from './kubernetes/write-queue.ts'
 import { type ListenerCertificate, parseListenerCertificate } from './listener-certificate.ts'
-import type { GatewaySettings } from './settings.ts'
+import type { GatewayControllerSettings } from './settings.ts'
 
 const REPLACE_CA_REMEDY = 'Remove the data of that Secret to get a new CA, which all clients must then trust'
 
@@ -21,18 +21,18 @@ export type CertificatesByHostname = ReadonlyMap<string, ListenerCertificate | s
  * replica keeps its own server certificates in memory, and replaces them every 30 days.
  */
 export class ListenerCertificateIssuer {
-  readonly #settings: GatewaySettings
+  readonly #settings: GatewayControllerSettings
   #issued: { secret: SecretOrConfigMap; at: number; certificates: CertificatesByHostname } | undefined
   /** Kept until the Secret is filled, so that the write queue recognizes a repeated write. */
   #newCa: Record<string, string> | undefined
 
-  constructor(settings: GatewaySettings) {
+  constructor(settings: GatewayControllerSettings) {
     this.#settings = settings
   }
 
   /** Returns certificates for the hostnames, and the write that creates the CA if there is none yet. */
   async update(
-    cluster: Pick<ClusterSnapshot, 'findData'>,
+    cluster: Pick<KubeClusterSnapshot, 'findSecretOrConfigMap'>,
     hostnames: readonly string[],
     now: Date,
   ): Promise<{ certificates: CertificatesByHostname; writes: KubeWriteRequest[] }> {
@@ -42,7 +42,7 @@ export class ListenerCertificateIssuer {
     })
     if (hostnames.length === 0) return { certificates: new Map(), writes: [] }
     const { namespace, authoritySecret, certificateDomains } = this.#settings
-    const secret = cluster.findData('Secret', namespace, authoritySecret)
+    const secret = cluster.findSecretOrConfigMap('Secret', namespace, authoritySecret)
     if (typeof secret === 'string') return failAll(secret)
     if (secret.data !== undefined) return { certificates: await this.#issueAll(secret, hostnames, now), writes: [] }
     if (certificateDomains.length === 0) return failAll('Start the gateway with --certificate-domain for this hostname')

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import type { GatewayOptions } from './gateway.ts'
+import type { RunGatewayOptions } from './gateway.ts'
 
 const POD_LABEL = 'app.kubernetes.io/name=terramirror-gateway'
 const DNS_NAME = /^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$/
@@ -10,7 +10,7 @@ Examples:
   terramirror gateway --service-type LoadBalancer --watch-namespace ci
 `
 
-interface Options extends Omit<GatewayOptions, 'watchNamespaces' | 'podLabels' | 'certificateDomains'> {
+interface Options extends Omit<RunGatewayOptions, 'watchNamespaces' | 'podLabels' | 'certificateDomains'> {
   readonly watchNamespace?: string[]
   readonly podLabel?: string[]
   readonly certificateDomain?: string[]

@@ -3,13 +3,13 @@ import type { Log } from '../base/log.ts'
 import { ListenerCertificateIssuer } from './certificate-issuer.ts'
 import type { GatewayDataPlane } from './data-plane/data-plane.ts'
 import type { KubeApiClient } from './kubernetes/api-client.ts'
-import { type ClusterSnapshot, readClusterSnapshot } from './kubernetes/cluster.ts'
+import { type KubeClusterSnapshot, readKubeClusterSnapshot } from './kubernetes/cluster.ts'
 import { KubeWatchCache } from './kubernetes/watch-cache.ts'
 import { KubeWriteQueue } from './kubernetes/write-queue.ts'
 import { listHostnamesNeedingCertificates } from './reconcile/certificates.ts'
 import { listManagedGateways } from './reconcile/gateway-classes.ts'
-import { type ReconcilePlan, reconcileGateways } from './reconcile/reconcile.ts'
-import type { GatewaySettings } from './settings.ts'
+import { planGatewayReconciliation, type ReconcilePlan } from './reconcile/reconcile.ts'
+import type { GatewayControllerSettings } from './settings.ts'
 
 /**
  * The pause after reconciling is a multiple of its duration, so that requests get most of the time in a busy cluster.
@@ -20,7 +20,7 @@ const MAX_PAUSE_MS = 1_000
 
 /** The controller closes none of these. */
 export interface GatewayControllerParts {
-  readonly settings: GatewaySettings
+  readonly settings: GatewayControllerSettings
   readonly client: KubeApiClient
   readonly dataPlane: GatewayDataPlane
   readonly log: Log
@@ -74,7 +74,7 @@ export class GatewayController implements AsyncDisposable {
 
   async #reconcileOnce(): Promise<void> {
     const { settings, dataPlane, log } = this.#parts
-    const read = await this.#watchCache.read((reader) => this.#plan(readClusterSnapshot(reader, settings)))
+    const read = await this.#watchCache.read((reader) => this.#plan(readKubeClusterSnapshot(reader, settings)))
     if (read !== undefined) await dataPlane.apply(read.result.table)
     // With an outdated view, this replica would undo the work of the other one.
     this.#writeQueue.replace(read === undefined || read.isStale ? [] : read.result.writes)
@@ -87,13 +87,13 @@ export class GatewayController implements AsyncDisposable {
     this.isReady = true
   }
 
-  async #plan(cluster: ClusterSnapshot): Promise<ReconcilePlan & Pick<ClusterSnapshot, 'missingCrds'>> {
+  async #plan(cluster: KubeClusterSnapshot): Promise<ReconcilePlan & Pick<KubeClusterSnapshot, 'missingCrds'>> {
     const { settings } = this.#parts
     const date = new Date()
     const hostnames = listHostnamesNeedingCertificates(listManagedGateways(cluster, settings.controllerName))
     const generated = await this.#certificateIssuer.update(cluster, hostnames, date)
     const now = date.toISOString().replace(/\.\d+/, '')
-    const { table, writes } = reconcileGateways({ cluster, settings, generated: generated.certificates, now })
+    const { table, writes } = planGatewayReconciliation({ cluster, settings, generated: generated.certificates, now })
     return { table, writes: [...generated.writes, ...writes], missingCrds: cluster.missingCrds }
   }
 }

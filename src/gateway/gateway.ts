@@ -6,12 +6,12 @@ import { GatewayController } from './controller.ts'
 import { GatewayDataPlane } from './data-plane/data-plane.ts'
 import { KubeApiClient } from './kubernetes/api-client.ts'
 import { loadKubeConnectionConfig } from './kubernetes/connection-config.ts'
-import type { GatewaySettings } from './settings.ts'
+import type { GatewayControllerSettings } from './settings.ts'
 
 /** Running downloads get this long when the gateway stops. */
 const STOP_GRACE_MS = 30_000
 
-export interface GatewayOptions extends Omit<GatewaySettings, 'namespace'> {
+export interface RunGatewayOptions extends Omit<GatewayControllerSettings, 'namespace'> {
   readonly namespace?: string
   readonly kubeconfig?: string
   readonly listenAddress?: string
@@ -23,7 +23,7 @@ export interface GatewayOptions extends Omit<GatewaySettings, 'namespace'> {
  * Runs the gateway until `stopped` resolves and the running requests have ended.
  * @throws MirrorError `CONFIGURATION` without credentials for a cluster, or if the health port cannot be opened
  */
-export async function runGateway(options: GatewayOptions, stopped: Promise<unknown>): Promise<void> {
+export async function runGateway(options: RunGatewayOptions, stopped: Promise<unknown>): Promise<void> {
   const log = createLog({ level: options.logLevel, format: 'auto' }, process.stderr)
   const connectionConfig = await loadKubeConnectionConfig(options.kubeconfig, process.env)
   const settings = { ...options, namespace: options.namespace ?? connectionConfig.namespace }
@@ -39,7 +39,7 @@ export async function runGateway(options: GatewayOptions, stopped: Promise<unkno
 
 async function serveProbes(
   controller: GatewayController,
-  { healthPort, listenAddress }: GatewayOptions,
+  { healthPort, listenAddress }: RunGatewayOptions,
 ): Promise<Disposable> {
   const server = createServer(({ url }, response) => {
     if (url === '/readyz' && !controller.isReady) response.writeHead(503).end('waiting for the Kubernetes API\n')

@@ -2,10 +2,10 @@ import type { HeaderModifierFilter, NameValuePair, RequestRedirectFilter } from 
 import type { ListenerCertificate } from './listener-certificate.ts'
 
 /** Everything that the data plane needs, by the port on which the pod listens. */
-export type RoutingTable = ReadonlyMap<number, GatewayPort>
+export type RoutingTable = ReadonlyMap<number, GatewayPortRouting>
 
 /** The listeners of one Gateway that share a port. */
-export interface GatewayPort {
+export interface GatewayPortRouting {
   /** `NAMESPACE/NAME`. */
   readonly gateway: string
   /** The port that clients connect to. */
@@ -19,11 +19,11 @@ export interface GatewayPort {
 export interface VirtualHost {
   readonly certificate: ListenerCertificate | undefined
   /** By hostname pattern of the route, in order of precedence. */
-  readonly matches: ReadonlyMap<string, readonly RouteMatcher[]>
+  readonly matches: ReadonlyMap<string, readonly RouteMatchCriteria[]>
 }
 
 /** What a request must have for a rule to apply. */
-export interface RouteMatcher {
+export interface RouteMatchCriteria {
   readonly isExact: boolean
   /** A prefix has no trailing slash, so the prefix `/` is empty. */
   readonly path: string
@@ -31,11 +31,11 @@ export interface RouteMatcher {
   /** With names in lower case. */
   readonly headers: readonly NameValuePair[]
   readonly queryParams: readonly NameValuePair[]
-  readonly rule: RoutingRule
+  readonly rule: RouteRuleAction
 }
 
 /** What happens to a request. Without a redirect and without backends, the response is 500. */
-export interface RoutingRule {
+export interface RouteRuleAction {
   /** `NAMESPACE/NAME`. */
   readonly route: string
   readonly redirect?: RequestRedirectFilter | undefined

@@ -1,5 +1,5 @@
 /** From the command line. All replicas must have the same settings. */
-export interface GatewaySettings {
+export interface GatewayControllerSettings {
   readonly controllerName: string
   /** Where the gateway's pods, Services and certificate authority are. */
   readonly namespace: string

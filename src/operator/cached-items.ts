@@ -1,8 +1,8 @@
 import type { z } from 'zod'
-import { API_COLLECTION_BY_KIND, CachedItemPage, type UncachedItem } from '../admin-api/inventory.ts'
+import { API_PATH_SEGMENT_BY_KIND, CachedItemPage, type UncachedInHouseItem } from '../admin-api/inventory.ts'
 import { CommandError } from '../command-line/command-error.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
-import { ITEM_ADDRESS_SYNTAX } from '../terraform/protocol/item-address.ts'
+import { ADDRESS_SYNTAX_BY_ITEM_KIND } from '../terraform/protocol/item-address.ts'
 import type { AdminClient, AdminListPage, AdminQueryParams } from './api/client.ts'
 import { MirrorTooOldError } from './api/errors.ts'
 import { formatItemArgument, type ItemArgument, joinItemArguments, parseItemArgument } from './item-argument.ts'
@@ -10,7 +10,7 @@ import { parseRepositoryWithoutRef } from './repository.ts'
 
 /** The cached items that match an argument. `replica` is set if they cover only one replica of a fleet. */
 export interface MatchingCachedItems {
-  readonly items: readonly (CachedItemPage['items'][number] | UncachedItem)[]
+  readonly items: readonly (CachedItemPage['items'][number] | UncachedInHouseItem)[]
   readonly replica?: string | undefined
 }
 
@@ -24,7 +24,7 @@ type PublishedPage<Cached, Uncached> = AdminListPage<Cached> & { uncached?: Unca
  * The pages of a list of packages or modules, with the in-house items that are not cached.
  * @throws CommandError
  */
-export async function* listPagesIncludingInHouse<Cached extends Named, Uncached extends Named>(
+export async function* pageCachedAndInHouseItems<Cached extends Named, Uncached extends Named>(
   client: AdminClient,
   request: { path: readonly string[]; query: AdminQueryParams; schema: z.ZodType<PublishedPage<Cached, Uncached>> },
 ): AsyncGenerator<AdminListPage<Cached | Uncached>> {
@@ -43,7 +43,7 @@ export async function* listPagesIncludingInHouse<Cached extends Named, Uncached 
     if (!(error instanceof MirrorTooOldError)) throw error
     // An older mirror lists only its cache, or has no details for the rest.
     if (error.unknown.includes('query.published')) yield* client.pages({ ...request, query })
-    else if (details !== undefined) yield* listPagesIncludingInHouse(client, { ...request, query })
+    else if (details !== undefined) yield* pageCachedAndInHouseItems(client, { ...request, query })
     else throw error
   }
 }
@@ -58,17 +58,17 @@ export function toItemJsonRow(row: MatchingCachedItems['items'][number]): object
  * With `published`, includes uncached in-house items.
  * @throws CommandError
  */
-export async function fetchCachedItems(
+export async function listMatchingCachedItems(
   client: AdminClient,
   { kind, origin, path, version, platform }: ItemArgument,
   { scope, published, details }: { scope?: 'fleet' | undefined; published?: boolean; details?: boolean } = {},
 ): Promise<MatchingCachedItems> {
-  const segments = ITEM_ADDRESS_SYNTAX[kind].segments.map((name, index) => [name, [origin, ...path][index]])
+  const segments = ADDRESS_SYNTAX_BY_ITEM_KIND[kind].segments.map((name, index) => [name, [origin, ...path][index]])
   const list = async (filter: AdminQueryParams): Promise<MatchingCachedItems> => {
     const query = { ...Object.fromEntries(segments), scope, ...(details && { details: 'true' }), ...filter, limit: 500 }
-    const request = { path: [API_COLLECTION_BY_KIND[kind]], query, schema: CachedItemPage }
+    const request = { path: [API_PATH_SEGMENT_BY_KIND[kind]], query, schema: CachedItemPage }
     const pages = await Array.fromAsync<AdminListPage<MatchingCachedItems['items'][number]>>(
-      published ? listPagesIncludingInHouse(client, request) : client.pages(request),
+      published ? pageCachedAndInHouseItems(client, request) : client.pages(request),
     )
     return { items: pages.flatMap(({ items }) => items), replica: pages.at(-1)?.replica }
   }
@@ -88,7 +88,7 @@ export async function fetchCachedItems(
  * The origin of the items, which the argument may have omitted.
  * @throws CommandError if nothing is cached, or if the items come from several origins
  */
-export function requireSingleOrigin(item: ItemArgument, { items, replica }: MatchingCachedItems): string {
+export function getSoleOriginOfItems(item: ItemArgument, { items, replica }: MatchingCachedItems): string {
   const origins = [...new Set(items.map(({ origin }) => origin))]
   const [origin] = origins
   if (origin === undefined) throw nothingCachedError(item, replica)
@@ -126,10 +126,10 @@ export async function resolveItemNamePrefix(
   const [host = ''] = text.split(/[/ ]/, 1)
   if (text === '' || /[.:]/.test(host)) return text
   const item = parseItemArgument(args)
-  let cached = await fetchCachedItems(client, item, { published })
+  let cached = await listMatchingCachedItems(client, item, { published })
   if (inFleet && cached.replica !== undefined)
-    cached = { items: [...cached.items, ...(await fetchCachedItems(client, item, { scope: 'fleet' })).items] }
-  const name = formatItemArgument({ ...item, origin: requireSingleOrigin(item, cached) })
+    cached = { items: [...cached.items, ...(await listMatchingCachedItems(client, item, { scope: 'fleet' })).items] }
+  const name = formatItemArgument({ ...item, origin: getSoleOriginOfItems(item, cached) })
   // The trailing space keeps `hashicorp/aws` from matching `hashicorp/awscc`.
   return item.version === undefined ? `${name} ` : name
 }

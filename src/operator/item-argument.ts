@@ -1,9 +1,9 @@
 import { parseOrThrowUsageError, usageError } from '../command-line/command-error.ts'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 import {
+  ADDRESS_SYNTAX_BY_ITEM_KIND,
   addressIncludesHost,
   formatItemAddress,
-  ITEM_ADDRESS_SYNTAX,
   type ItemKind,
   parseItemAddress,
 } from '../terraform/protocol/item-address.ts'
@@ -35,7 +35,7 @@ export function parseItemArgument(args: readonly string[]): ItemArgument {
   if (rest.length > 0) throw usageError(`expected ADDRESS [VERSION [PLATFORM]], but got ${rest.length + 3} arguments`)
   const item = { ...parseAddress(address), ...(version === undefined ? {} : { version }) }
   if (platform === undefined) return item
-  if (!ITEM_ADDRESS_SYNTAX[item.kind].hasPlatforms)
+  if (!ADDRESS_SYNTAX_BY_ITEM_KIND[item.kind].hasPlatforms)
     throw usageError(`${address} is a ${item.kind}, and ${item.kind}s have no platforms`)
   return { ...item, platform }
 }

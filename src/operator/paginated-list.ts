@@ -3,7 +3,7 @@ import { TextTable, type TextTableColumn } from '../command-line/terminal/table.
 import type { AdminListPage } from './api/client.ts'
 import { warnIfBucketIndexStale } from './commands/fleet-option.ts'
 
-export interface PaginatedListOptions<Item> {
+export interface PrintListOptions<Item> {
   /** One JSON document, `{ "items": […], "next": … }`, instead of a table. */
   readonly json: boolean
   /** Every page, not only the first. */
@@ -23,7 +23,7 @@ export interface PaginatedListOptions<Item> {
  */
 export async function printPaginatedList<Item>(
   pages: AsyncIterable<AdminListPage<Item>>,
-  options: PaginatedListOptions<Item>,
+  options: PrintListOptions<Item>,
 ): Promise<void> {
   const { json, all, columns, empty, extra, toJson = (item) => item } = options
   const table = new TextTable(columns)

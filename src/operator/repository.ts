@@ -2,9 +2,9 @@ import { type CachedRepository, CachedRepositoryPage } from '../admin-api/invent
 import { parseOrThrowUsageError, usageError } from '../command-line/command-error.ts'
 import {
   formatRepositoryAddress,
-  isRepositoryName,
+  hasGitSourcePrefix,
+  parseRepositoryFromGitSource,
   parseRepositoryModuleCall,
-  parseRepositoryName,
 } from '../terraform/protocol/repository-address.ts'
 import type { AdminClient } from './api/client.ts'
 
@@ -17,9 +17,9 @@ export function parseRepositoryArgument(
   args: readonly string[],
 ): { address: string; version: string | undefined } | undefined {
   const [source = '', ref, ...rest] = args.join(' ').trim().split(/\s+/)
-  if (!isRepositoryName(source)) return undefined
+  if (!hasGitSourcePrefix(source)) return undefined
   if (rest.length > 0) throw usageError('expected git::https://HOST/PATH [REF]')
-  const address = formatRepositoryAddress(parseOrThrowUsageError(() => parseRepositoryName(source)))
+  const address = formatRepositoryAddress(parseOrThrowUsageError(() => parseRepositoryFromGitSource(source)))
   return { address, version: ref ?? parseRepositoryModuleCall(source)?.ref }
 }
 

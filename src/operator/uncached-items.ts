@@ -3,7 +3,7 @@ import { tryOrUndefined } from '../base/errors.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import type { AdminClient } from './api/client.ts'
 import { AdminApiError } from './api/errors.ts'
-import { fetchCachedItems } from './cached-items.ts'
+import { listMatchingCachedItems } from './cached-items.ts'
 import { formatItemArgument, type ItemArgument, parseItemArgument } from './item-argument.ts'
 import { watchJob } from './job/watch.ts'
 
@@ -17,7 +17,7 @@ export async function isUncachedInHouseItemError(
 ): Promise<boolean> {
   if (!(error instanceof AdminApiError) || error.problem.code !== 'ITEM_NOT_FOUND' || item.origin === undefined)
     return false
-  const listed = await fetchCachedItems(client, item, { published: true }).catch(() => undefined)
+  const listed = await listMatchingCachedItems(client, item, { published: true }).catch(() => undefined)
   return listed?.items.some(({ cachedAt }) => cachedAt === null) === true
 }
 

@@ -3,12 +3,12 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { silentLog } from '../../src/base/log.ts'
 import { CacheInventory } from '../../src/server/cache/inventory/inventory.ts'
-import { ModuleItemRecords } from '../../src/server/mirror/modules/module-items.ts'
+import { ModuleItemRecords } from '../../src/server/mirror/modules/module-item-records.ts'
 import { ModuleStore } from '../../src/server/mirror/modules/module-store.ts'
 import { PackageHashCache } from '../../src/server/mirror/providers/package-hash-cache.ts'
-import { ProviderItemRecords } from '../../src/server/mirror/providers/package-items.ts'
+import { ProviderItemRecords } from '../../src/server/mirror/providers/provider-item-records.ts'
 import { ProviderStore } from '../../src/server/mirror/providers/provider-store.ts'
-import { CacheListing, type CacheListingQuery } from '../../src/server/operations/cache-listing.ts'
+import { CachedItemLister, type CacheListingQuery } from '../../src/server/operations/cached-item-lister.ts'
 import { openDataDirectory } from '../../src/server/store/disk/data-directory.ts'
 import { PackageHasher } from '../../src/terraform/verify/h1-worker.ts'
 import { createBlobHolds, createItemDescribers } from '../server/cache/inventory/inventory-fixture.ts'
@@ -94,7 +94,7 @@ async function measurePages(dataDir: string): Promise<BenchReportRow[]> {
   const hashes = new PackageHashCache({ records: dataDirectory.records, blobs: dataDirectory.blobs, hasher, log })
   const usage = { of: () => ({ lastUsedAt: undefined, hits: 0 }) }
   const kinds = createItemDescribers({ providerStore, modules, hashes, read: async () => null })
-  const listing = new CacheListing({ inventory, kinds, usage, pins: { setsOf: () => [] } })
+  const listing = new CachedItemLister({ inventory, kinds, usage, pins: { setsOf: () => [] } })
   const stop = new AbortController()
   const started = inventory.start([new ProviderItemRecords(providerStore), new ModuleItemRecords(modules)], stop.signal)
   await inventory.whenComplete()

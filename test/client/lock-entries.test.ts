@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import {
   createLockFileEntry,
-  openLockFile,
   PENDING_HASH_MARKER,
+  readLockFileSnapshot,
   writePendingLockEntries,
 } from '../../src/client/prepare/lock-entries.ts'
 import { formatLockFile } from '../../src/terraform/hcl/lock-file-format.ts'
@@ -44,9 +44,9 @@ test.each([
 ])('the lock file is the same as without exec if the client $client', async ({ client, before, written, after }) => {
   const path = join(directory, client)
   if (before !== undefined) await writeFile(path, before)
-  const revertEntries = await writePendingLockEntries(await openLockFile(path), [entryOf('b 2.0.0 h1:two')])
+  const revertEntries = await writePendingLockEntries(await readLockFileSnapshot(path), [entryOf('b 2.0.0 h1:two')])
   expect(await readFile(path, 'utf8')).toContain('h1:two')
   if (written !== undefined) await writeFile(path, written)
   expect(await revertEntries(false)).toBe(true)
-  expect((await openLockFile(path)).text).toBe(after)
+  expect((await readLockFileSnapshot(path)).text).toBe(after)
 })

@@ -9,11 +9,11 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
+import { connectToMirror } from '../../src/client/connect-to-mirror.ts'
 import { findDefaultMirrorUrl } from '../../src/client/login/default-mirror.ts'
 import { logIn, logOut } from '../../src/client/login/login.ts'
 import { createLoginTokenGetter } from '../../src/client/login/renewal.ts'
 import { LoginFile, type StoredLogin } from '../../src/client/login/stored-login.ts'
-import { openMirror } from '../../src/client/open-mirror.ts'
 import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { runCommand } from '../fixtures/run-command.ts'
@@ -246,7 +246,7 @@ test.each<[string, Quirk]>([
 })
 
 async function findIdentity(): Promise<string | undefined> {
-  using opened = await openMirror({ url: new URL(mirror.url) })
+  using opened = await connectToMirror({ url: new URL(mirror.url) })
   return opened.profile.identity
 }
 
@@ -267,7 +267,7 @@ test.each([undefined, 'guests'])(
 test('a running command that loses its identity gets it back or fails, and never becomes anonymous', async () => {
   anonymous = 'guests'
   await signIn()
-  using running = await openMirror({ url: new URL(mirror.url) })
+  using running = await connectToMirror({ url: new URL(mirror.url) })
   await configure({ claims: { groups: 'renamed' } })
   quirks.token = async () => ({ id_token: await sign({ groups: ['renamed'] }) })
   expect(await running.connection.fetchProfile()).toMatchObject({ identity: 'staff' })
@@ -279,7 +279,7 @@ test('a renewal that drops a claim moves neither a login nor a running command t
   await configure({ name: 'team' }, { claims: undefined })
   const login = await signIn()
   await new LoginFile(new URL(mirror.url)).write({ ...login, renewAt: 0 })
-  using running = await openMirror({ url: new URL(mirror.url) })
+  using running = await connectToMirror({ url: new URL(mirror.url) })
   quirks.token = async () => ({ id_token: await sign({ groups: undefined }) })
   vi.useFakeTimers({ toFake: ['Date'], now: login.expiresAt })
   onTestFinished(() => void vi.useRealTimers())
@@ -446,7 +446,7 @@ test('the token of terraform login is the fallback, and once expired blocks only
   onTestFinished(() => void vi.stubEnv('TF_CLI_CONFIG_FILE', undefined))
   const identify = async (host: string, token: string) => {
     await writeFile(file, JSON.stringify({ credentials: { [host]: { token } } }))
-    using opened = await openMirror({ url, caFile: join(mirror.directory, 'all.pem') })
+    using opened = await connectToMirror({ url, caFile: join(mirror.directory, 'all.pem') })
     return opened.profile.identity
   }
   expect(await identify(url.host, await sign())).toBe('staff')

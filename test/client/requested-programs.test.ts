@@ -2,13 +2,13 @@ import { join } from 'node:path'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { listVersionPinConflicts, resolveProgramsToInstall } from '../../src/client/install/requested-programs.ts'
 import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
-import { assertVersion } from '../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../src/terraform/protocol/versions/version.ts'
 import { newestMatchingVersion } from '../../src/terraform/protocol/versions/version-constraint.ts'
 import { TestLaptop } from './laptop.ts'
 
 type Files = Record<string, string>
 
-const OFFERED = ['1.9.0', '1.9.7', '1.9.8', '1.10.0', '1.11.0-rc1'].map((each) => assertVersion(each))
+const OFFERED = ['1.9.0', '1.9.7', '1.9.8', '1.10.0', '1.11.0-rc1'].map((each) => parseVersionOrThrow(each))
 const requires = (range: string) => `terraform {\n  required_version = "${range}"\n}\n`
 
 /** Each version that is chosen in a subdirectory of a checkout, followed by its warnings. */

@@ -3,7 +3,7 @@ import { parse } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
 import { matchClaims } from '../../src/server/access/claims.ts'
 import { getApplicablePolicies } from '../../src/server/access/policies.ts'
-import { findAddressViolations, findVersionViolations } from '../../src/server/policy/policy.ts'
+import { findAddressPolicyViolations, findVersionPolicyViolations } from '../../src/server/policy/policy.ts'
 import { matchesGlob } from '../../src/terraform/protocol/glob.ts'
 import { parseFullItemAddress } from '../../src/terraform/protocol/item-address.ts'
 import type { Version } from '../../src/terraform/protocol/versions/version.ts'
@@ -43,8 +43,8 @@ describe('a pattern without a host', () => {
     const facts = { version: '1.0.0' as Version, releasedAt: 0, signers: [undefined] }
     const allows = (address: string) =>
       policies.flatMap((each) => [
-        ...findAddressViolations(each, parseFullItemAddress(address)),
-        ...findVersionViolations(each, address, facts, 1),
+        ...findAddressPolicyViolations(each, parseFullItemAddress(address)),
+        ...findVersionPolicyViolations(each, address, facts, 1),
       ]).length === 0
     const hosts = ['registry.terraform.io', 'registry.opentofu.org', 'private.example']
     expect(hosts.map((host) => allows(`${host}/${item}`))).toEqual([isAllowed, isAllowed, !isAllowed])

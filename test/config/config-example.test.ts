@@ -7,8 +7,8 @@ import { loadConfig } from '../../src/config/load.ts'
 import { createConfigSectionsSchema } from '../../src/config/schema.ts'
 import {
   findSchemaAtPath,
-  getRecordValueSchema,
   getSchemaProperties,
+  getZodRecordValueSchema,
   listSettingPaths,
 } from '../../src/config/schema-path.ts'
 
@@ -91,7 +91,7 @@ function collectKeys(value: unknown, path: readonly string[] = []): string[] {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return []
   return Object.entries(value).flatMap(([key, inner]) => {
     const parent = findSchemaAtPath(sections, path)
-    const isRecord = parent !== undefined && getRecordValueSchema(parent) !== undefined
+    const isRecord = parent !== undefined && getZodRecordValueSchema(parent) !== undefined
     expect(isRecord || (parent !== undefined && getSchemaProperties(parent).has(key)), [...path, key].join('.')).toBe(
       true,
     )

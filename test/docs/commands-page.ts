@@ -1,7 +1,7 @@
 import { type Argument, Command } from 'commander'
 import { addCaTrustOptions } from '../../src/client/commands/connection-options.ts'
-import { addMirrorOptions } from '../../src/client/commands/mirror-options.ts'
-import { addConfigOptions } from '../../src/command-line/config-options.ts'
+import { addMirrorConnectionFlags } from '../../src/client/commands/mirror-options.ts'
+import { addConfigCliOptions } from '../../src/command-line/config-options.ts'
 import { HELP_LAYOUT } from '../../src/command-line/help.ts'
 import { addAdminOptions } from '../../src/operator/api/options.ts'
 import { createCliProgram, HELP_COMMAND_GROUPS } from '../../src/program.ts'
@@ -16,10 +16,10 @@ unless you pass \`--quiet\`.`
 
 /** Options that many commands have. A set comes before the sets that it includes. */
 const SHARED_OPTIONS = {
-  Client: addMirrorOptions,
+  Client: addMirrorConnectionFlags,
   Admin: (command: Command) => addAdminOptions(command, []),
   CA: addCaTrustOptions,
-  Configuration: addConfigOptions,
+  Configuration: addConfigCliOptions,
 }
 
 /** The introduction explains these. */

@@ -1,8 +1,8 @@
 import { z } from 'zod'
 import { createConfigSectionsSchema } from '../../src/config/schema.ts'
 import {
-  getRecordValueSchema,
   getSchemaProperties,
+  getZodRecordValueSchema,
   listSchemaUnionOptions,
   listSettingPaths,
   unwrapSchema,
@@ -97,7 +97,7 @@ function write(value: unknown): string {
 
 function schemaAt(schema: z.core.$ZodType, path: readonly string[]): z.core.$ZodType {
   return path.reduce((parent, key) => {
-    const next = key === '*' ? getRecordValueSchema(parent) : getSchemaProperties(parent).get(key)
+    const next = key === '*' ? getZodRecordValueSchema(parent) : getSchemaProperties(parent).get(key)
     if (next === undefined) throw new Error(`the schema has no ${path.join('.')}`)
     return next
   }, schema)

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { silentLog } from '../../src/base/log.ts'
-import { openTlsIdentity } from '../../src/base/tls/tls-identity.ts'
+import { openServerCertificateSource } from '../../src/base/tls/server-certificate-source.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import 'reflect-metadata'
 import { ExtendedKeyUsage } from '@peculiar/x509'
@@ -183,7 +183,7 @@ describe("doctor's check of the generated certificate", () => {
     const dataDir = join(fixture.directory, 'data')
     const start = async (names: string[], now = new Date()) => {
       const place = { dataDir, stateDir: join(dataDir, 'state'), listenHost: '::', log: silentLog(), now: () => now }
-      await using _ = await openTlsIdentity({ ...place, tls: { auto: true, names } })
+      await using _ = await openServerCertificateSource({ ...place, tls: { auto: true, names } })
     }
     const set = ['listen.tls={ auto: true, names: [new.test] }']
     await start([], new Date(Date.now() + 30 * 86_400_000))

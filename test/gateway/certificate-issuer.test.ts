@@ -9,7 +9,7 @@ async function createIssuer() {
   const issuer = new ListenerCertificateIssuer(TEST_GATEWAY_SETTINGS)
   const update = (hostname: string, data?: object, days = 0) =>
     issuer.update(
-      { findData: () => buildKubeResource('Secret', 'authority', { data }) },
+      { findSecretOrConfigMap: () => buildKubeResource('Secret', 'authority', { data }) },
       [hostname],
       new Date(Date.now() + days * DAY_MS),
     )

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { createLog, silentLog } from '../../src/base/log.ts'
 import { KubeApiClient } from '../../src/gateway/kubernetes/api-client.ts'
 import { KubeReflector } from '../../src/gateway/kubernetes/reflector.ts'
-import { KubeWatchCache, type WatchCacheReader } from '../../src/gateway/kubernetes/watch-cache.ts'
+import { KubeWatchCache, type KubeWatchCacheReader } from '../../src/gateway/kubernetes/watch-cache.ts'
 import { KubeWriteQueue } from '../../src/gateway/kubernetes/write-queue.ts'
 
 /** A fake API server whose responses the test controls, for cases that are rare or slow with a real one. */
@@ -72,7 +72,7 @@ test('a Kubernetes list that is denied with 403 is never treated as empty', asyn
 test('a watched Secret stays cached through a brief 403, and its watch stops when it is unused', async () => {
   await using api = await startApi()
   using watches = new KubeWatchCache(api)
-  const find = async (reader: WatchCacheReader) => reader.find({ path: '/secrets', name: 'a' })
+  const find = async (reader: KubeWatchCacheReader) => reader.find({ path: '/secrets', name: 'a' })
   expect(await watches.read(find)).toBeUndefined()
   await api.respond('fieldSelector=metadata.name%3Da', 200, page('a'))
   await api.respond('watch=true', 403)

@@ -1,13 +1,13 @@
-import type { ClusterSnapshot } from '../../src/gateway/kubernetes/cluster.ts'
+import type { KubeClusterSnapshot } from '../../src/gateway/kubernetes/cluster.ts'
 import { GATEWAY_API_GROUP } from '../../src/gateway/kubernetes/gateway-api.ts'
 import { getNamespacedName } from '../../src/gateway/kubernetes/objects.ts'
-import { type ReconcilePlan, reconcileGateways } from '../../src/gateway/reconcile/reconcile.ts'
-import type { GatewaySettings } from '../../src/gateway/settings.ts'
+import { planGatewayReconciliation, type ReconcilePlan } from '../../src/gateway/reconcile/reconcile.ts'
+import type { GatewayControllerSettings } from '../../src/gateway/settings.ts'
 import type { KubernetesResource } from '../deploy/kubernetes.ts'
 
 /** Objects with their defaults, as the API server returns them, for tests without a cluster. All share a namespace. */
 
-export const TEST_GATEWAY_SETTINGS: GatewaySettings = {
+export const TEST_GATEWAY_SETTINGS: GatewayControllerSettings = {
   controllerName: 'terramirror.dev/gateway',
   namespace: 'ns',
   watchNamespaces: [],
@@ -50,7 +50,7 @@ export function buildHttpRoute(rules: object[] = [{}], name = 'route'): Kubernet
 /** The plan for these objects, our class, and the Service `backend`, which has no endpoints. */
 export function reconcileObjects(
   objects: KubernetesResource[],
-  overrides: Partial<ClusterSnapshot> = {},
+  overrides: Partial<KubeClusterSnapshot> = {},
 ): ReconcilePlan {
   const all = [
     buildKubeResource('GatewayClass', 'ours', { spec: { controllerName: TEST_GATEWAY_SETTINGS.controllerName } }),
@@ -60,7 +60,7 @@ export function reconcileObjects(
     ...objects,
   ]
   const ofKind = (wanted: string) => all.filter(({ kind }) => kind === wanted)
-  const cluster: ClusterSnapshot = {
+  const cluster: KubeClusterSnapshot = {
     bundleVersions: ['v1.6.1'],
     missingCrds: [],
     gatewayClasses: ofKind('GatewayClass'),
@@ -71,8 +71,14 @@ export function reconcileObjects(
     namespaces: new Map(),
     services: new Map(ofKind('Service').map((each) => [getNamespacedName(each), each])),
     endpointSlices: new Map(),
-    findData: (kind, _, name) => ofKind(kind).find(({ metadata }) => metadata.name === name) ?? 'does not exist',
+    findSecretOrConfigMap: (kind, _, name) =>
+      ofKind(kind).find(({ metadata }) => metadata.name === name) ?? 'does not exist',
     ...overrides,
   }
-  return reconcileGateways({ cluster, settings: TEST_GATEWAY_SETTINGS, generated: new Map(), now: RECONCILE_TIMESTAMP })
+  return planGatewayReconciliation({
+    cluster,
+    settings: TEST_GATEWAY_SETTINGS,
+    generated: new Map(),
+    now: RECONCILE_TIMESTAMP,
+  })
 }

@@ -3,9 +3,9 @@ import { isMirrorError, type MirrorError } from '../errors.ts'
 import { isFresh } from '../runtime/age.ts'
 import { awaitUnlessAborted } from './await-unless-aborted.ts'
 import { settledWithin } from './deadline.ts'
-import { type InFlightWork, SingleFlight, type SingleFlightOptions } from './single-flight.ts'
+import { SingleFlight, type SingleFlightHandle, type SingleFlightOptions } from './single-flight.ts'
 
-export interface RevalidationTimes {
+export interface RevalidationDurations {
   /** How long a cached value is used without querying its origin. */
   readonly freshForMs: number
   /** How long callers wait, from the start of a refresh, before they get the stale value. */
@@ -57,7 +57,7 @@ export class Revalidator<T> {
   async get(
     key: string,
     cached: { readonly value: T; readonly at: number } | undefined,
-    { freshForMs, graceMs, backOffMs }: RevalidationTimes,
+    { freshForMs, graceMs, backOffMs }: RevalidationDurations,
     refresh: RevalidationRequest<T>,
   ): Promise<RevalidationResult<T>> {
     if (cached === undefined) return await this.refresh(key, refresh)
@@ -91,7 +91,7 @@ export class Revalidator<T> {
     return this.#flights.idle()
   }
 
-  #join(key: string, { fetch, cancelSignal }: RevalidationRequest<T>): InFlightWork<T, GracePeriods> {
+  #join(key: string, { fetch, cancelSignal }: RevalidationRequest<T>): SingleFlightHandle<T, GracePeriods> {
     const work = async (_: unknown, abandoned: AbortSignal): Promise<T> => {
       try {
         const value = await fetch(abandoned)
@@ -108,7 +108,7 @@ export class Revalidator<T> {
 }
 
 async function waitForResult<T>(
-  { done, joined }: InFlightWork<T, GracePeriods>,
+  { done, joined }: SingleFlightHandle<T, GracePeriods>,
   refresh: RevalidationRequest<T>,
 ): Promise<RevalidationResult<T>> {
   const value = await awaitUnlessAborted(done, refresh.deadline, refresh.timeoutError)

@@ -3,7 +3,7 @@ interface WorkCounter {
 }
 
 /** Running work that several callers may wait for. `Progress` is the state that they can observe while it runs. */
-export interface InFlightWork<T, Progress = undefined> {
+export interface SingleFlightHandle<T, Progress = undefined> {
   /** Settles when the work does. */
   readonly done: Promise<T>
   /** True for every caller except the one that started the work. */
@@ -48,7 +48,7 @@ export class SingleFlight<T, Progress = undefined> {
     key: string,
     work: (progress: Progress, signal: AbortSignal) => Promise<T>,
     cancelSignal?: AbortSignal,
-  ): InFlightWork<T, Progress> {
+  ): SingleFlightHandle<T, Progress> {
     const running = this.#running.get(key)
     const flight = running ?? this.#begin(key, work)
     flight.join(cancelSignal)

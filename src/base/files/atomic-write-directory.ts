@@ -3,7 +3,7 @@ import { chmod, mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promi
 import { join } from 'node:path'
 import { MirrorError } from '../errors.ts'
 import { ignoreUnsupportedChmod } from '../runtime/file-mode.ts'
-import { describeErrno, getErrnoCode } from './storage-error.ts'
+import { getErrnoCode, getErrnoCodeOrUnknown } from './storage-error.ts'
 
 const TEMPORARY_SUFFIX = '.tmp'
 
@@ -88,7 +88,7 @@ export class AtomicWriteDirectory {
 
   #withStorageErrors<T>(operation: string, work: () => Promise<T>): Promise<T> {
     return work().catch((error: unknown) => {
-      const code = describeErrno(error)
+      const code = getErrnoCodeOrUnknown(error)
       const isFull = code === 'ENOSPC' || code === 'EDQUOT'
       const message = `cannot ${operation} (${code}); ${this.#content} kept there`
       throw new MirrorError(isFull ? 'STORAGE_FULL' : 'STORAGE_FAILED', message, { operation }, error)

@@ -62,7 +62,7 @@ export async function isLockHolderAlive(holder: LockHolder, thisProcess: LockHol
 }
 
 /** True if the lock came with a copy of another directory. */
-export function isCopiedLock(holder: LockHolder, thisProcess: LockHolder): boolean {
+export function isLockFromCopiedDirectory(holder: LockHolder, thisProcess: LockHolder): boolean {
   return holder.folder !== undefined && holder.folder !== thisProcess.folder
 }
 

@@ -11,7 +11,7 @@ export function getErrnoCode(error: unknown): string | undefined {
 }
 
 /** Like `getErrnoCode`, but always returns text for a message. */
-export function describeErrno(error: unknown): string {
+export function getErrnoCodeOrUnknown(error: unknown): string {
   return getErrnoCode(error) ?? 'unknown error'
 }
 
@@ -41,7 +41,7 @@ export async function withStorageErrors<T>(operation: string, path: string, acti
 }
 
 /** Awaits `action`, and returns `fallback` if a file or directory does not exist. */
-export async function fallbackIfMissing<T, F>(action: Promise<T>, fallback: F): Promise<T | F> {
+export async function fallbackIfFileMissing<T, F>(action: Promise<T>, fallback: F): Promise<T | F> {
   try {
     return await action
   } catch (error) {

@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises'
-import { describeErrno } from './storage-error.ts'
+import { getErrnoCodeOrUnknown } from './storage-error.ts'
 
 /** The text of a user's file, or a `problem`, which follows the file's name in a message. */
-export type DecodedText =
+export type TextDecodeResult =
   | { readonly text: string; readonly hasByteOrderMark: boolean }
   | { readonly problem: string; readonly isBinary?: true }
 
@@ -17,7 +17,7 @@ const BINARY_SIGNATURES: readonly { readonly start: readonly number[]; readonly 
  * Decodes a user's text file, such as a configuration, lock file, list or token, as UTF-8. Strips the byte order mark,
  * and replaces invalid bytes with U+FFFD. Reports UTF-16, web pages and binary files as a `problem`.
  */
-export function tryDecodeTextFile(bytes: Uint8Array): DecodedText {
+export function tryDecodeTextFile(bytes: Uint8Array): TextDecodeResult {
   const other = BINARY_SIGNATURES.find(({ start }) => start.every((byte, index) => bytes[index] === byte))
   if (other !== undefined) return { problem: `is ${other.name}, not a text file` }
   if (isUtf16(bytes)) return { problem: 'is saved as UTF-16; save it as UTF-8' }
@@ -32,9 +32,9 @@ export function tryDecodeTextFile(bytes: Uint8Array): DecodedText {
 }
 
 /** Reads and decodes a text file. `errno` is set if it cannot be read. */
-export function tryReadTextFile(path: string): Promise<DecodedText & { readonly errno?: string }> {
+export function tryReadTextFile(path: string): Promise<TextDecodeResult & { readonly errno?: string }> {
   return readFile(path).then(tryDecodeTextFile, (error: unknown) => {
-    const errno = describeErrno(error)
+    const errno = getErrnoCodeOrUnknown(error)
     return { problem: `cannot be read (${errno})`, errno }
   })
 }

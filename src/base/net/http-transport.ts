@@ -36,7 +36,7 @@ export interface TransportError extends NodeJS.ErrnoException {
  * @throws MirrorError `CONFIGURATION` if that proxy cannot be used
  */
 export function createHttpAgent(url: URL, tls: AgentOptions = {}): HttpAgent {
-  const options = { keepAlive: true, proxyEnv: selectProxy(url) }
+  const options = { keepAlive: true, proxyEnv: getProxyEnvForUrl(url) }
   if (url.protocol === 'http:') return new HttpAgent(options)
   return new HttpsAgent({ ...options, ...tls, allowPartialTrustChain: true })
 }
@@ -46,7 +46,7 @@ export function createHttpAgent(url: URL, tls: AgentOptions = {}): HttpAgent {
  * networks in `NO_PROXY`.
  * @throws MirrorError `CONFIGURATION` if the proxy cannot be used
  */
-export function selectProxy(url: URL): NodeJS.ProcessEnv | undefined {
+export function getProxyEnvForUrl(url: URL): NodeJS.ProcessEnv | undefined {
   if (isLoopbackUrl(url)) return undefined
   const { env } = process
   const name = url.protocol === 'http:' ? 'HTTP_PROXY' : 'HTTPS_PROXY'

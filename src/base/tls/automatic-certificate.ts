@@ -189,7 +189,7 @@ export class AutomaticCertificate implements AsyncDisposable {
     now: Date,
   ): Promise<ServedCertificate> {
     const { directory, log } = this.#options
-    const { names, chain, needsNewest } = group
+    const { names, chain, needsNewestCa } = group
     const existing =
       index === 0
         ? { certificate: await directory.read(SERVER_CERTIFICATE_FILE), key: await directory.read(SERVER_KEY_FILE) }
@@ -198,7 +198,7 @@ export class AutomaticCertificate implements AsyncDisposable {
     const pair =
       reason === undefined
         ? (existing as CertificateKeyPair)
-        : await issueServerCertificate(ca, names, now, { includesCaSerial: needsNewest })
+        : await issueServerCertificate(ca, names, now, { includesCaSerial: needsNewestCa })
     const served = new ServedCertificate(pair, chain, names)
     if (index === 0) {
       await directory.write(SERVER_KEY_FILE, pair.key, 0o600)

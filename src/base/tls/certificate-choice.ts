@@ -13,7 +13,7 @@ export interface CertificateNameGroup {
   /** Editions of the CA, as PEM. No handshake needs them, but `--ca-fingerprint` finds an earlier one only here. */
   readonly chain: string
   /** True if the newest edition permits these names, and an earlier one does not. */
-  readonly needsNewest: boolean
+  readonly needsNewestCa: boolean
 }
 
 /**
@@ -31,7 +31,7 @@ export function groupNamesByCaCertificate(
     if (own.length <= (groups.at(-1)?.names.length ?? 0)) continue
     const sent = editions.length > 1 ? later.slice(0, MAX_EDITIONS_IN_CHAIN) : []
     const chain = sent.map(({ certificate }) => certificate).join('')
-    groups.push({ names: own, chain, needsNewest: groups.length > 0 && later.length === 1 })
+    groups.push({ names: own, chain, needsNewestCa: groups.length > 0 && later.length === 1 })
   }
   return groups
 }

@@ -2,7 +2,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import tls from 'node:tls'
 import { MirrorError, tryOrUndefined } from '../errors.ts'
-import { describeErrno } from '../files/storage-error.ts'
+import { getErrnoCodeOrUnknown } from '../files/storage-error.ts'
 import type { Log } from '../log.ts'
 
 /** The operator's own certificate, as PEM files. */
@@ -142,7 +142,7 @@ async function readText(file: string): Promise<ReadResult> {
   try {
     return { text: await readFile(file, 'utf8') }
   } catch (error) {
-    return { problem: `${file} cannot be read (${describeErrno(error)})` }
+    return { problem: `${file} cannot be read (${getErrnoCodeOrUnknown(error)})` }
   }
 }
 

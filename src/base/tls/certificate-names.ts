@@ -27,7 +27,7 @@ export function listRequiredCertificateNames({
   names,
 }: CertificateNameSources): readonly string[] {
   const publicHost = publicUrl === undefined ? undefined : URL.parse(publicUrl)?.hostname
-  const given = [listenHost, publicHost, ...names].filter((name) => name !== undefined && !isWildcardAddress(name))
+  const given = [listenHost, publicHost, ...names].filter((name) => name !== undefined && !isWildcardBindAddress(name))
   return [...new Set([...LOOPBACK_NAMES, ...given].map((name) => normalizeCertificateName(name ?? '')))]
 }
 
@@ -74,7 +74,7 @@ export function isNonLoopbackIp(name: string): boolean {
 }
 
 /** True for an address that means all addresses of a machine, such as `0.0.0.0`. */
-export function isWildcardAddress(name: string): boolean {
+export function isWildcardBindAddress(name: string): boolean {
   const canonical = normalizeCertificateName(name)
   return canonical === '' || canonical === '0.0.0.0' || canonical === '::'
 }

@@ -2,13 +2,13 @@ import { existsSync } from 'node:fs'
 import { mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
-import { DirectoryLock } from '../../base/files/directory-lock.ts'
+import { DataDirectoryLock } from '../../base/files/data-directory-lock.ts'
 import { createLockHolder, type LockHolder, parseLockHolder } from '../../base/files/lock-holder.ts'
-import { fallbackIfMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { silentLog } from '../../base/log.ts'
-import { DATA_DIRECTORY_MODE } from '../../server/store/disk/durable-directories.ts'
+import { DATA_DIRECTORY_PERMISSIONS } from '../../server/store/disk/durable-directories.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
-import { getLocalMirrorInstance, type LocalMirrorInstance, listLocalMirrorInstances } from './local-files.ts'
+import { getLocalMirrorInstancePaths, type LocalMirrorInstancePaths, listLocalMirrorInstances } from './local-files.ts'
 import { mergeDataDirectory } from './local-merge.ts'
 
 const MERGE_WAIT_MS = 10_000
@@ -21,10 +21,10 @@ const ABANDONED_MS = 60 * 60_000
  * @returns false if the data directory is in use by an older version or a server, which do not take that lock
  * @throws plain system errors
  */
-export async function mergeInstanceCaches(instance: LocalMirrorInstance): Promise<boolean> {
+export async function mergeLocalMirrorCaches(instance: LocalMirrorInstancePaths): Promise<boolean> {
   await using dataLock = await lockData(instance)
   if (dataLock === undefined) return false
-  const locks = join(getLocalMirrorInstance().home, 'locks')
+  const locks = join(getLocalMirrorInstancePaths().home, 'locks')
   // No instance is removed while another process reads it. A paused process must not hold up the others, though.
   await using mergeLock = await lockDirectory(join(locks, 'merge'), AbortSignal.timeout(MERGE_WAIT_MS)).catch(
     () => undefined,
@@ -39,25 +39,25 @@ export async function mergeInstanceCaches(instance: LocalMirrorInstance): Promis
   return true
 }
 
-async function isAboutToStart({ data, home }: LocalMirrorInstance): Promise<boolean> {
+async function isAboutToStart({ data, home }: LocalMirrorInstancePaths): Promise<boolean> {
   if (existsSync(data)) return false
-  return Date.now() - (await fallbackIfMissing(stat(home), { mtimeMs: Date.now() })).mtimeMs < ABANDONED_MS
+  return Date.now() - (await fallbackIfFileMissing(stat(home), { mtimeMs: Date.now() })).mtimeMs < ABANDONED_MS
 }
 
 /**
  * Takes the server's data directory lock, which cannot detect that a process in another container has ended. But an
  * earlier holder of the instance's lock has certainly ended, so each holder records itself in `mirror.owner`.
  */
-async function lockData({ home, data }: LocalMirrorInstance): Promise<AsyncDisposable | undefined> {
+async function lockData({ home, data }: LocalMirrorInstancePaths): Promise<AsyncDisposable | undefined> {
   const [file, ownerFile] = [join(data, 'lock'), join(home, 'mirror.owner')]
   const formatOwner = (holder?: LockHolder): string =>
     JSON.stringify([holder?.hostname, holder?.pid, holder?.processStart])
-  const read = (path: string): Promise<string> => fallbackIfMissing(readFile(path, 'utf8'), '')
-  await mkdir(data, { recursive: true, mode: DATA_DIRECTORY_MODE })
+  const read = (path: string): Promise<string> => fallbackIfFileMissing(readFile(path, 'utf8'), '')
+  await mkdir(data, { recursive: true, mode: DATA_DIRECTORY_PERMISSIONS })
   if (formatOwner(parseLockHolder(await read(file))) === (await read(ownerFile))) await rm(file, { force: true })
   await writeFile(ownerFile, formatOwner(await createLockHolder('', data)))
   try {
-    return await DirectoryLock.acquire({ directory: data, key: 'dataDir', log: silentLog() })
+    return await DataDirectoryLock.acquire({ directory: data, key: 'dataDir', log: silentLog() })
   } catch (error) {
     if (isMirrorError(error) && error.is('CONFIGURATION') && error.fields.isInUse) return undefined
     throw error

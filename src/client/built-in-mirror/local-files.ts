@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { fallbackIfMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { findCacheDirectory, findConfigDirectory } from '../user-directories.ts'
 
@@ -27,10 +27,10 @@ export type LocalMirrorState = z.infer<typeof localMirrorStateSchema>
  * The files of one background process. The main instance is in the cache directory itself. While that one is in use, a
  * command with other settings gets an extra instance, whose items are merged into the next instance that starts.
  */
-export type LocalMirrorInstance = ReturnType<typeof getLocalMirrorInstance>
+export type LocalMirrorInstancePaths = ReturnType<typeof getLocalMirrorInstancePaths>
 
 /** Without a name, the main instance. */
-export function getLocalMirrorInstance(name?: string) {
+export function getLocalMirrorInstancePaths(name?: string) {
   const home = name === undefined ? findCacheDirectory() : join(findCacheDirectory(), 'extra', name)
   return {
     name,
@@ -47,21 +47,21 @@ export function getLocalMirrorInstance(name?: string) {
  * All instances, running or not, with the main one first.
  * @throws plain system errors
  */
-export async function listLocalMirrorInstances(): Promise<[LocalMirrorInstance, ...LocalMirrorInstance[]]> {
-  const entries = await fallbackIfMissing(readdir(join(findCacheDirectory(), 'extra'), { withFileTypes: true }), [])
+export async function listLocalMirrorInstances(): Promise<[LocalMirrorInstancePaths, ...LocalMirrorInstancePaths[]]> {
+  const entries = await fallbackIfFileMissing(readdir(join(findCacheDirectory(), 'extra'), { withFileTypes: true }), [])
   return [
-    getLocalMirrorInstance(),
-    ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => getLocalMirrorInstance(name)),
+    getLocalMirrorInstancePaths(),
+    ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => getLocalMirrorInstancePaths(name)),
   ]
 }
 
 /** The process may have ended since it wrote the state file. */
-export async function readLocalMirrorState({ state }: LocalMirrorInstance): Promise<LocalMirrorState | undefined> {
+export async function readLocalMirrorState({ state }: LocalMirrorInstancePaths): Promise<LocalMirrorState | undefined> {
   return localMirrorStateSchema.safeParse(parseJsonObject(await readFile(state, 'utf8').catch(() => ''))).data
 }
 
 /** The file may not exist. */
-export function findLocalConfigFile(): string {
+export function getLocalMirrorConfigPath(): string {
   const [usual, other] = [join(findConfigDirectory(), 'config.yaml'), join(findConfigDirectory(), 'config.yml')]
   return existsSync(usual) || !existsSync(other) ? usual : other
 }

@@ -3,9 +3,9 @@ import { constants, existsSync } from 'node:fs'
 import { cp, link, mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
-import { fallbackIfMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { DATA_DIRECTORY_FORMAT } from '../../server/store/disk/data-directory.ts'
+import { DATA_FORMAT_VERSION } from '../../server/store/disk/data-directory.ts'
 import { GROUP_READABLE_MODES, OWNER_ONLY_MODES } from '../../server/store/disk/durable-directories.ts'
 
 /**
@@ -31,8 +31,8 @@ interface Merge {
 export async function mergeDataDirectory(from: string, to: string): Promise<boolean> {
   for (const directory of [from, to]) {
     if (
-      Number(await fallbackIfMissing(readFile(join(directory, 'format'), 'utf8'), DATA_DIRECTORY_FORMAT)) !==
-      DATA_DIRECTORY_FORMAT
+      Number(await fallbackIfFileMissing(readFile(join(directory, 'format'), 'utf8'), DATA_FORMAT_VERSION)) !==
+      DATA_FORMAT_VERSION
     )
       return false
   }
@@ -49,16 +49,16 @@ export async function mergeDataDirectory(from: string, to: string): Promise<bool
 }
 
 /** Like `mergeDataDirectory`, for a new directory that replaces `from`, and so also gets its sets of pins. */
-export async function migrateDataDirectory(from: string, to: string): Promise<void> {
+export async function copyDataDirectoryWithPins(from: string, to: string): Promise<void> {
   if (!(await mergeDataDirectory(from, to))) throw new Error(`${from} has the format of another version`)
-  await fallbackIfMissing(
+  await fallbackIfFileMissing(
     cp(join(from, 'state', 'records'), join(to, 'state', 'records'), { recursive: true }),
     undefined,
   )
 }
 
 async function addDirectory(merge: Merge, path: string): Promise<void> {
-  const entries = await fallbackIfMissing(readdir(join(merge.from, path), { withFileTypes: true }), [])
+  const entries = await fallbackIfFileMissing(readdir(join(merge.from, path), { withFileTypes: true }), [])
   const isRelease = path.startsWith('records') && entries.some(({ name }) => name === 'release.json')
   if (isRelease && !(await addRelease(merge, path))) return
   for (const entry of entries) {
@@ -73,7 +73,7 @@ async function addDirectory(merge: Merge, path: string): Promise<void> {
 async function addRelease(merge: Merge, path: string): Promise<boolean> {
   const file = join(path, 'release.json')
   const read = async (directory: string) => {
-    const text = await fallbackIfMissing(readFile(join(directory, file)), '')
+    const text = await fallbackIfFileMissing(readFile(join(directory, file)), '')
     const platforms = releaseSchema.safeParse(parseJsonObject(text)).data?.platforms ?? {}
     return { platforms, count: Object.keys(platforms).length, isFrozen: existsSync(join(directory, path, 'pin.json')) }
   }
@@ -102,16 +102,16 @@ async function addRepository(merge: Merge, path: string): Promise<void> {
     return true
   }
   // If a file vanishes, git is changing the repository, and the copy may be incomplete.
-  if (!(await fallbackIfMissing(linkOrCopyTree(source, copy), false))) return
+  if (!(await fallbackIfFileMissing(linkOrCopyTree(source, copy), false))) return
   await mkdir(dirname(target), { recursive: true, mode: GROUP_READABLE_MODES.directory })
-  await fallbackIfMissing(rename(target, `${copy}.old`), undefined)
+  await fallbackIfFileMissing(rename(target, `${copy}.old`), undefined)
   await rename(copy, target)
 }
 
 async function addFile({ from, to, work }: Merge, path: string, replaces = false): Promise<void> {
   const [target, copy] = [join(to, path), join(work, randomUUID())]
   if (!replaces && existsSync(target)) return
-  if (!(await fallbackIfMissing(linkOrCopy(join(from, path), copy), false))) return
+  if (!(await fallbackIfFileMissing(linkOrCopy(join(from, path), copy), false))) return
   await mkdir(dirname(target), { recursive: true, mode: GROUP_READABLE_MODES.directory })
   await rename(copy, target)
 }
@@ -122,6 +122,6 @@ async function linkOrCopy(from: string, to: string): Promise<true> {
 }
 
 async function isNewer({ from, to }: Merge, path: string): Promise<boolean> {
-  const getMtime = async (top: string) => (await fallbackIfMissing(stat(join(top, path)), { mtimeMs: 0 })).mtimeMs
+  const getMtime = async (top: string) => (await fallbackIfFileMissing(stat(join(top, path)), { mtimeMs: 0 })).mtimeMs
   return (await getMtime(from)) > (await getMtime(to))
 }

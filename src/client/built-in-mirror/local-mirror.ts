@@ -13,8 +13,8 @@ import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findCacheDirectory } from '../user-directories.ts'
 import {
   EXIT_DATA_DIRECTORY_IN_USE,
-  getLocalMirrorInstance,
-  type LocalMirrorInstance,
+  getLocalMirrorInstancePaths,
+  type LocalMirrorInstancePaths,
   type LocalMirrorState,
   listLocalMirrorInstances,
   readLocalMirrorState,
@@ -51,7 +51,7 @@ function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMir
         const mirror =
           (await findRunning(await listLocalMirrorInstances(), settings)) ??
           (await startMainIfFree(settings, signal)) ??
-          (await start(getLocalMirrorInstance(randomBytes(4).toString('hex')), settings, signal))
+          (await start(getLocalMirrorInstancePaths(randomBytes(4).toString('hex')), settings, signal))
         if (mirror !== undefined) return mirror
       }
     } finally {
@@ -71,17 +71,17 @@ export function ensureMainLocalMirror(): Promise<LocalMirrorState> {
     // Extra instances would keep serving purged items, and miss imported ones.
     process.once('exit', signalExtraInstancesToStop)
     while ((await tryLockDirectory(findControlLock())) === undefined) {
-      const running = await findRunning([getLocalMirrorInstance()], settings)
+      const running = await findRunning([getLocalMirrorInstancePaths()], settings)
       if (running !== undefined) return running
       await sleep(STOP_POLL_MS, undefined, { signal })
     }
     let mirror =
       (await listLocalMirrorInstances()).length === 1
-        ? await findRunning([getLocalMirrorInstance()], settings)
+        ? await findRunning([getLocalMirrorInstancePaths()], settings)
         : undefined
     while (mirror === undefined) {
       await stopAll(signal)
-      mirror = await start(getLocalMirrorInstance(), settings, signal)
+      mirror = await start(getLocalMirrorInstancePaths(), settings, signal)
     }
     return mirror
   })
@@ -92,7 +92,7 @@ export function ensureMainLocalMirror(): Promise<LocalMirrorState> {
  * @throws MirrorError `CONFIGURATION`, `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
 export async function stopLocalMirror(): Promise<void> {
-  if (!existsSync(getLocalMirrorInstance().data) && (await listLocalMirrorInstances()).length === 1) return
+  if (!existsSync(getLocalMirrorInstancePaths().data) && (await listLocalMirrorInstances()).length === 1) return
   await withCacheDirectory('is still in use', async (signal) => {
     await using _control = await lockDirectory(findControlLock(), signal)
     await stopAll(signal)
@@ -130,7 +130,7 @@ function findControlLock(): string {
 }
 
 async function findRunning(
-  instances: readonly LocalMirrorInstance[],
+  instances: readonly LocalMirrorInstancePaths[],
   { id }: LocalMirrorSettings,
 ): Promise<LocalMirrorState | undefined> {
   for (const instance of instances) {
@@ -141,13 +141,13 @@ async function findRunning(
 }
 
 async function stopAll(signal: AbortSignal): Promise<void> {
-  const { mergeInstanceCaches } = await import('./local-data.ts')
-  const stop = async (instance: LocalMirrorInstance): Promise<void> => {
+  const { mergeLocalMirrorCaches } = await import('./local-data.ts')
+  const stop = async (instance: LocalMirrorInstancePaths): Promise<void> => {
     // Repeated, because a process that is just starting writes its state file later.
     while (existsSync(instance.home)) {
       await rm(instance.state, { force: true })
       await using lock = await tryLockDirectory(instance.lock)
-      if (lock !== undefined && (instance.name !== undefined || (await mergeInstanceCaches(instance)))) return
+      if (lock !== undefined && (instance.name !== undefined || (await mergeLocalMirrorCaches(instance)))) return
       await sleep(STOP_POLL_MS, undefined, { signal })
     }
   }
@@ -159,7 +159,7 @@ async function stopAll(signal: AbortSignal): Promise<void> {
 function signalExtraInstancesToStop(): void {
   try {
     for (const name of readdirSync(join(findCacheDirectory(), 'extra')))
-      rmSync(getLocalMirrorInstance(name).state, { force: true })
+      rmSync(getLocalMirrorInstancePaths(name).state, { force: true })
   } catch {
     // There are none.
   }
@@ -170,13 +170,13 @@ async function startMainIfFree(
   signal: AbortSignal,
 ): Promise<LocalMirrorState | undefined> {
   await using control = await tryLockDirectory(findControlLock())
-  const unused = control && (await tryLockDirectory(getLocalMirrorInstance().lock))
+  const unused = control && (await tryLockDirectory(getLocalMirrorInstancePaths().lock))
   await unused?.[Symbol.asyncDispose]()
-  return unused && (await start(getLocalMirrorInstance(), settings, signal))
+  return unused && (await start(getLocalMirrorInstancePaths(), settings, signal))
 }
 
 /** Undefined if the data directory is in use after all, or if the new process was stopped immediately. */
-async function start(instance: LocalMirrorInstance, { id, env }: LocalMirrorSettings, signal: AbortSignal) {
+async function start(instance: LocalMirrorInstancePaths, { id, env }: LocalMirrorSettings, signal: AbortSignal) {
   const { name, home, log } = instance
   await mkdir(home, { recursive: true, mode: 0o700 })
   await using output = await open(log, 'w', 0o600)

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { MirrorError } from '../../base/errors.ts'
 import { writeAtomically } from '../../base/files/replace-file.ts'
 import { createLog } from '../../base/log.ts'
-import { keepCodeFilesOpen } from '../../base/runtime/program-files.ts'
+import { keepOwnCodeFilesOpen } from '../../base/runtime/own-code-files.ts'
 import { loadConfig } from '../../config/load.ts'
 import { originConfigSchema } from '../../config/origin-schema.ts'
 import type { Config } from '../../config/schema.ts'
@@ -16,13 +16,13 @@ import { filePathSchema } from '../../config/value-schemas.ts'
 import { startServer } from '../../server/startup/server.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { lockDirectory } from '../directory-lock.ts'
-import { readRegistryTokens } from '../registry-tokens.ts'
+import { readTfTokenVariables } from '../registry-tokens.ts'
 import { findCacheDirectory, findCacheSizeLimit } from '../user-directories.ts'
-import { mergeInstanceCaches } from './local-data.ts'
+import { mergeLocalMirrorCaches } from './local-data.ts'
 import {
   EXIT_DATA_DIRECTORY_IN_USE,
-  findLocalConfigFile,
-  type LocalMirrorInstance,
+  getLocalMirrorConfigPath,
+  type LocalMirrorInstancePaths,
   type LocalMirrorState,
   listLocalMirrorInstances,
   readLocalMirrorState,
@@ -43,7 +43,7 @@ const PUBLIC_GIT_HOSTS = ['github.com', 'gitlab.com', 'bitbucket.org']
  * @returns the exit code
  * @throws the same errors as `startServer`; plain system errors
  */
-export async function serveLocalMirror(instance: LocalMirrorInstance, version: string): Promise<number> {
+export async function serveLocalMirror(instance: LocalMirrorInstancePaths, version: string): Promise<number> {
   const idleLimitMs = findIdleLimit()
   const settings = process.env.TERRAMIRROR_SETTINGS_ID ?? ''
   const token = randomBytes(32).toString('base64url')
@@ -52,7 +52,7 @@ export async function serveLocalMirror(instance: LocalMirrorInstance, version: s
     if (error.name !== 'AbortError') throw error
     return undefined
   })
-  if (lock === undefined || !(await mergeInstanceCaches(instance))) return EXIT_DATA_DIRECTORY_IN_USE
+  if (lock === undefined || !(await mergeLocalMirrorCaches(instance))) return EXIT_DATA_DIRECTORY_IN_USE
   const stopping = new AbortController()
   const stop = (): void => stopping.abort()
   process.on('SIGTERM', stop).on('SIGINT', stop)
@@ -65,7 +65,7 @@ export async function serveLocalMirror(instance: LocalMirrorInstance, version: s
     return (await listLocalMirrorInstances()).some(({ state }) => state !== instance.state && existsSync(state))
   }
   try {
-    keepCodeFilesOpen()
+    keepOwnCodeFilesOpen()
   } catch (error) {
     log.warn({ err: error }, 'cannot keep the program files open; run "terramirror local stop" before an upgrade')
   }
@@ -95,8 +95,8 @@ function findIdleLimit(): number {
 }
 
 /** The user's file can configure origins and policies, but not listeners or access. */
-async function loadLocalConfig({ data }: LocalMirrorInstance, token: string) {
-  const file = findLocalConfigFile()
+async function loadLocalConfig({ data }: LocalMirrorInstancePaths, token: string) {
+  const file = getLocalMirrorConfigPath()
   const fixed = {
     listen: { host: '127.0.0.1', port: 0 },
     dataDir: data,
@@ -140,7 +140,7 @@ function addRegistries(config: Config): Config {
   const origins = { ...config.origins }
   // The user has named the host, so it may be on a private network.
   const defaults = originConfigSchema(filePathSchema('')).parse({ allowPrivateAddresses: true })
-  for (const [hostname, token] of readRegistryTokens(process.env)) {
+  for (const [hostname, token] of readTfTokenVariables(process.env)) {
     const known = config.origins[matchConfiguredOrigin(Object.keys(config.origins), hostname) ?? '']
     if (known?.filesystem !== undefined || known?.networkMirror !== undefined) continue
     origins[hostname] = { token, ...(known ?? { ...defaults, verification: config.verification }) }

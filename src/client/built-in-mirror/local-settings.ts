@@ -4,7 +4,7 @@ import { dirname, resolve } from 'node:path'
 import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import { getKernelBootId } from '../directory-lock.ts'
 import { findCacheDirectory, findCacheSizeLimit, findConfigDirectory } from '../user-directories.ts'
-import { findLocalConfigFile } from './local-files.ts'
+import { getLocalMirrorConfigPath } from './local-files.ts'
 
 /** The variables that change how the built-in mirror reaches origins. */
 const NETWORK_VARIABLES =
@@ -23,7 +23,7 @@ export interface LocalMirrorSettings {
 
 /** `registryTokens` are `TF_TOKEN_*` variables for registries to serve in addition. The cache directory must exist. */
 export async function readLocalMirrorSettings(registryTokens: NodeJS.ProcessEnv = {}): Promise<LocalMirrorSettings> {
-  const file = findLocalConfigFile()
+  const file = getLocalMirrorConfigPath()
   const decoded = tryDecodeTextFile(await readFile(file).catch(() => Buffer.alloc(0)))
   const text = 'text' in decoded ? decoded.text : decoded.problem
   const listPlaceholders = (kind: string): string[] =>

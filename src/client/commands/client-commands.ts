@@ -1,7 +1,7 @@
 import type { LazyCommand } from '../../command-line/lazy-commands.ts'
 
 /** The commands for the machine on which Terraform runs. */
-export const CLIENT_COMMANDS: readonly LazyCommand[] = [
+export const CLIENT_SIDE_SUBCOMMANDS: readonly LazyCommand[] = [
   {
     name: 'exec',
     description: 'run terraform, tofu or any other command through a mirror',
@@ -30,6 +30,6 @@ export const CLIENT_COMMANDS: readonly LazyCommand[] = [
   {
     name: 'local',
     description: 'show or stop the built-in mirror of "terramirror exec"',
-    load: async () => (await import('./local.ts')).defineLocalCommand,
+    load: async () => (await import('./local.ts')).defineLocalMirrorCommand,
   },
 ]

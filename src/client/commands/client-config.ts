@@ -2,13 +2,19 @@ import { type Command, Option } from 'commander'
 import { isLoopback } from '../../base/net/loopback.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { usageError } from '../../command-line/command-error.ts'
-import { addConfigOptions, type ConfigFileOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
+import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
 import { listConfigFiles } from '../../config/config-file.ts'
 import type { Config } from '../../config/schema.ts'
+import {
+  type CiJobAuthMethod,
+  findCommonAudience,
+  formatCiJobYaml,
+  listCiJobIdentities,
+} from '../../terraform/protocol/ci-job-yaml.ts'
 import { CI_SYSTEMS, type CiSystem } from '../../terraform/protocol/ci-system.ts'
 import {
   CA_PATH_PLACEHOLDER,
-  type ClientProtocol,
+  type ClientMirrorProtocol,
   formatClientConfiguration,
   isBearerToken,
   type TerraformOrTofu,
@@ -17,21 +23,15 @@ import {
 } from '../../terraform/protocol/client-configuration.ts'
 import {
   formatGitClientConfiguration,
-  GIT_CONFIG_TARGETS,
-  type GitConfigTarget,
+  GIT_CONFIG_OUTPUT_FORMATS,
+  type GitConfigOutputFormat,
 } from '../../terraform/protocol/git-client-configuration.ts'
 import type { MirroredGitHosts } from '../../terraform/protocol/git-rules.ts'
-import {
-  type CiJobCredentials,
-  findCommonAudience,
-  formatCiJobYaml,
-  listCiJobIdentities,
-} from '../../terraform/protocol/job-client-configuration.ts'
 import { PROGRAM_NAMES } from '../../terraform/protocol/programs.ts'
 import { formatVersionManagerSetup } from '../../terraform/protocol/version-manager-setup.ts'
+import { connectToMirror } from '../connect-to-mirror.ts'
 import { readLastLoginMirrorUrl } from '../login/default-mirror.ts'
 import type { CaTrustOptions } from '../mirror-trust.ts'
-import { openMirror } from '../open-mirror.ts'
 import { addCaTrustOptions } from './connection-options.ts'
 import { withDefaultMirrorHint } from './mirror-options.ts'
 
@@ -53,13 +53,13 @@ Examples:
 
 const PROTOCOLS = ['mirror', 'host', 'both']
 
-interface Options extends ConfigFileOptions, CaTrustOptions {
+interface Options extends ConfigCliOptions, CaTrustOptions {
   readonly for: TerraformOrTofu
-  readonly protocol: ClientProtocol
+  readonly protocol: ClientMirrorProtocol
   readonly mirror?: string
   readonly direct: boolean
   readonly baseUrl?: string
-  readonly git?: GitConfigTarget
+  readonly git?: GitConfigOutputFormat
   readonly programs?: true
   readonly job?: CiSystem
   readonly token?: string | true
@@ -80,7 +80,7 @@ interface MirrorInfo {
 
 /** `terramirror client-config`: prints a CLI configuration for clients of this mirror, and nothing else, to stdout. */
 export function addClientConfigCommand(program: Command): void {
-  const command = addConfigOptions(program.command('client-config'))
+  const command = addConfigCliOptions(program.command('client-config'))
     .description('print a CLI configuration for Terraform or OpenTofu')
     .addOption(
       new Option('--for <client>', 'the client that reads it').choices(['terraform', 'tofu']).default('terraform'),
@@ -95,7 +95,7 @@ export function addClientConfigCommand(program: Command): void {
     .option('--base-url <url>', 'the URL that clients use; default: publicUrl, otherwise this machine')
     .addOption(
       new Option('--git <where>', 'print a configuration for git instead, or add it to --job').choices(
-        GIT_CONFIG_TARGETS,
+        GIT_CONFIG_OUTPUT_FORMATS,
       ),
     )
     .addOption(
@@ -125,7 +125,7 @@ export function addClientConfigCommand(program: Command): void {
     )
   addCaTrustOptions(command)
     .addHelpText('after', EXAMPLES)
-    .action(({ door, ...options }: Options & { door: ClientProtocol }) =>
+    .action(({ door, ...options }: Options & { door: ClientMirrorProtocol }) =>
       printConfiguration({ ...options, protocol: door === 'mirror' ? options.protocol : door }),
     )
 }
@@ -202,7 +202,7 @@ async function fetchMirrorInfo(text: string, options: Options): Promise<MirrorIn
     tokenFile: process.env.TERRAMIRROR_TOKEN_FILE || undefined,
     audience: process.env.TERRAMIRROR_AUDIENCE || undefined,
   }
-  using mirror = await openMirror({ url: new URL(baseUrl), caFile, caFingerprint, ...credentials })
+  using mirror = await connectToMirror({ url: new URL(baseUrl), caFile, caFingerprint, ...credentials })
   const { profile, hasPrivateCa = false, hasCredentials = false } = mirror
   return {
     ...profile,
@@ -256,10 +256,7 @@ function readToken({ token: given }: Options): string | undefined {
   )
 }
 
-function readJobCredentials(
-  { token, jwt }: Options,
-  { identities, baseUrl }: MirrorInfo,
-): CiJobCredentials | undefined {
+function readJobCredentials({ token, jwt }: Options, { identities, baseUrl }: MirrorInfo): CiJobAuthMethod | undefined {
   if (jwt === undefined) return token === undefined ? undefined : { kind: 'token' }
   const audience = jwt === true ? findCommonAudience(identities, baseUrl) : jwt
   if (!audience) throw usageError('name the audience of one of auth.identities: --jwt AUDIENCE')

@@ -7,7 +7,7 @@ import { parseHostname } from '../../terraform/protocol/hostname.ts'
 import { execThroughMirror } from '../exec/exec.ts'
 import { propagateExitStatus } from '../exec/propagate-exit.ts'
 import { type ExecSessionSettings, PROVIDER_LINK_MODES } from '../exec/session.ts'
-import { addMirrorOptions, openMirrorForCommand } from './mirror-options.ts'
+import { addMirrorConnectionFlags, connectToMirrorForCommand } from './mirror-options.ts'
 
 const HELP = `
 Examples:
@@ -32,7 +32,7 @@ interface Options {
 }
 
 export function defineExecCommand(command: Command): void {
-  addMirrorOptions(command)
+  addMirrorConnectionFlags(command)
     .usage('[options] -- <command> [arguments...]')
     .argument('<command...>', 'any program, with its arguments')
     .option(
@@ -57,7 +57,7 @@ export function defineExecCommand(command: Command): void {
       // Before the command, which may take long and change things.
       if (record !== undefined) await writeRecord(record, '', 'a')
       await propagateExitStatus(argv, async () => {
-        using mirror = await openMirrorForCommand(command)
+        using mirror = await connectToMirrorForCommand(command)
         const { name, baseUrl, isImplied } = mirror
         const settings = { name, baseUrl, isImplied, origins, prepare, linkMode, warn: printNotice }
         const { exitStatus, traffic } = await execThroughMirror(argv, mirror, settings)

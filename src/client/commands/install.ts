@@ -8,23 +8,23 @@ import { print, printJson, printNotice } from '../../command-line/terminal/outpu
 import { TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { executableName, PROGRAM_NAMES, type ProgramName } from '../../terraform/protocol/programs.ts'
-import { findExactVersion } from '../../terraform/protocol/versions/version-constraint.ts'
+import { findExactVersionInConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
 import { readProgramSigningKeys } from '../../terraform/verify/program-keys.ts'
 import { ExecSession } from '../exec/session.ts'
 import { installExecutable } from '../install/executable.ts'
 import {
   assertExecutableReplaceable,
+  ensureInstallDirectory,
   findSearchPathProblem,
-  openInstallDirectory,
 } from '../install/install-directory.ts'
-import { ProgramCache } from '../install/program-cache.ts'
-import { reportMissingProgram } from '../install/report-miss.ts'
+import { notifyMirrorOfMissingProgram } from '../install/notify-missing-program.ts'
+import { LocalProgramArchiveCache } from '../install/program-cache.ts'
 import { type ProgramToInstall, resolveProgramsToInstall } from '../install/requested-programs.ts'
 import { findSignedProgramArchive } from '../install/signed-release.ts'
 import type { ConnectedMirror } from '../mirror-connection.ts'
 import { CURRENT_PLATFORM } from '../prepare/prepare-provider.ts'
 import { addOptionWithEnvFallback } from './connection-options.ts'
-import { addMirrorOptions, openMirrorForCommand } from './mirror-options.ts'
+import { addMirrorConnectionFlags, connectToMirrorForCommand } from './mirror-options.ts'
 
 const RETRY_PAUSES_MS = [500, 1_000, 2_000]
 
@@ -60,7 +60,7 @@ export function defineInstallCommand(command: Command): void {
     const variable = `TERRAMIRROR_${name.toUpperCase()}_KEYS`
     addOptionWithEnvFallback(command, `--${name}-keys <file>`, "public keys to trust instead of the maker's", variable)
   }
-  addMirrorOptions(command)
+  addMirrorConnectionFlags(command)
     .addHelpText('after', HELP)
     .action((args: string[], options: Options) => install(command, args, options))
 }
@@ -68,14 +68,14 @@ export function defineInstallCommand(command: Command): void {
 async function install(command: Command, args: readonly string[], options: Options): Promise<void> {
   const requested = await resolveProgramsToInstall(args, process.cwd(), options.versionFile)
   const env = (await ExecSession.find())?.restoreEnvironment(process.env) ?? process.env
-  const directory = await openInstallDirectory(options.dir, env)
+  const directory = await ensureInstallDirectory(options.dir, env)
   const platform = parsePlatform(CURRENT_PLATFORM)
   for (const { program } of requested)
     assertExecutableReplaceable(join(directory, executableName(program.name, platform)))
-  using mirror = await retry(() => openMirrorForCommand(command))
+  using mirror = await retry(() => connectToMirrorForCommand(command))
   assertServed(requested, mirror)
   const { connection } = mirror
-  await using cache = await ProgramCache.open()
+  await using cache = await LocalProgramArchiveCache.open()
   // All are verified before the first one is installed.
   const verified = []
   for (const each of requested) {
@@ -84,12 +84,12 @@ async function install(command: Command, args: readonly string[], options: Optio
     try {
       const archive = await retry(() => findSignedProgramArchive(each, { connection, keys, platform })).catch(
         async (error: unknown) => {
-          await reportMissingProgram(error, each, connection)
+          await notifyMirrorOfMissingProgram(error, each, connection)
           throw error
         },
       )
       const cached = await retry(() => cache.get(archive, connection, options))
-      const source = each.source ?? (findExactVersion(each.constraint) ? undefined : each.text)
+      const source = each.source ?? (findExactVersionInConstraint(each.constraint) ? undefined : each.text)
       verified.push({ archive, source, ...cached })
     } catch (error) {
       addOutageAdvice(error, each)
@@ -132,7 +132,8 @@ function isTransient(error: MirrorError): boolean {
 
 /** A range does not fall back to an older release, because an outage must not change which version runs. */
 function addOutageAdvice(error: unknown, requested: ProgramToInstall): void {
-  if (findExactVersion(requested.constraint) || !isMirrorError(error) || !error.is('UPSTREAM_STATUS')) return
+  if (findExactVersionInConstraint(requested.constraint) || !isMirrorError(error) || !error.is('UPSTREAM_STATUS'))
+    return
   if (error.fields.detail?.startsWith('UPSTREAM_'))
     error.message += `\n"${requested.text}" needs the release site. Until that works again, name an exact version that the mirror has cached.`
 }

@@ -3,9 +3,9 @@ import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { print, withWaitNotice } from '../../command-line/terminal/output.ts'
 import {
-  findLocalConfigFile,
-  getLocalMirrorInstance,
-  type LocalMirrorInstance,
+  getLocalMirrorConfigPath,
+  getLocalMirrorInstancePaths,
+  type LocalMirrorInstancePaths,
   listLocalMirrorInstances,
   readLocalMirrorState,
 } from '../built-in-mirror/local-files.ts'
@@ -15,12 +15,12 @@ import { measureDirectorySize } from '../prepare/unpacked-provider-store.ts'
 import { findCacheSizeLimit } from '../user-directories.ts'
 
 /** `terramirror local`: the built-in mirror that `exec` runs in the background. */
-export function defineLocalCommand(command: Command): void {
+export function defineLocalMirrorCommand(command: Command): void {
   command
     .command('status', { isDefault: true })
     .description('show whether it runs, and where its files are')
     .action(async () => {
-      const [{ home: cache, log }, config] = [getLocalMirrorInstance(), findLocalConfigFile()]
+      const [{ home: cache, log }, config] = [getLocalMirrorInstancePaths(), getLocalMirrorConfigPath()]
       const running = (await Promise.all((await listLocalMirrorInstances()).map(describeProcess))).flat()
       const lines = [
         ...(running.length > 0 ? running : ['not running; it starts when it is needed']).map(
@@ -39,11 +39,11 @@ export function defineLocalCommand(command: Command): void {
   command.command('serve [instance]', { hidden: true }).action(async (name?: string) => {
     const [version = ''] = (command.parent?.version() ?? '').split(' ')
     const { serveLocalMirror } = await import('../built-in-mirror/local-server.ts')
-    process.exitCode = await serveLocalMirror(getLocalMirrorInstance(name), version)
+    process.exitCode = await serveLocalMirror(getLocalMirrorInstancePaths(name), version)
   })
 }
 
-async function describeProcess(instance: LocalMirrorInstance): Promise<string[]> {
+async function describeProcess(instance: LocalMirrorInstancePaths): Promise<string[]> {
   const mirror = await readLocalMirrorState(instance)
   if (mirror === undefined) return []
   const extra = instance.name === undefined ? '' : `, as an extra instance with the log ${instance.log}`

@@ -11,11 +11,11 @@ import { print, printJson, printNotice, withWaitNotice } from '../../command-lin
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { tryParsePlatform } from '../../terraform/protocol/platform.ts'
-import { completeLockFile, isEmptyLockFile, type LockFileResult } from '../lock/complete-lock-file.ts'
+import { addMissingLockFileHashes, isEmptyLockFile, type LockFileCompletionResult } from '../lock/complete-lock-file.ts'
 import { ProviderHashFetcher } from '../lock/provider-hash-fetcher.ts'
 import { readSmallRegularFile } from '../prepare/declared-providers.ts'
 import { CURRENT_PLATFORM } from '../prepare/prepare-provider.ts'
-import { addMirrorOptions, openMirrorForCommand } from './mirror-options.ts'
+import { addMirrorConnectionFlags, connectToMirrorForCommand } from './mirror-options.ts'
 
 const FILE_CONCURRENCY = 32
 /** Terragrunt keeps a source below two SHA-1 hashes in base64url. */
@@ -61,17 +61,19 @@ export function defineLockCommand(command: Command): void {
       false,
     )
     .option('--json', 'print the result as JSON', false)
-  addMirrorOptions(command)
+  addMirrorConnectionFlags(command)
     .addHelpText('after', HELP)
     .action(async (paths: string[], options: Options) => {
       const platforms = readPlatforms(options.platform)
       const files = findLockFiles(paths.length === 0 ? ['.'] : paths, options.exclude)
-      using mirror = await openMirrorForCommand(command)
+      using mirror = await connectToMirrorForCommand(command)
       await using hashes = new ProviderHashFetcher(mirror)
       const limit = new ConcurrencyLimit(FILE_CONCURRENCY)
       const results = await withWaitNotice(
         'Waiting for the mirror to fetch and verify providers…',
-        Promise.all(files.map((file) => limit.run(() => completeLockFile(file, hashes, { ...options, platforms })))),
+        Promise.all(
+          files.map((file) => limit.run(() => addMissingLockFileHashes(file, hashes, { ...options, platforms }))),
+        ),
       )
       if (results.some(({ status }) => status === 'failed' || status === 'incomplete')) process.exitCode = 1
       await (options.json ? printJson({ platforms, files: results }) : printResults(results, platforms))
@@ -113,7 +115,7 @@ function isDownloadDirectory(top: string, path: string): boolean {
   return TERRAGRUNT_DOWNLOAD.test(path) || manifest.startsWith('{"Modules":[{"Key":')
 }
 
-async function printResults(results: readonly LockFileResult[], platforms: readonly string[]): Promise<void> {
+async function printResults(results: readonly LockFileCompletionResult[], platforms: readonly string[]): Promise<void> {
   for (const { file, status, providers, errors, warnings } of results) {
     for (const text of warnings) printNotice(`warning: ${text}`)
     for (const text of errors) printNotice(text)

@@ -2,14 +2,14 @@ import type { Command } from 'commander'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { withWaitNotice } from '../../command-line/terminal/output.ts'
 import { TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
+import { connectToMirror } from '../connect-to-mirror.ts'
 import type { WarningCallback } from '../credentials.ts'
 import { ExecSession, type ExecSessionSettings } from '../exec/session.ts'
 import { findDefaultMirrorUrl, readLastLoginMirrorUrl } from '../login/default-mirror.ts'
 import type { ConnectedMirror } from '../mirror-connection.ts'
-import { openMirror } from '../open-mirror.ts'
 import { addCaTrustOptions, addOptionWithEnvFallback } from './connection-options.ts'
 
-export interface MirrorFlags {
+export interface MirrorConnectionFlags {
   readonly mirror?: string
   readonly local?: boolean
   readonly caFile?: string
@@ -19,7 +19,7 @@ export interface MirrorFlags {
 }
 
 /** Adds the options by which a command on a client's machine finds its mirror, trusts it and signs in. */
-export function addMirrorOptions(
+export function addMirrorConnectionFlags(
   command: Command,
   tokenFileHelp = 'a file with the token, instead of TERRAMIRROR_TOKEN',
 ): Command {
@@ -51,7 +51,7 @@ export type MirrorChoice =
       readonly source: string
       readonly url: URL
       readonly isDefault: boolean
-      readonly options: Omit<MirrorFlags, 'mirror' | 'local'>
+      readonly options: Omit<MirrorConnectionFlags, 'mirror' | 'local'>
     }
 
 type NamedMirror = ConnectedMirror & Pick<ExecSessionSettings, 'name' | 'baseUrl' | 'isImplied'>
@@ -62,7 +62,7 @@ type NamedMirror = ConnectedMirror & Pick<ExecSessionSettings, 'name' | 'baseUrl
  * @throws CommandError for a usage error
  */
 export async function chooseMirror(command: Command): Promise<MirrorChoice> {
-  const { mirror: named, local, ...options } = command.opts<MirrorFlags>()
+  const { mirror: named, local, ...options } = command.opts<MirrorConnectionFlags>()
   const mirror = named ?? findDefaultMirrorUrl()
   const isFlag = command.getOptionValueSource('mirror') === 'cli'
   const session = local ? undefined : await ExecSession.find()
@@ -82,25 +82,28 @@ export async function chooseMirror(command: Command): Promise<MirrorChoice> {
  * Opens the result of `chooseMirror`.
  * @throws CommandError for a usage error; the same errors as `openMirror`
  */
-export async function openMirrorForCommand(command: Command): Promise<NamedMirror> {
-  return await openChosenMirror(await chooseMirror(command))
+export async function connectToMirrorForCommand(command: Command): Promise<NamedMirror> {
+  return await connectToChosenMirror(await chooseMirror(command))
 }
 
 /**
  * `name` is for messages.
  * @throws the same errors as `openMirror`
  */
-export async function openChosenMirror(choice: MirrorChoice, warn?: WarningCallback): Promise<NamedMirror> {
+export async function connectToChosenMirror(choice: MirrorChoice, warn?: WarningCallback): Promise<NamedMirror> {
   if (choice.kind === 'session') {
     const { name, baseUrl, isImplied } = choice.session.settings
     return { ...(await choice.session.openMirror()), name, baseUrl, isImplied }
   }
   if (choice.kind === 'builtIn') {
-    const opened = await withWaitNotice('Waiting for the built-in mirror to start…', openMirror({ url: undefined }))
+    const opened = await withWaitNotice(
+      'Waiting for the built-in mirror to start…',
+      connectToMirror({ url: undefined }),
+    )
     return { ...opened, name: 'the built-in mirror', isImplied: choice.isImplied }
   }
   const { url, options, isDefault } = choice
-  const opening = openMirror({ ...options, url }, warn)
+  const opening = connectToMirror({ ...options, url }, warn)
   const opened = await (isDefault
     ? withDefaultMirrorHint(opening, '--local uses the built-in mirror instead.')
     : opening)

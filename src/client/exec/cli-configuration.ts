@@ -3,10 +3,10 @@ import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/cli-co
 import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { Hcl1Item } from '../../terraform/hcl/hcl1-tree.ts'
 import { readHcl1Map, readHcl1StringList } from '../../terraform/hcl/hcl1-values.ts'
-import { formatInstallationPattern, parseInstallationPattern } from '../../terraform/hcl/provider-patterns.ts'
+import { formatInstallationPattern, parseInstallationPattern } from '../../terraform/hcl/installation-patterns.ts'
 import { TERRAFORM_CLIS, type TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { displayHostname, type Hostname } from '../../terraform/protocol/hostname.ts'
-import { readRegistryTokens } from '../registry-tokens.ts'
+import { readTfTokenVariables } from '../registry-tokens.ts'
 import { discoverServices } from './service-discovery.ts'
 import type { ExecSession, ExecSessionSettings } from './session.ts'
 
@@ -37,7 +37,7 @@ export async function redirectCliConfiguration(
   const { isImplied } = session.settings
   const settings = parseCliConfig(formatHcl1(user), client)
   const origins = (session.settings.origins as Hostname[]).filter(
-    (origin) => !isImplied || !hasUserHostOverride(origin, settings, env),
+    (origin) => !isImplied || !isRegistryOverriddenByHostBlock(origin, settings, env),
   )
   const kept = user.flatMap((item) => {
     const name = item.keys[0]?.toLowerCase()
@@ -51,7 +51,11 @@ export async function redirectCliConfiguration(
 }
 
 /** Whether the user's `host` block replaces a public registry. The built-in mirror serves others only on request. */
-export function hasUserHostOverride(origin: Hostname, { hosts }: ParsedCliConfig, env: NodeJS.ProcessEnv): boolean {
+export function isRegistryOverriddenByHostBlock(
+  origin: Hostname,
+  { hosts }: ParsedCliConfig,
+  env: NodeJS.ProcessEnv,
+): boolean {
   return isPublicRegistry(origin) && !isTerragruntCache(env) && hosts.some(({ label }) => isLabelOf(origin, label))
 }
 
@@ -115,7 +119,7 @@ async function findOtherServices(
     /^app\.(?:\w+\.)?terraform\.io$/.test(origin) ||
     hasCredentialsHelper ||
     credentials.some(({ label }) => isLabelOf(origin, label)) ||
-    readRegistryTokens(env).has(origin) ||
+    readTfTokenVariables(env).has(origin) ||
     !!env.TFE_TOKEN
   if (!hasToken || isPublicRegistry(origin)) return {}
   const key = `services of ${origin}`

@@ -3,7 +3,7 @@ import { printCommandFailure } from '../../command-line/report-failure.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { CommandRunner } from './child-process.ts'
 import { propagateExitStatus } from './propagate-exit.ts'
-import { identifyTerraformClient, runRedirectedClient } from './run-client.ts'
+import { identifyTerraformClient, runTerraformThroughMirror } from './run-client.ts'
 import { ExecSession, SAVED_NODE_OPTIONS_VARIABLE } from './session.ts'
 
 /**
@@ -24,7 +24,7 @@ await propagateExitStatus(argv, async () => {
   if (!client) return await (await import('./run-terragrunt.ts')).runTerragrunt(argv, { session, runner, env })
   // The client itself reports a mirror that cannot be reached.
   using mirror = await session.openMirror().catch(() => undefined)
-  return await runRedirectedClient(client, argv, { session, mirror, runner, env, warn: printNotice })
+  return await runTerraformThroughMirror(client, argv, { session, mirror, runner, env, warn: printNotice })
 }).catch((error: unknown) => {
   process.exitCode = 1
   printCommandFailure(error)

@@ -11,14 +11,14 @@ import { UnpackedProviderStore } from '../prepare/unpacked-provider-store.ts'
 import { findCacheDirectory, findCacheSizeLimit } from '../user-directories.ts'
 import { type CommandExitStatus, CommandRunner, findOnPath } from './child-process.ts'
 import { type CliRedirectionParts, redirectCliConfiguration } from './cli-configuration.ts'
-import { startForwarder } from './forwarder.ts'
-import { type GitForwardingSettings, listGitRoutes } from './git-configuration.ts'
-import { writeGitRemoteHelperRules, writeStaticGitRules } from './git-module-rules.ts'
-import { identifyTerraformClient, isDownloadingCommand, isTerragrunt, runRedirectedClient } from './run-client.ts'
+import { startLoopbackForwarder } from './forwarder.ts'
+import { type GitForwardingSettings, listGitRewriteRoutes } from './git-configuration.ts'
+import { writeGitInsteadOfRules, writeGitRemoteHelperRules } from './git-module-rules.ts'
+import { identifyTerraformClient, isDownloadingCommand, isTerragrunt, runTerraformThroughMirror } from './run-client.ts'
 import { EXEC_SESSION_VARIABLE, ExecSession, type ExecSessionSettings } from './session.ts'
 import { writeShims } from './shims.ts'
 import { ExecTrafficRecorder } from './traffic-recorder.ts'
-import { isCliConfigurationPiped, readCombinedCliConfiguration } from './user-cli-configuration.ts'
+import { isCliConfigurationPiped, readTerraformAndTofuCliConfig } from './user-cli-configuration.ts'
 
 const PATH_VARIABLES = ['TERRAMIRROR_CACHE_DIR', 'TERRAMIRROR_CONFIG_DIR', 'TERRAMIRROR_CA_FILE']
 
@@ -47,7 +47,7 @@ export async function execThroughMirror(
   for (const pattern of options.origins.length === 0 ? profile.origins.filter(isPattern) : []) {
     traffic.recordBypass(`any use of ${pattern}`, 'name each host with --origin')
   }
-  using forwarder = await startForwarder(mirror, traffic)
+  using forwarder = await startLoopbackForwarder(mirror, traffic)
   using runner = new CommandRunner()
   await using opened = new AsyncDisposableStack()
 
@@ -70,7 +70,7 @@ export async function execThroughMirror(
     TFENV_REMOTE: own.TFENV_REMOTE || tfenvRemoteUrl(settings.url),
   }
   const env = { ...own, ...resolveOwnPaths(own), ...tfenv, [EXEC_SESSION_VARIABLE]: session.directory }
-  const git = { url, secret, routes: listGitRoutes(profile, url, isBuiltIn) }
+  const git = { url, secret, routes: listGitRewriteRoutes(profile, url, isBuiltIn) }
   const { variables, gitVariables, blocker } = await inTemporaryDirectory(() => intercept(session, git, env))
 
   let exitStatus: CommandExitStatus
@@ -84,7 +84,7 @@ export async function execThroughMirror(
     await fallback?.warnOfChanges()
   } else if (isDownloadingCommand(args)) {
     // The client may be a wrapper that resets the PATH.
-    exitStatus = await runRedirectedClient(client, command, {
+    exitStatus = await runTerraformThroughMirror(client, command, {
       session,
       mirror,
       runner,
@@ -122,7 +122,7 @@ async function intercept(
   env: NodeJS.ProcessEnv,
 ): Promise<{ variables: NodeJS.ProcessEnv; gitVariables?: NodeJS.ProcessEnv; blocker?: string }> {
   const blocker = env.PATH || process.platform === 'win32' ? await writeShims(session, env) : 'PATH is not set'
-  if (blocker !== undefined) return { variables: await writeStaticGitRules(session, git, env), blocker }
+  if (blocker !== undefined) return { variables: await writeGitInsteadOfRules(session, git, env), blocker }
   await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
   const gitVariables = await writeGitRemoteHelperRules(session, git, env)
   const path = [session.clientShims, session.gitShims, session.terragruntShim, env.PATH].join(delimiter)
@@ -136,7 +136,7 @@ async function writeFallbackConfiguration(
   const { client, session, env, warn } = redirection
   if (await isCliConfigurationPiped(env)) return undefined
   const { name, value } = session.settings.configVariable
-  const user = await readCombinedCliConfiguration(client, env, warn)
+  const user = await readTerraformAndTofuCliConfig(client, env, warn)
   const text = formatHcl1(await redirectCliConfiguration(user, redirection))
   await inTemporaryDirectory(() => session.writeCliConfiguration(text))
   const warnOfChanges = async (): Promise<void> => {
@@ -144,7 +144,7 @@ async function writeFallbackConfiguration(
       return warn(`the command wrote to $${name}, which named a copy, so ${value} is unchanged. Write it before exec`)
     // A report shows that the command starts its clients through the shims.
     if ((await session.readReports()).length > 0) return
-    const now = await readCombinedCliConfiguration(client, env, () => undefined).catch(() => user)
+    const now = await readTerraformAndTofuCliConfig(client, env, () => undefined).catch(() => user)
     if (formatHcl1(now) !== formatHcl1(user))
       warn(
         'the command changed your CLI configuration. A client that it started by its full path, or from a directory that it added to PATH, used the earlier one. Write the configuration before exec',

@@ -4,13 +4,13 @@ import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { getErrorMessage, tryOrUndefined } from '../../base/errors.ts'
 import { type JsonObject, parseJsonObject } from '../../base/json.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
-import { detectItemKind, ITEM_ADDRESS_SYNTAX } from '../../terraform/protocol/item-address.ts'
+import { ADDRESS_SYNTAX_BY_ITEM_KIND, detectItemKind } from '../../terraform/protocol/item-address.ts'
 import {
-  EXPLAIN_GIT_REF_PATH,
-  EXPLAIN_VERSION_PATH,
+  EXPLAIN_MISSING_GIT_REF_PATH,
+  EXPLAIN_MISSING_VERSION_PATH,
   formatNearestVersions,
 } from '../../terraform/protocol/missing-version.ts'
-import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import { sortVersions } from '../../terraform/protocol/versions/version.ts'
 import {
   ANY_VERSION,
@@ -20,7 +20,7 @@ import {
   parseVersionConstraint,
 } from '../../terraform/protocol/versions/version-constraint.ts'
 import { readSmallBody } from '../http-request.ts'
-import type { Forwarder } from './forwarder.ts'
+import type { LoopbackForwarder } from './forwarder.ts'
 import { type ExecTrafficRecorder, type InitRequirement, mergeInitRequirements } from './traffic-recorder.ts'
 
 const TIMEOUT_MS = 5_000
@@ -45,7 +45,7 @@ const versionListSchema = z.union([
  */
 export async function explainInitFailure(
   traffic: ExecTrafficRecorder,
-  forwarder: Forwarder,
+  forwarder: LoopbackForwarder,
   interrupted: AbortSignal,
 ): Promise<void> {
   const signal = AbortSignal.any([interrupted, AbortSignal.timeout(TIMEOUT_MS)])
@@ -93,9 +93,9 @@ async function findCause(
   get: GetJson,
 ): Promise<string | undefined> {
   const called = directory ? { directory } : {}
-  if (isRepositoryName(address)) {
+  if (hasGitSourcePrefix(address)) {
     const response = await get(
-      `${EXPLAIN_GIT_REF_PATH}?${new URLSearchParams({ repository: address, ref: version, ...called })}`,
+      `${EXPLAIN_MISSING_GIT_REF_PATH}?${new URLSearchParams({ repository: address, ref: version, ...called })}`,
     )
     if (response.code !== 'INVALID_ADDRESS') return readCause(response)
     return `the mirror cannot check the ref ${version} of ${address}, because its name has unusual characters. If git did not find that ref on a sealed mirror, ask the mirror's operator to import a newer copy.`
@@ -110,13 +110,13 @@ async function findCause(
   const path = encodeURI(address)
   const query = new URLSearchParams({ version, platform, ...called })
   for (const hash of hashes.length > MAX_HASHES ? [] : hashes) query.append('hash', hash)
-  const response = await get(`${EXPLAIN_VERSION_PATH}${path}?${query}`)
+  const response = await get(`${EXPLAIN_MISSING_VERSION_PATH}${path}?${query}`)
   if (response.code !== 'ROUTE_NOT_FOUND') return readCause(response)
 
   // An older mirror has only the list. If that fails too, the summary has the error that the client got.
   const { data } = versionListSchema.safeParse(await get(`v1/${kind}s/${path}/versions`))
   const versions = sortVersions(
-    data?.versions.flatMap((each) => ITEM_ADDRESS_SYNTAX[kind].parseVersion(each.version) ?? []) ?? [],
+    data?.versions.flatMap((each) => ADDRESS_SYNTAX_BY_ITEM_KIND[kind].parseVersion(each.version) ?? []) ?? [],
   )
   if (data === undefined || newestMatchingVersion(versions, constraint) !== undefined) return undefined
   const offer = formatNearestVersions(versions, constraint)

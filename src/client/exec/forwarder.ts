@@ -8,10 +8,10 @@ import { ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../terraform
 import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
 import { type ClientHttpRequest, readSmallBody } from '../http-request.ts'
 import { CLIENT_COMMAND_USER_AGENT, type ConnectedMirror } from '../mirror-connection.ts'
-import type { MirrorResponseStream } from '../resumed-response.ts'
+import type { MirrorResponseStream } from '../resumable-response.ts'
 import { FORWARDER_SECRET_HEADER } from './git-configuration.ts'
 import { RegistryFallback } from './registry-fallback.ts'
-import { findRequestedRepository, GIT_INFO_REFS_PATTERN, parseModuleDownloadPath } from './request-paths.ts'
+import { findRepositoryInRequestPath, GIT_INFO_REFS_PATTERN, parseModuleDownloadPath } from './request-paths.ts'
 import type { ExecTrafficRecorder } from './traffic-recorder.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
@@ -21,7 +21,7 @@ const RESPONSE_HEADERS = /^(?:content-.+|accept-ranges|etag|retry-after|x-terraf
 const DOWNLOAD_METADATA = /^v1\/providers\/(?:[^/]+\/){4}download\/[^/]+\/[^/]+$/
 
 /** A plain HTTP server on loopback that passes requests to a mirror. The caller disposes of it. */
-export interface Forwarder extends Disposable {
+export interface LoopbackForwarder extends Disposable {
   /** `http://127.0.0.1:PORT/`. */
   readonly url: string
   /** A request needs this as its first path segment, or in `FORWARDER_SECRET_HEADER`. */
@@ -46,11 +46,14 @@ interface ForwardParts {
   readonly mirror: ConnectedMirror
   readonly fallback: RegistryFallback
   readonly traffic: ExecTrafficRecorder
-  readonly forwarder: Forwarder
+  readonly forwarder: LoopbackForwarder
 }
 
 /** Starts the forwarder, which adds the CA and the token that the command does not have. */
-export async function startForwarder(mirror: ConnectedMirror, traffic: ExecTrafficRecorder): Promise<Forwarder> {
+export async function startLoopbackForwarder(
+  mirror: ConnectedMirror,
+  traffic: ExecTrafficRecorder,
+): Promise<LoopbackForwarder> {
   const secret = randomBytes(24).toString('hex')
   const isSecret = (text: unknown): boolean => isSameSecret(text, secret)
   const fallback = new RegistryFallback(mirror)
@@ -70,7 +73,7 @@ export async function startForwarder(mirror: ConnectedMirror, traffic: ExecTraff
     })
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
-  const forwarder: Forwarder = {
+  const forwarder: LoopbackForwarder = {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
     secret,
     request: (path, request) => fallback.request(path, request),
@@ -108,7 +111,7 @@ function getStatus({ statusCode = 502 }: MirrorResponseStream): number {
 
 /** Undefined unless this is a git request that must go to the host instead of the mirror. */
 function findGitBypass(path: string, { profile }: ConnectedMirror): { reason?: string } | undefined {
-  const repository = findRequestedRepository(path)
+  const repository = findRepositoryInRequestPath(path)
   if (!repository) return GIT_INFO_REFS_PATTERN.test(path) ? { reason: 'a mirror cannot serve that name' } : undefined
   if (!matchesRepositoryPatterns(profile.git[repository.host]?.include ?? [], repository)) return {}
   return path.endsWith('=git-receive-pack') ? { reason: 'a push' } : undefined
@@ -119,7 +122,7 @@ function redirectToGitHost(
   traffic: ExecTrafficRecorder,
   reason: string | undefined,
 ): void {
-  const repository = findRequestedRepository(path)
+  const repository = findRepositoryInRequestPath(path)
   traffic.recordBypass(
     repository ? `${repository.host}/${repository.path}` : path.replace(GIT_INFO_REFS_PATTERN, '$1/$2'),
     reason,
@@ -141,7 +144,11 @@ function requestFromMirror(
   return fallback.request(path, { method, headers, body, signal: clientGone.signal }, incoming.headers.authorization)
 }
 
-async function relaySuccess(exchange: Exchange, response: MirrorResponseStream, forwarder: Forwarder): Promise<void> {
+async function relaySuccess(
+  exchange: Exchange,
+  response: MirrorResponseStream,
+  forwarder: LoopbackForwarder,
+): Promise<void> {
   const { base, path, incoming, outgoing } = exchange
   const status = getStatus(response)
   if (isFromClient(exchange) && status === 200 && incoming.method === 'GET' && DOWNLOAD_METADATA.test(path)) {
@@ -164,7 +171,7 @@ async function handleErrorResponse(
   const { mirror, fallback, traffic } = parts
   const text = await readSmallBody(response, new URL(base))
   const code = String(response.headers[ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
-  if (findRequestedRepository(path) && (mirror.isBuiltIn || UNFETCHABLE_REPOSITORY_CODES.test(code)))
+  if (findRepositoryInRequestPath(path) && (mirror.isBuiltIn || UNFETCHABLE_REPOSITORY_CODES.test(code)))
     return redirectToGitHost(exchange, traffic, 'the mirror cannot fetch it')
   const redirect = isFromClient(exchange) ? await fallback.findOriginRedirect(path, code) : undefined
   if (redirect !== undefined) {

@@ -1,13 +1,13 @@
 import { execFileSync } from 'node:child_process'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
+import type { CallerAccessProfile } from '../../terraform/protocol/client-profile.ts'
 import { listGitUrlPrefixes } from '../../terraform/protocol/git-rules.ts'
 
 /** Git sends the secret in a header, because other users can read its URL in the process arguments. */
 export const FORWARDER_SECRET_HEADER = 'terramirror-forwarder'
 
 /** URLs that begin with `prefix` may be served below `target`. */
-export interface GitRoute {
+export interface GitRewriteRoute {
   readonly prefix: string
   readonly target: string
   /** Set if the prefix covers this whole host. */
@@ -17,14 +17,14 @@ export interface GitRoute {
 export interface GitForwardingSettings {
   readonly url: string
   readonly secret: string
-  readonly routes: readonly GitRoute[]
+  readonly routes: readonly GitRewriteRoute[]
 }
 
 /** Git's effective configuration. Section and variable names are in lower case. */
-export type GitConfiguration = readonly (readonly [key: string, value: string])[]
+export type GitConfigEntries = readonly (readonly [key: string, value: string])[]
 
 /** The routes to the forwarder at `url`, longest prefix first. */
-export function listGitRoutes({ git }: ClientProfile, url: string, isBuiltIn: boolean): GitRoute[] {
+export function listGitRewriteRoutes({ git }: CallerAccessProfile, url: string, isBuiltIn: boolean): GitRewriteRoute[] {
   const routes = listGitUrlPrefixes(git).flatMap(({ prefix, host, path }) => {
     const starts = (git[host]?.include ?? []).map((pattern) => encodeURI(pattern.replace(/\*.*/, '')))
     const suffixes = [...starts, ...starts.map((start) => start.toLowerCase())].flatMap((start) => {
@@ -52,7 +52,7 @@ export function readGitOutput(args: readonly string[], env: NodeJS.ProcessEnv): 
 }
 
 /** Parses the output of `git config --list --null`. */
-export function parseGitConfiguration(text: string): GitConfiguration {
+export function parseGitConfigList(text: string): GitConfigEntries {
   return text.split('\0').map((entry) => {
     const [key = '', ...value] = entry.split('\n')
     return [key, value.join('\n')]
@@ -61,7 +61,7 @@ export function parseGitConfiguration(text: string): GitConfiguration {
 
 export function isGitProtocolAllowed(
   name: 'http' | 'ssh',
-  user: GitConfiguration,
+  user: GitConfigEntries,
   { GIT_ALLOW_PROTOCOL: allowed }: NodeJS.ProcessEnv,
 ): boolean {
   if (allowed !== undefined) return allowed.split(':').includes(name)
@@ -74,16 +74,19 @@ export function isGitProtocolAllowed(
  * git to the host, where the user's rules and `http.URL.*` settings no longer apply. So hosts with such settings are
  * omitted.
  */
-export function listRoutesForUnknownGitUrls({ routes }: GitForwardingSettings, user: GitConfiguration): GitRoute[] {
+export function listCatchAllGitRewriteRoutes(
+  { routes }: GitForwardingSettings,
+  user: GitConfigEntries,
+): GitRewriteRoute[] {
   const settings = user.filter(([key]) => /^(?:url|http)\./.test(key)).map((entry) => entry.join(' '))
   return routes.filter(({ wholeHost }) => !wholeHost || !settings.some((text) => text.includes(wholeHost)))
 }
 
-/** A configuration file that makes git fetch by these routes. Pass the same `env` to `includeGitConfiguration`. */
-export function formatGitConfiguration(
-  routes: readonly GitRoute[],
+/** A configuration file that makes git fetch by these routes. Pass the same `env` to `buildGitConfigIncludeEnv`. */
+export function formatForwardingGitConfig(
+  routes: readonly GitRewriteRoute[],
   { url, secret }: GitForwardingSettings,
-  { user, env }: { user: GitConfiguration; env: NodeJS.ProcessEnv },
+  { user, env }: { user: GitConfigEntries; env: NodeJS.ProcessEnv },
 ): string {
   const filters = new Map(user.filter(([key, value]) => /^filter\.lfs\.(?:process|smudge)$/.test(key) && value !== ''))
   // Git chooses its proxy by the first URL, which is http. After a redirect to the host, it needs the one for https.
@@ -111,7 +114,7 @@ export function formatGitSetting(key: string, value: string): string {
 }
 
 /** The variables that make git read `file` after the user's settings in `env`. `keys` may use `includeIf`. */
-export function includeGitConfiguration(
+export function buildGitConfigIncludeEnv(
   file: string,
   env: NodeJS.ProcessEnv,
   keys: readonly string[] = ['include.path'],
@@ -131,12 +134,12 @@ export function includeGitConfiguration(
 }
 
 /** The `GIT_CONFIG_PARAMETERS` that `git -c` would pass on for these `KEY=VALUE` entries. */
-export function addGitParameters(entries: readonly string[], env: NodeJS.ProcessEnv): string {
+export function appendGitConfigParameters(entries: readonly string[], env: NodeJS.ProcessEnv): string {
   return [env.GIT_CONFIG_PARAMETERS ?? '', ...entries.map(shellQuote)].join(' ').trimStart()
 }
 
 /** `env` in which `GIT_CONFIG_PARAMETERS` no longer includes `file`. */
-export function withoutGitInclude(file: string, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+export function withoutGitConfigInclude(file: string, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const parameters = env.GIT_CONFIG_PARAMETERS?.replaceAll(shellQuote(file).slice(1), "/dev/null'")
   return parameters === undefined ? env : { ...env, GIT_CONFIG_PARAMETERS: parameters }
 }

@@ -2,18 +2,18 @@ import { chmod, writeFile } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { MODULE_DIRECTORY_GLOBS, MODULE_WORK_TREE_GLOBS } from '../../terraform/protocol/git-rules.ts'
+import { MODULE_INSTALL_DIRECTORY_GLOBS, MODULE_WORK_TREE_GLOBS } from '../../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../../terraform/protocol/git-version.ts'
 import {
-  addGitParameters,
-  formatGitConfiguration,
+  appendGitConfigParameters,
+  buildGitConfigIncludeEnv,
+  formatForwardingGitConfig,
   formatGitSetting,
-  type GitConfiguration,
+  type GitConfigEntries,
   type GitForwardingSettings,
-  includeGitConfiguration,
   isGitProtocolAllowed,
-  listRoutesForUnknownGitUrls,
-  parseGitConfiguration,
+  listCatchAllGitRewriteRoutes,
+  parseGitConfigList,
   readGitOutput,
 } from './git-configuration.ts'
 import type { ExecSession } from './session.ts'
@@ -55,11 +55,11 @@ export async function writeGitRemoteHelperRules(
   await writeFile(gitHelperFile, rules.join(''), { flag: 'wx', mode: 0o644 })
   await chmod(gitHelperFile, 0o644)
   // Not GIT_CONFIG_COUNT, which scripts overwrite with their own settings.
-  return { GIT_CONFIG_PARAMETERS: addGitParameters(listModuleGitIncludes(session, env), env) }
+  return { GIT_CONFIG_PARAMETERS: appendGitConfigParameters(listModuleGitConfigIncludes(session, env), env) }
 }
 
 /** Replaces `writeGitRemoteHelperRules` where no script can run. These rules lead straight to the forwarder. */
-export async function writeStaticGitRules(
+export async function writeGitInsteadOfRules(
   { gitConfigFile }: ExecSession,
   git: GitForwardingSettings,
   env: NodeJS.ProcessEnv,
@@ -67,11 +67,15 @@ export async function writeStaticGitRules(
   if (git.routes.length === 0) return {}
   const user = readUserConfiguration(env)
   if (!isGitProtocolAllowed('http', user, env)) return {}
-  await writeFile(gitConfigFile, formatGitConfiguration(listRoutesForUnknownGitUrls(git, user), git, { user, env }), {
-    mode: 0o600,
-  })
-  const directories = [...MODULE_DIRECTORY_GLOBS, ...inDataDirectory('modules', env)]
-  return includeGitConfiguration(
+  await writeFile(
+    gitConfigFile,
+    formatForwardingGitConfig(listCatchAllGitRewriteRoutes(git, user), git, { user, env }),
+    {
+      mode: 0o600,
+    },
+  )
+  const directories = [...MODULE_INSTALL_DIRECTORY_GLOBS, ...inDataDirectory('modules', env)]
+  return buildGitConfigIncludeEnv(
     gitConfigFile,
     env,
     directories.map((each) => includeKey(`${each}/`)),
@@ -79,7 +83,7 @@ export async function writeStaticGitRules(
 }
 
 /** The entries that `writeGitRemoteHelperRules` adds to `GIT_CONFIG_PARAMETERS`, for modules and their submodules. */
-export function listModuleGitIncludes({ gitHelperFile }: ExecSession, env: NodeJS.ProcessEnv): string[] {
+export function listModuleGitConfigIncludes({ gitHelperFile }: ExecSession, env: NodeJS.ProcessEnv): string[] {
   return [...MODULE_WORK_TREE_GLOBS, ...inDataDirectory('modules/*', env)]
     .flatMap((tree) => [`${tree}/.git`, `${tree}/.git/modules/`])
     .map((directory) => `${includeKey(directory)}=${gitHelperFile}`)
@@ -94,6 +98,6 @@ function inDataDirectory(pattern: string, { TF_DATA_DIR: data }: NodeJS.ProcessE
 }
 
 /** A module does not get the settings of the repository around it, such as the token of a CI job's checkout. */
-function readUserConfiguration(env: NodeJS.ProcessEnv): GitConfiguration {
-  return parseGitConfiguration(readGitOutput(['config', '--list', '--null'], { ...env, GIT_DIR: '/dev/null' }))
+function readUserConfiguration(env: NodeJS.ProcessEnv): GitConfigEntries {
+  return parseGitConfigList(readGitOutput(['config', '--list', '--null'], { ...env, GIT_DIR: '/dev/null' }))
 }

@@ -3,11 +3,11 @@ import { readFileSync, statSync } from 'node:fs'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import {
-  addGitParameters,
+  appendGitConfigParameters,
   FORWARDER_SECRET_HEADER,
   type GitForwardingSettings,
   isGitProtocolAllowed,
-  parseGitConfiguration,
+  parseGitConfigList,
   readGitOutput,
 } from './git-configuration.ts'
 import { needsUnmirroredRefs, parseGitArguments, probeForwarderGitUrl } from './git-routing.ts'
@@ -42,7 +42,7 @@ process.stdin.pipe(socket).pipe(process.stdout)`
 
 const { env } = process
 const [, , settingsFile = '', aliasPid = '', remote = '', url = ''] = process.argv
-const user = parseGitConfiguration(readGitOutput(['config', '--list', '--null'], env))
+const user = parseGitConfigList(readGitOutput(['config', '--list', '--null'], env))
 const values = new Map(user)
 
 process.stdout.write(((await connectToForwarder()) ?? connectToHost()).join('\n'))
@@ -55,7 +55,10 @@ async function connectToForwarder(): Promise<string[] | undefined> {
   if (target === undefined) return undefined
   const section = `http.${settings.url}`
   const added = [`${section}.proxy=`, `${section}.extraHeader=${FORWARDER_SECRET_HEADER}: ${settings.secret}`]
-  return [`export GIT_CONFIG_PARAMETERS=${shellQuote(addGitParameters(added, env))}`, startHelper('http', target)]
+  return [
+    `export GIT_CONFIG_PARAMETERS=${shellQuote(appendGitConfigParameters(added, env))}`,
+    startHelper('http', target),
+  ]
 }
 
 /** A remote helper must choose its connection before git tells it whether to fetch or to push. */

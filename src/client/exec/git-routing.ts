@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
-import { REVALIDATE_HEADER } from '../../terraform/protocol/git-rules.ts'
+import { REVALIDATE_GIT_REFS_HEADER } from '../../terraform/protocol/git-rules.ts'
 import { FORWARDER_SECRET_HEADER, type GitForwardingSettings } from './git-configuration.ts'
 
 /*
@@ -53,7 +53,7 @@ export async function probeForwarderGitUrl(url: string, settings: GitForwardingS
   const headers = {
     [FORWARDER_SECRET_HEADER]: settings.secret,
     'git-protocol': 'version=2',
-    [REVALIDATE_HEADER]: 'true',
+    [REVALIDATE_GIT_REFS_HEADER]: 'true',
   }
   const request = get(`${target.replace(/\/$/, '')}/info/refs?service=git-upload-pack`, { headers, agent: false })
   const [response] = (await once(request, 'response').catch(() => [])) as [IncomingMessage?]

@@ -1,7 +1,7 @@
 import type { OutgoingHttpHeaders } from 'node:http'
 import { unescape as decodePath } from 'node:querystring'
 import { parseJsonObject } from '../../base/json.ts'
-import { DIRECT_DOWNLOAD_CHECK_PATH } from '../../terraform/protocol/client-profile.ts'
+import { ORIGIN_FALLBACK_CHECK_PATH } from '../../terraform/protocol/client-profile.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findServiceUrl } from '../../terraform/protocol/service-discovery.ts'
@@ -9,11 +9,11 @@ import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
 import { type ClientHttpRequest, fetchFollowingRedirects } from '../http-request.ts'
 import type { ConnectedMirror, MirrorConnection } from '../mirror-connection.ts'
 import { formatTfTokenVariableName } from '../registry-tokens.ts'
-import type { MirrorResponseStream } from '../resumed-response.ts'
+import type { MirrorResponseStream } from '../resumable-response.ts'
 import { discoverServices } from './service-discovery.ts'
 
 /** Starts the token of the registry that `exec` gives Terragrunt, which must never reach an origin. */
-export const EXEC_TOKEN_PREFIX = 'terramirror-exec:'
+export const TFR_PROXY_TOKEN_PREFIX = 'terramirror-exec:'
 const REGISTRY = /^v1\/(?:providers|modules|client\/explain)\/([^/]+)\//
 const MODULE_LOCATION = /^v1\/modules\/([^/]+)\/((?:[^/]+\/){2}[^/]+)\/([^/]+)\/download$/
 const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+)\/([^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/(\w+)_(\w+)\//
@@ -23,7 +23,7 @@ const FALLBACK_ERROR_CODES = /^(?:UPSTREAM_(?!TOO_LARGE)\w+|STORAGE_\w+|MODULE_S
 const ORIGIN_LIMIT_MS = 5_000
 
 /** A response that sends the client to the files at their origin. */
-export interface OriginRedirect {
+export interface RedirectToOrigin {
   /** The provider or module, for messages. */
   readonly name: string
   readonly status: number
@@ -50,7 +50,7 @@ export class RegistryFallback implements Disposable {
     const host = decodePath(REGISTRY.exec(path)?.[1] ?? '')
     // Terragrunt's provider cache sets its own tokens for all registries, and sends us our own registry's token.
     const [, token] = /^Bearer (?!x-api-key:)(.+)/.exec(authorization) ?? []
-    const isUserToken = token !== undefined && !token.startsWith(EXEC_TOKEN_PREFIX)
+    const isUserToken = token !== undefined && !token.startsWith(TFR_PROXY_TOKEN_PREFIX)
     if (host && isUserToken && findClientByDefaultRegistry(host as Hostname) === undefined)
       this.#tokens.set(host, token)
     if (!this.#mirror.isBuiltIn || !this.#tokens.has(host)) return await this.#mirror.connection.request(path, request)
@@ -64,7 +64,7 @@ export class RegistryFallback implements Disposable {
    * redirected: the version still comes from the mirror's list, and the mirror must allow it. Undefined if the mirror's
    * error is final.
    */
-  async findOriginRedirect(path: string, code: string): Promise<OriginRedirect | undefined> {
+  async findOriginRedirect(path: string, code: string): Promise<RedirectToOrigin | undefined> {
     if (!FALLBACK_ERROR_CODES.test(code)) return undefined
     const [, label, item, version, os, arch] = MODULE_LOCATION.exec(path) ?? PROVIDER_ARCHIVE.exec(path) ?? []
     if (label === undefined) return undefined
@@ -75,7 +75,7 @@ export class RegistryFallback implements Disposable {
     try {
       const signal = AbortSignal.timeout(ORIGIN_LIMIT_MS)
       const query = new URLSearchParams({ address: decodePath(name), version: decodePath(version ?? '') })
-      const decision = await this.#mirror.connection.fetch(`${DIRECT_DOWNLOAD_CHECK_PATH}?${query}`, signal)
+      const decision = await this.#mirror.connection.fetch(`${ORIGIN_FALLBACK_CHECK_PATH}?${query}`, signal)
       if (parseJsonObject(decision)?.allowed !== true) return undefined
       const base = findServiceUrl(await discoverServices(host as Hostname, signal), service)
       const url = new URL(`${item}/${version}/download${rest}`, base)

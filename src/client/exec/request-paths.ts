@@ -1,8 +1,8 @@
 import { unescape as decodePath } from 'node:querystring'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import {
-  findArchivePlatform,
   PROGRAM_RELEASES_PATH,
+  parseProgramArchivePlatform,
   parseProgramReleasePath,
 } from '../../terraform/protocol/programs.ts'
 import {
@@ -19,7 +19,9 @@ const REGISTRY_ITEM = /^v1\/(?:providers\/((?:[^/]+\/){2}[^/]+)|modules\/((?:[^/
 export const GIT_INFO_REFS_PATTERN = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?.*)?$/
 
 /** The version of a module or provider whose location a path requests; undefined for every other path. */
-export function findRequestedVersion(path: string): { address: string; version: string; platform: string } | undefined {
+export function parseVersionDownloadPath(
+  path: string,
+): { address: string; version: string; platform: string } | undefined {
   const [, address, version = '', ...platform] = MODULE_LOCATION.exec(path) ?? PROVIDER_DOWNLOAD.exec(path) ?? []
   if (address === undefined) return undefined
   return { address: decodePath(address), version: decodePath(version), platform: platform.join('_') }
@@ -32,21 +34,21 @@ export function parseModuleDownloadPath(path: string): string | undefined {
 }
 
 /** The repository of git's first request; undefined for every other path. */
-export function findRequestedRepository(path: string): RepositoryAddress | undefined {
+export function findRepositoryInRequestPath(path: string): RepositoryAddress | undefined {
   const [, host, name = ''] = GIT_INFO_REFS_PATTERN.exec(path) ?? []
   return host === undefined ? undefined : tryParseRepositoryAddress(host, decodePath(name))
 }
 
-/** The address that a path requests, in the format of `getWarmLineAddress`. */
-export function findRequestedAddress(path: string): string | undefined {
+/** The address that a path requests, in the format of `getWarmListLineAddress`. */
+export function findItemAddressInRequestPath(path: string): string | undefined {
   const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
-  const item = provider ?? module ?? requestPathToWarmLine(path)
-  return item && getWarmLineAddress(item)
+  const item = provider ?? module ?? requestPathToWarmListLine(path)
+  return item && getWarmListLineAddress(item)
 }
 
 /** The download that a path requests, as a line for `warm --from-file`. */
-export function requestPathToWarmLine(path: string): string | undefined {
-  const repository = findRequestedRepository(path)
+export function requestPathToWarmListLine(path: string): string | undefined {
+  const repository = findRepositoryInRequestPath(path)
   if (repository !== undefined) return `module ${formatRepositoryAddress(repository)}`
   if (path.startsWith(PROGRAM_RELEASES_PATH)) return findProgramItem(path.slice(PROGRAM_RELEASES_PATH.length))
   const [, ...provider] = PROVIDER_ARCHIVE.exec(path) ?? []
@@ -57,11 +59,11 @@ export function requestPathToWarmLine(path: string): string | undefined {
 
 function findProgramItem(path: string): string | undefined {
   const { program, version = '', filename = '' } = parseProgramReleasePath(path) ?? {}
-  const platform = program && findArchivePlatform(program, version, filename)
+  const platform = program && parseProgramArchivePlatform(program, version, filename)
   return platform && `${program.name} ${version} ${formatPlatform(platform)}`
 }
 
 /** The address in a line for `warm --from-file`. */
-export function getWarmLineAddress(item: string): string {
+export function getWarmListLineAddress(item: string): string {
   return decodePath(item.replace(/^(?:module )?(?:git::https:\/\/)?|(?: |\/\/).*/g, '')).toLowerCase()
 }

@@ -2,13 +2,13 @@ import { randomUUID } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import {
-  formatGitConfiguration,
-  type GitConfiguration,
+  formatForwardingGitConfig,
+  type GitConfigEntries,
   type GitForwardingSettings,
-  type GitRoute,
+  type GitRewriteRoute,
   isGitProtocolAllowed,
-  listRoutesForUnknownGitUrls,
-  parseGitConfiguration,
+  listCatchAllGitRewriteRoutes,
+  parseGitConfigList,
   readGitOutput,
 } from './git-configuration.ts'
 import { findForwarderGitUrl, needsUnmirroredRefs, parseGitArguments, probeForwarderGitUrl } from './git-routing.ts'
@@ -52,7 +52,7 @@ function listsAllRefs(): boolean {
 }
 
 async function findRules(): Promise<string | undefined> {
-  const user = parseGitConfiguration(git('config', '--list', '--null'))
+  const user = parseGitConfigList(git('config', '--list', '--null'))
   if (!isGitProtocolAllowed('http', user, process.env)) return undefined
   const urls = listUrls(user)
   if (command === 'clone' && hasConditionalRule(urls)) return undefined
@@ -60,8 +60,8 @@ async function findRules(): Promise<string | undefined> {
   // The URLs of submodules are known only after their parent has arrived.
   const isRecursive = command === 'submodule' ? known.length > 0 : args.some((arg) => arg.startsWith('--recurs'))
   if (!isRecursive && !known.some(({ target }) => target.startsWith(settings.url))) return undefined
-  const routes = [...known, ...(isRecursive ? listRoutesForUnknownGitUrls(settings, user) : [])]
-  return formatGitConfiguration(routes, settings, { user, env: process.env })
+  const routes = [...known, ...(isRecursive ? listCatchAllGitRewriteRoutes(settings, user) : [])]
+  return formatForwardingGitConfig(routes, settings, { user, env: process.env })
 }
 
 /** Whether an `includeIf` file leads to another repository. Git knows only during the clone if such a file applies. */
@@ -77,13 +77,13 @@ function hasConditionalRule(urls: readonly string[]): boolean {
   })
 }
 
-function listUrls(user: GitConfiguration): string[] {
+function listUrls(user: GitConfigEntries): string[] {
   const given = args.filter((arg) => !arg.startsWith('-') && arg.includes(':'))
   if (command === 'clone' || command === 'ls-remote') return given
   const origin = new Map(user).get('remote.origin.url')
   if (command !== 'submodule') return origin === undefined ? given : [origin, ...given]
   const file = `${git('rev-parse', '--show-toplevel').trimEnd()}/.gitmodules`
-  return parseGitConfiguration(git('config', '--file', file, '--list', '--null')).flatMap(([key, url]) =>
+  return parseGitConfigList(git('config', '--file', file, '--list', '--null')).flatMap(([key, url]) =>
     key.endsWith('.url') ? [resolveSubmodule(url, origin ?? '')] : [],
   )
 }
@@ -96,7 +96,7 @@ function resolveSubmodule(url: string, parent: string): string {
 }
 
 /** Applies the user's rules to `url`. Routes to the forwarder if the mirror serves the result, else to the result. */
-async function findRoute(url: string): Promise<GitRoute> {
+async function findRoute(url: string): Promise<GitRewriteRoute> {
   const effective = applyRules(url)
   return { prefix: url, target: (await probeForwarderGitUrl(effective, settings)) ?? effective }
 }

@@ -10,7 +10,7 @@ import { restoreLfsFiles } from '../prepare/lfs-modules.ts'
 import { type RunInitParts, runInit } from '../prepare/run-init.ts'
 import { type CommandExitStatus, findOnPath } from './child-process.ts'
 import { redirectCliConfiguration } from './cli-configuration.ts'
-import { includeGitConfiguration } from './git-configuration.ts'
+import { buildGitConfigIncludeEnv } from './git-configuration.ts'
 import type { ExecSession } from './session.ts'
 import { readUserCliConfiguration } from './user-cli-configuration.ts'
 
@@ -39,7 +39,7 @@ export function isDownloadingCommand(args: readonly string[]): boolean {
  * client would get without `exec`.
  * @throws the system error if the client cannot be started; MirrorError `STORAGE_FAILED`, `STORAGE_FULL`
  */
-export async function runRedirectedClient(
+export async function runTerraformThroughMirror(
   client: TerraformOrTofu,
   argv: readonly string[],
   parts: RunInitParts,
@@ -73,6 +73,6 @@ function routeGit(
   { gitConfigFile, gitSettingsFile, gitShims }: ExecSession,
   env: NodeJS.ProcessEnv,
 ): NodeJS.ProcessEnv {
-  if (!existsSync(gitSettingsFile)) return includeGitConfiguration(gitConfigFile, env)
+  if (!existsSync(gitSettingsFile)) return buildGitConfigIncludeEnv(gitConfigFile, env)
   return env.PATH ? { PATH: `${gitShims}${delimiter}${env.PATH}` } : {}
 }

@@ -10,7 +10,11 @@ import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.
 import { type CommandExitStatus, type CommandRunner, findOnPath } from './child-process.ts'
 import { identifyTerraformClient } from './run-client.ts'
 import type { ExecSession } from './session.ts'
-import { hasUserLoopbackToken, isTerragruntRegistry, startTerragruntRegistry } from './terragrunt-registry.ts'
+import {
+  hasUserTfTokenForLoopback,
+  isOwnTerragruntRegistryProxy,
+  startTerragruntRegistryProxy,
+} from './terragrunt-registry-proxy.ts'
 import { readTerragruntUnits, type TerragruntUnit } from './terragrunt-units.ts'
 
 /** A version manager may install the client first. */
@@ -56,12 +60,12 @@ export async function runTerragrunt(
   if (bypassed.length > 0) await session.addReport({ bypassed })
 
   await using opened = new AsyncDisposableStack()
-  const variables = registry && (await startTerragruntRegistry({ registry, session, env }, opened))
+  const variables = registry && (await startTerragruntRegistryProxy({ registry, session, env }, opened))
   const exitStatus = await runner.run(argv, { ...env, ...variables })
   // `--source` replaces the source of each unit. A failure to write must not replace the exit code.
   if (exitStatus !== 0 && source === '') {
-    const { reportTerragruntRequirements } = await import('./terragrunt-requirements.ts')
-    await reportTerragruntRequirements(units, { registry, session, env }).catch(() => undefined)
+    const { recordTerragruntRequirements } = await import('./terragrunt-requirements.ts')
+    await recordTerragruntRequirements(units, { registry, session, env }).catch(() => undefined)
   }
   return exitStatus
 }
@@ -75,13 +79,13 @@ async function chooseRegistry(
   const client = env.TG_TF_DEFAULT_REGISTRY_HOST ? undefined : await findClient(invocation, units)
   const host = env.TG_TF_DEFAULT_REGISTRY_HOST || (client && DEFAULT_REGISTRIES[client])
   if (!host) return { blocker: 'exec cannot tell which client the unit uses; set TG_TF_DEFAULT_REGISTRY_HOST' }
-  if (host === session.settings.name || isTerragruntRegistry(host, env)) return {}
+  if (host === session.settings.name || isOwnTerragruntRegistryProxy(host, env)) return {}
   const registry = parseOrUndefined(() => parseHostname(host))
   if (!registry || !session.settings.origins.includes(registry)) return { blocker: `the mirror does not serve ${host}` }
   // Elsewhere, Go either ignores the variables for certificates, or then no longer trusts the system's.
   if (process.platform !== 'linux') return { blocker: 'exec redirects it only on Linux' }
   if (session.directory.includes(delimiter)) return { blocker: 'TMPDIR has a colon' }
-  if (hasUserLoopbackToken(env)) return { blocker: 'TF_TOKEN_127_0_0_1 is set, and exec would replace it' }
+  if (hasUserTfTokenForLoopback(env)) return { blocker: 'TF_TOKEN_127_0_0_1 is set, and exec would replace it' }
   if (units.some(({ readsDefaultRegistry }) => readsDefaultRegistry))
     return { blocker: 'a unit reads TG_TF_DEFAULT_REGISTRY_HOST, and exec would replace it' }
   // The provider cache also applies the default registry to providers when it reads these files' constraints.

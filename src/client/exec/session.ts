@@ -6,8 +6,8 @@ import { z } from 'zod'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
-import { type ConnectedMirror, MirrorConnection, openMirrorConnection } from '../mirror-connection.ts'
-import { withoutGitInclude } from './git-configuration.ts'
+import { type ConnectedMirror, completeMirrorHandshake, MirrorConnection } from '../mirror-connection.ts'
+import { withoutGitConfigInclude } from './git-configuration.ts'
 import type { ClientRunReport } from './traffic-recorder.ts'
 
 /** Names the session's directory in the environment of the command. */
@@ -83,7 +83,7 @@ export class ExecSession {
    * @throws the same errors as `MirrorConnection.fetchProfile`
    */
   openMirror(): Promise<ConnectedMirror> {
-    return openMirrorConnection(new MirrorConnection({ url: new URL(this.settings.url) }), this.settings.isBuiltIn)
+    return completeMirrorHandshake(new MirrorConnection({ url: new URL(this.settings.url) }), this.settings.isBuiltIn)
   }
 
   get settingsFile(): string {
@@ -143,7 +143,7 @@ export class ExecSession {
     const isOurs =
       tryOrUndefined(() => statSync(this.cliConfigFile).mtimeMs < statSync(this.settingsFile).mtimeMs) ?? true
     return {
-      ...withoutGitInclude(this.gitHelperFile, env),
+      ...withoutGitConfigInclude(this.gitHelperFile, env),
       ...(path && { PATH: path.join(delimiter) }),
       ...(env[name] === this.cliConfigFile && isOurs && { [name]: value }),
     }

@@ -8,8 +8,8 @@ import { ENV_PRESERVING_EXEC_SCRIPT } from '../../base/runtime/env-preserving-ex
 import { shellQuote as quote } from '../../base/runtime/shell-quote.ts'
 import { TERRAFORM_CLIS } from '../../terraform/protocol/client-configuration.ts'
 import { findOnPath } from './child-process.ts'
-import { addGitParameters } from './git-configuration.ts'
-import { listModuleGitIncludes } from './git-module-rules.ts'
+import { appendGitConfigParameters } from './git-configuration.ts'
+import { listModuleGitConfigIncludes } from './git-module-rules.ts'
 import { GIT_OPTIONS_WITH_VALUE } from './git-routing.ts'
 import { DOWNLOADING_COMMANDS } from './run-client.ts'
 import { type ExecSession, SAVED_NODE_OPTIONS_VARIABLE } from './session.ts'
@@ -146,7 +146,7 @@ function formatExecClient({ directory }: ExecSession): string {
  */
 function defineSuspendRules(session: ExecSession, env: NodeJS.ProcessEnv): string[] {
   return [
-    `terramirror_unset= terramirror_own= terramirror_ours=${quote(addGitParameters(listModuleGitIncludes(session, env), {}))}`,
+    `terramirror_unset= terramirror_own= terramirror_ours=${quote(appendGitConfigParameters(listModuleGitConfigIncludes(session, env), {}))}`,
     'terramirror_suspend_rules() {',
     '  case $GIT_CONFIG_PARAMETERS in *"$terramirror_ours"*) ;; *) return ;; esac',
     '  terramirror_own=" $GIT_CONFIG_PARAMETERS" terramirror_unset="-u GIT_CONFIG_PARAMETERS"',

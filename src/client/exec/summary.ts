@@ -1,5 +1,5 @@
 import { isAbsolute, relative } from 'node:path'
-import { getWarmLineAddress } from './request-paths.ts'
+import { getWarmListLineAddress } from './request-paths.ts'
 
 /** Keeps the summary to one readable line. */
 const MAX_NAMED = 3
@@ -54,7 +54,7 @@ function describeRejected(outcome: Outcome): string[] {
 /** Whether an explanation, or the reason for a bypass, already has the error code of this rejection. */
 function isExplained({ name, message }: RejectedMirrorRequest, { explanations, bypassed }: Outcome): boolean {
   const [, code = message] = /\(([A-Z_]+)\)$/.exec(message) ?? []
-  const causes = [...explanations, ...Array.from(bypassed, (text) => [text, getWarmLineAddress(text)] as const)]
+  const causes = [...explanations, ...Array.from(bypassed, (text) => [text, getWarmListLineAddress(text)] as const)]
   return causes.some(([text, item]) => item === name && text.includes(code))
 }
 
@@ -63,21 +63,21 @@ function describeVerified({ prepared }: Outcome): string[] {
   return [...Map.groupBy(prepared, ([, verifier]) => verifier)]
     .sort(([a], [b]) => Number(isAbsolute(a)) - Number(isAbsolute(b)) || a.localeCompare(b))
     .map(([verifier, items]) => {
-      const names = new Set(items.map(([item]) => getWarmLineAddress(item).replace(/^[^/]*\//, '')))
+      const names = new Set(items.map(([item]) => getWarmListLineAddress(item).replace(/^[^/]*\//, '')))
       return `${abridge([...names].sort(), ', ')} by ${isAbsolute(verifier) ? relative('.', verifier) : verifier}`
     })
 }
 
 /** Each reason once. A provider that bypassed the mirror or is explained has its reason there. */
 function describeSkipped({ skipped, prepared, bypassed, explanations }: Outcome): string[] {
-  const covered = [...Array.from(bypassed, getWarmLineAddress), ...explanations.values()]
-  const preparedNames = Array.from(prepared.keys(), getWarmLineAddress)
+  const covered = [...Array.from(bypassed, getWarmListLineAddress), ...explanations.values()]
+  const preparedNames = Array.from(prepared.keys(), getWarmListLineAddress)
   const skips = [...skipped]
     .map((text) => text.split(/, because (.*)/s))
-    .filter(([item = '']) => !covered.includes(getWarmLineAddress(item)))
+    .filter(([item = '']) => !covered.includes(getWarmListLineAddress(item)))
   return [...Map.groupBy(skips, ([, reason]) => reason)].flatMap(([reason, same]) => {
     const items = same.map(([item = '']) =>
-      preparedNames.includes(getWarmLineAddress(item)) ? `${item} in another init` : item,
+      preparedNames.includes(getWarmListLineAddress(item)) ? `${item} in another init` : item,
     )
     if (reason === undefined) return items
     return `${abridge(items, ', ')}, ${items.length > 1 ? 'each ' : ''}because ${reason}`

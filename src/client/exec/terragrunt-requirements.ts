@@ -4,8 +4,8 @@ import { findClientByDefaultRegistry } from '../../terraform/protocol/default-re
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { parseInitCommand } from '../prepare/init-command.ts'
-import { filterMirrorOnlyProviders, toModuleRequirement } from '../prepare/init-requirements.ts'
-import { openLockFile } from '../prepare/lock-entries.ts'
+import { filterProvidersNeedingMirror, toModuleRequirement } from '../prepare/init-requirements.ts'
+import { readLockFileSnapshot } from '../prepare/lock-entries.ts'
 import { CURRENT_PLATFORM } from '../prepare/prepare-provider.ts'
 import type { ExecSession } from './session.ts'
 import { type TerragruntUnit, TFR_PLACEHOLDER_HOST } from './terragrunt-units.ts'
@@ -22,7 +22,7 @@ interface Run {
  * Adds the sources of the units to the session's report, after Terragrunt has failed.
  * @throws plain system errors
  */
-export async function reportTerragruntRequirements(units: readonly TerragruntUnit[], run: Run): Promise<void> {
+export async function recordTerragruntRequirements(units: readonly TerragruntUnit[], run: Run): Promise<void> {
   const { registry = TFR_PLACEHOLDER_HOST, session } = run
   const needs: InitRequirement[] = []
   for (const { calls, directory } of units.filter((unit) => unit.calls.length > 0)) {
@@ -40,7 +40,7 @@ export async function reportTerragruntRequirements(units: readonly TerragruntUni
 
 /** Without its source, a unit never gets to `init`, which would report these. */
 async function listLockedProviders(directory: string, { registry, session, env }: Run): Promise<InitRequirement[]> {
-  const { path, entries = [] } = await openLockFile(join(directory, LOCK_FILE_NAME))
+  const { path, entries = [] } = await readLockFileSnapshot(join(directory, LOCK_FILE_NAME))
   const client = (registry && findClientByDefaultRegistry(registry)) ?? 'tofu'
   const init = parseInitCommand(client, [client, `-chdir=${directory}`, 'init'], env)
   if (init === undefined || entries.length === 0) return []
@@ -50,7 +50,7 @@ async function listLockedProviders(directory: string, { registry, session, env }
     platform: CURRENT_PLATFORM,
     places: [path],
   }))
-  return await filterMirrorOnlyProviders(locked, init, {
+  return await filterProvidersNeedingMirror(locked, init, {
     session,
     env: { ...env, TF_CLI_CONFIG_FILE: session.cliConfigFile },
   })

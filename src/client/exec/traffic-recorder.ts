@@ -1,13 +1,13 @@
 import type { IncomingMessage } from 'node:http'
 import { pluralize } from '../../base/plural.ts'
-import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import type { ClientHttpRequest } from '../http-request.ts'
 import { CLIENT_COMMAND_USER_AGENT } from '../mirror-connection.ts'
 import {
-  findRequestedAddress,
-  findRequestedVersion,
-  getWarmLineAddress,
-  requestPathToWarmLine,
+  findItemAddressInRequestPath,
+  getWarmListLineAddress,
+  parseVersionDownloadPath,
+  requestPathToWarmListLine,
 } from './request-paths.ts'
 import { formatExecSummary, type RejectedMirrorRequest } from './summary.ts'
 
@@ -78,12 +78,12 @@ export class ExecTrafficRecorder {
 
   /** Records a request from a client or git that has reached the forwarder. */
   recordRequest(path: string): void {
-    const name = findRequestedAddress(path)
+    const name = findItemAddressInRequestPath(path)
     if (name !== undefined) this.#requested.add(name)
   }
 
   recordResponse(path: string, { headers }: ClientHttpRequest, response: IncomingMessage): void {
-    const item = requestPathToWarmLine(path)
+    const item = requestPathToWarmListLine(path)
     // HEAD counts too: some clients send it first, and then it is the request that starts the download.
     if (item === undefined || (response.statusCode ?? 500) >= 300) return
     const isDownloaded = ['miss', 'coalesced'].includes(String(response.headers['terramirror-cache']))
@@ -93,18 +93,18 @@ export class ExecTrafficRecorder {
   }
 
   recordRejection(path: string, rejection: Omit<RejectedMirrorRequest, 'name'>): void {
-    this.#rejections.set(rejection.message, { ...rejection, name: findRequestedAddress(path) })
+    this.#rejections.set(rejection.message, { ...rejection, name: findItemAddressInRequestPath(path) })
   }
 
   /** Records a client's request that got a 404. Terragrunt requests a module version without a list or `init`. */
   recordNotFound(path: string): void {
-    const requirement = findRequestedVersion(path)
+    const requirement = parseVersionDownloadPath(path)
     if (requirement) this.#misses.push(requirement)
   }
 
   /** Adds a cause of the failure. In the summary, it replaces that address's 404s and errors of the same code. */
   addExplanation(address: string, text: string): void {
-    this.#explanations.set(text, getWarmLineAddress(address))
+    this.#explanations.set(text, getWarmListLineAddress(address))
   }
 
   recordBypass(name: string, reason?: string): void {
@@ -128,7 +128,7 @@ export class ExecTrafficRecorder {
     this.#requirements.push(...needs)
     for (const text of bypassed) this.recordBypass(text)
     for (const source of withLfs) this.recordBypass(source, 'for its Git LFS files')
-    for (const name of added.map(getWarmLineAddress)) if (!this.#requested.has(name)) this.recordBypass(name)
+    for (const name of added.map(getWarmListLineAddress)) if (!this.#requested.has(name)) this.recordBypass(name)
     for (const { item, verifier } of prepared) {
       if (!this.#prepared.has(item)) this.#prepared.set(item, verifier)
       if (!this.#served.has(item)) this.#served.set(item, false)
@@ -156,9 +156,9 @@ export class ExecTrafficRecorder {
     const reported = this.#requirements
       // The mirror must not learn of a repository that git fetched from its host.
       .filter(({ address }) =>
-        isRepositoryName(address)
-          ? this.#served.has(`module ${address}`) || missing.has(getWarmLineAddress(address))
-          : this.#requested.has(getWarmLineAddress(address)),
+        hasGitSourcePrefix(address)
+          ? this.#served.has(`module ${address}`) || missing.has(getWarmListLineAddress(address))
+          : this.#requested.has(getWarmListLineAddress(address)),
       )
       .map((requirement) =>
         this.#used.has(`${requirement.address} ${requirement.version} ${requirement.platform}`)
@@ -194,7 +194,7 @@ export class ExecTrafficRecorder {
 /** Merges duplicates. */
 export function mergeInitRequirements(requirements: readonly InitRequirement[]): InitRequirement[] {
   const toKey = ({ address, version, directory = '', platform = '', hashes = [] }: InitRequirement) =>
-    `${getWarmLineAddress(address)} ${version} ${directory} ${platform} ${hashes}`
+    `${getWarmListLineAddress(address)} ${version} ${directory} ${platform} ${hashes}`
   return [...Map.groupBy(requirements, toKey).values()].flatMap((same) =>
     same.slice(-1).map((requirement) => ({ ...requirement, next: same.flatMap(({ next = [] }) => next) })),
   )

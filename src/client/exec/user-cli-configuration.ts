@@ -45,7 +45,7 @@ export async function readUserCliConfiguration(
  * For a client that is not known in advance: the likely client's configuration, plus the other's credentials. If both
  * have a token for a host, the likely client's comes last and wins.
  */
-export async function readCombinedCliConfiguration(
+export async function readTerraformAndTofuCliConfig(
   likely: TerraformOrTofu,
   env: NodeJS.ProcessEnv,
   warn: (text: string) => void,

@@ -2,7 +2,7 @@ import { constants, existsSync, readlinkSync, realpathSync, statSync } from 'nod
 import { access, mkdir } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, resolve } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
-import { describeErrno } from '../../base/files/storage-error.ts'
+import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { findOnPath } from '../exec/child-process.ts'
 
@@ -12,7 +12,7 @@ const COMMAND = 'terramirror'
  * The directory for programs: `given`, or else the one that has this command. It is created if it is missing.
  * @throws CommandError if there is none that is writable
  */
-export async function openInstallDirectory(given: string | undefined, env: NodeJS.ProcessEnv): Promise<string> {
+export async function ensureInstallDirectory(given: string | undefined, env: NodeJS.ProcessEnv): Promise<string> {
   if (given === '') throw usageError('--dir is empty; name a directory, or omit the option')
   const found = given ?? findCommandDirectory(env)
   if (!found) throw new CommandError(`${COMMAND} is not on the PATH, so name a directory with --dir`)
@@ -25,7 +25,7 @@ export async function openInstallDirectory(given: string | undefined, env: NodeJ
     return directory
   } catch (cause) {
     const remedy = 'choose a writable directory with --dir, such as --dir ~/.local/bin'
-    throw new CommandError(`cannot write to ${directory} (${describeErrno(cause)}); ${remedy}`, { cause })
+    throw new CommandError(`cannot write to ${directory} (${getErrnoCodeOrUnknown(cause)}); ${remedy}`, { cause })
   }
 }
 

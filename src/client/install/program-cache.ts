@@ -4,7 +4,7 @@ import { access, mkdir, mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promi
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
-import { describeErrno, fallbackIfMissing, withStorageErrors } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, getErrnoCodeOrUnknown, withStorageErrors } from '../../base/files/storage-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import { parseSha256 } from '../../terraform/protocol/package-hash.ts'
@@ -19,7 +19,7 @@ const CACHE_FRACTION = 0.1
 const MAX_ARCHIVE_BYTES = 1_000_000_000
 
 /** Program archives on this machine, by digest. Disposal evicts the least recently used ones above the limit. */
-export class ProgramCache implements AsyncDisposable {
+export class LocalProgramArchiveCache implements AsyncDisposable {
   readonly #directory: string
   /** Undefined for a temporary directory. */
   readonly #maxBytes: number | undefined
@@ -33,19 +33,21 @@ export class ProgramCache implements AsyncDisposable {
    * Uses a temporary directory if the user has no cache.
    * @throws MirrorError `CONFIGURATION`, `STORAGE_*`
    */
-  static async open(): Promise<ProgramCache> {
+  static async open(): Promise<LocalProgramArchiveCache> {
     const [directory, limit] = [join(findCacheDirectory(), 'programs'), findCacheSizeLimit()]
     try {
       if (!(await isRootInOthersHome())) {
         await mkdir(directory, { recursive: true, mode: 0o700 })
         await access(directory, constants.W_OK)
-        return new ProgramCache(directory, limit * CACHE_FRACTION)
+        return new LocalProgramArchiveCache(directory, limit * CACHE_FRACTION)
       }
     } catch (error) {
-      printNotice(`warning: cannot cache programs in ${directory} (${describeErrno(error)}); set TERRAMIRROR_CACHE_DIR`)
+      printNotice(
+        `warning: cannot cache programs in ${directory} (${getErrnoCodeOrUnknown(error)}); set TERRAMIRROR_CACHE_DIR`,
+      )
     }
     const create = () => mkdtemp(join(tmpdir(), 'terramirror-programs-'))
-    return new ProgramCache(await withStorageErrors('write to', 'the temporary directory', create))
+    return new LocalProgramArchiveCache(await withStorageErrors('write to', 'the temporary directory', create))
   }
 
   /**
@@ -74,9 +76,9 @@ export class ProgramCache implements AsyncDisposable {
     let remaining = this.#maxBytes
     if (remaining === undefined) return await rm(this.#directory, { recursive: true, force: true })
     const entries = []
-    for (const name of (await fallbackIfMissing(readdir(this.#directory), [])).filter(parseSha256)) {
+    for (const name of (await fallbackIfFileMissing(readdir(this.#directory), [])).filter(parseSha256)) {
       const file = join(this.#directory, name)
-      const { size, mtimeMs } = await fallbackIfMissing(stat(file), { size: 0, mtimeMs: 0 })
+      const { size, mtimeMs } = await fallbackIfFileMissing(stat(file), { size: 0, mtimeMs: 0 })
       entries.push({ file, size, mtimeMs })
     }
     for (const { file, size } of entries.sort((a, b) => b.mtimeMs - a.mtimeMs)) {
@@ -90,7 +92,7 @@ export class ProgramCache implements AsyncDisposable {
 /** As with `sudo -E`, or in a Dockerfile before `USER`. A `~/.cache` that root creates would lock out its user. */
 async function isRootInOthersHome(): Promise<boolean> {
   if (process.geteuid?.() !== 0 || process.env.TERRAMIRROR_CACHE_DIR) return false
-  return (await fallbackIfMissing(stat(findHomeDirectory()), { uid: 0 })).uid !== 0
+  return (await fallbackIfFileMissing(stat(findHomeDirectory()), { uid: 0 })).uid !== 0
 }
 
 async function hashFile(file: string): Promise<string> {
@@ -111,7 +113,7 @@ async function* verifyDigest(bytes: AsyncIterable<Uint8Array>, { filename, diges
       yield chunk
     }
   } catch (cause) {
-    const message = `the download of ${filename} broke off (${describeErrno(cause)}); if the mirror rejected the archive, its log says why`
+    const message = `the download of ${filename} broke off (${getErrnoCodeOrUnknown(cause)}); if the mirror rejected the archive, its log says why`
     throw new MirrorError('UPSTREAM_UNREACHABLE', message, { host: 'the mirror', upstreamUrl: filename }, cause)
   }
   const actual = hash.digest('hex')

@@ -6,7 +6,7 @@ import {
   PROGRAM_NAMES,
   parseProgramConstraint,
 } from '../../terraform/protocol/programs.ts'
-import { describeInvalidVersionPin, getVersionFileName } from '../../terraform/protocol/version-files.ts'
+import { describeInvalidVersionPin, getVersionPinFileName } from '../../terraform/protocol/version-files.ts'
 import { getVersionNumbers, type Version } from '../../terraform/protocol/versions/version.ts'
 import {
   hasUpperBound,
@@ -164,7 +164,7 @@ function fromPin({ program, text, source, line }: ProgramVersionPin): ProgramToI
 
 function fromRequired(program: MirroredProgram, required: RequiredVersion | undefined): ProgramToInstall {
   const { name } = program
-  const unpinned = `no ${getVersionFileName(program)}, mise.toml or .tool-versions in this directory or above it in the repository pins ${name}`
+  const unpinned = `no ${getVersionPinFileName(program)}, mise.toml or .tool-versions in this directory or above it in the repository pins ${name}`
   if (required === undefined) throw usageError(`${unpinned}; name a version, or use ${name}@latest`)
   const { source, text, constraint } = required
   const reject = (problem: string) =>

@@ -7,15 +7,15 @@ import {
   FIRST_SIGNED_TERRAGRUNT,
   type MirroredProgram,
   PROGRAM_RELEASES_PATH,
-  parseVersionsPage,
+  parseVersionsFromHtmlLinks,
   programArchiveName,
   programChecksumsName,
   programReleaseDirectory,
 } from '../../terraform/protocol/programs.ts'
-import type { SigningKey } from '../../terraform/protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { isPrerelease, sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
 import {
-  findExactVersion,
+  findExactVersionInConstraint,
   intersectConstraints,
   lowestPossibleVersion,
   parseVersionConstraint,
@@ -51,11 +51,11 @@ export interface SignedProgramArchive {
  */
 export async function findSignedProgramArchive(
   requested: ProgramToInstall,
-  { connection, keys, platform }: { connection: MirrorConnection; keys: SigningKey; platform: Platform },
+  { connection, keys, platform }: { connection: MirrorConnection; keys: PublicSigningKey; platform: Platform },
 ): Promise<SignedProgramArchive> {
   const { program, constraint } = requested
   const site = PROGRAM_RELEASES_PATH + program.site
-  const exact = findExactVersion(constraint)
+  const exact = findExactVersionInConstraint(constraint)
   const version =
     exact && satisfiesConstraint(exact, constraint) ? exact : await chooseVersion(requested, connection, platform)
   for (const conflict of listVersionPinConflicts(requested, version)) printNotice(`warning: ${conflict}`)
@@ -90,7 +90,7 @@ async function chooseVersion(
     printNotice(
       `warning: the mirror cannot get the current versions of ${program.name}, so a newer release may be missing`,
     )
-  const versions = sortVersions(parseVersionsPage(body.toString()))
+  const versions = sortVersions(parseVersionsFromHtmlLinks(body.toString()))
   const matching = versions.filter((version) => satisfiesConstraint(version, constraint)).reverse()
   for (const version of matching.slice(0, MAX_CANDIDATES)) {
     // A tag may precede its files or signature, and a sealed mirror lists a version that it has for any platform.

@@ -5,7 +5,11 @@ import { tryReadTextFile } from '../../base/files/text-file.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
 import type { MirroredProgram, ProgramName } from '../../terraform/protocol/programs.ts'
 import { readTomlValues } from '../../terraform/protocol/toml-values.ts'
-import { getVersionFileName, listVersionFiles, parseVersionFile } from '../../terraform/protocol/version-files.ts'
+import {
+  getVersionPinFileName,
+  listVersionPinFilePaths,
+  parseVersionPinFile,
+} from '../../terraform/protocol/version-files.ts'
 
 /** The version of a program as it is written in `source`, which is a file or a variable. */
 export interface ProgramVersionPin {
@@ -48,9 +52,9 @@ export async function readVersionFilePins(
   if (source === '') throw usageError('--version-file is empty; name a file, or omit the option')
   const content = await readText(source)
   const name = source.endsWith('.toml') ? 'mise.toml' : basename(source)
-  const isKnown = listVersionFiles({}, () => undefined).includes(name)
-  for (const format of isKnown ? [name] : ['.tool-versions', ...(only ? [getVersionFileName(only)] : [])]) {
-    const pins = parseVersionFile(format, content)
+  const isKnown = listVersionPinFilePaths({}, () => undefined).includes(name)
+  for (const format of isKnown ? [name] : ['.tool-versions', ...(only ? [getVersionPinFileName(only)] : [])]) {
+    const pins = parseVersionPinFile(format, content)
     if (pins.length > 0) return pins.map((pin) => ({ ...pin, source }))
   }
   const remedy = isKnown || only ? 'add a version to it' : 'if it has only a version, name one program as an argument'
@@ -66,13 +70,15 @@ export async function findProgramVersionPins(start: string): Promise<ProgramVers
   const env = await findMiseSettings(directories)
   const pins: ProgramVersionPin[] = []
   for (const directory of directories) {
-    for (const name of listVersionFiles(env, (path) => tryOrUndefined(() => readdirSync(join(directory, path))))) {
+    for (const name of listVersionPinFilePaths(env, (path) =>
+      tryOrUndefined(() => readdirSync(join(directory, path))),
+    )) {
       const file = join(directory, name)
-      for (const pin of parseVersionFile(name, await readIfPresent(file))) pins.push({ ...pin, source: file })
+      for (const pin of parseVersionPinFile(name, await readIfPresent(file))) pins.push({ ...pin, source: file })
       // The lock file of mise never decides, but a range that selects another version gets a warning.
       const lock = file.replace(/\.toml$/, '.lock')
       const loaded = lock !== file && existsSync(lock) ? await tryReadTextFile(lock) : { text: '' }
-      for (const pin of parseVersionFile('mise.toml', 'text' in loaded ? loaded.text : ''))
+      for (const pin of parseVersionPinFile('mise.toml', 'text' in loaded ? loaded.text : ''))
         if (pins.some(({ program }) => program === pin.program)) pins.push({ ...pin, source: lock })
     }
   }
@@ -88,7 +94,7 @@ function listDirectories(directory: string): string[] {
 /** The variables that select the files of mise. Its nearest `.miserc.toml` has the default for the environment. */
 async function findMiseSettings(directories: readonly string[]): Promise<NodeJS.ProcessEnv> {
   const { env } = process
-  const known = listVersionFiles(env, () => undefined)
+  const known = listVersionPinFilePaths(env, () => undefined)
   for (const variable of MISE_FILE_VARIABLES) {
     const other = env[variable]?.split(':').find((name) => name && name !== 'none' && !known.includes(name))
     if (other)

@@ -3,12 +3,12 @@ import { basename, dirname, join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { tryDecodeTextFile } from '../../base/files/text-file.ts'
-import { LOCK_FILE_NAME, readLockFile } from '../../terraform/hcl/lock-file.ts'
+import { LOCK_FILE_NAME, parseLockFile } from '../../terraform/hcl/lock-file.ts'
 import { detectLockFileClient, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { PENDING_HASH_MARKER } from '../prepare/lock-entries.ts'
 import { rewriteLockFile } from '../rewrite-lock-file.ts'
-import { checkLockEntryHashes, type LockCompletionOptions } from './complete-entry.ts'
+import { checkLockEntryHashes, type LockFileCompletionOptions } from './check-entry-hashes.ts'
 import type { ProviderHashFetcher } from './provider-hash-fetcher.ts'
 
 /** The header, or an entry. It distinguishes a renamed lock file from a `.tf` file, which may parse as empty. */
@@ -16,7 +16,7 @@ const LOCK_CONTENT = /^# This file is maintained automatically|^\s*provider\s+"[
 const EMPTY = 'locks no providers, so nothing was checked. If the configuration needs any, run "init" to add them'
 
 /** What happened to one lock file. Messages name the file. */
-export interface LockFileResult {
+export interface LockFileCompletionResult {
   readonly file: string
   readonly status: 'complete' | 'updated' | 'incomplete' | 'failed'
   /** The hashes that were added, or that an incomplete file lacks. */
@@ -28,17 +28,17 @@ export interface LockFileResult {
 }
 
 /** Such a file counts as complete, because clients leave one behind when the last provider is removed. */
-export function isEmptyLockFile({ warnings }: LockFileResult): boolean {
+export function isEmptyLockFile({ warnings }: LockFileCompletionResult): boolean {
   return warnings.some((text) => text.endsWith(EMPTY))
 }
 
 /** Adds the missing hashes to a lock file, unless `check` is set. A file with an error is left as it is. */
-export async function completeLockFile(
+export async function addMissingLockFileHashes(
   file: string,
   fetcher: ProviderHashFetcher,
-  options: LockCompletionOptions & { readonly check: boolean },
-): Promise<LockFileResult> {
-  const fail = (error: string): LockFileResult => ({
+  options: LockFileCompletionOptions & { readonly check: boolean },
+): Promise<LockFileCompletionResult> {
+  const fail = (error: string): LockFileCompletionResult => ({
     file,
     status: 'failed',
     providers: [],
@@ -54,7 +54,7 @@ export async function completeLockFile(
       return fail(
         `${file} is not a lock file; name a directory, or a file such as ${join(dirname(file), LOCK_FILE_NAME)}`,
       )
-    const entries = await readLockFile(decoded.text, file)
+    const entries = await parseLockFile(decoded.text, file)
     const completions = await Promise.all(
       entries.map(async (entry) => {
         const name = { address: formatProviderAddress(entry.address), version: entry.version }

@@ -8,10 +8,10 @@ import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { LockedProvider } from '../../terraform/hcl/lock-file.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
-import { findLocalConfigFile } from '../built-in-mirror/local-files.ts'
+import { LockFileHashes } from '../../terraform/protocol/lock-file-hashes.ts'
+import { getLocalMirrorConfigPath } from '../built-in-mirror/local-files.ts'
 import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
-import { hasUserHostOverride } from '../exec/cli-configuration.ts'
+import { isRegistryOverriddenByHostBlock } from '../exec/cli-configuration.ts'
 import { ExecSession, type ExecSessionSettings } from '../exec/session.ts'
 import {
   isCliConfigurationPiped,
@@ -19,7 +19,7 @@ import {
   readUserCliConfiguration,
 } from '../exec/user-cli-configuration.ts'
 import type { ConnectedMirror, MirrorConnection } from '../mirror-connection.ts'
-import { formatTfTokenVariableName, readRegistryTokens } from '../registry-tokens.ts'
+import { formatTfTokenVariableName, readTfTokenVariables } from '../registry-tokens.ts'
 
 const CONCURRENCY = 8
 /** The mirror may first have to download the archive. */
@@ -47,8 +47,8 @@ export class ProviderHashFetcher implements AsyncDisposable {
   }
 
   /** The verified hashes of a package. The mirror fetches its archive if necessary. */
-  get(release: Release, platform: string): Promise<LockHashes> {
-    return this.#fetch(release, `v1/providers/${formatReleasePath(release)}/hashes/${platform}`, LockHashes)
+  get(release: Release, platform: string): Promise<LockFileHashes> {
+    return this.#fetch(release, `v1/providers/${formatReleasePath(release)}/hashes/${platform}`, LockFileHashes)
   }
 
   /** By platform, the `h1:` hashes that the mirror knows without fetching an archive. */
@@ -70,7 +70,7 @@ export class ProviderHashFetcher implements AsyncDisposable {
   async #connectFor(hostname: Hostname): Promise<MirrorConnection> {
     if (!this.#mirror.isBuiltIn) return this.#mirror.connection
     this.#configuredTokens ??= readCliConfigurationTokens(process.env)
-    const tokens = new Map([...(await this.#configuredTokens), ...readRegistryTokens(process.env)])
+    const tokens = new Map([...(await this.#configuredTokens), ...readTfTokenVariables(process.env)])
     if (!tokens.has(hostname)) return this.#mirror.connection
     this.#withTokens ??= connectToLocalMirror(
       Object.fromEntries([...tokens].map(([host, token]) => [formatTfTokenVariableName(host), token])),
@@ -88,7 +88,7 @@ export class ProviderHashFetcher implements AsyncDisposable {
     } catch (error) {
       if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
       if (!this.#mirror.isBuiltIn || error.fields.detail !== 'ORIGIN_NOT_ALLOWED') throw error
-      const fix = `set ${formatTfTokenVariableName(hostname)}, or add the host to "origins" in ${findLocalConfigFile()}`
+      const fix = `set ${formatTfTokenVariableName(hostname)}, or add the host to "origins" in ${getLocalMirrorConfigPath()}`
       throw new MirrorError('UPSTREAM_STATUS', `the built-in mirror does not serve ${hostname}; ${fix}`, error.fields)
     }
   }
@@ -110,7 +110,7 @@ async function warnIfReplaced(hostname: Hostname): Promise<void> {
   const env = (await ExecSession.find())?.restoreEnvironment(process.env) ?? process.env
   if (client === undefined || (await isCliConfigurationPiped(env))) return
   const items = await readUserCliConfiguration(client, env, () => undefined)
-  if (!hasUserHostOverride(hostname, parseCliConfig(formatHcl1(items), client), env)) return
+  if (!isRegistryOverriddenByHostBlock(hostname, parseCliConfig(formatHcl1(items), client), env)) return
   const fix = `To use your own mirror, pass --mirror URL or run "${client} providers lock"`
   printNotice(`warning: the built-in mirror bypasses your host block, and sends provider names to ${hostname}. ${fix}`)
 }

@@ -3,13 +3,13 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
-import { readInstalledMirrorUrl } from '../../base/runtime/installed-mirror.ts'
+import { readInstallSourceMirrorUrl } from '../../base/runtime/install-source-mirror.ts'
 import { findConfigDirectory } from '../user-directories.ts'
 import { writeOwnerOnlyFile } from './stored-login.ts'
 
 /** The base URL of the mirror to use if no flag or variable names one. Undefined for the built-in mirror. */
 export function findDefaultMirrorUrl(): string | undefined {
-  return readLastLoginMirrorUrl() ?? readInstalledMirrorUrl()
+  return readLastLoginMirrorUrl() ?? readInstallSourceMirrorUrl()
 }
 
 /** The base URL of the mirror of the last login, until its logout. */

@@ -3,17 +3,17 @@ import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import {
+  AUDIENCE_OR_ISSUER_TYPO_MESSAGE,
   IDENTITY_MISMATCH_MESSAGES,
   LOGIN_SETTINGS_PATH,
   LoginSettings,
-  MISSPELLED_CLAIM_MESSAGE,
 } from '../../terraform/protocol/login.ts'
+import { assertSecureTokenTransport, isResponseFromAdminPort, sendFirstMirrorRequest } from '../connect-to-mirror.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
-import { type CaTrustOptions, findPrivateCa } from '../mirror-trust.ts'
-import { assertSecureTokenTransport, isAdminPortError, sendFirstMirrorRequest } from '../open-mirror.ts'
+import { type CaTrustOptions, loadUserSpecifiedCa } from '../mirror-trust.ts'
 import { listLoggedInMirrorUrls, readLastLoginMirrorUrl, writeLoggedInMirrorUrls } from './default-mirror.ts'
-import { OidcProvider, type OidcTokenGrant } from './oidc-provider.ts'
+import { OidcLoginClient, type OidcTokenGrant } from './oidc-login-client.ts'
 import { listenForLoginRedirect } from './redirect-listener.ts'
 import { isSameAccount, LoginFile, type LoginToken, type StoredLogin } from './stored-login.ts'
 
@@ -50,9 +50,9 @@ type MatchedIdentity = Readonly<{ identity: string; rank: number; isStrict: bool
 export async function logIn(url: URL, options: LoginOptions): Promise<AcceptedLogin> {
   assertSecureTokenTransport(url)
   const file = new LoginFile(url)
-  const ca = (await findPrivateCa(url, options)) ?? (await file.read())?.ca
+  const ca = (await loadUserSpecifiedCa(url, options)) ?? (await file.read())?.ca
   const { ports, ...settings } = await sendFirstMirrorRequest({ url, ca }, undefined, fetchSettings)
-  const { tokens, refreshToken } = await signIn(await OidcProvider.discover({ ...settings, ca }), ports, options)
+  const { tokens, refreshToken } = await signIn(await OidcLoginClient.discover({ ...settings, ca }), ports, options)
   const token = await findAcceptedToken(tokens, { url, ca }, settings, options.notify)
   const login = { ...settings, ...token, refreshToken, ca }
   await using _lock = await file.lock()
@@ -90,7 +90,7 @@ function listOtherLogins(url: URL): string[] {
 async function revoke(login: StoredLogin, url: URL, warn: (text: string) => void): Promise<void> {
   if (login.refreshToken === undefined) return
   try {
-    const provider = await OidcProvider.discover(login)
+    const provider = await OidcLoginClient.discover(login)
     if (!(await provider.revoke(login.refreshToken))) return
   } catch (error) {
     return warn(`the refresh token was deleted here, but not revoked at ${(error as Error).message}`)
@@ -153,7 +153,7 @@ function findPossibleRank({ message, cause }: Error): number {
     !isMirrorError(cause) || Object.values(IDENTITY_MISMATCH_MESSAGES).some((reason) => message.includes(reason))
   return matchesNone
     ? Number.POSITIVE_INFINITY
-    : Number.parseInt(message.split(`${MISSPELLED_CLAIM_MESSAGE}[`)[1] ?? '0', 10)
+    : Number.parseInt(message.split(`${AUDIENCE_OR_ISSUER_TYPO_MESSAGE}[`)[1] ?? '0', 10)
 }
 
 /** @throws if the mirror does not accept the token */
@@ -191,7 +191,7 @@ function getUserName({ token }: LoginToken): string {
 async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
   using connection = new MirrorConnection(endpoint)
   const body = await connection.fetch(LOGIN_SETTINGS_PATH).catch((error: unknown) => {
-    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || isAdminPortError(error)) throw error
+    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || isResponseFromAdminPort(error)) throw error
     // An older mirror requires credentials for a path that it does not know.
     if ([401, 404].includes(error.fields.upstreamStatus)) return ''
     throw error
@@ -203,7 +203,7 @@ async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
 }
 
 async function signIn(
-  provider: OidcProvider,
+  provider: OidcLoginClient,
   ports: LoginSettings['ports'],
   { browser, notify }: LoginOptions,
 ): Promise<OidcTokenGrant> {

@@ -31,8 +31,8 @@ async function renew(file: LoginFile, first: StoredLogin, rejected: string | und
   // the provider hangs.
   await file.write({ ...login, renewAt: Math.min(Date.now() + TOKEN_RENEWAL_RETRY_MS, login.expiresAt) })
   // Loaded here because most commands find a valid token, and should start fast.
-  const { OidcProvider } = await import('./oidc-provider.ts')
-  const provider = await OidcProvider.discover(login)
+  const { OidcLoginClient } = await import('./oidc-login-client.ts')
+  const provider = await OidcLoginClient.discover(login)
   // The request uses up the refresh token, so the new one must be stored even after Ctrl-C.
   using _signals = deferExitSignals()
   const { tokens, refreshToken = login.refreshToken } = await provider.refresh(login.refreshToken)

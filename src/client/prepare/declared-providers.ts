@@ -8,7 +8,7 @@ import { startRequirementScan } from '../../terraform/hcl/requirement-scan.ts'
 import { SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { InitCommand } from './init-command.ts'
+import type { ParsedInitCommand } from './init-command.ts'
 
 const MAX_FILE_BYTES = 1_000_000
 
@@ -19,9 +19,9 @@ export interface DeclaredProviders {
 }
 
 /** The providers that a root module and its local modules require. The client reports unreadable files. */
-export async function readDeclaredProviders({ directory, client }: InitCommand): Promise<DeclaredProviders> {
+export async function readDeclaredProviders({ directory, client }: ParsedInitCommand): Promise<DeclaredProviders> {
   const scan = startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
-  await scanRootModule({ tree: openSourceTree(directory), path: '' }, scan)
+  await scanRootModule({ tree: createLocalSourceTree(directory), path: '' }, scan)
   const { providers, calls, problems } = scan.requirements
   return {
     addresses: providers.map(({ source }) => source),
@@ -30,7 +30,7 @@ export async function readDeclaredProviders({ directory, client }: InitCommand):
 }
 
 /** The configuration files in and around a directory. `env` has the variables that the client got. */
-export function openSourceTree(directory: string, env: NodeJS.ProcessEnv = {}): SourceTree {
+export function createLocalSourceTree(directory: string, env: NodeJS.ProcessEnv = {}): SourceTree {
   return new SourceTree({
     list: async (path) => (await readdir(join(directory, path)).catch(() => undefined))?.filter(getTerraformFileKind),
     read: (path) => tryOrUndefined(() => readSmallRegularFile(join(directory, path))),

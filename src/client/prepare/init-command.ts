@@ -3,7 +3,7 @@ import { normalize, resolve } from 'node:path'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 
 /** A call of a client's `init`, or of its `get`, which installs only modules. */
-export interface InitCommand {
+export interface ParsedInitCommand {
   /** The program and all its arguments. */
   readonly argv: readonly string[]
   readonly client: TerraformOrTofu
@@ -37,7 +37,7 @@ export function parseInitCommand(
   client: TerraformOrTofu,
   argv: readonly string[],
   env: NodeJS.ProcessEnv,
-): InitCommand | undefined {
+): ParsedInitCommand | undefined {
   const args = argv.slice(1)
   const chdir = /^-chdir=(.+)/.exec(args[0] ?? '')?.[1]
   const [subcommand, ...given] = args.slice(chdir === undefined ? 0 : 1)

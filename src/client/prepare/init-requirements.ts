@@ -26,11 +26,11 @@ import {
 import { DEFAULT_GIT_REF } from '../../terraform/protocol/warm-source.ts'
 import type { ExecSession } from '../exec/session.ts'
 import type { InitRequirement } from '../exec/traffic-recorder.ts'
-import { openSourceTree } from './declared-providers.ts'
-import type { InitCommand } from './init-command.ts'
+import { createLocalSourceTree } from './declared-providers.ts'
+import type { ParsedInitCommand } from './init-command.ts'
 import { type InstalledModule, listInstalledModules } from './installed-items.ts'
 import { type InstalledProvider, listInstalledProviders } from './installed-providers.ts'
-import { findModuleMissingFromManifest } from './module-directory.ts'
+import { findUnrecordedModuleDirectory } from './module-directory.ts'
 import { CURRENT_PLATFORM } from './prepare-provider.ts'
 import { ProviderInstallationSources } from './provider-sources.ts'
 
@@ -49,7 +49,7 @@ interface RequirementParts {
  * @throws the abort reason, or a timeout
  */
 export async function readInitRequirements(
-  init: InitCommand,
+  init: ParsedInitCommand,
   parts: RequirementParts,
   signal: AbortSignal,
 ): Promise<InitRequirement[]> {
@@ -58,7 +58,7 @@ export async function readInitRequirements(
   const registry = DEFAULT_REGISTRIES[client]
   // OpenTofu computes sources and versions from variables, which may also be on the command line.
   const args = [env.TF_CLI_ARGS_init ?? '', ...init.argv.slice(1).map((word) => JSON.stringify(word))].join(' ')
-  const tree = openSourceTree(directory, { ...env, TF_CLI_ARGS_init: args })
+  const tree = createLocalSourceTree(directory, { ...env, TF_CLI_ARGS_init: args })
   const limit = AbortSignal.any([signal, AbortSignal.timeout(READ_LIMIT_MS)])
   const scan = startRequirementScan({ client, defaultOrigin: registry, signal: limit, key: '' })
   await scanRootModule({ tree, path: '' }, scan)
@@ -71,7 +71,7 @@ export async function readInitRequirements(
     const module = toModuleRequirement(call, registry)
     const recorded = installed.find((each) => isInstalledFor(call, each, registry))?.Dir
     const found =
-      (await findModuleMissingFromManifest(call, { address: module?.address, dataDirectory, session })) ?? recorded
+      (await findUnrecordedModuleDirectory(call, { address: module?.address, dataDirectory, session })) ?? recorded
     if (found !== undefined) {
       const path = relative(directory, resolve(directory, found)).replaceAll(sep, '/')
       await call.follow({ tree, path }, { ...scan, key: call.key })
@@ -96,14 +96,14 @@ export async function readInitRequirements(
       required.includes(address) ||
       (findClientByDefaultRegistry(parseFullItemAddress(address).address.hostname) ?? client) === client,
   )
-  const next = modules.length === 0 ? [] : await filterMirrorOnlyProviders(own.map(locate), init, parts)
+  const next = modules.length === 0 ? [] : await filterProvidersNeedingMirror(own.map(locate), init, parts)
   return [...modules.map((requirement) => ({ ...requirement, next })), ...providers].map(locate)
 }
 
 /** Filters providers that a client has not requested yet down to those that it can get only from the mirror. */
-export async function filterMirrorOnlyProviders(
+export async function filterProvidersNeedingMirror(
   providers: readonly InitRequirement[],
-  init: InitCommand,
+  init: ParsedInitCommand,
   { env, session }: RequirementParts,
 ): Promise<InitRequirement[]> {
   const text = await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8').catch(() => '')

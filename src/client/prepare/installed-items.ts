@@ -4,15 +4,15 @@ import { domainToASCII } from 'node:url'
 import { z } from 'zod'
 import { parseJsonObject } from '../../base/json.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
-import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
+import type { CallerAccessProfile } from '../../terraform/protocol/client-profile.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { formatRepositoryAddress, parseRepositoryModuleCall } from '../../terraform/protocol/repository-address.ts'
 import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
 import { formatWarmListModuleLine } from '../../terraform/protocol/warm-source.ts'
-import type { InitCommand } from './init-command.ts'
+import type { ParsedInitCommand } from './init-command.ts'
 import { listInstalledProviders } from './installed-providers.ts'
-import { openLockFile } from './lock-entries.ts'
+import { readLockFileSnapshot } from './lock-entries.ts'
 
 /** Refs that `warm` does not fetch, such as those of pull requests. */
 const UNLISTED_REF = /^refs\/(?!heads|tags)|^(?:pull|pull-requests|merge-requests|changes)\/\d/
@@ -30,12 +30,12 @@ export type InstalledModule = z.infer<typeof moduleManifestSchema>['Modules'][nu
  * not request items that were already installed, or that are in its plugin cache.
  */
 export async function listInstalledItems(
-  { directory, dataDirectory }: InitCommand,
-  profile: ClientProfile,
+  { directory, dataDirectory }: ParsedInitCommand,
+  profile: CallerAccessProfile,
 ): Promise<string[]> {
   const isServed = (host: string): boolean =>
     matchConfiguredOrigin(profile.origins, domainToASCII(host) || host) !== undefined
-  const { entries = [] } = await openLockFile(join(directory, LOCK_FILE_NAME))
+  const { entries = [] } = await readLockFileSnapshot(join(directory, LOCK_FILE_NAME))
   const providers = (await listInstalledProviders(dataDirectory)).flatMap(({ source, version, platform }) => {
     const { address } = entries.find((entry) => entry.source === source && entry.version === version) ?? {}
     return address && isServed(address.hostname) ? [`${formatProviderAddress(address)} ${version} ${platform}`] : []

@@ -17,7 +17,7 @@ import {
   stat,
 } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
-import { fallbackIfMissing, getErrnoCode } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, getErrnoCode } from '../../base/files/storage-error.ts'
 import type { UnpackedProviderManifest } from './unpacked-provider-store.ts'
 
 const STAGING_PREFIX = 'terramirror-'
@@ -60,13 +60,13 @@ export async function isInstalledProviderUsable(
 ): Promise<boolean> {
   const bits = process.platform === 'win32' ? 0 : 0o300
   for (const { name, size, mode } of files) {
-    const found = await fallbackIfMissing(stat(join(path, name)), undefined)
+    const found = await fallbackIfFileMissing(stat(join(path, name)), undefined)
     if (found?.size !== size || (mode & ~found.mode & bits) !== 0) return false
   }
   return true
 }
 
-export async function isProviderExecutable({ path }: InstalledProvider): Promise<boolean> {
+export async function canExecuteInstalledProvider({ path }: InstalledProvider): Promise<boolean> {
   const program = (await readdir(path).catch(() => [])).find((name) => name.startsWith('terraform-provider-'))
   return await access(join(path, program ?? 'none'), constants.X_OK).then(
     () => true,
@@ -80,7 +80,7 @@ export async function isProviderExecutable({ path }: InstalledProvider): Promise
  */
 export async function replaceHardLinksWithCopies({ path }: InstalledProvider): Promise<void> {
   // A link leads to a plugin cache or a filesystem mirror of the user's.
-  if (!(await fallbackIfMissing(lstat(path), undefined))?.isDirectory()) return
+  if (!(await fallbackIfFileMissing(lstat(path), undefined))?.isDirectory()) return
   for (const name of await readdir(path, { recursive: true })) {
     const found = await lstat(join(path, name))
     if (!found.isFile() || (found.nlink === 1 && found.mtimeMs !== FORMER_TIME_MS)) continue
@@ -103,7 +103,7 @@ export async function createStagingDirectory(dataDirectory: string): Promise<str
  * that `.terraform` is self-contained, and removes the rest. It also finishes the work of a killed process.
  */
 export async function finalizeStagedProviders(dataDirectory: string): Promise<void> {
-  const names = (await fallbackIfMissing(readdir(dataDirectory), [])).filter((name) => {
+  const names = (await fallbackIfFileMissing(readdir(dataDirectory), [])).filter((name) => {
     const pid = name.startsWith(STAGING_PREFIX) ? Number.parseInt(name.slice(STAGING_PREFIX.length), 10) : 0
     return pid === process.pid || (pid > 0 && !isRunning(pid))
   })
@@ -114,7 +114,7 @@ export async function finalizeStagedProviders(dataDirectory: string): Promise<vo
     if (name === undefined) continue
     await rm(path, { force: true })
     const staged = join(dataDirectory, name, relative(join(dataDirectory, 'providers'), path))
-    await fallbackIfMissing(rename(staged, path), undefined).catch(async (error: unknown) => {
+    await fallbackIfFileMissing(rename(staged, path), undefined).catch(async (error: unknown) => {
       // `providers` may be a volume of its own.
       if (getErrnoCode(error) !== 'EXDEV') throw error
       await cp(staged, path, { recursive: true })

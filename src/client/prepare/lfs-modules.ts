@@ -14,7 +14,7 @@ import {
 } from '../../terraform/protocol/git-lfs.ts'
 import { readGitOutput } from '../exec/git-configuration.ts'
 import type { ExecSession } from '../exec/session.ts'
-import type { InitCommand } from './init-command.ts'
+import type { ParsedInitCommand } from './init-command.ts'
 import { listInstalledModules } from './installed-items.ts'
 import { createStagingDirectory, finalizeStagedProviders } from './installed-providers.ts'
 import { findRecordedTerragruntModule } from './terragrunt-module.ts'
@@ -48,7 +48,7 @@ interface FetchOptions {
  * @returns the sources whose files were restored
  */
 export async function restoreLfsFiles(
-  init: InitCommand,
+  init: ParsedInitCommand,
   {
     session,
     warn,
@@ -76,7 +76,7 @@ export async function restoreLfsFiles(
 }
 
 async function listPackages(
-  { directory, dataDirectory, fromModule }: InitCommand,
+  { directory, dataDirectory, fromModule }: ParsedInitCommand,
   session: ExecSession,
 ): Promise<Package[]> {
   const unit = await findRecordedTerragruntModule(session, resolve(directory))
@@ -93,7 +93,10 @@ async function listPackages(
   ]
 }
 
-async function listPointers({ version, directories }: Package, { dataDirectory }: InitCommand): Promise<Pointer[]> {
+async function listPointers(
+  { version, directories }: Package,
+  { dataDirectory }: ParsedInitCommand,
+): Promise<Pointer[]> {
   const files: { directory: string; file: string }[] = []
   for (const directory of directories.filter((each) => existsSync(each))) {
     if (existsSync(join(directory, '.git'))) return []
@@ -119,7 +122,7 @@ async function listPointers({ version, directories }: Package, { dataDirectory }
 /** Returns the directory that has the package if the download worked. */
 async function downloadPackage(
   { source, version }: Package,
-  { argv: [program = ''], dataDirectory }: InitCommand,
+  { argv: [program = ''], dataDirectory }: ParsedInitCommand,
   { env, signal }: FetchOptions,
 ): Promise<string> {
   const root = await createStagingDirectory(dataDirectory)

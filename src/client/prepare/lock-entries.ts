@@ -2,8 +2,8 @@ import { readFile, rm } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { isMirrorError } from '../../base/errors.ts'
 import { writeAtomically } from '../../base/files/replace-file.ts'
-import { fallbackIfMissing } from '../../base/files/storage-error.ts'
-import { readLockFile } from '../../terraform/hcl/lock-file.ts'
+import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
+import { parseLockFile } from '../../terraform/hcl/lock-file.ts'
 import { detectLockFileClient, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
 import { displayHostname } from '../../terraform/protocol/hostname.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -43,11 +43,11 @@ export function formatLockFileAddress({ hostname, namespace, type }: ProviderAdd
 }
 
 /** Does not throw: the client reports a file that is invalid or unreadable. */
-export async function openLockFile(path: string): Promise<LockFileSnapshot> {
-  const text = await fallbackIfMissing(readFile(path, 'utf8'), undefined).catch(() => null)
+export async function readLockFileSnapshot(path: string): Promise<LockFileSnapshot> {
+  const text = await fallbackIfFileMissing(readFile(path, 'utf8'), undefined).catch(() => null)
   if (text === null) return { path, text: '', entries: undefined }
   try {
-    const providers = await readLockFile(text ?? '')
+    const providers = await parseLockFile(text ?? '')
     return { path, text, entries: providers.map((each) => ({ ...each, source: formatLockFileAddress(each.address) })) }
   } catch (error) {
     if (isMirrorError(error)) return { path, text, entries: undefined }
@@ -77,11 +77,11 @@ export async function writePendingLockEntries(
     detectLockFileClient(text ?? '', offered),
   )
   // Another `init` or a checkout may have changed it during the downloads.
-  if ((await openLockFile(path)).text !== text) throw new Error('the lock file has changed meanwhile')
+  if ((await readLockFileSnapshot(path)).text !== text) throw new Error('the lock file has changed meanwhile')
   await (text === undefined ? writeAtomically(path, written) : rewriteLockFile(path, written))
 
   return async (hasSucceeded) => {
-    const { text: now, entries: found } = await openLockFile(path)
+    const { text: now, entries: found } = await readLockFileSnapshot(path)
     if (now === undefined || found === undefined) return true
     const after = found.flatMap((entry) =>
       entry.hashes.includes(PENDING_HASH_MARKER) ? (findIn(before, entry) ?? []) : [entry],

@@ -13,7 +13,7 @@ export async function recordModuleSubdirectory(session: ExecSession, address: st
 }
 
 /** The called directory, if its package was downloaded after `modules.json` was written. */
-export async function findModuleMissingFromManifest(
+export async function findUnrecordedModuleDirectory(
   { key, source }: RemoteModuleCall,
   {
     address,

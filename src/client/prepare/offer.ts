@@ -1,14 +1,14 @@
 import { access, constants, lstat, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { fallbackIfMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { withWaitNotice } from '../../command-line/terminal/output.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { detectLockFileClient } from '../../terraform/hcl/lock-file-format.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import { createCacheDirectory } from '../cache-directory.ts'
 import { readDeclaredProviders } from './declared-providers.ts'
-import type { InitCommand } from './init-command.ts'
+import type { ParsedInitCommand } from './init-command.ts'
 import {
   createStagingDirectory,
   finalizeStagedProviders,
@@ -19,15 +19,15 @@ import {
   formatLockFileAddress,
   type LockFileEntry,
   type LockFileSnapshot,
-  openLockFile,
   PENDING_HASH_MARKER,
+  readLockFileSnapshot,
   writePendingLockEntries,
 } from './lock-entries.ts'
 import { CURRENT_PLATFORM, detectClientVersion, type PreparedProvider, prepareProvider } from './prepare-provider.ts'
 import { ProviderInstallationSources, withoutTerragruntPluginCache } from './provider-sources.ts'
 import { hasPipedVariableFile, runTrialInit, type TrialInitParts } from './trial-init.ts'
 import { UnpackedProviderStore } from './unpacked-provider-store.ts'
-import { findWrapperIncompatibility, mayBeClientWrapper } from './wrapper.ts'
+import { findWrapperIncompatibility, mayBeTerraformWrapper } from './wrapper.ts'
 
 const PARALLEL_PROVIDERS = 6
 const PREPARE_LIMIT_MS = 30 * 60_000
@@ -56,13 +56,13 @@ export interface PreparedInit {
  * @throws Error with the reason if no provider can be prepared
  */
 export async function prepareProvidersForInit(
-  init: InitCommand,
+  init: ParsedInitCommand,
   given: OfferParts,
   skipped: string[],
 ): Promise<PreparedInit> {
   const { session, connection, runner, env } = given
   await finalizeStagedProviders(init.dataDirectory)
-  const lockFile = await openLockFile(join(init.directory, LOCK_FILE_NAME))
+  const lockFile = await readLockFileSnapshot(join(init.directory, LOCK_FILE_NAME))
   const sources = new ProviderInstallationSources(
     init,
     await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8'),
@@ -151,7 +151,7 @@ export async function prepareProvidersForInit(
  * @throws Error with the reason if no provider can be prepared
  */
 async function predictProviderVersions(
-  init: InitCommand,
+  init: ParsedInitCommand,
   parts: TrialInitParts,
   canWriteLockFile: boolean,
 ): Promise<Pick<PreparedInit, 'expected' | 'otherwise' | 'argv'> & { readonly clientVersion?: string | undefined }> {
@@ -160,7 +160,7 @@ async function predictProviderVersions(
   const locked = lockFile.entries.filter((entry) => !belongsToOtherClient(entry, lockFile, init))
   const binding = init.isUpgrade ? [] : locked
   const mayChoose = await mayChooseVersions(init, binding, sources)
-  const isWrapped = await mayBeClientWrapper(init, env)
+  const isWrapped = await mayBeTerraformWrapper(init, env)
   if (mayChoose || binding.length > 0 || init.fromModule) {
     const blocker = sources.findBlocker(env) ?? (isWrapped ? await findWrapperIncompatibility(init, parts) : undefined)
     if (blocker !== undefined) throw new Error(blocker)
@@ -189,7 +189,7 @@ async function predictProviderVersions(
 
 /** A lock file with all declared providers is assumed to be complete, so that a typical `init` needs no trial. */
 async function mayChooseVersions(
-  init: InitCommand,
+  init: ParsedInitCommand,
   binding: readonly LockFileEntry[],
   sources: ProviderInstallationSources,
 ): Promise<boolean> {
@@ -206,7 +206,7 @@ async function mayChooseVersions(
 function belongsToOtherClient(
   { address }: LockFileEntry,
   { text = '' }: LockFileSnapshot,
-  { client }: InitCommand,
+  { client }: ParsedInitCommand,
 ): boolean {
   const owner = findClientByDefaultRegistry(address.hostname) ?? client
   return owner !== client && owner === detectLockFileClient(text, [])
@@ -214,7 +214,7 @@ function belongsToOtherClient(
 
 /** A symbolic link is left alone. Like the clients, we replace the file, so its own mode matters only on Windows. */
 async function isWritable(file: string): Promise<boolean> {
-  const found = await fallbackIfMissing(lstat(file), undefined)
+  const found = await fallbackIfFileMissing(lstat(file), undefined)
   const canReplace = await access(dirname(file), constants.W_OK).then(
     () => true,
     () => false,

@@ -1,9 +1,9 @@
 import { z } from 'zod'
 import { parseJsonObject } from '../../base/json.ts'
 import { TERRAFORM_CLIS, type TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
-import { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
+import { LockFileHashes } from '../../terraform/protocol/lock-file-hashes.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
-import { readSigningKeys } from '../../terraform/verify/signing-keys.ts'
+import { parseOpenPgpSigningKeys } from '../../terraform/verify/signing-keys.ts'
 import { type MirrorConnection, resolveRelativeLink } from '../mirror-connection.ts'
 import type { LockFileEntry } from './lock-entries.ts'
 
@@ -25,7 +25,7 @@ const downloadMetadataSchema = z.object({
 const versionMetadataSchema = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
 
 /** The mirror's metadata for one provider version and platform. */
-export interface MirrorPackageMetadata {
+export interface ProviderPackageMetadata {
   /** SHA-256 of the archive. */
   readonly digest: string
   /** Path of the archive at the mirror. */
@@ -45,7 +45,7 @@ export interface MirrorPackageMetadata {
  * Requests what the client would request before the archive, so the mirror's policy applies.
  * @throws Error if the mirror rejects it, or if the client might
  */
-export async function fetchMirrorPackageMetadata(
+export async function fetchProviderPackageMetadata(
   connection: MirrorConnection,
   { address, version }: LockFileEntry,
   {
@@ -54,7 +54,7 @@ export async function fetchMirrorPackageMetadata(
     platform,
     signal,
   }: { client: TerraformOrTofu; env: NodeJS.ProcessEnv; platform: string; signal: AbortSignal },
-): Promise<MirrorPackageMetadata> {
+): Promise<ProviderPackageMetadata> {
   const path = `v1/providers/${formatProviderPath({ address })}/${version}/download/${platform.replace('_', '/')}`
   const { data } = downloadMetadataSchema.safeParse(parseJsonObject(await connection.fetch(path, signal)))
   if (data?.shasums_url === undefined) throw new Error('the registry publishes no checksums for it')
@@ -91,13 +91,14 @@ export async function fetchMirrorPackageMetadata(
  */
 export async function verifyPackageSignature(
   connection: MirrorConnection,
-  { checksums, signature, keys }: MirrorPackageMetadata,
+  { checksums, signature, keys }: ProviderPackageMetadata,
   signal: AbortSignal,
 ): Promise<string> {
   if (keys.length === 0) return 'checksum only (not signed)'
   const signers = keys.map((asciiArmor) => ({ asciiArmor, document: {} }))
   // The mirror ignores such a key, but clients reject it.
-  if ((await readSigningKeys(signers)).unreadable.length > 0) throw new Error('one of its signing keys is unreadable')
+  if ((await parseOpenPgpSigningKeys(signers)).unreadable.length > 0)
+    throw new Error('one of its signing keys is unreadable')
   const rules = { now: new Date(), expiredKeys: 'accept' } as const
   const { keyId } = await verifySignature(checksums, await connection.fetch(signature, signal), signers, rules)
   return `key ${keyId}`
@@ -121,7 +122,7 @@ export async function fetchVerifiedH1Hash(
   { platform, signal }: { platform: string; signal: AbortSignal },
 ): Promise<string | undefined> {
   const path = `v1/providers/${formatProviderPath(entry)}/${entry.version}/hashes/${platform}`
-  return LockHashes.safeParse(parseJsonObject(await connection.fetch(path, signal).catch(() => ''))).data?.h1
+  return LockFileHashes.safeParse(parseJsonObject(await connection.fetch(path, signal).catch(() => ''))).data?.h1
 }
 
 function formatProviderPath({ address: { hostname, namespace, type } }: Pick<LockFileEntry, 'address'>): string {

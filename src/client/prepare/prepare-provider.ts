@@ -5,14 +5,18 @@ import { parseJsonObject } from '../../base/json.ts'
 import type { ExecSession } from '../exec/session.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import { findCacheSizeLimit } from '../user-directories.ts'
-import type { InitCommand } from './init-command.ts'
-import { type InstalledProvider, isInstalledProviderUsable, isProviderExecutable } from './installed-providers.ts'
+import type { ParsedInitCommand } from './init-command.ts'
+import {
+  canExecuteInstalledProvider,
+  type InstalledProvider,
+  isInstalledProviderUsable,
+} from './installed-providers.ts'
 import { type LockFileEntry, PENDING_HASH_MARKER } from './lock-entries.ts'
 import {
   fetchKnownH1Hashes,
-  fetchMirrorPackageMetadata,
+  fetchProviderPackageMetadata,
   fetchVerifiedH1Hash,
-  type MirrorPackageMetadata,
+  type ProviderPackageMetadata,
   verifyPackageSignature,
 } from './package-metadata.ts'
 import type { UnpackedProviderManifest, UnpackedProviderStore } from './unpacked-provider-store.ts'
@@ -24,7 +28,7 @@ const VERSION_LIMIT_MS = 10_000
 export const CURRENT_PLATFORM = [process.platform, process.arch].map((name) => GO_NAMES[name] ?? name).join('_')
 
 export interface PrepareProviderParts {
-  readonly init: InitCommand
+  readonly init: ParsedInitCommand
   readonly env: NodeJS.ProcessEnv
   readonly session: ExecSession
   readonly connection: MirrorConnection
@@ -36,7 +40,7 @@ export interface PrepareProviderParts {
 }
 
 /** A provider that is unpacked, and that matches its locked hashes or else its signature. */
-export interface PreparedProvider extends MirrorPackageMetadata {
+export interface PreparedProvider extends ProviderPackageMetadata {
   readonly entry: LockFileEntry
   readonly manifest: UnpackedProviderManifest
   /** True if `.terraform` has it already, so that the client needs no offer. */
@@ -61,7 +65,7 @@ export async function prepareProvider(
   const { init, env, session, connection, store, canWriteLockFile, signal } = parts
   const isLocked = (text: string): boolean => entry.hashes.includes(text)
   const request = { client: init.client, env, platform: CURRENT_PLATFORM, signal }
-  const metadata = await fetchMirrorPackageMetadata(connection, entry, request)
+  const metadata = await fetchProviderPackageMetadata(connection, entry, request)
   const { digest } = metadata
   const stored = await store.find(digest)
   const hasHashes = entry.hashes.length > 0
@@ -80,7 +84,7 @@ export async function prepareProvider(
   if (isKept || !canWriteLockFile) {
     const hashes = stored ? [stored.h1] : await fetchKnownH1Hashes(connection, entry, request)
     const isMissing = hashes.length > 0 && !hashes.some(isLocked)
-    if (isKept && !isMissing && (await isProviderExecutable(installed))) return undefined
+    if (isKept && !isMissing && (await canExecuteInstalledProvider(installed))) return undefined
     if (!canWriteLockFile && isMissing)
       throw new Error(`the lock file is read-only and has no h1: hash for ${CURRENT_PLATFORM}`)
   }
@@ -113,7 +117,7 @@ export async function prepareProvider(
 }
 
 async function download(
-  { archive, digest }: MirrorPackageMetadata,
+  { archive, digest }: ProviderPackageMetadata,
   work: string,
   { connection, signal }: PrepareProviderParts,
 ): Promise<UnpackedProviderManifest> {
@@ -128,7 +132,7 @@ async function download(
 async function findMissingHashes(
   entry: LockFileEntry,
   [h1 = '', ...signed]: readonly string[],
-  { declaredHashes }: MirrorPackageMetadata,
+  { declaredHashes }: ProviderPackageMetadata,
   { init, canWriteLockFile, getClientVersion }: PrepareProviderParts,
 ): Promise<string[]> {
   const isMissing = (text: string): boolean => !entry.hashes.includes(text)
@@ -144,7 +148,7 @@ async function findMissingHashes(
  * @throws Error unless the client is built for this platform
  */
 export async function detectClientVersion(
-  { argv: [program = ''] }: InitCommand,
+  { argv: [program = ''] }: ParsedInitCommand,
   env: NodeJS.ProcessEnv,
 ): Promise<string> {
   const options = { env: { ...env, CHECKPOINT_DISABLE: '1', TF_CLI_ARGS: '' }, timeout: VERSION_LIMIT_MS }

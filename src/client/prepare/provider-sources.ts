@@ -3,24 +3,24 @@ import { delimiter, join } from 'node:path'
 import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/cli-config.ts'
 import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
-import { InstallationMethodMatcher } from '../../terraform/hcl/provider-patterns.ts'
+import { InstallationMethodMatcher } from '../../terraform/hcl/installation-patterns.ts'
 import { TERRAFORM_CLIS } from '../../terraform/protocol/client-configuration.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { ExecSessionSettings } from '../exec/session.ts'
 import { findTerraformUserDirectory } from '../exec/user-cli-configuration.ts'
 import { findHomeDirectory } from '../user-directories.ts'
-import type { InitCommand } from './init-command.ts'
+import type { ParsedInitCommand } from './init-command.ts'
 
 type Forwarded = Pick<ExecSessionSettings, 'url' | 'origins'>
 
 /** Where one `init` looks for providers, by the CLI configuration that `exec` wrote. */
 export class ProviderInstallationSources {
-  readonly #init: InitCommand
+  readonly #init: ParsedInitCommand
   readonly #text: string
   readonly #settings: ParsedCliConfig
   readonly #mirror: Forwarded
 
-  constructor(init: InitCommand, cliConfiguration: string, mirror: Forwarded) {
+  constructor(init: ParsedInitCommand, cliConfiguration: string, mirror: Forwarded) {
     this.#mirror = mirror
     this.#init = init
     this.#text = cliConfiguration
@@ -105,7 +105,7 @@ export function withoutTerragruntPluginCache(env: NodeJS.ProcessEnv): NodeJS.Pro
 }
 
 /** The directories that clients search when the CLI configuration has no `provider_installation` block. */
-function listImpliedMirrors({ directory }: InitCommand, env: NodeJS.ProcessEnv): string[] {
+function listImpliedMirrors({ directory }: ParsedInitCommand, env: NodeJS.ProcessEnv): string[] {
   const data = [
     env.XDG_DATA_HOME || join(findHomeDirectory(), '.local/share'),
     ...(env.XDG_DATA_DIRS || '/usr/local/share:/usr/share').split(delimiter),

@@ -6,10 +6,10 @@ import type { CommandExitStatus, CommandRunner } from '../exec/child-process.ts'
 import type { ExecSession } from '../exec/session.ts'
 import type { ConnectedMirror } from '../mirror-connection.ts'
 import { findCacheSizeLimit } from '../user-directories.ts'
-import type { InitCommand } from './init-command.ts'
+import type { ParsedInitCommand } from './init-command.ts'
 import { listInstalledItems } from './installed-items.ts'
 import { isSameProviderVersion, listInstalledProviders, replaceHardLinksWithCopies } from './installed-providers.ts'
-import { type LockFileEntry, openLockFile } from './lock-entries.ts'
+import { type LockFileEntry, readLockFileSnapshot } from './lock-entries.ts'
 import { prepareProvidersForInit } from './offer.ts'
 import { CURRENT_PLATFORM, type PreparedProvider } from './prepare-provider.ts'
 
@@ -28,7 +28,7 @@ export interface RunInitParts {
  * @throws the system error if the client cannot be started
  */
 export async function runInit(
-  init: InitCommand,
+  init: ParsedInitCommand,
   parts: RunInitParts,
   { isRetry = false, prepare = parts.session.settings.prepare } = {},
 ): Promise<CommandExitStatus> {
@@ -95,7 +95,7 @@ export async function runInit(
   return exitStatus
 }
 
-async function reportRequirements(init: InitCommand, { session, env, runner }: RunInitParts): Promise<void> {
+async function reportRequirements(init: ParsedInitCommand, { session, env, runner }: RunInitParts): Promise<void> {
   const { readInitRequirements } = await import('./init-requirements.ts')
   const needs = await readInitRequirements(init, { env, session }, runner.interrupted)
   const addresses = needs.map(({ address }) => address)
@@ -115,11 +115,11 @@ function describeUnmirrored(items: readonly string[], session: ExecSession): str
 
 /** The client may reinstall a version that it can choose and that was not prepared. */
 async function copyUnpreparedProviders(
-  init: InitCommand,
+  init: ParsedInitCommand,
   prepared: readonly PreparedProvider[],
   { settings }: ExecSession,
 ): Promise<void> {
-  const { entries = [] } = await openLockFile(join(init.directory, LOCK_FILE_NAME))
+  const { entries = [] } = await readLockFileSnapshot(join(init.directory, LOCK_FILE_NAME))
   for (const each of await listInstalledProviders(init.dataDirectory)) {
     const entry = entries.find(({ source }) => source === each.source)
     const isOutdated = !init.isUpgrade && entry !== undefined && !isSameProviderVersion(entry, each)

@@ -13,12 +13,12 @@ import { parseVersion } from '../../terraform/protocol/versions/version.ts'
 import type { CommandRunner } from '../exec/child-process.ts'
 import type { ExecSession } from '../exec/session.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import type { InitCommand } from './init-command.ts'
+import type { ParsedInitCommand } from './init-command.ts'
 import {
   createLockFileEntry,
   type LockFileEntry,
   type LockFileSnapshot,
-  openLockFile,
+  readLockFileSnapshot,
   restoreLockFile,
 } from './lock-entries.ts'
 import { CURRENT_PLATFORM } from './prepare-provider.ts'
@@ -56,7 +56,7 @@ export interface TrialInitResult {
  * if the data directory is new. Otherwise, it changes nothing there, and downloads missing modules for itself.
  * @throws plain system errors
  */
-export async function runTrialInit(init: InitCommand, parts: TrialInitParts): Promise<TrialInitResult> {
+export async function runTrialInit(init: ParsedInitCommand, parts: TrialInitParts): Promise<TrialInitResult> {
   const { lockFile, sources, session, runner, env } = parts
   await using opened = new AsyncDisposableStack()
   const chosen: LockFileEntry[] = []
@@ -100,7 +100,7 @@ export async function runTrialInit(init: InitCommand, parts: TrialInitParts): Pr
 }
 
 /** A pipe rules out a trial, which would consume the real `init`'s variables, or choose modules without them. */
-export async function hasPipedVariableFile({ directory, variableFiles }: InitCommand): Promise<boolean> {
+export async function hasPipedVariableFile({ directory, variableFiles }: ParsedInitCommand): Promise<boolean> {
   const automatic = (await readdir(directory)).filter((name) => getTerraformFileKind(name) === 'variables')
   return [...variableFiles, ...automatic]
     .map((name) => resolve(directory, name))
@@ -110,7 +110,7 @@ export async function hasPipedVariableFile({ directory, variableFiles }: InitCom
 }
 
 async function hasLostEntries({ path, entries: before = [] }: LockFileSnapshot): Promise<boolean> {
-  const { entries = before } = await openLockFile(path)
+  const { entries = before } = await readLockFileSnapshot(path)
   return before.some(({ source }) => !entries.some((entry) => entry.source === source))
 }
 
@@ -160,7 +160,7 @@ function showModuleProgress(line: string): void {
  * Without a backend, the client creates a directory for the selected workspace's local state. The real `init` would
  * then assume that the workspace exists. The parent directory comes last.
  */
-async function listWorkspaceDirectories({ directory }: InitCommand): Promise<string[]> {
+async function listWorkspaceDirectories({ directory }: ParsedInitCommand): Promise<string[]> {
   const parent = join(directory, 'terraform.tfstate.d')
   const names = await readdir(parent).catch(() => undefined)
   return names === undefined ? [] : [...names.map((name) => join(parent, name)), parent]

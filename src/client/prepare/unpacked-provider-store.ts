@@ -20,7 +20,7 @@ import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
-import { fallbackIfMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory } from '../directory-lock.ts'
 
@@ -83,7 +83,7 @@ export class UnpackedProviderStore {
     if (stored === undefined) return undefined
     const files: UnpackedProviderManifest['files'] = []
     for (const { name, size, mode: recorded } of stored.files) {
-      const found = await fallbackIfMissing(lstat(this.getFilePath(digest, name)), undefined)
+      const found = await fallbackIfFileMissing(lstat(this.getFilePath(digest, name)), undefined)
       const mode = recorded ?? FORMER_MODES.get((found?.mode ?? 0) & 0o777)
       if (!found?.isFile() || found.size !== size || mode === undefined) return undefined
       if (!hasMode(found, mode)) await this.#replace(this.getFilePath(digest, name), mode)
@@ -176,7 +176,7 @@ export class UnpackedProviderStore {
     for (const { name } of files) {
       const found = createHash('sha256')
       const source = createReadStream(this.getFilePath(digest, name), { highWaterMark: 1024 * 1024 })
-      await fallbackIfMissing(pipeline(source, found, { end: false }), undefined)
+      await fallbackIfFileMissing(pipeline(source, found, { end: false }), undefined)
       contents.set(name, { sha256: found.digest('hex') })
     }
     const { computeH1Hash } = await import('../../terraform/verify/package-h1.ts')
@@ -188,7 +188,7 @@ export class UnpackedProviderStore {
   async remove(digest: string): Promise<void> {
     const removed = join(this.#cache, 'work', `removed-${randomUUID()}`)
     await mkdir(dirname(removed), { recursive: true })
-    await fallbackIfMissing(rename(this.#entry(digest), removed), undefined)
+    await fallbackIfFileMissing(rename(this.#entry(digest), removed), undefined)
     await rm(removed, { recursive: true, force: true })
   }
 
@@ -196,9 +196,9 @@ export class UnpackedProviderStore {
   async trim(limit: number): Promise<void> {
     await this.#removeAbandoned()
     const entries = []
-    for (const digest of await fallbackIfMissing(readdir(join(this.#cache, 'providers')), [])) {
+    for (const digest of await fallbackIfFileMissing(readdir(join(this.#cache, 'providers')), [])) {
       const { files = [] } = (await this.#readManifest(digest)) ?? {}
-      const used = await fallbackIfMissing(stat(join(this.#entry(digest), 'manifest.json')), { mtimeMs: 0 })
+      const used = await fallbackIfFileMissing(stat(join(this.#entry(digest), 'manifest.json')), { mtimeMs: 0 })
       entries.push({ digest, usedAt: used.mtimeMs, bytes: files.reduce((sum, { size }) => sum + size, 0) })
     }
     let remaining =
@@ -213,11 +213,11 @@ export class UnpackedProviderStore {
   }
 
   async #removeAbandoned(): Promise<void> {
-    for (const name of await fallbackIfMissing(readdir(join(this.#cache, 'work')), [])) {
+    for (const name of await fallbackIfFileMissing(readdir(join(this.#cache, 'work')), [])) {
       const work = join(this.#cache, 'work', name)
       if (name.startsWith('removed-')) await rm(work, { recursive: true, force: true })
       else if (name.startsWith('root-')) await rmdir(work).catch(() => undefined)
-      else if (await fallbackIfMissing(stat(join(work, 'unpacking')), undefined)) {
+      else if (await fallbackIfFileMissing(stat(join(work, 'unpacking')), undefined)) {
         await using lock = await lockDirectory(work, AbortSignal.abort()).catch(() => undefined)
         if (lock !== undefined) await rm(join(work, 'unpacking'), { recursive: true, force: true })
       }
@@ -225,7 +225,7 @@ export class UnpackedProviderStore {
   }
 
   async #readManifest(digest: string): Promise<z.infer<typeof storedManifestSchema> | undefined> {
-    const text = await fallbackIfMissing(readFile(join(this.#entry(digest), 'manifest.json')), '')
+    const text = await fallbackIfFileMissing(readFile(join(this.#entry(digest), 'manifest.json')), '')
     return storedManifestSchema.safeParse(parseJsonObject(text)).data
   }
 
@@ -241,8 +241,8 @@ function hasMode(file: Stats, mode: number): boolean {
 
 /** The bytes of all files below a directory. */
 export async function measureDirectorySize(directory: string): Promise<number> {
-  const entries = await fallbackIfMissing(readdir(directory, { recursive: true, withFileTypes: true }), [])
+  const entries = await fallbackIfFileMissing(readdir(directory, { recursive: true, withFileTypes: true }), [])
   const files = entries.filter((entry) => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name))
-  const sizes = await Promise.all(files.map((file) => fallbackIfMissing(stat(file), { size: 0 })))
+  const sizes = await Promise.all(files.map((file) => fallbackIfFileMissing(stat(file), { size: 0 })))
   return sizes.reduce((sum, { size }) => sum + size, 0)
 }

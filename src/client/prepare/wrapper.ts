@@ -3,7 +3,7 @@ import { readFile, stat, writeFile } from 'node:fs/promises'
 import { type CommandRunner, findOnPath } from '../exec/child-process.ts'
 import { resolveWindowsCommand } from '../exec/windows-command.ts'
 import { isTerraformOrTofuBinary } from './client-binary.ts'
-import type { InitCommand } from './init-command.ts'
+import type { ParsedInitCommand } from './init-command.ts'
 import { withoutTerragruntPluginCache } from './provider-sources.ts'
 
 /** A script may use these for `init` alone, so that no other command shows them. */
@@ -20,14 +20,14 @@ interface Probe {
 }
 
 /** False only if the command is certain to start the client's own binary. */
-export async function mayBeClientWrapper({ argv }: InitCommand, env: NodeJS.ProcessEnv): Promise<boolean> {
+export async function mayBeTerraformWrapper({ argv }: ParsedInitCommand, env: NodeJS.ProcessEnv): Promise<boolean> {
   const file =
     process.platform === 'win32' ? resolveWindowsCommand(argv, env)?.file : findOnPath(argv[0] ?? '', env.PATH)
   return file === undefined || !(await isTerraformOrTofuBinary(file).catch(() => false))
 }
 
 /** Why a wrapper may make the client use other files than the prepared ones. Undefined if nothing suggests that. */
-export async function findWrapperIncompatibility(init: InitCommand, probe: Probe): Promise<string | undefined> {
+export async function findWrapperIncompatibility(init: ParsedInitCommand, probe: Probe): Promise<string | undefined> {
   const file = findOnPath(init.argv[0] ?? '', probe.env.PATH)
   if (file === undefined || process.platform === 'win32') return undefined
   const text = (await stat(file)).size < MAX_SCRIPT_BYTES ? await readFile(file, 'utf8') : ''
@@ -43,7 +43,10 @@ export async function findWrapperIncompatibility(init: InitCommand, probe: Probe
  * Clients expand variables in `plugin_cache_dir`, and print the path if they cannot open it. That shows the environment
  * behind any wrapper. They do not print it if the wrapper sets a plugin cache or another CLI configuration.
  */
-async function receivesSettings({ argv: [program = '', first = ''] }: InitCommand, probe: Probe): Promise<boolean> {
+async function receivesSettings(
+  { argv: [program = '', first = ''] }: ParsedInitCommand,
+  probe: Probe,
+): Promise<boolean> {
   const config = `${probe.env.TF_CLI_CONFIG_FILE}.probe`
   const env: NodeJS.ProcessEnv = {
     ...withoutTerragruntPluginCache(probe.env),

@@ -1,5 +1,5 @@
 import prettyBytes from 'pretty-bytes'
-import { formatSeconds } from './age.ts'
+import { formatSeconds } from './time-format.ts'
 
 const BAR_WIDTH = 30
 

@@ -9,7 +9,7 @@ import { readUrlToken, stripUrlCredentials } from './url-credentials.ts'
 const report = createFindingFactory('client file')
 
 /** A `network_mirror`, or a service of a `host` block, that points a client at a mirror. */
-export interface ClientRouteToMirror {
+export interface CliConfigMirrorRoute {
   /** The base URL, without credentials. */
   readonly mirror: URL
   /** `FILE:LINE`. */
@@ -20,10 +20,10 @@ export interface ClientRouteToMirror {
 }
 
 /** The routes of a configuration, each with the token that clients send. */
-export function findRoutesToMirror(file: LoadedCliConfigFile): ClientRouteToMirror[] {
+export function findMirrorRoutesInCliConfig(file: LoadedCliConfigFile): CliConfigMirrorRoute[] {
   const { settings, formatLocation } = file
   const stored = findStoredTokens(file)
-  const route = (text: string, line: number, origin?: string): ClientRouteToMirror[] => {
+  const route = (text: string, line: number, origin?: string): CliConfigMirrorRoute[] => {
     const [, base = ''] =
       /^(https?:.*\/)(?:providers(?:-uncompressed)?|v1\/(?:providers|modules)\/[^/]+)\/$/.exec(text) ?? []
     const url = URL.parse(base)
@@ -46,9 +46,9 @@ export function findRoutesToMirror(file: LoadedCliConfigFile): ClientRouteToMirr
 }
 
 /** Reports credentials that are not sent to the mirror, and mirror tokens that are sent to another host. */
-export function checkClientCredentials(file: LoadedCliConfigFile): DoctorFinding[] {
+export function checkCliConfigCredentials(file: LoadedCliConfigFile): DoctorFinding[] {
   const { origins, auth } = file.context.config
-  const routes = findRoutesToMirror(file)
+  const routes = findMirrorRoutesInCliConfig(file)
   const digests = Object.values(auth?.tokens ?? {}).map(({ sha256 }) => sha256)
   const isMirrorToken = (value: string) =>
     value.startsWith('tmr_') ||

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
-import type { IdentityConfig } from '../../config/auth-schema.ts'
+import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { OidcIssuerConnector, type OidcIssuerConnectorParts } from '../../server/access/oidc-issuer-connector.ts'
 import { recordFilePath } from '../../server/store/disk/record-path.ts'
 import { JsonWebKeySet, parseJsonWithSchema } from '../../server/upstream/openid-issuer.ts'
@@ -14,14 +14,14 @@ const USE_FILE = 'Save the key set from the issuer\'s jwks_uri, and set "keys" o
 const CHECK_CONNECTION = 'Check issuer, caFile, tokenFile and allowPrivateAddresses of the identity, or set "keys".'
 
 /** An identity with the keys that the mirror would use for it, if any. */
-export interface IdentityCheckResult {
-  readonly config: IdentityConfig
+export interface OidcIssuerCheckResult {
+  readonly config: OidcIdentityConfig
   readonly keys: JsonWebKeySet | undefined
   readonly finding: DoctorFinding
 }
 
 /** Loads each identity's keys as the mirror does. Makes no connections for a sealed mirror or with `--offline`. */
-export async function checkOidcIssuers(context: DoctorContext): Promise<IdentityCheckResult[]> {
+export async function checkOidcIssuers(context: DoctorContext): Promise<OidcIssuerCheckResult[]> {
   const { config, isOffline, log, now } = context
   const identities = config.auth?.identities ?? []
   if (identities.length === 0) return []
@@ -36,10 +36,10 @@ export async function checkOidcIssuers(context: DoctorContext): Promise<Identity
 }
 
 async function checkIssuer(
-  config: IdentityConfig,
+  config: OidcIdentityConfig,
   issuers: OidcIssuerConnector,
   context: DoctorContext,
-): Promise<IdentityCheckResult> {
+): Promise<OidcIssuerCheckResult> {
   const { name, issuer, keys: file } = config
   const report = createFindingFactory(`identity ${name}`)
   const all = context.config.auth?.identities ?? []

@@ -1,7 +1,7 @@
 import { decodeJwt, type JWTPayload } from 'jose'
 import { type MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { silentLog } from '../../base/log.ts'
-import type { IdentityConfig } from '../../config/auth-schema.ts'
+import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { findJwtClaim, findUnmatchedClaims, matchesIssuerAndAudience } from '../../server/access/claims.ts'
 import { IssuerKeyCache } from '../../server/access/issuer-key-cache.ts'
 import { type IdentityWithKeys, JwtVerifier } from '../../server/access/jwt-verifier.ts'
@@ -9,7 +9,7 @@ import { MAX_HEADER_BYTES } from '../../server/listener/malformed-requests.ts'
 import { OMITTED_CLAIM_MESSAGE } from '../../terraform/protocol/login.ts'
 import type { DoctorContext } from '../doctor-context.ts'
 import type { DoctorFinding, FindingFactory } from '../finding.ts'
-import type { IdentityCheckResult } from './issuers.ts'
+import type { OidcIssuerCheckResult } from './issuers.ts'
 
 /** The result of checking a token against the configuration, and the `auth` entry whose policy applies. */
 export interface TokenAccountMatch {
@@ -25,7 +25,7 @@ export interface TokenAccountMatch {
  */
 export async function matchJwtToIdentity(
   token: string,
-  identities: readonly IdentityCheckResult[],
+  identities: readonly OidcIssuerCheckResult[],
   { config, now }: DoctorContext,
   report: FindingFactory,
 ): Promise<TokenAccountMatch | undefined> {
@@ -66,13 +66,13 @@ export async function matchJwtToIdentity(
 }
 
 /** Reuses the loaded keys, so that the issuer is not contacted again. */
-function withLoadedKeys({ config, keys: known, finding }: IdentityCheckResult): IdentityWithKeys {
+function withLoadedKeys({ config, keys: known, finding }: OidcIssuerCheckResult): IdentityWithKeys {
   const load = async () => (known && finding.verdict !== 'warning' ? known : Promise.reject(new Error(finding.text)))
   const parts = { issuer: config.issuer, isFile: config.keys !== undefined, now: Date.now, log: silentLog() }
   return { config, keys: new IssuerKeyCache({ ...parts, known, load }) }
 }
 
-function findMismatches({ issuer, audience, claims: patterns }: IdentityConfig, claims: JWTPayload): string[] {
+function findMismatches({ issuer, audience, claims: patterns }: OidcIdentityConfig, claims: JWTPayload): string[] {
   const describe = (name: string, expected: string) =>
     `${name} "${expected}" (it has ${formatClaim(findJwtClaim(claims, name))})`
   if (claims.iss !== issuer) return [describe('iss', issuer)]

@@ -1,7 +1,7 @@
 import { formatExactDuration } from '../../config/units.ts'
 import { getApplicablePolicies } from '../../server/access/policies.ts'
 import {
-  findAddressViolations,
+  findAddressPolicyViolations,
   formatPolicyViolation,
   type IncludeExcludePatterns,
   type Policy,
@@ -39,7 +39,7 @@ export function describeCallerAccess(
     const address = parseProviderAddressText(text)
     const isServed = matchConfiguredOrigin(Object.keys(config.origins), address.hostname) !== undefined
     const violations = enforcedPolicies(name, context).flatMap((each) =>
-      findAddressViolations(each, { kind: 'provider', address }),
+      findAddressPolicyViolations(each, { kind: 'provider', address }),
     )
     const reason = isServed ? violations.map(formatPolicyViolation).join('; ') : 'its host is not among the origins'
     if (reason === '') return report.ok(`${who} may use ${text}`)

@@ -4,7 +4,7 @@ import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
 import type { DoctorContext } from '../doctor-context.ts'
 import { createFindingFactory, type DoctorFinding, type FindingFactory } from '../finding.ts'
 import type { ClientToken } from './client-token.ts'
-import type { IdentityCheckResult } from './issuers.ts'
+import type { OidcIssuerCheckResult } from './issuers.ts'
 import { matchJwtToIdentity, type TokenAccountMatch } from './jwt.ts'
 import { describeCallerAccess } from './policies.ts'
 
@@ -33,7 +33,7 @@ export function checkTokenExpiry({ config: { auth, admin }, now }: DoctorContext
 /** Who the holder of a token is according to the configuration, and what that caller would see. */
 export async function checkTokenAgainstConfig(
   token: ClientToken,
-  identities: readonly IdentityCheckResult[],
+  identities: readonly OidcIssuerCheckResult[],
   context: DoctorContext,
 ): Promise<DoctorFinding[]> {
   const { auth } = context.config
@@ -58,7 +58,7 @@ export async function checkTokenAgainstConfig(
 /** True if a mirror with this configuration would not accept the token in a header. */
 export async function isTokenRejectedByConfig(
   { value, source }: ClientToken,
-  identities: () => Promise<readonly IdentityCheckResult[]>,
+  identities: () => Promise<readonly OidcIssuerCheckResult[]>,
   context: DoctorContext,
 ): Promise<boolean> {
   const { auth } = context.config

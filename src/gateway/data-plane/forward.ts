@@ -2,8 +2,8 @@ import { randomInt } from 'node:crypto'
 import { type IncomingMessage, type ServerResponse, request as sendRequest } from 'node:http'
 import type { BackendEndpoint, RouteBackend, RouteTimeouts } from '../routing-table.ts'
 import type { BackendHttpAgent, BackendRequestOptions } from './backend-agent.ts'
-import { type HeaderValues, stripHopByHopHeaders } from './headers.ts'
-import { LARGE_BODY_BYTES, LargeBodyRelay } from './large-body.ts'
+import { type HeaderValuesByName, stripHopByHopHeaders } from './headers.ts'
+import { LARGE_BODY_THRESHOLD_BYTES, LargeBodyRelay } from './large-body.ts'
 
 const MAX_ATTEMPTS = 3
 /** A timer with a longer delay would fire immediately. */
@@ -15,7 +15,7 @@ export class RouteTimeoutError extends Error {}
 export interface ProxiedRequest {
   readonly request: IncomingMessage
   readonly response: ServerResponse
-  readonly headers: HeaderValues
+  readonly headers: HeaderValuesByName
   readonly backend: RouteBackend
   readonly agent: BackendHttpAgent
   readonly timeouts: RouteTimeouts | undefined
@@ -88,7 +88,7 @@ function relay(backendResponse: IncomingMessage, response: ServerResponse): Prom
   const length = Number(backendResponse.headers['content-length'])
   const hasContent = response.req.method !== 'HEAD' && statusCode !== 204 && statusCode !== 304
   if (hasContent && backendResponse.readableLength === 0) response.flushHeaders()
-  if (hasContent && length >= LARGE_BODY_BYTES) new LargeBodyRelay(backendResponse, response, length)
+  if (hasContent && length >= LARGE_BODY_THRESHOLD_BYTES) new LargeBodyRelay(backendResponse, response, length)
   else backendResponse.pipe(response)
   return new Promise((resolve, reject) => {
     backendResponse.on('close', () =>

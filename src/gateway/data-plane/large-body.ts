@@ -3,7 +3,7 @@ import type { Socket } from 'node:net'
 import { interceptSocketReads } from './backend-agent.ts'
 
 /** From this size on, bypassing the parser saves more than a new connection costs. */
-export const LARGE_BODY_BYTES = 2 * 1024 * 1024
+export const LARGE_BODY_THRESHOLD_BYTES = 2 * 1024 * 1024
 
 const BUFFER_BYTES = 256 * 1024
 const MAX_IDLE_BUFFERS = 16

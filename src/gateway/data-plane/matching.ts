@@ -1,6 +1,12 @@
 import type { IncomingMessage } from 'node:http'
 import { listMatchingHostPatterns } from '../hostnames.ts'
-import type { GatewayPort, RouteBackend, RouteMatcher, RoutingRule, VirtualHost } from '../routing-table.ts'
+import type {
+  GatewayPortRouting,
+  RouteBackend,
+  RouteMatchCriteria,
+  RouteRuleAction,
+  VirtualHost,
+} from '../routing-table.ts'
 
 const HOST = /^([\w.-]{1,254}|\[[\da-f:.]{2,45}\])(?::\d{0,5})?$/i
 /** A backend may resolve `/public/../private` to a path that no route publishes, also if it is percent-encoded. */
@@ -8,7 +14,7 @@ const DOT_SEGMENT = /(?:[/\\]|%2f|%5c)(?:\.|%2e){1,2}(?:$|[/\\;#]|%2f|%5c)/i
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2
 
 /** The parts of a request that routing uses. */
-export interface RoutableUrl {
+export interface RequestUrlParts {
   /** In lower case, without a port. */
   readonly host: string
   /** As it was sent. */
@@ -18,7 +24,7 @@ export interface RoutableUrl {
 }
 
 /** Undefined for a request that the gateway and a backend could understand differently. */
-export function parseRoutableUrl({ url = '', headersDistinct }: IncomingMessage): RoutableUrl | undefined {
+export function parseRequestUrlForRouting({ url = '', headersDistinct }: IncomingMessage): RequestUrlParts | undefined {
   const host = HOST.exec(headersDistinct.host?.join() ?? '')?.[1]
   const [path = ''] = url.split('?', 1)
   if (host === undefined || !path.startsWith('/') || DOT_SEGMENT.test(path)) return undefined
@@ -26,7 +32,7 @@ export function parseRoutableUrl({ url = '', headersDistinct }: IncomingMessage)
 }
 
 /** The most specific listener for a host or a TLS server name. */
-export function findListenerForHost({ listeners }: GatewayPort, host: string): VirtualHost | undefined {
+export function findListenerForHost({ listeners }: GatewayPortRouting, host: string): VirtualHost | undefined {
   return listMatchingHostPatterns(canonicalHost(host))
     .map((pattern) => listeners.get(pattern))
     .find(Boolean)
@@ -36,10 +42,10 @@ export function findListenerForHost({ listeners }: GatewayPort, host: string): V
 export function findRouteMatch(
   listener: VirtualHost,
   request: IncomingMessage,
-  target: RoutableUrl,
-): RouteMatcher | undefined {
+  target: RequestUrlParts,
+): RouteMatchCriteria | undefined {
   const query = new URLSearchParams(target.query)
-  const applies = (match: RouteMatcher): boolean =>
+  const applies = (match: RouteMatchCriteria): boolean =>
     matchesPath(match, target.path) &&
     (match.method === undefined || match.method === request.method) &&
     match.headers.every(({ name, value }) => request.headersDistinct[name]?.join() === value) &&
@@ -51,10 +57,10 @@ export function findRouteMatch(
   return undefined
 }
 
-const positions = new WeakMap<RoutingRule, number>()
+const positions = new WeakMap<RouteRuleAction, number>()
 
 /** Steps of the golden ratio spread even a few requests evenly, which random draws do not. */
-export function pickWeightedBackend(rule: RoutingRule): RouteBackend | undefined {
+export function pickWeightedBackend(rule: RouteRuleAction): RouteBackend | undefined {
   const position = ((positions.get(rule) ?? Math.random()) + GOLDEN_RATIO) % 1
   positions.set(rule, position)
   let rest = position * rule.backends.reduce((sum, { weight }) => sum + weight, 0)
@@ -65,7 +71,7 @@ export function pickWeightedBackend(rule: RoutingRule): RouteBackend | undefined
   return undefined
 }
 
-function matchesPath(match: RouteMatcher, path: string): boolean {
+function matchesPath(match: RouteMatchCriteria, path: string): boolean {
   return path === match.path || (!match.isExact && path[match.path.length] === '/' && path.startsWith(match.path))
 }
 

@@ -6,7 +6,7 @@ import type { Socket } from 'node:net'
 import type { SecureContextOptions, TlsOptions } from 'node:tls'
 import { ANY_HOST_PATTERN } from '../hostnames.ts'
 import type { ListenerCertificate } from '../listener-certificate.ts'
-import type { GatewayPort } from '../routing-table.ts'
+import type { GatewayPortRouting } from '../routing-table.ts'
 import { findListenerForHost } from './matching.ts'
 import { type GatewayHandlerParts, handleGatewayRequest } from './request-handler.ts'
 
@@ -22,10 +22,10 @@ const TLS: SecureContextOptions = { minVersion: 'TLSv1.2', secureOptions: consta
 export class GatewayPortServer {
   readonly #server: Server
   readonly #sockets = new Set<Socket>()
-  #port: GatewayPort
+  #port: GatewayPortRouting
   #defaultCertificate: ListenerCertificate | undefined
 
-  constructor(port: GatewayPort, parts: GatewayHandlerParts) {
+  constructor(port: GatewayPortRouting, parts: GatewayHandlerParts) {
     this.#port = port
     const onRequest: RequestListener = (request, response) => {
       response.once('close', () => this.#server.listening || request.socket.destroySoon())
@@ -60,12 +60,12 @@ export class GatewayPortServer {
   }
 
   /** True if `update` may be called with this port. */
-  canServe({ gateway, scheme }: GatewayPort): boolean {
+  canServe({ gateway, scheme }: GatewayPortRouting): boolean {
     return gateway === this.#port.gateway && scheme === this.#port.scheme
   }
 
   /** Applies to new requests and new handshakes. */
-  update(port: GatewayPort): void {
+  update(port: GatewayPortRouting): void {
     this.#port = port
     const next = findDefaultCertificate(port)
     if (next === this.#defaultCertificate || !(this.#server instanceof HttpsServer)) return
@@ -93,7 +93,7 @@ export class GatewayPortServer {
  * The certificate for clients that send no server name. There is none if the listeners use different key types: OpenSSL
  * keeps one certificate per key type, so the default would compete with the one that SNI selects.
  */
-function findDefaultCertificate({ listeners }: GatewayPort): ListenerCertificate | undefined {
+function findDefaultCertificate({ listeners }: GatewayPortRouting): ListenerCertificate | undefined {
   const keyTypes = new Set([...listeners.values()].flatMap(({ certificate }) => certificate?.keyType ?? []))
   return keyTypes.size === 1 ? listeners.get(ANY_HOST_PATTERN)?.certificate : undefined
 }

@@ -2,12 +2,12 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { TLSSocket } from 'node:tls'
 import type { Log } from '../../base/log.ts'
 import type { RequestRedirectFilter } from '../kubernetes/gateway-api.ts'
-import type { GatewayPort, RouteMatcher } from '../routing-table.ts'
+import type { GatewayPortRouting, RouteMatchCriteria } from '../routing-table.ts'
 import type { BackendHttpAgent } from './backend-agent.ts'
 import { forwardToBackend, RouteTimeoutError } from './forward.ts'
 import { buildBackendHeaders } from './headers.ts'
-import type { RoutableUrl } from './matching.ts'
-import { findListenerForHost, findRouteMatch, parseRoutableUrl, pickWeightedBackend } from './matching.ts'
+import type { RequestUrlParts } from './matching.ts'
+import { findListenerForHost, findRouteMatch, parseRequestUrlForRouting, pickWeightedBackend } from './matching.ts'
 
 const GATEWAY_ERRORS = {
   badRequest: [400, 'The request needs one valid Host header, and a path without dot segments.'],
@@ -33,7 +33,7 @@ export interface GatewayHandlerParts {
 export async function handleGatewayRequest(
   request: IncomingMessage,
   response: ServerResponse,
-  port: GatewayPort,
+  port: GatewayPortRouting,
   parts: GatewayHandlerParts,
 ): Promise<void> {
   const errorKind = await route(request, response, port, parts).catch((error: unknown): GatewayErrorKind => {
@@ -49,10 +49,10 @@ export async function handleGatewayRequest(
 async function route(
   request: IncomingMessage,
   response: ServerResponse,
-  port: GatewayPort,
+  port: GatewayPortRouting,
   { agent, log }: GatewayHandlerParts,
 ): Promise<GatewayErrorKind | undefined> {
-  const target = parseRoutableUrl(request)
+  const target = parseRequestUrlForRouting(request)
   if (target === undefined) return 'badRequest'
   const listener = findListenerForHost(port, target.host)
   if (listener === undefined) return 'noRoute'
@@ -84,9 +84,9 @@ async function route(
 /** The `Location` for a RequestRedirect filter. Parts that the filter omits come from the request and its listener. */
 function redirectLocation(
   redirect: RequestRedirectFilter,
-  target: RoutableUrl,
-  match: RouteMatcher,
-  listener: GatewayPort,
+  target: RequestUrlParts,
+  match: RouteMatchCriteria,
+  listener: GatewayPortRouting,
 ): string {
   const scheme = redirect.scheme ?? listener.scheme
   const port = redirect.port ?? (redirect.scheme ? DEFAULT_PORTS[scheme] : listener.port)

@@ -17,7 +17,7 @@ export class ApiError extends Error {
   }
 }
 
-export function isApiErrorWithStatus(error: unknown, ...statuses: number[]): boolean {
+export function isKubeErrorWithStatus(error: unknown, ...statuses: number[]): boolean {
   return error instanceof ApiError && statuses.includes(error.status)
 }
 

@@ -14,20 +14,20 @@ import {
   type KubeService,
   type SecretOrConfigMap,
 } from './objects.ts'
-import type { MissingObjectReason, WatchCacheReader } from './watch-cache.ts'
+import type { KubeWatchCacheReader, MissingKubeObjectReason } from './watch-cache.ts'
 
 const CRDS = '/apis/apiextensions.k8s.io/v1/customresourcedefinitions'
 /** The Gateway API accepts any text as the name in a reference. Only these can name an object. */
 const OBJECT_NAME = /^[a-z0-9.-]+$/
 
-const EXPLANATIONS: Readonly<Record<MissingObjectReason, string>> = {
+const EXPLANATIONS: Readonly<Record<MissingKubeObjectReason, string>> = {
   missing: 'does not exist',
   forbidden: 'may not be read by the gateway. Give its service account a Role with list and watch for this name',
   unreadable: "cannot be read. The gateway's log has the reason",
 }
 
 /** The state of the cluster during one reconciliation. */
-export interface ClusterSnapshot {
+export interface KubeClusterSnapshot {
   /** The release of each installed CRD, such as `v1.6.1`. */
   readonly bundleVersions: readonly string[]
   readonly missingCrds: readonly string[]
@@ -43,20 +43,20 @@ export interface ClusterSnapshot {
   /** By `NAMESPACE/NAME` of their Service. */
   readonly endpointSlices: ReadonlyMap<string, readonly EndpointSlice[]>
   /** The object, or a sentence that says why there is none. These kinds are only ever read by name. */
-  findData(kind: 'Secret' | 'ConfigMap', namespace: string, name: string): SecretOrConfigMap | string
+  findSecretOrConfigMap(kind: 'Secret' | 'ConfigMap', namespace: string, name: string): SecretOrConfigMap | string
 }
 
 /** The gateway's own namespace, and those that it serves. An empty list means all. */
-export interface NamespaceScope {
+export interface KubeNamespaceScope {
   readonly namespace: string
   readonly watchNamespaces: readonly string[]
 }
 
 /** Reads everything that a reconciliation needs. A kind whose CRD is not installed has no objects. */
-export function readClusterSnapshot(
-  reader: WatchCacheReader,
-  { namespace, watchNamespaces }: NamespaceScope,
-): ClusterSnapshot {
+export function readKubeClusterSnapshot(
+  reader: KubeWatchCacheReader,
+  { namespace, watchNamespaces }: KubeNamespaceScope,
+): KubeClusterSnapshot {
   const bundleVersions: string[] = []
   const missingCrds: string[] = []
   function list<T extends KubeObject>(api: string, plural: string, namespaces = watchNamespaces): T[] {
@@ -87,7 +87,7 @@ export function readClusterSnapshot(
     namespaces: new Map(list('/api/v1', 'namespaces', []).map((each) => [each.metadata.name, each])),
     services: new Map(services.map((each) => [getNamespacedName(each), each])),
     endpointSlices: Map.groupBy(list<EndpointSlice>('/apis/discovery.k8s.io/v1', 'endpointslices'), getServiceKey),
-    findData(kind, dataNamespace, name) {
+    findSecretOrConfigMap(kind, dataNamespace, name) {
       const path = `/api/v1/namespaces/${dataNamespace}/${kind.toLowerCase()}s`
       const found = OBJECT_NAME.test(name) ? reader.find<SecretOrConfigMap>({ path, name }) : 'missing'
       return typeof found === 'string' ? `${kind} ${dataNamespace}/${name} ${EXPLANATIONS[found]}` : found

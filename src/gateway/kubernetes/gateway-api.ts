@@ -92,7 +92,7 @@ export interface HttpRouteRule {
 }
 
 /** What one controller reports about one parent of a route, or about one ancestor of a policy. */
-export interface ControllerStatusEntry {
+export interface RouteOrPolicyStatusEntry {
   readonly controllerName: string
   readonly parentRef?: KubeObjectReference
   readonly ancestorRef?: KubeObjectReference
@@ -105,7 +105,7 @@ export interface HttpRoute extends KubeObject {
     readonly hostnames?: readonly string[]
     readonly rules: readonly HttpRouteRule[]
   }
-  readonly status?: { readonly parents?: readonly ControllerStatusEntry[] }
+  readonly status?: { readonly parents?: readonly RouteOrPolicyStatusEntry[] }
 }
 
 export interface ReferenceGrant extends KubeObject {
@@ -125,10 +125,13 @@ export interface BackendTlsPolicy extends KubeObject {
       readonly subjectAltNames?: readonly unknown[]
     }
   }
-  readonly status?: { readonly ancestors?: readonly ControllerStatusEntry[] }
+  readonly status?: { readonly ancestors?: readonly RouteOrPolicyStatusEntry[] }
 }
 
 /** True if the reference is to this kind of Kubernetes' core group. */
-export function refersToCoreKind(reference: KubeObjectReference, kind: 'Service' | 'Secret' | 'ConfigMap'): boolean {
+export function refersToKubeCoreKind(
+  reference: KubeObjectReference,
+  kind: 'Service' | 'Secret' | 'ConfigMap',
+): boolean {
   return reference.group === '' && reference.kind === kind
 }

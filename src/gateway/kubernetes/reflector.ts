@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Log } from '../../base/log.ts'
-import { ApiError, getKubeRetryAfterMs, isApiErrorWithStatus, type KubeApiClient } from './api-client.ts'
+import { ApiError, getKubeRetryAfterMs, isKubeErrorWithStatus, type KubeApiClient } from './api-client.ts'
 import { getNamespacedName, type KubeObject } from './objects.ts'
 
 const PAGE_SIZE = 250
@@ -76,7 +76,7 @@ export class KubeReflector implements Disposable {
         }
       } catch (error) {
         // 410 is routine: the server has dropped the history since our version.
-        if (!signal.aborted && !isApiErrorWithStatus(error, 410)) this.#recordFailure(error as Error)
+        if (!signal.aborted && !isKubeErrorWithStatus(error, 410)) this.#recordFailure(error as Error)
         const pauseMs = getKubeRetryAfterMs(error) + this.#backoffMs * (0.5 + Math.random() / 2)
         await sleep(pauseMs, undefined, { signal }).catch(() => undefined)
         this.#backoffMs = Math.min(2 * this.#backoffMs, MAX_BACKOFF_MS)

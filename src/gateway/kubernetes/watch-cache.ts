@@ -1,4 +1,4 @@
-import { isApiErrorWithStatus } from './api-client.ts'
+import { isKubeErrorWithStatus } from './api-client.ts'
 import type { KubeObject } from './objects.ts'
 import { KubeReflector, type KubeReflectorParts, type KubeWatchTarget } from './reflector.ts'
 
@@ -7,14 +7,14 @@ const FAILURES_UNTIL_UNREADABLE = 4
 /** A starting API server denies requests until it has read the Roles, so a few denials prove nothing. */
 const DENIALS_UNTIL_REVOKED = 8
 
-export type MissingObjectReason = 'missing' | 'forbidden' | 'unreadable'
+export type MissingKubeObjectReason = 'missing' | 'forbidden' | 'unreadable'
 
 /** Reads from the copies in memory. */
-export interface WatchCacheReader {
+export interface KubeWatchCacheReader {
   /** Objects that the gateway cannot work without. */
   list<T extends KubeObject>(target: KubeWatchTarget): T[]
   /** An object that the gateway may have no right to read. */
-  find<T extends KubeObject>(target: Required<KubeWatchTarget>): T | MissingObjectReason
+  find<T extends KubeObject>(target: Required<KubeWatchTarget>): T | MissingKubeObjectReason
 }
 
 /** Watches exactly the objects that the last reconciliation read. The caller must dispose of it. */
@@ -32,7 +32,7 @@ export class KubeWatchCache implements Disposable {
    * @returns undefined if data is still missing, in which case `onChange` is called later
    */
   async read<T>(
-    compute: (reader: WatchCacheReader) => Promise<T>,
+    compute: (reader: KubeWatchCacheReader) => Promise<T>,
   ): Promise<{ result: T; isStale: boolean } | undefined> {
     const unused = new Set(this.#reflectors.keys())
     let isComplete = true
@@ -54,7 +54,7 @@ export class KubeWatchCache implements Disposable {
       find<O>(target: KubeWatchTarget) {
         const found = findOnlyObject(use(target))
         isComplete &&= found !== undefined
-        return (found ?? 'unreadable') as O | MissingObjectReason
+        return (found ?? 'unreadable') as O | MissingKubeObjectReason
       },
     })
     if (!isComplete) return undefined
@@ -75,9 +75,9 @@ export class KubeWatchCache implements Disposable {
 }
 
 /** Undefined while it is too early to tell. */
-function findOnlyObject({ objects, failure }: KubeReflector): KubeObject | MissingObjectReason | undefined {
+function findOnlyObject({ objects, failure }: KubeReflector): KubeObject | MissingKubeObjectReason | undefined {
   const count = failure?.count ?? 0
-  if (isApiErrorWithStatus(failure?.error, 403) && (objects === undefined || count >= DENIALS_UNTIL_REVOKED))
+  if (isKubeErrorWithStatus(failure?.error, 403) && (objects === undefined || count >= DENIALS_UNTIL_REVOKED))
     return 'forbidden'
   if (objects !== undefined) return objects.values().next().value ?? 'missing'
   return count >= FAILURES_UNTIL_UNREADABLE ? 'unreadable' : undefined

@@ -1,5 +1,5 @@
 import type { Log } from '../../base/log.ts'
-import { getKubeRetryAfterMs, isApiErrorWithStatus, type KubeApiClient, type KubeApiRequest } from './api-client.ts'
+import { getKubeRetryAfterMs, isKubeErrorWithStatus, type KubeApiClient, type KubeApiRequest } from './api-client.ts'
 
 const CONCURRENCY = 4
 const TICK_MS = 250
@@ -81,7 +81,7 @@ export class KubeWriteQueue implements Disposable {
     } catch (error) {
       this.#pausedUntil = Math.max(this.#pausedUntil, performance.now() + getKubeRetryAfterMs(error))
       // Someone else changed or deleted the object first, usually the other replica. The watch will report it.
-      const lostRace = isApiErrorWithStatus(error, 409) || (method !== 'POST' && isApiErrorWithStatus(error, 404))
+      const lostRace = isKubeErrorWithStatus(error, 409) || (method !== 'POST' && isKubeErrorWithStatus(error, 404))
       const fields = { method, path, reason: (error as Error).message }
       this.#log[lostRace ? 'debug' : 'warn'](fields, 'cannot write to the Kubernetes API; retrying')
     }

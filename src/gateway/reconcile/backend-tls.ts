@@ -1,18 +1,23 @@
 import { X509Certificate } from 'node:crypto'
-import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
+import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
 import {
   type BackendTlsPolicy,
   GATEWAY_API_GROUP,
   type Gateway,
   type KubeObjectReference,
-  refersToCoreKind,
+  refersToKubeCoreKind,
 } from '../kubernetes/gateway-api.ts'
 import { getNamespacedName, type KubeService, type KubeServicePort, sortByCreationTime } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import type { BackendTlsSettings } from '../routing-table.ts'
 import { getReferencedNamespace } from './grants.ts'
 import type { ReconcileInput } from './reconcile-input.ts'
-import { buildStatusCondition, type ConditionProblem, mergeControllerStatuses, planStatusWrite } from './status.ts'
+import {
+  buildStatusCondition,
+  type KubeStatusProblem,
+  mergeRouteOrPolicyStatus,
+  planKubeStatusWrite,
+} from './status.ts'
 
 /** The limit of `status.ancestors` in the CRD. */
 const MAX_ANCESTORS = 16
@@ -26,8 +31,8 @@ interface Target {
 
 interface Validation {
   readonly tls: BackendTlsSettings | 'invalid'
-  readonly rejection: ConditionProblem | undefined
-  readonly referenceProblem: ConditionProblem | undefined
+  readonly rejection: KubeStatusProblem | undefined
+  readonly referenceProblem: KubeStatusProblem | undefined
 }
 
 /**
@@ -72,8 +77,8 @@ export class BackendTlsPolicyResolver {
           ],
         }
       })
-      return planStatusWrite('backendtlspolicies', policy, {
-        ancestors: mergeControllerStatuses(this.#input, policy, desired, present),
+      return planKubeStatusWrite('backendtlspolicies', policy, {
+        ancestors: mergeRouteOrPolicyStatus(this.#input, policy, desired, present),
       })
     })
   }
@@ -82,7 +87,7 @@ export class BackendTlsPolicyResolver {
     return this.#targets.get(service)?.find((target) => target.portName === portName)?.policy
   }
 
-  #findTargetProblem({ policy, service, portName }: Target): ConditionProblem | undefined {
+  #findTargetProblem({ policy, service, portName }: Target): KubeStatusProblem | undefined {
     const ports = this.#input.cluster.services.get(service)?.spec.ports ?? []
     if (portName !== undefined && !ports.some(({ name }) => name === portName)) {
       return { reason: 'TargetNotFound', message: `Service ${service} has no port named ${portName}` }
@@ -101,11 +106,11 @@ export class BackendTlsPolicyResolver {
 
 function listTargets(policy: BackendTlsPolicy): Target[] {
   return policy.spec.targetRefs
-    .filter((each) => refersToCoreKind(each, 'Service'))
+    .filter((each) => refersToKubeCoreKind(each, 'Service'))
     .map((each) => ({ policy, service: `${policy.metadata.namespace}/${each.name}`, portName: each.sectionName }))
 }
 
-function validate(cluster: ClusterSnapshot, policy: BackendTlsPolicy): Validation {
+function validate(cluster: KubeClusterSnapshot, policy: BackendTlsPolicy): Validation {
   const { hostname, caCertificateRefs = [], wellKnownCACertificates, subjectAltNames = [] } = policy.spec.validation
   const results = caCertificateRefs.map((reference) => readCaCertificate(cluster, policy, reference))
   const ca = results.filter((each) => typeof each === 'string').join('\n')
@@ -121,15 +126,15 @@ function validate(cluster: ClusterSnapshot, policy: BackendTlsPolicy): Validatio
 }
 
 function readCaCertificate(
-  cluster: ClusterSnapshot,
+  cluster: KubeClusterSnapshot,
   policy: BackendTlsPolicy,
   reference: KubeObjectReference,
-): string | ConditionProblem {
+): string | KubeStatusProblem {
   const { kind, name } = reference
-  if (!refersToCoreKind(reference, 'ConfigMap'))
+  if (!refersToKubeCoreKind(reference, 'ConfigMap'))
     return { reason: 'InvalidKind', message: `${kind} ${name} is not a ConfigMap` }
   const reason = 'InvalidCACertificateRef'
-  const configMap = cluster.findData('ConfigMap', getReferencedNamespace(reference, policy), name)
+  const configMap = cluster.findSecretOrConfigMap('ConfigMap', getReferencedNamespace(reference, policy), name)
   if (typeof configMap === 'string') return { reason, message: configMap }
   const pem = configMap.data?.['ca.crt'] ?? ''
   try {

@@ -1,28 +1,34 @@
-import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
-import { type HttpRoute, type KubeObjectReference, refersToCoreKind } from '../kubernetes/gateway-api.ts'
+import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
+import { type HttpRoute, type KubeObjectReference, refersToKubeCoreKind } from '../kubernetes/gateway-api.ts'
 import type { EndpointSlice, KubeServicePort } from '../kubernetes/objects.ts'
 import type { BackendEndpoint, RouteBackend } from '../routing-table.ts'
 import type { BackendTlsPolicyResolver } from './backend-tls.ts'
 import { findMissingReferenceGrant, getReferencedNamespace } from './grants.ts'
-import type { ConditionProblem } from './status.ts'
+import type { KubeStatusProblem } from './status.ts'
 
 const UNSUPPORTED_PROTOCOLS = ['kubernetes.io/h2c', 'kubernetes.io/ws', 'kubernetes.io/wss']
 
 /** A valid reference to a Service. `backend` is undefined if its BackendTLSPolicy is invalid. */
-export interface ResolvedBackend {
+export interface ResolvedBackendRef {
   /** `NAMESPACE/NAME`. */
   readonly service: string
   readonly backend: RouteBackend | undefined
 }
 
-export type BackendResolver = (route: HttpRoute, reference: KubeObjectReference) => ResolvedBackend | ConditionProblem
+export type BackendRefResolver = (
+  route: HttpRoute,
+  reference: KubeObjectReference,
+) => ResolvedBackendRef | KubeStatusProblem
 
 /** A resolver for one reconciliation. Routes to the same port of a Service share one list of endpoints. */
-export function createBackendResolver(cluster: ClusterSnapshot, policies: BackendTlsPolicyResolver): BackendResolver {
+export function createBackendRefResolver(
+  cluster: KubeClusterSnapshot,
+  policies: BackendTlsPolicyResolver,
+): BackendRefResolver {
   const endpointsByPort = new Map<KubeServicePort, BackendEndpoint[]>()
   return (route, reference) => {
     const { kind, name } = reference
-    if (!refersToCoreKind(reference, 'Service'))
+    if (!refersToKubeCoreKind(reference, 'Service'))
       return { reason: 'InvalidKind', message: `${kind} ${name} is not a Service` }
     const missingGrant = findMissingReferenceGrant(cluster, 'HTTPRoute', route, reference)
     if (missingGrant) return missingGrant

@@ -2,13 +2,13 @@ import {
   type Gateway,
   type GatewayListener,
   type KubeObjectReference,
-  refersToCoreKind,
+  refersToKubeCoreKind,
 } from '../kubernetes/gateway-api.ts'
 import { decodeSecretValue, getNamespacedName, type SecretOrConfigMap } from '../kubernetes/objects.ts'
 import { type ListenerCertificate, parseListenerCertificate } from '../listener-certificate.ts'
 import { findMissingReferenceGrant, getReferencedNamespace } from './grants.ts'
 import type { ReconcileInput } from './reconcile-input.ts'
-import { type ConditionProblem, isConditionProblem } from './status.ts'
+import { isKubeStatusProblem, type KubeStatusProblem } from './status.ts'
 
 const CERTIFICATE_OPTION = 'terramirror.dev/certificate'
 
@@ -16,7 +16,7 @@ const CERTIFICATE_OPTION = 'terramirror.dev/certificate'
 export const INVALID_TLS_CONFIG_REASON = 'InvalidTLSConfig'
 
 /** A Secret that changes is a new object, so an entry is never out of date. */
-const parsedSecrets = new WeakMap<SecretOrConfigMap, ListenerCertificate | ConditionProblem>()
+const parsedSecrets = new WeakMap<SecretOrConfigMap, ListenerCertificate | KubeStatusProblem>()
 
 /** The hostnames of all listeners that request a generated certificate. */
 export function listHostnamesNeedingCertificates(gateways: readonly Gateway[]): string[] {
@@ -28,10 +28,10 @@ export function resolveListenerCertificate(
   input: ReconcileInput,
   gateway: Gateway,
   listener: GatewayListener,
-): ListenerCertificate | ConditionProblem {
+): ListenerCertificate | KubeStatusProblem {
   const referenced = (listener.tls?.certificateRefs ?? []).map((each) => resolveReference(input, gateway, each))
   const found =
-    referenced.find(isConditionProblem) ??
+    referenced.find(isKubeStatusProblem) ??
     referenced[0] ??
     input.generated.get(getHostnameToGenerate(listener) ?? '') ??
     `The listener needs certificateRefs, or a hostname and the TLS option "${CERTIFICATE_OPTION}: generated"`
@@ -47,18 +47,18 @@ function resolveReference(
   { cluster }: ReconcileInput,
   gateway: Gateway,
   reference: KubeObjectReference,
-): ListenerCertificate | ConditionProblem {
+): ListenerCertificate | KubeStatusProblem {
   const missingGrant = findMissingReferenceGrant(cluster, 'Gateway', gateway, reference)
   if (missingGrant) return missingGrant
-  if (!refersToCoreKind(reference, 'Secret')) return invalid(`The certificate ${reference.name} must be a Secret`)
-  const secret = cluster.findData('Secret', getReferencedNamespace(reference, gateway), reference.name)
+  if (!refersToKubeCoreKind(reference, 'Secret')) return invalid(`The certificate ${reference.name} must be a Secret`)
+  const secret = cluster.findSecretOrConfigMap('Secret', getReferencedNamespace(reference, gateway), reference.name)
   if (typeof secret === 'string') return invalid(secret)
   const parsed = parsedSecrets.get(secret) ?? parseSecret(secret)
   parsedSecrets.set(secret, parsed)
   return parsed
 }
 
-function parseSecret(secret: SecretOrConfigMap): ListenerCertificate | ConditionProblem {
+function parseSecret(secret: SecretOrConfigMap): ListenerCertificate | KubeStatusProblem {
   if (secret.type !== 'kubernetes.io/tls')
     return invalid(`Secret ${getNamespacedName(secret)} is not of type kubernetes.io/tls`)
   try {
@@ -73,6 +73,6 @@ function parseSecret(secret: SecretOrConfigMap): ListenerCertificate | Condition
   }
 }
 
-function invalid(message: string): ConditionProblem {
+function invalid(message: string): KubeStatusProblem {
   return { reason: 'InvalidCertificateRef', message }
 }

@@ -1,9 +1,9 @@
-import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
+import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
 import type { Gateway, GatewayClass } from '../kubernetes/gateway-api.ts'
 import { sortByCreationTime } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import type { ReconcileInput } from './reconcile-input.ts'
-import { buildStatusCondition, type ConditionProblem, mergeStatusConditions, planStatusWrite } from './status.ts'
+import { buildStatusCondition, type KubeStatusProblem, mergeStatusConditions, planKubeStatusWrite } from './status.ts'
 
 const TESTED_RELEASES = ['v1.6', 'v1.7']
 
@@ -34,13 +34,13 @@ const SUPPORTED_FEATURES = [
 ].map((name) => ({ name }))
 
 /** For a GatewayClass or Gateway that has a `parametersRef`. */
-export const PARAMETERS_REF_UNSUPPORTED: ConditionProblem = {
+export const PARAMETERS_REF_UNSUPPORTED: KubeStatusProblem = {
   reason: 'InvalidParameters',
   message: 'parametersRef is not supported',
 }
 
 /** The Gateways whose class this controller has accepted, oldest first. */
-export function listManagedGateways(cluster: ClusterSnapshot, controllerName: string): Gateway[] {
+export function listManagedGateways(cluster: KubeClusterSnapshot, controllerName: string): Gateway[] {
   const accepted = listManagedClasses(cluster, controllerName).filter(({ spec }) => spec.parametersRef === undefined)
   const names = new Set(accepted.map(({ metadata }) => metadata.name))
   return sortByCreationTime(cluster.gateways.filter(({ spec }) => names.has(spec.gatewayClassName)))
@@ -54,15 +54,15 @@ export function planGatewayClassStatusWrites(input: ReconcileInput): KubeWriteRe
       buildStatusCondition('SupportedVersion', findVersionProblem(input.cluster)),
     ]
     const conditions = mergeStatusConditions(input, each, desired, each.status?.conditions)
-    return planStatusWrite('gatewayclasses', each, { conditions, supportedFeatures: SUPPORTED_FEATURES })
+    return planKubeStatusWrite('gatewayclasses', each, { conditions, supportedFeatures: SUPPORTED_FEATURES })
   })
 }
 
-function listManagedClasses(cluster: ClusterSnapshot, controllerName: string): GatewayClass[] {
+function listManagedClasses(cluster: KubeClusterSnapshot, controllerName: string): GatewayClass[] {
   return cluster.gatewayClasses.filter(({ spec }) => spec.controllerName === controllerName)
 }
 
-function findVersionProblem({ bundleVersions }: ClusterSnapshot): ConditionProblem | undefined {
+function findVersionProblem({ bundleVersions }: KubeClusterSnapshot): KubeStatusProblem | undefined {
   const isTested = (version: string) => TESTED_RELEASES.some((release) => version.startsWith(`${release}.`))
   if (bundleVersions.every(isTested)) return undefined
   const found = [...new Set(bundleVersions)].join(', ')

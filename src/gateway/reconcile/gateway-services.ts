@@ -3,8 +3,8 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Gateway } from '../kubernetes/gateway-api.ts'
 import { getNamespacedName, type KubeService, type StringMap } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
-import type { GatewaySettings } from '../settings.ts'
-import type { GatewayAddressStatus, ResolvedGateway } from './gateways.ts'
+import type { GatewayControllerSettings } from '../settings.ts'
+import type { GatewayAddressStatus, ValidatedGateway } from './gateways.ts'
 import { PodPortAllocator } from './pod-ports.ts'
 import type { ReconcileInput } from './reconcile-input.ts'
 
@@ -20,7 +20,7 @@ const DELETE_DELAY_MS = 10_000
 
 /** The Service that gives a Gateway its address. */
 export interface PlannedGatewayService extends GatewayAddressStatus {
-  readonly gateway: ResolvedGateway
+  readonly gateway: ValidatedGateway
   readonly name: string
   readonly ports: readonly { readonly name: string; readonly port: number; readonly targetPort: number }[]
   readonly writes: readonly KubeWriteRequest[]
@@ -29,7 +29,7 @@ export interface PlannedGatewayService extends GatewayAddressStatus {
 /** Plans one Service for each Gateway, in the gateway's own namespace, and deletes those whose Gateway is gone. */
 export function planGatewayServices(
   input: ReconcileInput,
-  gateways: readonly ResolvedGateway[],
+  gateways: readonly ValidatedGateway[],
 ): { services: PlannedGatewayService[]; writes: KubeWriteRequest[] } {
   const { namespace, controllerName } = input.settings
   const own = [...input.cluster.services.values()].filter(
@@ -49,7 +49,7 @@ export function planGatewayServices(
 
 function planService(
   { cluster, settings }: ReconcileInput,
-  gateway: ResolvedGateway,
+  gateway: ValidatedGateway,
   podPorts: PodPortAllocator,
 ): PlannedGatewayService {
   // The name of a Gateway can be longer than that of a Service may be.
@@ -74,7 +74,7 @@ function planService(
 }
 
 function describeService(
-  settings: GatewaySettings,
+  settings: GatewayControllerSettings,
   gateway: Gateway,
   name: string,
   ports: PlannedGatewayService['ports'],

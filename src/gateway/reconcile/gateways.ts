@@ -3,42 +3,42 @@ import type { Gateway } from '../kubernetes/gateway-api.ts'
 import type { KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import { PARAMETERS_REF_UNSUPPORTED } from './gateway-classes.ts'
-import { type ResolvedGatewayListener, resolveGatewayListener } from './listeners.ts'
+import { type ValidatedGatewayListener, validateGatewayListener } from './listeners.ts'
 import type { ReconcileInput } from './reconcile-input.ts'
-import { buildStatusCondition, type ConditionProblem, mergeStatusConditions, planStatusWrite } from './status.ts'
+import { buildStatusCondition, type KubeStatusProblem, mergeStatusConditions, planKubeStatusWrite } from './status.ts'
 
 /** The limit of `status.addresses` in the CRD. */
 const MAX_ADDRESSES = 16
 
-export interface ResolvedGateway {
+export interface ValidatedGateway {
   readonly object: Gateway
   /** Why the whole Gateway is rejected. */
-  readonly problem: ConditionProblem | undefined
-  readonly listeners: readonly ResolvedGatewayListener[]
+  readonly problem: KubeStatusProblem | undefined
+  readonly listeners: readonly ValidatedGatewayListener[]
 }
 
 /** Where clients reach a Gateway, and what its Service still lacks. */
 export interface GatewayAddressStatus {
   readonly addresses: readonly string[]
-  readonly pending: ConditionProblem | undefined
+  readonly pending: KubeStatusProblem | undefined
 }
 
-export function resolveGateway(input: ReconcileInput, object: Gateway): ResolvedGateway {
+export function validateGateway(input: ReconcileInput, object: Gateway): ValidatedGateway {
   const problem = findUnsupportedField(object)
-  const listeners = object.spec.listeners.map((listener) => resolveGatewayListener(input, object, listener, problem))
+  const listeners = object.spec.listeners.map((listener) => validateGatewayListener(input, object, listener, problem))
   return { object, problem, listeners }
 }
 
 export function planGatewayStatusWrite(
   input: ReconcileInput,
-  gateway: ResolvedGateway,
+  gateway: ValidatedGateway,
   { addresses, pending }: GatewayAddressStatus,
-  countRoutes: (listener: ResolvedGatewayListener) => number,
+  countRoutes: (listener: ValidatedGatewayListener) => number,
 ): KubeWriteRequest[] {
   const { object, problem, listeners } = gateway
   const invalid = { reason: 'Invalid', message: problem?.message ?? 'No listener is valid' }
   const programmed = buildStatusCondition('Programmed', listeners.some((each) => each.isProgrammed) ? pending : invalid)
-  return planStatusWrite('gateways', object, {
+  return planKubeStatusWrite('gateways', object, {
     addresses: addresses
       .slice(0, MAX_ADDRESSES)
       .map((value) => ({ type: isIP(value) ? 'IPAddress' : 'Hostname', value })),
@@ -58,14 +58,14 @@ export function planGatewayStatusWrite(
 }
 
 /** Ignoring these fields would publish the Gateway at another address, or with less protection, than requested. */
-function findUnsupportedField({ spec }: Gateway): ConditionProblem | undefined {
+function findUnsupportedField({ spec }: Gateway): KubeStatusProblem | undefined {
   if (spec.infrastructure?.parametersRef) return PARAMETERS_REF_UNSUPPORTED
   if (spec.addresses?.length) return { reason: 'UnsupportedAddress', message: 'spec.addresses is not supported' }
   if (!spec.tls?.frontend && !spec.tls?.backend) return undefined
   return { reason: 'Invalid', message: 'Client certificates (spec.tls) are not supported' }
 }
 
-function acceptedCondition({ problem, listeners }: ResolvedGateway): KubeStatusCondition {
+function acceptedCondition({ problem, listeners }: ValidatedGateway): KubeStatusCondition {
   const invalid = listeners.filter((each) => !each.isProgrammed).map(({ spec }) => spec.name)
   if (problem || invalid.length === 0) return buildStatusCondition('Accepted', problem)
   const status = listeners.some((each) => each.isAccepted) ? 'True' : 'False'

@@ -1,7 +1,7 @@
-import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
+import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
 import { GATEWAY_API_GROUP, type KubeObjectReference } from '../kubernetes/gateway-api.ts'
 import type { KubeObject } from '../kubernetes/objects.ts'
-import type { ConditionProblem } from './status.ts'
+import type { KubeStatusProblem } from './status.ts'
 
 export function getReferencedNamespace(reference: KubeObjectReference, owner: KubeObject): string {
   return reference.namespace ?? owner.metadata.namespace ?? ''
@@ -12,11 +12,11 @@ export function getReferencedNamespace(reference: KubeObjectReference, owner: Ku
  * exists.
  */
 export function findMissingReferenceGrant(
-  cluster: ClusterSnapshot,
+  cluster: KubeClusterSnapshot,
   ownerKind: 'Gateway' | 'HTTPRoute',
   owner: KubeObject,
   reference: KubeObjectReference,
-): ConditionProblem | undefined {
+): KubeStatusProblem | undefined {
   const source = owner.metadata.namespace
   const target = getReferencedNamespace(reference, owner)
   if (source === target) return undefined

@@ -4,12 +4,12 @@ import type { KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { ListenerCertificate } from '../listener-certificate.ts'
 import { INVALID_TLS_CONFIG_REASON, resolveListenerCertificate } from './certificates.ts'
 import type { ReconcileInput } from './reconcile-input.ts'
-import { buildStatusCondition, buildWarningCondition, type ConditionProblem, isConditionProblem } from './status.ts'
+import { buildStatusCondition, buildWarningCondition, isKubeStatusProblem, type KubeStatusProblem } from './status.ts'
 
 const PROTOCOLS = ['HTTP', 'HTTPS']
 const HTTP_ROUTE = { group: GATEWAY_API_GROUP, kind: 'HTTPRoute' }
 
-export interface ResolvedGatewayListener {
+export interface ValidatedGatewayListener {
   readonly spec: GatewayListener
   /** Its hostname pattern. */
   readonly hostname: string
@@ -22,12 +22,12 @@ export interface ResolvedGatewayListener {
 }
 
 /** `gatewayProblem` is set if the listener's whole Gateway is rejected. */
-export function resolveGatewayListener(
+export function validateGatewayListener(
   input: ReconcileInput,
   gateway: Gateway,
   spec: GatewayListener,
-  gatewayProblem: ConditionProblem | undefined,
-): ResolvedGatewayListener {
+  gatewayProblem: KubeStatusProblem | undefined,
+): ValidatedGatewayListener {
   const isSupported = PROTOCOLS.includes(spec.protocol)
   const conflict = isSupported ? findConflict(gateway, spec) : undefined
   const rejection = isSupported ? conflict : { reason: 'UnsupportedProtocol', message: 'Use HTTP or HTTPS' }
@@ -39,7 +39,7 @@ export function resolveGatewayListener(
   const supportedKinds = isSupported && kinds.some(isHttpRoute) ? [HTTP_ROUTE] : []
 
   const certificate = spec.protocol === 'HTTPS' ? resolveListenerCertificate(input, gateway, spec) : undefined
-  const tlsProblem = isConditionProblem(certificate) ? certificate : undefined
+  const tlsProblem = isKubeStatusProblem(certificate) ? certificate : undefined
   const configProblem = tlsProblem?.reason === INVALID_TLS_CONFIG_REASON ? tlsProblem : undefined
   const blocker = gatewayProblem ?? rejection ?? tlsProblem ?? (supportedKinds.length === 0 ? kindProblem : undefined)
   return {
@@ -47,7 +47,7 @@ export function resolveGatewayListener(
     hostname: spec.hostname ?? ANY_HOST_PATTERN,
     isAccepted: !gatewayProblem && !rejection,
     isProgrammed: !blocker,
-    certificate: isConditionProblem(certificate) ? undefined : certificate,
+    certificate: isKubeStatusProblem(certificate) ? undefined : certificate,
     supportedKinds,
     conditions: [
       buildStatusCondition('Accepted', rejection),
@@ -64,12 +64,12 @@ function isHttpRoute({ group, kind }: typeof HTTP_ROUTE): boolean {
 }
 
 /** The specification forbids picking a winner, so all listeners on the port are rejected. */
-function findConflict(gateway: Gateway, listener: GatewayListener): ConditionProblem | undefined {
+function findConflict(gateway: Gateway, listener: GatewayListener): KubeStatusProblem | undefined {
   if (othersOnPort(gateway, listener).every(({ protocol }) => protocol === listener.protocol)) return undefined
   return { reason: 'ProtocolConflict', message: `Port ${listener.port} has both HTTP and HTTPS listeners` }
 }
 
-function findOverlap(gateway: Gateway, listener: GatewayListener): ConditionProblem | undefined {
+function findOverlap(gateway: Gateway, listener: GatewayListener): KubeStatusProblem | undefined {
   if (listener.protocol !== 'HTTPS') return undefined
   const own = listener.hostname ?? ANY_HOST_PATTERN
   const other = othersOnPort(gateway, listener).find(({ hostname = ANY_HOST_PATTERN }) =>

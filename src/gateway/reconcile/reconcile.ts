@@ -1,12 +1,12 @@
 import { getNamespacedName, sortByCreationTime } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
-import type { GatewayPort, RouteMatcher, RoutingTable, VirtualHost } from '../routing-table.ts'
+import type { GatewayPortRouting, RouteMatchCriteria, RoutingTable, VirtualHost } from '../routing-table.ts'
 import { BackendTlsPolicyResolver } from './backend-tls.ts'
-import { createBackendResolver } from './backends.ts'
+import { createBackendRefResolver } from './backends.ts'
 import { listManagedGateways, planGatewayClassStatusWrites } from './gateway-classes.ts'
 import { type PlannedGatewayService, planGatewayServices } from './gateway-services.ts'
-import { planGatewayStatusWrite, resolveGateway } from './gateways.ts'
-import type { ResolvedGatewayListener } from './listeners.ts'
+import { planGatewayStatusWrite, validateGateway } from './gateways.ts'
+import type { ValidatedGatewayListener } from './listeners.ts'
 import type { ReconcileInput } from './reconcile-input.ts'
 import { attachRouteToListeners, type RouteAttachment } from './routes.ts'
 
@@ -18,13 +18,13 @@ export interface ReconcilePlan {
 }
 
 /** Computes the plan from the input alone, without I/O. Replicas that see the same objects get the same plan. */
-export function reconcileGateways(input: ReconcileInput): ReconcilePlan {
+export function planGatewayReconciliation(input: ReconcileInput): ReconcilePlan {
   const { cluster, settings } = input
-  const gateways = listManagedGateways(cluster, settings.controllerName).map((each) => resolveGateway(input, each))
+  const gateways = listManagedGateways(cluster, settings.controllerName).map((each) => validateGateway(input, each))
   const { services, writes: serviceWrites } = planGatewayServices(input, gateways)
 
   const policies = new BackendTlsPolicyResolver(input)
-  const resolveBackend = createBackendResolver(cluster, policies)
+  const resolveBackend = createBackendRefResolver(cluster, policies)
   const gatewaysByKey = new Map(gateways.map((gateway) => [getNamespacedName(gateway.object), gateway]))
   const routes = sortByCreationTime(cluster.routes).map((route) =>
     attachRouteToListeners(input, route, gatewaysByKey, resolveBackend),
@@ -32,7 +32,7 @@ export function reconcileGateways(input: ReconcileInput): ReconcilePlan {
 
   const attachments = routes.flatMap((route) => route.attachments)
   const byListener = Map.groupBy(attachments, ({ listener }) => listener)
-  const countRoutes = (listener: ResolvedGatewayListener) =>
+  const countRoutes = (listener: ValidatedGatewayListener) =>
     byListener.get(listener)?.filter((each) => each.isAccepted).length ?? 0
   const gatewaysUsing = (service: string) =>
     attachments.filter(({ rules }) => rules.some((rule) => rule.services.includes(service))).map((each) => each.gateway)
@@ -50,9 +50,9 @@ export function reconcileGateways(input: ReconcileInput): ReconcilePlan {
 
 function buildTable(
   services: readonly PlannedGatewayService[],
-  attachments: ReadonlyMap<ResolvedGatewayListener, readonly RouteAttachment[]>,
+  attachments: ReadonlyMap<ValidatedGatewayListener, readonly RouteAttachment[]>,
 ): RoutingTable {
-  const table = new Map<number, GatewayPort>()
+  const table = new Map<number, GatewayPortRouting>()
   for (const { gateway, ports } of services) {
     for (const { port, targetPort } of ports) {
       const listeners = gateway.listeners.filter(({ isAccepted, spec }) => isAccepted && spec.port === port)
@@ -68,10 +68,10 @@ function buildTable(
 }
 
 function buildVirtualHost(
-  listener: ResolvedGatewayListener,
+  listener: ValidatedGatewayListener,
   attachments: readonly RouteAttachment[] = [],
 ): VirtualHost {
-  const matches = new Map<string, RouteMatcher[]>()
+  const matches = new Map<string, RouteMatchCriteria[]>()
   for (const { hostnames, rules } of listener.isProgrammed ? attachments : []) {
     for (const hostname of hostnames) {
       const list = matches.get(hostname) ?? []
@@ -84,7 +84,7 @@ function buildVirtualHost(
 }
 
 /** Sorting is stable, so a tie goes to the older route, and within a route to the earlier rule. */
-function byPrecedence(a: RouteMatcher, b: RouteMatcher): number {
+function byPrecedence(a: RouteMatchCriteria, b: RouteMatchCriteria): number {
   return (
     Number(b.isExact) - Number(a.isExact) ||
     b.path.length - a.path.length ||

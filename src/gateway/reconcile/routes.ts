@@ -1,29 +1,29 @@
 import { hostPatternsOverlap } from '../hostnames.ts'
-import type { ClusterSnapshot } from '../kubernetes/cluster.ts'
+import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
 import { GATEWAY_API_GROUP, type Gateway, type HttpRoute, type KubeObjectReference } from '../kubernetes/gateway-api.ts'
 import { matchesLabelSelector } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
-import type { BackendResolver } from './backends.ts'
-import type { ResolvedGateway } from './gateways.ts'
+import type { BackendRefResolver } from './backends.ts'
+import type { ValidatedGateway } from './gateways.ts'
 import { getReferencedNamespace } from './grants.ts'
-import type { ResolvedGatewayListener } from './listeners.ts'
+import type { ValidatedGatewayListener } from './listeners.ts'
 import type { ReconcileInput } from './reconcile-input.ts'
-import { type ResolvedRouteRule, resolveRouteRule } from './rules.ts'
+import { type CompiledRouteRule, compileRouteRule } from './rules.ts'
 import {
   buildStatusCondition,
   buildWarningCondition,
-  type ConditionProblem,
-  isConditionProblem,
-  mergeControllerStatuses,
-  planStatusWrite,
+  isKubeStatusProblem,
+  type KubeStatusProblem,
+  mergeRouteOrPolicyStatus,
+  planKubeStatusWrite,
 } from './status.ts'
 
 /** A route on a listener. */
 export interface RouteAttachment {
   readonly gateway: Gateway
-  readonly listener: ResolvedGatewayListener
+  readonly listener: ValidatedGatewayListener
   readonly hostnames: readonly string[]
-  readonly rules: readonly ResolvedRouteRule[]
+  readonly rules: readonly CompiledRouteRule[]
   /** False if no rule is supported. Its requests then get 500 instead of reaching another route. */
   readonly isAccepted: boolean
 }
@@ -32,8 +32,8 @@ export interface RouteAttachment {
 export function attachRouteToListeners(
   input: ReconcileInput,
   route: HttpRoute,
-  gateways: ReadonlyMap<string, ResolvedGateway>,
-  resolveBackend: BackendResolver,
+  gateways: ReadonlyMap<string, ValidatedGateway>,
+  resolveBackend: BackendRefResolver,
 ): { attachments: RouteAttachment[]; writes: KubeWriteRequest[] } {
   const parents = (route.spec.parentRefs ?? []).flatMap((parentRef) => {
     const gateway = gateways.get(`${getReferencedNamespace(parentRef, route)}/${parentRef.name}`)
@@ -41,20 +41,20 @@ export function attachRouteToListeners(
     return { parentRef, gateway: gateway.object, selected: selectListeners(input.cluster, route, parentRef, gateway) }
   })
   const rules =
-    parents.length === 0 ? [] : route.spec.rules.map((rule) => resolveRouteRule(route, rule, resolveBackend))
+    parents.length === 0 ? [] : route.spec.rules.map((rule) => compileRouteRule(route, rule, resolveBackend))
   const unsupported = rules.every((rule) => rule.unsupported) ? rules[0]?.unsupported : undefined
 
   // Two parentRefs can select the same listener.
-  const attachments = new Map<ResolvedGatewayListener, RouteAttachment>()
+  const attachments = new Map<ValidatedGatewayListener, RouteAttachment>()
   for (const { gateway, selected } of parents) {
-    for (const listener of isConditionProblem(selected) ? [] : selected) {
+    for (const listener of isKubeStatusProblem(selected) ? [] : selected) {
       const hostnames = hostnamesOn(listener, route)
       attachments.set(listener, { gateway, listener, hostnames, rules, isAccepted: !unsupported })
     }
   }
 
   const entries = parents.map(({ parentRef, selected }) => {
-    const rejection = isConditionProblem(selected) ? selected : unsupported
+    const rejection = isKubeStatusProblem(selected) ? selected : unsupported
     const conditions = [
       buildStatusCondition('Accepted', rejection),
       buildStatusCondition('ResolvedRefs', rules.find((rule) => rule.referenceProblem)?.referenceProblem),
@@ -62,16 +62,16 @@ export function attachRouteToListeners(
     ]
     return { parentRef, conditions }
   })
-  const status = { parents: mergeControllerStatuses(input, route, entries, route.status?.parents) }
-  return { attachments: [...attachments.values()], writes: planStatusWrite('httproutes', route, status) }
+  const status = { parents: mergeRouteOrPolicyStatus(input, route, entries, route.status?.parents) }
+  return { attachments: [...attachments.values()], writes: planKubeStatusWrite('httproutes', route, status) }
 }
 
 function selectListeners(
-  cluster: ClusterSnapshot,
+  cluster: KubeClusterSnapshot,
   route: HttpRoute,
   { sectionName, port }: KubeObjectReference,
-  gateway: ResolvedGateway,
-): ResolvedGatewayListener[] | ConditionProblem {
+  gateway: ValidatedGateway,
+): ValidatedGatewayListener[] | KubeStatusProblem {
   const named = gateway.listeners.filter(
     ({ spec }) => (sectionName ?? spec.name) === spec.name && (port ?? spec.port) === spec.port,
   )
@@ -86,9 +86,9 @@ function selectListeners(
 }
 
 function allows(
-  cluster: ClusterSnapshot,
+  cluster: KubeClusterSnapshot,
   gateway: Gateway,
-  listener: ResolvedGatewayListener,
+  listener: ValidatedGatewayListener,
   { metadata }: HttpRoute,
 ): boolean {
   if (listener.supportedKinds.length === 0) return false
@@ -99,12 +99,12 @@ function allows(
   return from === 'Selector' && selector !== undefined && labels !== undefined && matchesLabelSelector(selector, labels)
 }
 
-function hostnamesOn({ hostname }: ResolvedGatewayListener, { spec }: HttpRoute): string[] {
+function hostnamesOn({ hostname }: ValidatedGatewayListener, { spec }: HttpRoute): string[] {
   return spec.hostnames?.length ? spec.hostnames.filter((each) => hostPatternsOverlap(each, hostname)) : [hostname]
 }
 
 /** The specification prescribes the first two words. */
-function describeDroppedRules(rules: readonly ResolvedRouteRule[]): ConditionProblem | undefined {
+function describeDroppedRules(rules: readonly CompiledRouteRule[]): KubeStatusProblem | undefined {
   const dropped = rules.flatMap(({ unsupported }, index) =>
     unsupported ? `Dropped Rule spec.rules[${index}]: ${unsupported.message}` : [],
   )

@@ -1,8 +1,8 @@
 import type { HttpRoute, HttpRouteMatch, HttpRouteRule, NameValuePair } from '../kubernetes/gateway-api.ts'
 import { getNamespacedName } from '../kubernetes/objects.ts'
-import type { RouteMatcher, RoutingRule } from '../routing-table.ts'
-import type { BackendResolver } from './backends.ts'
-import { type ConditionProblem, isConditionProblem } from './status.ts'
+import type { RouteMatchCriteria, RouteRuleAction } from '../routing-table.ts'
+import type { BackendRefResolver } from './backends.ts'
+import { isKubeStatusProblem, type KubeStatusProblem } from './status.ts'
 
 const FILTERS = ['RequestHeaderModifier', 'RequestRedirect']
 const FIELDS = ['name', 'matches', 'filters', 'backendRefs', 'timeouts']
@@ -10,28 +10,28 @@ const UNIT_MS: Readonly<Record<string, number>> = { h: 3_600_000, m: 60_000, s: 
 const EVERY_REQUEST: HttpRouteMatch = { path: { type: 'PathPrefix', value: '/' } }
 
 /** A rule of a route, in the form of the routing table. */
-export interface ResolvedRouteRule {
-  readonly matches: readonly RouteMatcher[]
+export interface CompiledRouteRule {
+  readonly matches: readonly RouteMatchCriteria[]
   /** `NAMESPACE/NAME` of its Services. */
   readonly services: readonly string[]
-  readonly unsupported: ConditionProblem | undefined
-  readonly referenceProblem: ConditionProblem | undefined
+  readonly unsupported: KubeStatusProblem | undefined
+  readonly referenceProblem: KubeStatusProblem | undefined
 }
 
 /**
  * A rule that needs an unsupported feature is dropped, so that it takes no requests from other routes. If it has a
  * filter, it returns 500 instead, because skipping a filter could skip authentication.
  */
-export function resolveRouteRule(
+export function compileRouteRule(
   route: HttpRoute,
   spec: HttpRouteRule,
-  resolveBackend: BackendResolver,
-): ResolvedRouteRule {
+  resolveBackend: BackendRefResolver,
+): CompiledRouteRule {
   const { filters = [], backendRefs = [], timeouts } = spec
   const unsupported = findUnsupported(spec)
   const references = backendRefs.map((each) => ({ weight: each.weight, target: resolveBackend(route, each) }))
   const targets = references.map(({ target }) => target)
-  const rule: RoutingRule = unsupported
+  const rule: RouteRuleAction = unsupported
     ? { route: getNamespacedName(route), backends: [] }
     : {
         route: getNamespacedName(route),
@@ -43,7 +43,7 @@ export function resolveRouteRule(
         },
         backends: references.map(({ weight, target }) => ({
           weight,
-          backend: isConditionProblem(target) ? undefined : target.backend,
+          backend: isKubeStatusProblem(target) ? undefined : target.backend,
         })),
       }
   const matches = spec.matches.length === 0 ? [EVERY_REQUEST] : spec.matches.filter(isSupportedMatch)
@@ -53,13 +53,13 @@ export function resolveRouteRule(
     : undefined
   return {
     matches: isDropped ? [] : matches.map((match) => toMatch(match, rule)),
-    services: targets.flatMap((target) => (isConditionProblem(target) ? [] : target.service)),
+    services: targets.flatMap((target) => (isKubeStatusProblem(target) ? [] : target.service)),
     unsupported,
-    referenceProblem: targets.find(isConditionProblem) ?? extension,
+    referenceProblem: targets.find(isKubeStatusProblem) ?? extension,
   }
 }
 
-function findUnsupported(spec: HttpRouteRule): ConditionProblem | undefined {
+function findUnsupported(spec: HttpRouteRule): KubeStatusProblem | undefined {
   const problem = (reason: string, what: string) => ({ reason, message: `${what} is not supported` })
   const filter = spec.filters?.find(({ type }) => !FILTERS.includes(type))
   if (filter) return problem('IncompatibleFilters', `The filter ${filter.type}`)
@@ -82,7 +82,10 @@ function isSupportedMatch({ path, headers = [], queryParams = [] }: HttpRouteMat
   return [path, ...headers, ...queryParams].every(({ type }) => type === 'Exact' || type === 'PathPrefix')
 }
 
-function toMatch({ path, method, headers = [], queryParams = [] }: HttpRouteMatch, rule: RoutingRule): RouteMatcher {
+function toMatch(
+  { path, method, headers = [], queryParams = [] }: HttpRouteMatch,
+  rule: RouteRuleAction,
+): RouteMatchCriteria {
   const isExact = path.type === 'Exact'
   return {
     isExact,

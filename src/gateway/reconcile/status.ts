@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { type ControllerStatusEntry, GATEWAY_API_GROUP } from '../kubernetes/gateway-api.ts'
+import { GATEWAY_API_GROUP, type RouteOrPolicyStatusEntry } from '../kubernetes/gateway-api.ts'
 import type { KubeObject, KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import type { ReconcileInput } from './reconcile-input.ts'
@@ -16,22 +16,22 @@ const OWN_TYPES = new Set([
 ])
 
 /** Why something is invalid: a reason that the Gateway API defines, and a readable message. */
-export interface ConditionProblem {
+export interface KubeStatusProblem {
   readonly reason: string
   readonly message: string
 }
 
-export function isConditionProblem(value: object | undefined): value is ConditionProblem {
+export function isKubeStatusProblem(value: object | undefined): value is KubeStatusProblem {
   return value !== undefined && 'reason' in value
 }
 
 /** A condition that is true unless there is a problem. */
-export function buildStatusCondition(type: string, problem: ConditionProblem | undefined): KubeStatusCondition {
+export function buildStatusCondition(type: string, problem: KubeStatusProblem | undefined): KubeStatusCondition {
   return problem ? { type, status: 'False', ...problem } : { type, status: 'True', reason: type, message: '' }
 }
 
 /** A condition that exists only while there is a problem, such as `Conflicted`. */
-export function buildWarningCondition(type: string, problem: ConditionProblem | undefined): KubeStatusCondition[] {
+export function buildWarningCondition(type: string, problem: KubeStatusProblem | undefined): KubeStatusCondition[] {
   return problem ? [{ type, status: 'True', ...problem }] : []
 }
 
@@ -54,15 +54,15 @@ export function mergeStatusConditions(
 }
 
 /** Updates our entries in `parents` or `ancestors`. Other controllers' entries keep their content and position. */
-export function mergeControllerStatuses(
+export function mergeRouteOrPolicyStatus(
   input: ReconcileInput,
   object: KubeObject,
-  desired: readonly Omit<ControllerStatusEntry, 'controllerName'>[],
-  present: readonly ControllerStatusEntry[] = [],
-): ControllerStatusEntry[] {
+  desired: readonly Omit<RouteOrPolicyStatusEntry, 'controllerName'>[],
+  present: readonly RouteOrPolicyStatusEntry[] = [],
+): RouteOrPolicyStatusEntry[] {
   const { controllerName } = input.settings
   const remaining = new Map(desired.map((entry) => [getReferenceKey(entry), entry]))
-  const take = (key: string, old?: ControllerStatusEntry): ControllerStatusEntry[] => {
+  const take = (key: string, old?: RouteOrPolicyStatusEntry): RouteOrPolicyStatusEntry[] => {
     const entry = remaining.get(key)
     if (entry === undefined) return []
     remaining.delete(key)
@@ -74,13 +74,13 @@ export function mergeControllerStatuses(
   return [...kept, ...[...remaining.keys()].flatMap((key) => take(key))]
 }
 
-function getReferenceKey({ parentRef, ancestorRef }: Omit<ControllerStatusEntry, 'controllerName'>): string {
+function getReferenceKey({ parentRef, ancestorRef }: Omit<RouteOrPolicyStatusEntry, 'controllerName'>): string {
   const { namespace, name, sectionName, port } = parentRef ?? ancestorRef ?? {}
   return JSON.stringify([namespace, name, sectionName, port])
 }
 
 /** The write that sets these lists of an object's status. None if they are already equal. */
-export function planStatusWrite(
+export function planKubeStatusWrite(
   plural: string,
   object: KubeObject & { readonly status?: Readonly<Record<string, unknown>> },
   status: Readonly<Record<string, readonly unknown[]>>,

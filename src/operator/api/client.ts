@@ -13,16 +13,16 @@ import {
 } from '../../base/net/http-transport.ts'
 import type { MirrorCredentials } from '../../client/credentials.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
-import type { AdminEndpoint } from './endpoint.ts'
+import { EXPECTED_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
 import {
   ADMIN_API_RELATIVE_PATH,
   explainConnectionError,
-  explainNonAdminResponse,
+  explainResponseNotFromAdminApi,
   MirrorUnreachableError,
   toAdminApiError,
 } from './errors.ts'
 import { readServerSentEvents, type ServerSentEvent } from './event-stream.ts'
+import type { AdminServerAddress } from './server-address.ts'
 import type { AdminTlsTrust } from './trust.ts'
 
 const RESPONSE_TIMEOUT_MS = 60_000
@@ -67,7 +67,7 @@ export interface AdminListPage<Item> {
 }
 
 export interface AdminClientParts {
-  readonly endpoint: AdminEndpoint
+  readonly address: AdminServerAddress
   readonly token: MirrorCredentials
   readonly trust: AdminTlsTrust
   /** Default: direct connections. */
@@ -87,12 +87,12 @@ export class AdminClient {
 
   constructor(parts: AdminClientParts) {
     this.#parts = parts
-    this.#agent = parts.agent ?? new (parts.endpoint.isSecure ? HttpsAgent : HttpAgent)({ keepAlive: true })
+    this.#agent = parts.agent ?? new (parts.address.isSecure ? HttpsAgent : HttpAgent)({ keepAlive: true })
   }
 
   /** The mirror's address, for messages. */
   get name(): string {
-    return this.#parts.endpoint.name
+    return this.#parts.address.name
   }
 
   /** Sends one request, without retries. */
@@ -218,23 +218,23 @@ export class AdminClient {
     { method = 'GET', path, query = {}, body }: AdminRequest<z.ZodType>,
     { signal, idleTimeoutMs, accept = 'application/json', upload }: SendOptions,
   ): Promise<IncomingMessage> {
-    const { endpoint, trust, version } = this.#parts
+    const { address, trust, version } = this.#parts
     const { identity } = this.#parts.token
     const content = body === undefined ? undefined : JSON.stringify(body)
     const target = {
-      ...endpoint.target,
-      ...(endpoint.isSecure && {
+      ...address.target,
+      ...(address.isSecure && {
         protocol: 'https:',
         ...trust.options,
-        servername: isIP(endpoint.serverName) ? '' : endpoint.serverName,
+        servername: isIP(address.serverName) ? '' : address.serverName,
       }),
-      path: `${endpoint.basePath}${ADMIN_API_RELATIVE_PATH}${path.map(encodeURIComponent).join('/')}${formatQuery(query)}`,
+      path: `${address.basePath}${ADMIN_API_RELATIVE_PATH}${path.map(encodeURIComponent).join('/')}${formatQuery(query)}`,
     }
     const headers = {
-      host: hostHeader(endpoint),
+      host: hostHeader(address),
       accept,
       authorization: `Bearer ${token}`,
-      ...(identity && { [REQUIRE_IDENTITY_HEADER]: identity }),
+      ...(identity && { [EXPECTED_IDENTITY_HEADER]: identity }),
       'user-agent': `terramirror/${version}`,
       ...(content === undefined
         ? {}
@@ -251,22 +251,22 @@ export class AdminClient {
       idleTimeoutMs,
     }
     return await sendHttpRequest(target, request).catch((error: TransportError) => {
-      throw explainConnectionError(error, endpoint, trust)
+      throw explainConnectionError(error, address, trust)
     })
   }
 
   /** The parsed body, or its text if it is not JSON. */
   async #readBody(response: IncomingMessage): Promise<unknown> {
-    const { endpoint, trust } = this.#parts
+    const { address, trust } = this.#parts
     const bytes = await readResponseBody(response, MAX_BODY_BYTES).catch((error: Error) => {
       if (error instanceof RangeError) throw new CommandError(`the response from ${this.name} is too large`)
-      throw explainConnectionError(error, endpoint, trust)
+      throw explainConnectionError(error, address, trust)
     })
     return parseJson(bytes) ?? bytes.toString()
   }
 
   #toError(status: number, body: unknown): CommandError {
-    const { endpoint, token } = this.#parts
+    const { address, token } = this.#parts
     const { success, data } = ApiErrorBody.safeParse(body)
     if (status === 401) {
       const which = data?.expired_at === undefined ? '' : `, which expired at ${data.expired_at}`
@@ -278,14 +278,14 @@ export class AdminClient {
     // The port for clients allows only GET and HEAD.
     const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
     return success && !isElsewhere
-      ? toAdminApiError(endpoint, status, data)
-      : explainNonAdminResponse(endpoint, status, body)
+      ? toAdminApiError(address, status, data)
+      : explainResponseNotFromAdminApi(address, status, body)
   }
 
   /** A successful response that does not match its schema, usually from another version. */
   async #explainSchemaMismatch(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
-    const { endpoint, version } = this.#parts
-    if (typeof body !== 'object') return explainNonAdminResponse(endpoint, status, body)
+    const { address, version } = this.#parts
+    if (typeof body !== 'object') return explainResponseNotFromAdminApi(address, status, body)
     const schema = z.object({ info: z.object({ version: z.string() }) })
     const mirrorVersion = await this.request({ path: ['openapi.json'], schema })
       .then(({ info }) => info.version)
@@ -306,6 +306,6 @@ function formatQuery(query: AdminQueryParams): string {
   return parameters.size === 0 ? '' : `?${parameters}`
 }
 
-function hostHeader({ name, target }: AdminEndpoint): string {
+function hostHeader({ name, target }: AdminServerAddress): string {
   return 'socketPath' in target ? 'localhost' : new URL(name).host
 }

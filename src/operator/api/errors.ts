@@ -1,7 +1,7 @@
 import type { ApiErrorBody } from '../../admin-api/common.ts'
 import type { TransportError } from '../../base/net/http-transport.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import type { AdminEndpoint } from './endpoint.ts'
+import type { AdminServerAddress } from './server-address.ts'
 import type { AdminTlsTrust } from './trust.ts'
 
 /** Relative to the admin server's base path. */
@@ -53,7 +53,7 @@ export class MirrorTooOldError extends CommandError {
 
 /** The error for a problem that the admin API reports. Every release rejects parameters that it does not know. */
 export function toAdminApiError(
-  { name }: AdminEndpoint,
+  { name }: AdminServerAddress,
   status: number,
   problem: ApiErrorBody,
 ): AdminApiError | MirrorTooOldError {
@@ -74,7 +74,7 @@ const RAISE_LIMIT =
 /** Describes a failed connection, with the address and what to do. */
 export function explainConnectionError(
   error: TransportError,
-  address: AdminEndpoint,
+  address: AdminServerAddress,
   { trusted }: AdminTlsTrust,
 ): CommandError {
   const { code = '', message, sentBytes = 0 } = error
@@ -94,7 +94,7 @@ export function explainConnectionError(
   return new MirrorUnreachableError(`${name} cannot be reached: ${code || message}`, { cause: error })
 }
 
-function findReason(code: string, { name, isSecure, target }: AdminEndpoint): string | undefined {
+function findReason(code: string, { name, isSecure, target }: AdminServerAddress): string | undefined {
   const isSocket = 'socketPath' in target
   if (code === 'ECONNREFUSED') return `nothing listens at ${name}; ${NOT_LISTENING}`
   if (code === 'ENOENT' && isSocket) return `there is no socket at ${name}; ${NOT_LISTENING}`
@@ -126,7 +126,11 @@ function explainCertificate(code: string, message: string, name: string, trusted
   return `the certificate of ${name} is not trusted (${code}); trusted CAs: ${trusted}. Is this the configuration of the running mirror (--config FILE)? Otherwise pass --ca-file FILE; the mirror's own CA is tls/ca.pem in its stateDir`
 }
 
-export function explainNonAdminResponse({ name }: AdminEndpoint, status: number, body: unknown): CommandError {
+export function explainResponseNotFromAdminApi(
+  { name }: AdminServerAddress,
+  status: number,
+  body: unknown,
+): CommandError {
   if (status === 413) {
     return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)
   }

@@ -1,16 +1,16 @@
 import type { Agent } from 'node:http'
 import { type Command, Option } from 'commander'
 import { isMirrorError } from '../../base/errors.ts'
-import { createHttpAgent, selectProxy, sendHttpRequest } from '../../base/net/http-transport.ts'
+import { createHttpAgent, getProxyEnvForUrl, sendHttpRequest } from '../../base/net/http-transport.ts'
 import { ensureMainLocalMirror } from '../../client/built-in-mirror/local-mirror.ts'
 import { usageError } from '../../command-line/command-error.ts'
-import { addConfigOptions, type ConfigFileOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
+import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
 import { printNotice, withWaitNotice } from '../../command-line/terminal/output.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
 import { AdminClient } from './client.ts'
-import type { AdminEndpoint } from './endpoint.ts'
-import { getConfiguredAdminEndpoint, parseAdminEndpoint } from './endpoint.ts'
 import { ADMIN_API_RELATIVE_PATH } from './errors.ts'
+import type { AdminServerAddress } from './server-address.ts'
+import { getConfiguredAdminAddress, parseAdminServerAddress } from './server-address.ts'
 import { findAdminSignInCredentials } from './sign-in.ts'
 import { type AdminTokenOptions, findAdminToken } from './token.ts'
 import type { AdminTlsTrust } from './trust.ts'
@@ -18,7 +18,7 @@ import { loadAdminTlsTrust } from './trust.ts'
 
 const PROBE_TIMEOUT_MS = 5_000
 
-export interface AdminCommandOptions extends ConfigFileOptions, AdminTokenOptions {
+export interface AdminCommandOptions extends ConfigCliOptions, AdminTokenOptions {
   readonly server?: string
   readonly local?: boolean
   readonly caFile?: string
@@ -40,7 +40,7 @@ Exit codes:
 /** Adds the options for finding the admin API, the command's notes and examples, and the common help text. */
 export function addAdminOptions(command: Command, examples: readonly string[], notes?: string): Command {
   if (notes !== undefined) command.addHelpText('after', notes)
-  return addConfigOptions(command)
+  return addConfigCliOptions(command)
     .option('--server <url>', 'the admin API, https://HOST:PORT/ or unix:PATH')
     .addOption(new Option('--local', 'the built-in mirror of "terramirror exec"').conflicts(['server', 'config']))
     .option('--token-file <file>', 'file with the token of the admin API')
@@ -56,14 +56,14 @@ export function addAdminOptions(command: Command, examples: readonly string[], n
  * Creates a client for the mirror that the options name. Reads only the settings that it needs.
  * @throws CommandError, MirrorError `CONFIGURATION`
  */
-export async function openAdminClient(command: Command, options: AdminCommandOptions): Promise<AdminClient> {
+export async function createAdminClient(command: Command, options: AdminCommandOptions): Promise<AdminClient> {
   const { server, local, token, tokenFile, caFile } = options
   if (local) {
     const notice = 'Waiting for the built-in mirror to finish the work of other commands…'
     const mirror = await withWaitNotice(notice, ensureMainLocalMirror())
     return new AdminClient({
       // Node.js warns about an IP address as the name of a TLS server.
-      endpoint: { ...parseAdminEndpoint(mirror.adminUrl), serverName: 'localhost' },
+      address: { ...parseAdminServerAddress(mirror.adminUrl), serverName: 'localhost' },
       token: { getToken: async () => mirror.token, source: 'the built-in mirror' },
       trust: { options: { ca: [mirror.ca] }, trusted: 'the CA of the built-in mirror' },
       version: getProgramVersion(command),
@@ -72,7 +72,7 @@ export async function openAdminClient(command: Command, options: AdminCommandOpt
   if (options.mirror !== undefined && server === undefined) {
     throw usageError('--mirror only selects a login; name the admin API with --server, such as https://HOST:8444/')
   }
-  const given = server === undefined ? undefined : parseAdminEndpoint(server)
+  const given = server === undefined ? undefined : parseAdminServerAddress(server)
   const hasToken = Boolean(token ?? tokenFile ?? process.env[ADMIN_TOKEN_VARIABLE])
   const only = ['admin', 'listen', 'dataDir', 'stateDir'] as const
   const config = await loadConfigFromOptions(options, { only }).catch((error: unknown) => {
@@ -81,12 +81,12 @@ export async function openAdminClient(command: Command, options: AdminCommandOpt
     if (isNeeded || options.config !== undefined || !isMirrorError(error)) throw error
     return loadConfigFromOptions(options, { only, skipsFile: true })
   })
-  const address = given ?? getConfiguredAdminEndpoint(config)
+  const address = given ?? getConfiguredAdminAddress(config)
   const signIn = given && !hasToken ? await findAdminSignInCredentials(options, given) : undefined
   const found = await findAdminToken(options, config, address, signIn?.credentials)
   const trust = await loadAdminTlsTrust(address, config, caFile, signIn?.ca)
   const agent = await findProxyAgent(address, trust)
-  return new AdminClient({ endpoint: address, token: found, trust, agent, version: getProgramVersion(command) })
+  return new AdminClient({ address, token: found, trust, agent, version: getProgramVersion(command) })
 }
 
 /** The version alone, without the commit that follows it. */
@@ -100,11 +100,14 @@ function getProgramVersion(command: Command): string {
  * An agent for the environment's proxy, as the client commands use it, or undefined for a direct connection. The proxy
  * often cannot reach the admin API's port or network, so it is probed first, without the token.
  */
-async function findProxyAgent({ name, isOurs }: AdminEndpoint, { options }: AdminTlsTrust): Promise<Agent | undefined> {
+async function findProxyAgent(
+  { name, isOurs }: AdminServerAddress,
+  { options }: AdminTlsTrust,
+): Promise<Agent | undefined> {
   if (isOurs) return undefined
   const url = new URL(ADMIN_API_RELATIVE_PATH, name)
   try {
-    if (selectProxy(url) === undefined) return undefined
+    if (getProxyEnvForUrl(url) === undefined) return undefined
     const agent = createHttpAgent(url, options)
     const response = await sendHttpRequest(url, {
       agent,

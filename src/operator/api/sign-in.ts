@@ -1,8 +1,8 @@
-import { findGitHubCredentials, findMirrorCredentials, type MirrorCredentials } from '../../client/credentials.ts'
+import { findGitHubOidcCredentials, findMirrorCredentials, type MirrorCredentials } from '../../client/credentials.ts'
 import { findDefaultMirrorUrl } from '../../client/login/default-mirror.ts'
 import { LoginFile } from '../../client/login/stored-login.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
-import type { AdminEndpoint } from './endpoint.ts'
+import type { AdminServerAddress } from './server-address.ts'
 
 export interface AdminSignInOptions {
   /** The URL at which clients reach the mirror. */
@@ -25,21 +25,21 @@ export interface AdminSignInCredentials {
  */
 export async function findAdminSignInCredentials(
   options: AdminSignInOptions,
-  address: AdminEndpoint,
+  address: AdminServerAddress,
 ): Promise<AdminSignInCredentials> {
   const { env } = process
   const audience = options.audience ?? (env.TERRAMIRROR_AUDIENCE || undefined)
   const mirror = options.mirror === undefined ? findOwnMirror(address) : parseBaseUrl(options.mirror, '--mirror')
   if (mirror === undefined) {
     const isRemote = !('socketPath' in address.target)
-    return { credentials: isRemote ? findGitHubCredentials(options.audience ?? address.name) : undefined, ca: [] }
+    return { credentials: isRemote ? findGitHubOidcCredentials(options.audience ?? address.name) : undefined, ca: [] }
   }
   const login = await new LoginFile(mirror).read()
   const tokenFile = env.TERRAMIRROR_TOKEN_FILE || undefined
   return { credentials: findMirrorCredentials(mirror, { audience, tokenFile }, login), ca: login?.ca ?? [] }
 }
 
-function findOwnMirror({ name }: AdminEndpoint): URL | undefined {
+function findOwnMirror({ name }: AdminServerAddress): URL | undefined {
   const { hostname } = new URL(name)
   // With logins to several mirrors on one host, the last one may not be the one that is meant.
   const text = process.env.TERRAMIRROR_URL || (LoginFile.countForHost(hostname) > 1 ? '' : findDefaultMirrorUrl()) || ''

@@ -4,7 +4,7 @@ import type { MirrorCredentials } from '../../client/credentials.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
-import type { AdminEndpoint } from './endpoint.ts'
+import type { AdminServerAddress } from './server-address.ts'
 import type { AdminSignInOptions } from './sign-in.ts'
 
 const SIGN_IN =
@@ -24,7 +24,7 @@ export interface AdminTokenOptions extends AdminSignInOptions {
 export async function findAdminToken(
   { token, tokenFile, mirror }: AdminTokenOptions,
   config: Pick<Config, 'admin' | 'stateDir'>,
-  address: AdminEndpoint,
+  address: AdminServerAddress,
   signedIn: MirrorCredentials | undefined,
 ): Promise<MirrorCredentials> {
   if (token !== undefined) return toCredentials(token, '--token')

@@ -3,12 +3,12 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type ConnectionOptions, checkServerIdentity, type PeerCertificate } from 'node:tls'
 import { listDefaultRootCas, readCaFile } from '../../base/net/ca-certificates.ts'
-import { readInstalledMirrorCa } from '../../base/runtime/installed-mirror.ts'
+import { readInstallSourceMirrorCa } from '../../base/runtime/install-source-mirror.ts'
 import { usageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { readMirrorPrivateCa } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
-import type { AdminEndpoint } from './endpoint.ts'
+import type { AdminServerAddress } from './server-address.ts'
 
 /** The certificates that a command accepts from the admin API. */
 export interface AdminTlsTrust {
@@ -25,7 +25,7 @@ export interface AdminTlsTrust {
  * @throws CommandError if `--ca-file` cannot be read or contains no certificate
  */
 export async function loadAdminTlsTrust(
-  address: AdminEndpoint,
+  address: AdminServerAddress,
   { listen: { tls }, stateDir, dataDir }: Pick<Config, 'listen' | 'stateDir' | 'dataDir'>,
   caFile: string | undefined,
   loginCa: readonly string[] = [],
@@ -50,7 +50,7 @@ export async function loadAdminTlsTrust(
     () => undefined,
   )
   const isKnown = caFile !== undefined || (address.isConfigured && own !== undefined)
-  const installed = isKnown ? undefined : readInstalledMirrorCa(URL.parse(address.name)?.hostname ?? '')
+  const installed = isKnown ? undefined : readInstallSourceMirrorCa(URL.parse(address.name)?.hostname ?? '')
   const trusted = [
     ...(own === undefined ? [] : [ownFile]),
     ...(caFile === undefined ? [] : [caFile]),

@@ -5,13 +5,13 @@ import {
   type AuditLogLine,
   AuditPage,
   AuditQuery,
-  describeAuditCoverage,
+  listAuditLogCaveats,
   truncateAuditVersions,
 } from '../../admin-api/audit.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { parseDuration } from '../../config/units.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { printPaginatedList } from '../paginated-list.ts'
 
 const EXAMPLES = [
@@ -46,7 +46,7 @@ export function defineAuditCommand(command: Command): void {
     .option('--until <time>', 'only up to this date or time; a date includes that day, in UTC', parseTimeOption)
   addAdminOptions(command, EXAMPLES).action(async (options: Options) => {
     const { json, who, action, target, result, since, until } = options
-    const client = await openAdminClient(command, options)
+    const client = await createAdminClient(command, options)
     const query = { who, action, target, result, since, until, limit: 500 }
     // The coverage must come with the entries: behind a load balancer, another request may reach another replica.
     const extra: { coverage?: AuditCoverage } = {}
@@ -56,7 +56,7 @@ export function defineAuditCommand(command: Command): void {
     })
     const pages = client.pages({ path: ['audit'], query, schema })
     await printPaginatedList(pages, { json, all: true, columns, empty: 'no entry matches', extra })
-    if (extra.coverage && !json) for (const line of describeAuditCoverage(extra.coverage, formatTime)) printNotice(line)
+    if (extra.coverage && !json) for (const line of listAuditLogCaveats(extra.coverage, formatTime)) printNotice(line)
   })
 }
 

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { stringify } from 'yaml'
-import { addConfigOptions, type ConfigFileOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
+import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
 import { printJson, printNotice, printRaw } from '../../command-line/terminal/output.ts'
 import { listEffectiveSettings } from '../../config/effective-settings.ts'
 
@@ -16,12 +16,12 @@ Exit codes:
 
 /** `terramirror config`: validates the configuration as `serve` reads it, and prints the result. */
 export function addConfigCommand(program: Command): void {
-  addConfigOptions(program.command('config'))
+  addConfigCliOptions(program.command('config'))
     .description('validate the configuration, and print it without secrets')
     .option('--json', 'print JSON instead of YAML', false)
     .option('-q, --quiet', 'print only errors and warnings', false)
     .addHelpText('after', HELP)
-    .action(async (options: ConfigFileOptions & { json: boolean; quiet: boolean }) => {
+    .action(async (options: ConfigCliOptions & { json: boolean; quiet: boolean }) => {
       let source = options.config ?? 'the defaults; there is no configuration file'
       const config = await loadConfigFromOptions(options, {
         isForServer: true,

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { type ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
 import { usageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { describeVerificationMethod } from '../authentication-text.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { parseRepositoryArgument } from '../repository.ts'
@@ -32,7 +32,7 @@ export function defineExplainCommand(command: Command): void {
 
 async function explain(command: Command, args: readonly string[], options: Options): Promise<void> {
   const query = { ...(parseRepositoryArgument(args) ?? parseAddressAndVersion(args)), policy: options.policy }
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const explanation = await client.request({ path: ['explain'], query, schema: ExplainResult })
   await (options.json ? printJson(explanation) : print(formatExplanation(explanation)))
 }

@@ -12,10 +12,14 @@ import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import { parseDuration } from '../../config/units.ts'
 import type { AdminClient, AdminQueryParams } from '../api/client.ts'
 import { MirrorTooOldError } from '../api/errors.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { resolveItemNamePrefix } from '../cached-items.ts'
 import { unpackProviderMirrorDirectory } from '../mirror-directory.ts'
-import { type ExportSigningOptions, prepareExportSigning, warnOfStaleSignatures } from '../transfer/export-signing.ts'
+import {
+  type ExportSigningOptions,
+  prepareExportSigning,
+  warnOfLeftoverSignatureFiles,
+} from '../transfer/export-signing.ts'
 import { type OutputStreamWriter, openOutputFileOrStdout } from '../transfer/output.ts'
 
 /** If the tar goes to one of these, the summary must not go to standard output. */
@@ -87,11 +91,11 @@ async function exportTo(command: Command, file: string, options: Options & { arg
     : await openOutputFileOrStdout(isPiped ? '-' : file)
   const signing = await prepareExportSigning(isPiped ? '-' : file, options)
   const write = signing?.wrapWriter(output) ?? output
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const prefix = await resolveItemNamePrefix(client, args, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
   const { items, bytes, sha256 } = await receive(client, { query, write, quiet, strict })
-  if (!isPiped && !layout) await warnOfStaleSignatures(file, signing?.file)
+  if (!isPiped && !layout) await warnOfLeftoverSignatureFiles(file, signing?.file)
   const signed = signing && { signature: signing.file, signer: signing.signer }
   if (json) return await printJson({ file, items, bytes, ...(layout ? {} : { sha256 }), ...signed })
   const summary = layout

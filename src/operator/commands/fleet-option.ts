@@ -1,21 +1,21 @@
 import { Option } from 'commander'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 
 /** A large bucket is listed only every few minutes. */
 const NOTABLE_AGE_MS = 60_000
 
-export interface FleetOption {
+export interface FleetCliOption {
   readonly fleet: boolean
 }
 
 /** `--fleet`, for commands that show one replica by default. */
-export function createFleetOption(): Option {
+export function createFleetCliOption(): Option {
   return new Option('--fleet', 'cover the whole fleet, not only this replica').default(false)
 }
 
 /** The `scope` of a query. Undefined by default, so that older mirrors accept the request. */
-export function getFleetScopeParam({ fleet }: FleetOption): 'fleet' | undefined {
+export function getFleetScopeParam({ fleet }: FleetCliOption): 'fleet' | undefined {
   return fleet ? 'fleet' : undefined
 }
 

@@ -4,21 +4,21 @@ import { Readable } from 'node:stream'
 import type { Command } from 'commander'
 import { JobItemOutcome } from '../../admin-api/jobs.ts'
 import {
+  type ExportDependencyGap,
   type ExportSigner,
   formatExportSigner,
-  type ImportedItem,
+  type ImportItemResult,
   ImportResult,
   SIGNED_IMPORT_TIMEOUT_MS,
-  type TransferGap,
 } from '../../admin-api/transfer.ts'
 import { WantedList } from '../../admin-api/wanted.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
-import { collectRepeatedOption, readTextFile } from '../../command-line/text-files.ts'
+import { collectRepeatedOption, readTextFileOrStdin } from '../../command-line/text-files.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import type { AdminClient } from '../api/client.ts'
 import { AdminApiError } from '../api/errors.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatJobItemResult, formatOutcomeCounts, isFailedOutcome } from '../job/progress-text.ts'
 import { packProviderMirrorDirectory, scanProviderMirrorDirectory } from '../mirror-directory.ts'
 import { loadImportSignatures } from '../transfer/import-signatures.ts'
@@ -69,9 +69,9 @@ export function defineImportCommand(command: Command): void {
 async function importAll(command: Command, files: readonly string[], options: Options): Promise<void> {
   if (options.signature !== undefined && files.length > 1)
     throw usageError('--signature is for one export; to import several, put each signature beside its file as FILE.asc')
-  const lockFiles = await Promise.all(options.lockFile.map(readTextFile))
+  const lockFiles = await Promise.all(options.lockFile.map(readTextFileOrStdin))
   const uploads = await Promise.all(files.map((file) => openUpload(file, lockFiles)))
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const signatures = await loadImportSignatures(client, files, options.signature)
   const results: ImportResult[] = []
   const signers: (ExportSigner & { file: string })[] = []
@@ -99,7 +99,7 @@ async function importAll(command: Command, files: readonly string[], options: Op
 }
 
 /** Omits the gaps of an earlier file that a later file has filled. */
-async function findOpenGaps(client: AdminClient, results: readonly ImportResult[]): Promise<TransferGap[]> {
+async function findOpenGaps(client: AdminClient, results: readonly ImportResult[]): Promise<ExportDependencyGap[]> {
   const gaps = [...new Map(results.flatMap(({ gaps = [] }) => gaps).map((gap) => [gap.reason, gap])).values()]
   if (results.length === 1 || gaps.length === 0) return gaps
   const { items } = await client.request({ path: ['wanted'], schema: WantedList })
@@ -191,7 +191,7 @@ function adviseOn(problem: string): string {
   return isOld ? `\nif the file is compressed, decompress it first: this mirror is too old to do that${advice}` : advice
 }
 
-function formatResult(items: readonly ImportedItem[], changes: readonly string[]): string {
+function formatResult(items: readonly ImportItemResult[], changes: readonly string[]): string {
   const counts = Object.fromEntries(JobItemOutcome.options.map((outcome) => [outcome, 0])) as Record<
     JobItemOutcome,
     number

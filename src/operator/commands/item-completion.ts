@@ -2,8 +2,8 @@ import type { RootCommand } from '@bomb.sh/tab'
 import type { Command } from 'commander'
 import { CachedModulePage, CachedPackagePage } from '../../admin-api/inventory.ts'
 import type { AdminClient } from '../api/client.ts'
-import { type AdminCommandOptions, openAdminClient } from '../api/options.ts'
-import { fetchCachedItems } from '../cached-items.ts'
+import { type AdminCommandOptions, createAdminClient } from '../api/options.ts'
+import { listMatchingCachedItems } from '../cached-items.ts'
 import { parseItemArgument } from '../item-argument.ts'
 
 /** Commands whose arguments name cached items. */
@@ -22,7 +22,7 @@ export async function addCachedItemCompletions(
   if (command === undefined || argument === undefined) return
   try {
     const { operands } = command.parseOptions(typed.slice(1, -1))
-    const client = await openAdminClient(command, command.opts<AdminCommandOptions>())
+    const client = await createAdminClient(command, command.opts<AdminCommandOptions>())
     const names =
       operands.length === 0 ? await listAddresses(client, typed.at(-1) ?? '') : await listNext(client, operands)
     argument.handler = (complete) => {
@@ -47,7 +47,7 @@ async function listAddresses(client: AdminClient, start: string): Promise<string
 /** The cached versions of an address, or the platforms of a version. */
 async function listNext(client: AdminClient, operands: readonly string[]): Promise<string[]> {
   const item = parseItemArgument(operands)
-  const { items } = await fetchCachedItems(client, item)
+  const { items } = await listMatchingCachedItems(client, item)
   if (item.version === undefined) return items.map(({ version }) => version)
   return items.flatMap((each) => ('platform' in each ? each.platform : []))
 }

@@ -1,13 +1,13 @@
 import { type Command, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { countFailedItems } from '../../admin-api/job-failure.ts'
-import { Job, type JobItem, JobItemOutcome, JobPage, JobWithItems } from '../../admin-api/jobs.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
+import { Job, type JobItem, JobItemOutcome, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
 import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printRaw } from '../../command-line/terminal/output.ts'
 import { formatByteProgress } from '../../command-line/terminal/progress.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatWarmCoverage } from '../job/coverage-text.ts'
 import { streamJobEvents } from '../job/job-events.ts'
 import { formatOutcomeCounts } from '../job/progress-text.ts'
@@ -58,8 +58,8 @@ function defineList(command: Command): void {
     ['terramirror jobs', 'terramirror jobs list --all'],
   ).action(async (options: ListOptions) => {
     const { json, all } = options
-    const client = await openAdminClient(command, options)
-    const pages = client.pages({ path: ['jobs'], query: { limit: all ? 500 : 50 }, schema: JobPage })
+    const client = await createAdminClient(command, options)
+    const pages = client.pages({ path: ['jobs'], query: { limit: all ? 500 : 50 }, schema: JobListResponse })
     await printPaginatedList(pages, { json, all, columns: jobColumns, empty: 'there are no jobs' })
   })
 }
@@ -82,7 +82,7 @@ function defineShow(command: Command): void {
 
 async function show(command: Command, id: string, options: ShowOptions): Promise<void> {
   const { json, all, outcome } = options
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const query = { outcome, limit: all ? 500 : 100 }
   if (json && !all) return printJson(await client.request({ path: ['jobs', id], query, schema: JobWithItems }))
   if (!json) {
@@ -117,7 +117,7 @@ function defineWatch(command: Command): void {
       'terramirror jobs watch JOB --json       its events, one JSON object per line',
     ],
   ).action(async (id: string, options: WatchOptions) => {
-    const client = await openAdminClient(command, options)
+    const client = await createAdminClient(command, options)
     if (!options.json) {
       const finished = await watchJob(client, id, { quiet: options.quiet, onInterrupt: 'leave' })
       process.exitCode = await printJobResult(finished, options)
@@ -136,7 +136,7 @@ function defineCancel(command: Command): void {
     command.description('cancel a job; what it has fetched stays cached').argument('<id>', 'the job ID'),
     ['terramirror jobs cancel JOB'],
   ).action(async (id: string, options: AdminCommandOptions) => {
-    const client = await openAdminClient(command, options)
+    const client = await createAdminClient(command, options)
     const job = await client.request({ method: 'DELETE', path: ['jobs', id], schema: Job })
     await (options.json ? printJson(job) : print(formatJob(job)))
   })

@@ -8,19 +8,19 @@ import {
   type CachedRepository,
   CachedRepositoryPage,
   MirrorStatistics,
-  type UncachedModule,
-  type UncachedPackage,
+  type UncachedInHouseModule,
+  type UncachedInHousePackage,
 } from '../../admin-api/inventory.ts'
 import { usageError } from '../../command-line/command-error.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { findProgramByHost } from '../../terraform/protocol/programs.ts'
 import type { AdminClient } from '../api/client.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { listPagesIncludingInHouse, toItemJsonRow } from '../cached-items.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
+import { pageCachedAndInHouseItems, toItemJsonRow } from '../cached-items.ts'
 import { printPaginatedList } from '../paginated-list.ts'
-import { createFleetOption, type FleetOption, getFleetScopeParam } from './fleet-option.ts'
+import { createFleetCliOption, type FleetCliOption, getFleetScopeParam } from './fleet-option.ts'
 
 /** The API's maximum page size. */
 const MAX_LIMIT = 500
@@ -34,7 +34,7 @@ const EXAMPLES = [
   "terramirror list --all --json | jq -r '.items[].item'    names only",
 ]
 
-interface Options extends AdminCommandOptions, FleetOption {
+interface Options extends AdminCommandOptions, FleetCliOption {
   readonly modules: boolean
   readonly repositories: boolean
   readonly origin?: string
@@ -46,8 +46,8 @@ interface Options extends AdminCommandOptions, FleetOption {
   readonly all: boolean
 }
 
-type ListedPackage = CachedPackage | UncachedPackage
-type ListedModule = CachedModule | UncachedModule
+type ListedPackage = CachedPackage | UncachedInHousePackage
+type ListedModule = CachedModule | UncachedInHouseModule
 
 const usage: readonly TextTableColumn<ListedPackage | ListedModule | CachedRepository>[] = [
   { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
@@ -98,7 +98,7 @@ export function defineListCommand(command: Command): void {
       .option('--limit <n>', `the maximum number of items, up to ${MAX_LIMIT}`, parseLimit, 100)
       .option('--cursor <cursor>', 'continue where a previous list ended')
       .option('--all', 'list all items, not only the first page', false)
-      .addOption(createFleetOption()),
+      .addOption(createFleetCliOption()),
     EXAMPLES,
   ).action((text: string | undefined, options: Options) => list(command, text, options))
 }
@@ -107,7 +107,7 @@ async function list(command: Command, text: string | undefined, options: Options
   const { modules, origin, namespace, type, name, limit, cursor, all, json } = options
   if (name !== undefined && !modules)
     throw usageError('--name is for modules; add --modules, or use --type for providers')
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const query = {
     scope: getFleetScopeParam(options),
     q: text,
@@ -123,7 +123,7 @@ async function list(command: Command, text: string | undefined, options: Options
     const pages = client.pages({ path: ['repositories'], query, schema: CachedRepositoryPage })
     await printPaginatedList(pages, { json, all, columns: repositoryColumns, empty: 'no such repository is cached' })
   } else if (modules) {
-    const pages = listPagesIncludingInHouse(client, { path: ['modules'], query, schema: CachedModulePage })
+    const pages = pageCachedAndInHouseItems(client, { path: ['modules'], query, schema: CachedModulePage })
     await printPaginatedList(pages, {
       json,
       all,
@@ -132,7 +132,7 @@ async function list(command: Command, text: string | undefined, options: Options
       empty: 'no such module is cached',
     })
   } else {
-    const pages = listPagesIncludingInHouse(client, { path: ['packages'], query, schema: CachedPackagePage })
+    const pages = pageCachedAndInHouseItems(client, { path: ['packages'], query, schema: CachedPackagePage })
     await printPaginatedList(pages, {
       json,
       all,
@@ -144,7 +144,7 @@ async function list(command: Command, text: string | undefined, options: Options
   }
 }
 
-async function mentionOtherKinds(client: AdminClient, options: FleetOption): Promise<void> {
+async function mentionOtherKinds(client: AdminClient, options: FleetCliOption): Promise<void> {
   const query = { scope: getFleetScopeParam(options) }
   // The list is complete without this hint.
   const statistics = await client.request({ path: ['stats'], query, schema: MirrorStatistics }).catch(() => undefined)

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
 import { type OriginState, OriginStateList } from '../../admin-api/inventory.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { printPaginatedList } from '../paginated-list.ts'
 
 const EXAMPLES = ['terramirror origins', 'terramirror origins --json']
@@ -21,7 +21,7 @@ const columns: readonly TextTableColumn<OriginState>[] = [
 export function defineOriginsCommand(command: Command): void {
   addAdminOptions(command, EXAMPLES).action(async (options: AdminCommandOptions) => {
     const { json } = options
-    const client = await openAdminClient(command, options)
+    const client = await createAdminClient(command, options)
     const pages = client.pages({ path: ['origins'], schema: OriginStateList })
     await printPaginatedList(pages, { json, all: true, columns, empty: 'no origin is configured' })
   })

@@ -4,11 +4,11 @@ import { z } from 'zod'
 import { PinSet, PinSetPage } from '../../admin-api/changes.ts'
 import { pluralize } from '../../base/plural.ts'
 import { usageError } from '../../command-line/command-error.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
-import { collectRepeatedOption, readTextFile } from '../../command-line/text-files.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
+import { collectRepeatedOption, readTextFileOrStdin } from '../../command-line/text-files.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { printPaginatedList } from '../paginated-list.ts'
 import { parseRepositoryWithoutRef } from '../repository.ts'
@@ -61,13 +61,13 @@ async function setPins(
 ): Promise<void> {
   const { lockFile, job: jobs, json } = options
   if (items.length + lockFile.length + jobs.length === 0) throw usageError('name the items to pin')
-  const lockFiles = await Promise.all(lockFile.map(readTextFile))
+  const lockFiles = await Promise.all(lockFile.map(readTextFileOrStdin))
   const body = {
     items: items.map((item) => parseRepositoryWithoutRef([item]) ?? formatItemArgument(parseItemArgument([item]))),
     lockFiles,
     jobs,
   }
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const set = await client.request({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
   await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
   warnIfPinSetIncomplete(set)
@@ -78,7 +78,7 @@ function defineShow(command: Command): void {
   addAdminOptions(command.description('show what is in a set').argument('<name>', 'the name of the set'), [
     'terramirror pin show prod',
   ]).action(async (name: string, options: AdminCommandOptions) => {
-    const client = await openAdminClient(command, options)
+    const client = await createAdminClient(command, options)
     const set = await client.request({ path: ['pins', name], schema: PinSet })
     const details = formatLabeledValues([
       ['name', set.name],
@@ -95,7 +95,7 @@ function defineShow(command: Command): void {
 function defineList(command: Command): void {
   addAdminOptions(command.description('list the sets'), ['terramirror pin list']).action(
     async (options: AdminCommandOptions) => {
-      const client = await openAdminClient(command, options)
+      const client = await createAdminClient(command, options)
       const pages = client.pages({ path: ['pins'], query: { limit: 500 }, schema: PinSetPage })
       const { json } = options
       await printPaginatedList(pages, { json, all: true, columns, empty: 'nothing is pinned' })
@@ -108,7 +108,7 @@ function defineDelete(command: Command): void {
     command.description('delete a set; its items may then be evicted').argument('<name>', 'the name of the set'),
     ['terramirror pin delete prod'],
   ).action(async (name: string, options: AdminCommandOptions) => {
-    const client = await openAdminClient(command, options)
+    const client = await createAdminClient(command, options)
     await client.request({ method: 'DELETE', path: ['pins', name], schema: z.unknown() })
     if (options.json) return printJson({ deleted: name })
     printNotice(`${name} is deleted; its items may be evicted now`)

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
 import { type PolicyHiddenItem, PolicyHiddenItemPage } from '../../admin-api/policy.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { printPaginatedList } from '../paginated-list.ts'
 
 const EXAMPLES = [
@@ -25,7 +25,7 @@ export function definePolicyCommand(command: Command): void {
   addAdminOptions(command, EXAMPLES).action(
     async (policy: string | undefined, options: AdminCommandOptions & { days: string }) => {
       const { json, days } = options
-      const client = await openAdminClient(command, options)
+      const client = await createAdminClient(command, options)
       const pages = client.pages({
         path: ['policy'],
         query: { policy, days, limit: 500 },

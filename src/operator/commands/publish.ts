@@ -8,10 +8,10 @@ import { print, printJson } from '../../command-line/terminal/output.ts'
 import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
-import { assertItemVersion, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
+import { parseFullItemAddress, parseItemVersionOrThrow } from '../../terraform/protocol/item-address.ts'
 import type { AdminClient, AdminQueryParams } from '../api/client.ts'
 import { MirrorTooOldError } from '../api/errors.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { prepareModuleUpload } from '../publish/module-release.ts'
 import type { PublishFilePatterns } from '../publish/module-selection.ts'
 import { prepareProviderUpload } from '../publish/provider-release.ts'
@@ -87,7 +87,7 @@ async function publish(command: Command, args: readonly string[], options: Optio
       : 'the zips, checksums and signature, and that the version is new'
     return await print(`Dry run: nothing was published. When you publish, the mirror also checks ${unchecked}.\n`)
   }
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const send = (force?: string) => upload(client, release, { query: { address, version, force }, isModule, ...options })
   // An older mirror has neither the parameter nor the checks, and silently drops a file such as `main.tfstate.tf`.
   const dropped = [...release.files.keys()].find((path) => path.includes('.tfstate.'))
@@ -139,7 +139,7 @@ function parseArguments(args: readonly string[]) {
     throw usageError('name the files, then HOST/NAMESPACE/TYPE for a provider, or HOST/NAMESPACE/NAME/SYSTEM VERSION')
   }
   const { kind } = parseOrThrowUsageError(() => parseFullItemAddress(address))
-  if (version !== undefined) parseOrThrowUsageError(() => assertItemVersion(kind, version))
+  if (version !== undefined) parseOrThrowUsageError(() => parseItemVersionOrThrow(kind, version))
   else if (kind === 'module') throw usageError(`a module needs a version: ${address} 1.2.0`)
   return { files, address, version, isModule: kind === 'module' }
 }

@@ -1,24 +1,24 @@
 import prettyBytes from 'pretty-bytes'
-import { type CleanupRequest, CleanupResult } from '../../admin-api/changes.ts'
+import { type PurgeUnpinnedRequest, PurgeUnpinnedResult } from '../../admin-api/changes.ts'
 import { pluralize } from '../../base/plural.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { TextTable, type TextTableColumn } from '../../command-line/terminal/table.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import type { AdminClient } from '../api/client.ts'
 
 const TIMEOUT_MS = 600_000
 /** Keeps each request short, also where every item takes several requests to a bucket. */
 const ITEMS_PER_REQUEST = 200
 
-const columns: readonly TextTableColumn<NonNullable<CleanupResult['items']>[number]>[] = [
+const columns: readonly TextTableColumn<NonNullable<PurgeUnpinnedResult['items']>[number]>[] = [
   { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
   { title: 'IMPORTED OR USED', cell: ({ unusedSince }) => formatTimeAgo(unusedSince) },
   { title: 'ITEM', cell: ({ item }) => item },
 ]
 
-type Filters = Pick<CleanupRequest, 'prefix' | 'unusedFor'>
+type Filters = Pick<PurgeUnpinnedRequest, 'prefix' | 'unusedFor'>
 
 /**
  * Lists the unpinned items, asks for confirmation, and removes only the listed items.
@@ -55,10 +55,10 @@ export async function purgeUnpinned(
   await (json ? printJson(result) : print(`${summary}; ${formatKept(result)}\n`))
 }
 
-function formatKept({ pinned }: CleanupResult): string {
+function formatKept({ pinned }: PurgeUnpinnedResult): string {
   return `${pluralize(pinned.length, 'pinned item')} kept`
 }
 
-function send(client: AdminClient, body: CleanupRequest): Promise<CleanupResult> {
-  return client.request({ method: 'POST', path: ['purge'], body, schema: CleanupResult, timeoutMs: TIMEOUT_MS })
+function send(client: AdminClient, body: PurgeUnpinnedRequest): Promise<PurgeUnpinnedResult> {
+  return client.request({ method: 'POST', path: ['purge'], body, schema: PurgeUnpinnedResult, timeoutMs: TIMEOUT_MS })
 }

@@ -1,13 +1,18 @@
 import { type Command, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { PurgeResult } from '../../admin-api/changes.ts'
-import { API_COLLECTION_BY_KIND } from '../../admin-api/inventory.ts'
+import { API_PATH_SEGMENT_BY_KIND } from '../../admin-api/inventory.ts'
 import { pluralize } from '../../base/plural.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { fetchCachedItems, type MatchingCachedItems, nothingCachedError, requireSingleOrigin } from '../cached-items.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
+import {
+  getSoleOriginOfItems,
+  listMatchingCachedItems,
+  type MatchingCachedItems,
+  nothingCachedError,
+} from '../cached-items.ts'
 import { formatItemArgument, type ItemArgument, parseItemArgument } from '../item-argument.ts'
 import { findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
 import { isUncachedInHouseItemError } from '../uncached-items.ts'
@@ -75,15 +80,15 @@ async function purge(command: Command, args: readonly string[], options: Options
     const prefix = unpinned
       ? args.join(' ')
       : (parseRepositoryWithoutRef(args) ?? formatItemArgument(parseItemArgument(args)))
-    return await purgeUnpinned(await openAdminClient(command, options), { prefix, unusedFor }, options)
+    return await purgeUnpinned(await createAdminClient(command, options), { prefix, unusedFor }, options)
   }
   const repository = parseRepositoryWithoutRef(args)
   if (repository !== undefined) return await purgeRepository(command, repository, options)
   const { forget, yes, json } = options
   const item = parseItemArgument(args)
   if (!yes) assertCanPrompt()
-  const client = await openAdminClient(command, options)
-  const path = await choosePath(item, options, () => fetchCachedItems(client, item))
+  const client = await createAdminClient(command, options)
+  const path = await choosePath(item, options, () => listMatchingCachedItems(client, item))
   const query = { forget: String(forget) }
   const result = await client
     .request({ method: 'DELETE', path, query, schema: PurgeResult, timeoutMs: TIMEOUT_MS })
@@ -106,7 +111,7 @@ async function purge(command: Command, args: readonly string[], options: Options
 async function purgeRepository(command: Command, address: string, options: Options): Promise<void> {
   const { forget, yes, json } = options
   if (!yes) assertCanPrompt()
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   if (!yes) {
     const size = prettyBytes((await findCachedRepository(client, address))?.size ?? 0)
     const also = forget ? ', and forget the commits of its release tags' : ''
@@ -134,7 +139,7 @@ async function choosePath(
       `in a fleet, name the origin too, as in ${formatItemArgument({ ...item, origin: 'registry.terraform.io' })}`,
     )
   }
-  const origin = item.origin ?? requireSingleOrigin(item, cached)
+  const origin = item.origin ?? getSoleOriginOfItems(item, cached)
   const { items } = cached
   // Checksums and signatures may remain even if no archive is cached.
   if (items.length === 0 && !forget && !isFleet) throw nothingCachedError(item)
@@ -149,7 +154,7 @@ async function choosePath(
 }
 
 function toApiPath({ kind, path, version, platform }: ItemArgument, origin: string): readonly string[] {
-  return [API_COLLECTION_BY_KIND[kind], origin, ...path, version, platform].filter((segment) => segment !== undefined)
+  return [API_PATH_SEGMENT_BY_KIND[kind], origin, ...path, version, platform].filter((segment) => segment !== undefined)
 }
 
 function formatResult({ removed, pinned, bytes }: PurgeResult): string {

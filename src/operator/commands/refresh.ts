@@ -2,8 +2,8 @@ import type { Command } from 'commander'
 import { RefreshResult } from '../../admin-api/changes.ts'
 import { usageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
-import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { parseRepositoryArgument } from '../repository.ts'
 import { warmAndRetryIfUncached } from '../uncached-items.ts'
@@ -44,7 +44,7 @@ async function refresh(command: Command, args: readonly string[], options: Optio
   const { version, address } = parseRepositoryArgument(args) ?? parseAddressAndVersion(args)
   if (accept && version === undefined) throw usageError('--accept is for one version; name it')
   const body = { address, ...(version === undefined ? {} : { version }), accept }
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const send = () =>
     client.request({
       method: 'POST',
@@ -52,7 +52,7 @@ async function refresh(command: Command, args: readonly string[], options: Optio
       body,
       schema: RefreshResult,
       // For a moved tag, the error message has both commits.
-      ...(isRepositoryName(address) && !json ? {} : { alsoStatus: 409 }),
+      ...(hasGitSourcePrefix(address) && !json ? {} : { alsoStatus: 409 }),
       timeoutMs: TIMEOUT_MS,
     })
   const result = await warmAndRetryIfUncached(client, args, send)
@@ -73,7 +73,7 @@ function parseAddressAndVersion(args: readonly string[]): { address: string; ver
 function formatResult({ address, version, outcome, added, changes }: RefreshResult): string {
   const name = version === null ? address : `${address} ${version}`
   const parts = version === null ? 'versions' : 'platforms'
-  const more = isRepositoryName(address) ? 'release tags' : parts
+  const more = hasGitSourcePrefix(address) ? 'release tags' : parts
   const [before, after] = outcome === 'replaced' ? ['was:', 'is:'] : ['cached:', 'offered:']
   const lines = [
     {

@@ -1,16 +1,16 @@
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import type { CachedModule, CachedPackage, CachedRepository, UncachedItem } from '../../admin-api/inventory.ts'
+import type { CachedModule, CachedPackage, CachedRepository, UncachedInHouseItem } from '../../admin-api/inventory.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { formatLabeledValues, type LabeledValue } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { describeVerificationMethod } from '../authentication-text.ts'
-import { fetchCachedItems, nothingCachedError, toItemJsonRow } from '../cached-items.ts'
+import { listMatchingCachedItems, nothingCachedError, toItemJsonRow } from '../cached-items.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
-import { createFleetOption, type FleetOption, getFleetScopeParam } from './fleet-option.ts'
+import { createFleetCliOption, type FleetCliOption, getFleetScopeParam } from './fleet-option.ts'
 
 const EXAMPLES = [
   'terramirror show hashicorp/aws 5.100.0 linux_amd64',
@@ -25,21 +25,21 @@ export function defineShowCommand(command: Command): void {
   addAdminOptions(
     command
       .argument('<item...>', 'ADDRESS [VERSION [PLATFORM]], as one argument or several')
-      .addOption(createFleetOption()),
+      .addOption(createFleetCliOption()),
     EXAMPLES,
-  ).action((args: string[], options: AdminCommandOptions & FleetOption) => show(command, args, options))
+  ).action((args: string[], options: AdminCommandOptions & FleetCliOption) => show(command, args, options))
 }
 
 async function show(
   command: Command,
   args: readonly string[],
-  options: AdminCommandOptions & FleetOption,
+  options: AdminCommandOptions & FleetCliOption,
 ): Promise<void> {
   const repository = parseRepositoryWithoutRef(args)
   if (repository !== undefined) return await showRepository(command, repository, options)
   const item = parseItemArgument(args)
-  const client = await openAdminClient(command, options)
-  const { items, replica } = await fetchCachedItems(client, item, {
+  const client = await createAdminClient(command, options)
+  const { items, replica } = await listMatchingCachedItems(client, item, {
     scope: getFleetScopeParam(options),
     published: true,
     details: options.json,
@@ -58,9 +58,13 @@ async function show(
 async function showRepository(
   command: Command,
   name: string,
-  options: AdminCommandOptions & FleetOption,
+  options: AdminCommandOptions & FleetCliOption,
 ): Promise<void> {
-  const cached = await findCachedRepository(await openAdminClient(command, options), name, getFleetScopeParam(options))
+  const cached = await findCachedRepository(
+    await createAdminClient(command, options),
+    name,
+    getFleetScopeParam(options),
+  )
   if (cached === undefined) throw new CommandError(`nothing is cached for ${name}; terramirror explain has the details`)
   await (options.json ? printJson({ items: [cached], next: null }) : print(formatRepository(cached)))
 }
@@ -108,7 +112,7 @@ function formatModule(cached: CachedModule): string {
   ])
 }
 
-function formatUncached({ item, size, publishedAt, pins }: UncachedItem): string {
+function formatUncached({ item, size, publishedAt, pins }: UncachedInHouseItem): string {
   return formatLabeledValues([
     ['item', item],
     ['size', `${prettyBytes(size)} (${size} bytes)`],

@@ -1,20 +1,20 @@
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { type FleetStatistics, MirrorStatistics } from '../../admin-api/inventory.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { TextTable } from '../../command-line/terminal/table.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { createFleetOption, type FleetOption, getFleetScopeParam } from './fleet-option.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
+import { createFleetCliOption, type FleetCliOption, getFleetScopeParam } from './fleet-option.ts'
 
 const EXAMPLES = ['terramirror stats', 'terramirror stats --json | jq .hitRatio']
 
 /** `terramirror stats`: what the mirror has saved, how full it is, what is used most. */
 export function defineStatsCommand(command: Command): void {
-  addAdminOptions(command.addOption(createFleetOption()), EXAMPLES).action(
-    async (options: AdminCommandOptions & FleetOption) => {
-      const client = await openAdminClient(command, options)
+  addAdminOptions(command.addOption(createFleetCliOption()), EXAMPLES).action(
+    async (options: AdminCommandOptions & FleetCliOption) => {
+      const client = await createAdminClient(command, options)
       const statistics = await client.request({
         path: ['stats'],
         query: { scope: getFleetScopeParam(options) },

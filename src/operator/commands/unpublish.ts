@@ -1,14 +1,14 @@
 import type { Command } from 'commander'
 import { UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
-import { describeUsageCoverage } from '../../admin-api/usage-caveats.ts'
+import { listFetchHistoryCaveats } from '../../admin-api/usage-caveats.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
 import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { AdminApiError } from '../api/errors.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 
 /** In a fleet, the whole bucket is listed. */
@@ -49,7 +49,7 @@ async function unpublish(command: Command, args: readonly string[], options: Opt
   const { dryRun, forget, yes, json } = options
   const query = parseArguments(args)
   if (!yes && !dryRun) assertCanPrompt()
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const request = { path: ['unpublish'], timeoutMs: TIMEOUT_MS }
   const preview = await client.request({ ...request, query, schema: UnpublishPreview })
   if (dryRun) return await (json ? printJson(preview) : print(formatPreview(preview)))
@@ -100,7 +100,7 @@ function formatPreview(preview: UnpublishPreview): string {
     ['copies', copies],
     ['pinned by', pins.length === 0 ? undefined : `${pins.join(', ')}; pins do not protect it`],
     ['fetched by', callers.length === 0 ? nobody : callers],
-    ['history', coverage && describeUsageCoverage({ ...coverage, similar: [] }, formatTimeAgo)],
+    ['history', coverage && listFetchHistoryCaveats({ ...coverage, similar: [] }, formatTimeAgo)],
   ])
 }
 

@@ -1,11 +1,11 @@
 import type { Command } from 'commander'
-import { type FetchHistoryEntry, UsagePage } from '../../admin-api/usage.ts'
-import { describeUsageCoverage } from '../../admin-api/usage-caveats.ts'
+import { type FetchHistoryEntry, FetchHistoryResponse } from '../../admin-api/usage.ts'
+import { listFetchHistoryCaveats } from '../../admin-api/usage-caveats.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { formatTimeAgo } from '../../command-line/terminal/age.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { printPaginatedList } from '../paginated-list.ts'
 
 const EXAMPLES = [
@@ -34,11 +34,11 @@ export function defineUsageCommand(command: Command): void {
       options: AdminCommandOptions & { caller?: string },
     ) => {
       const { json, caller } = options
-      const client = await openAdminClient(command, options)
+      const client = await createAdminClient(command, options)
       const request = (limit: number) => ({
         path: ['usage'],
         query: { address, version, caller, limit },
-        schema: UsagePage,
+        schema: FetchHistoryResponse,
       })
       const { recording, coverage } = await client.request(request(1))
       if (!recording)
@@ -46,7 +46,7 @@ export function defineUsageCommand(command: Command): void {
       const empty = 'no recorded fetch matches'
       await printPaginatedList(client.pages(request(500)), { json, all: true, columns, empty, extra: { coverage } })
       if (coverage !== undefined && !json)
-        for (const line of describeUsageCoverage(coverage, formatTime)) printNotice(line)
+        for (const line of listFetchHistoryCaveats(coverage, formatTime)) printNotice(line)
     },
   )
 }

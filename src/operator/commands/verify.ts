@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { Job } from '../../admin-api/jobs.ts'
 import { parseByteSize } from '../../config/units.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { resolveItemNamePrefix } from '../cached-items.ts'
 import { printDetachedJob, printJobResult } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
@@ -37,7 +37,7 @@ export function defineVerifyCommand(command: Command): void {
 
 async function verify(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { repair, rate, detach, quiet } = options
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   const prefix = await resolveItemNamePrefix(client, args)
   const body = { prefix, repair, ...(rate === undefined ? {} : { rate }) }
   const job = await warmAndRetryIfUncached(client, args, () =>

@@ -4,7 +4,7 @@ import { WantedList } from '../../admin-api/wanted.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 
 const EXAMPLES = [
   'terramirror wanted > wanted.txt            at the sealed mirror',
@@ -22,7 +22,7 @@ export function defineWantedCommand(command: Command): void {
     async (options: AdminCommandOptions & { clear: boolean; dismiss: string[] }) => {
       const dismissed = options.dismiss.map((line) => line.trim())
       if (options.clear && dismissed.length > 0) throw usageError('use either --clear or --dismiss')
-      const client = await openAdminClient(command, options)
+      const client = await createAdminClient(command, options)
       const list = await client.request({ path: ['wanted'], schema: WantedList })
       const unknown = dismissed.find((line) => !list.items.some((item) => item.line === line))
       if (unknown !== undefined) {

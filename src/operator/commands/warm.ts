@@ -9,7 +9,7 @@ import { print, printJson, printNotice } from '../../command-line/terminal/outpu
 import { TextTable, type TextTableColumn } from '../../command-line/terminal/table.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import type { AdminClient } from '../api/client.ts'
-import { type AdminCommandOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatWarmCoverage } from '../job/coverage-text.ts'
 import { formatJobItemResult } from '../job/progress-text.ts'
 import { printDetachedJob, printJobResult } from '../job/result.ts'
@@ -119,7 +119,7 @@ async function warm(command: Command, args: readonly string[], options: Options)
   if (options.strict && detach)
     throw usageError('--strict waits for the job to finish, so it cannot be combined with --detach')
   const request = await buildWarmRequest({ ...options, args })
-  const client = await openAdminClient(command, options)
+  const client = await createAdminClient(command, options)
   if (dryRun) {
     process.exitCode = await printPlan(client, request, options)
     return

@@ -5,8 +5,8 @@ import { printNotice } from '../../command-line/terminal/output.ts'
 import type { AdminClient } from '../api/client.ts'
 import type { JobProgressDisplay } from './job-display.ts'
 import { streamJobEvents } from './job-events.ts'
+import { PlainTextJobProgress } from './plain-text-progress.ts'
 import { JobProgressBars } from './progress-bars.ts'
-import { JobProgressLines } from './progress-lines.ts'
 
 export interface WatchJobOptions {
   /** Do not show progress. */
@@ -92,5 +92,5 @@ function openDisplay({ quiet }: WatchJobOptions): JobProgressDisplay {
     }
   return process.stderr.isTTY && process.env.TERM !== 'dumb'
     ? new JobProgressBars(process.stderr)
-    : new JobProgressLines()
+    : new PlainTextJobProgress()
 }

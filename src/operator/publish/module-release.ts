@@ -2,24 +2,29 @@ import { Readable } from 'node:stream'
 import { isMirrorError } from '../../base/errors.ts'
 import { readFirstChunk } from '../../base/files/first-chunk.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
-import { checkModulePackage, isModuleFile } from '../../terraform/hcl/module-check.ts'
+import { checkModulePackage, isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
 import { getParentPath, joinSourcePath } from '../../terraform/hcl/source-tree.ts'
-import { flattenModuleTree } from '../../terraform/module-archive/tree-layout.ts'
+import { resolveModuleTreeLinks } from '../../terraform/module-archive/tree-links.ts'
 import { MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../../terraform/protocol/git-lfs.ts'
 import { findCommonDirectoryPrefix } from '../../terraform/protocol/release-files.ts'
+import { findFilesReferencedByModule } from './file-references.ts'
 import {
   createIncludeExcludeMatcher,
-  FILE_EXCLUSION_REASONS,
   formatPathListMessage,
   listPathPrefixes,
   type ModuleFileSelection,
   type ModulePublishOptions,
+  PUBLISH_EXCLUSION_REASONS,
   type PublishFilePatterns,
   selectFilesToPublish,
 } from './module-selection.ts'
-import { LOCAL_UNPACK_LIMITS, type LocalModuleEntry, openModuleDirectoryOrArchive } from './module-source.ts'
-import { findFilesReferencedByModule } from './module-use.ts'
-import { type ExcludedPath, type FileToPublish, type ReleaseToPublish, wrapFileReadError } from './release.ts'
+import { LOCAL_UNPACK_LIMITS, type LocalModuleFileEntry, openModuleDirectoryOrArchive } from './module-source.ts'
+import {
+  type FileToPublish,
+  type PathExcludedFromPublish,
+  type ReleaseToPublish,
+  wrapFileReadError,
+} from './release.ts'
 
 /** Every version of the mirror strips a directory that encloses all files. This file, next to it, prevents that. */
 const TOP_MARKER = '.terramirror-keep'
@@ -65,7 +70,7 @@ async function readRelease(
   const absent = [
     ...selection.absent.filter((path) => selection.reasonToLeaveOut(path) === undefined),
     // The target of such a link may be a directory.
-    ...dangling.map(({ path }) => (isModuleFile(path) ? path : `${path}/`)),
+    ...dangling.map(({ path }) => (isTfOrTofuFile(path) ? path : `${path}/`)),
   ]
   const findings = await checkFiles(files, { selection, reasons, absent })
   const leftOut = summarize(reasons)
@@ -118,16 +123,16 @@ async function checkFiles(
   for (const path of leftOut) {
     const gitReason = selection.gitReasonToLeaveOut(path)
     // Excluding a file that git would leave out anyway confirms that the module works without it.
-    const isConfirmed = reasons.get(path) === FILE_EXCLUSION_REASONS.excluded && gitReason !== undefined
+    const isConfirmed = reasons.get(path) === PUBLISH_EXCLUSION_REASONS.excluded && gitReason !== undefined
     if (reasons.get(path) === gitReason) faults.set(path, UNVERSIONED)
     else if (uses.get(path)?.isNeeded && !isConfirmed) faults.set(path, 'is left out. Add it with --include.')
-    else if (uses.has(path) && reasons.get(path) === FILE_EXCLUSION_REASONS.terraformignore) mentioned.push(path)
+    else if (uses.has(path) && reasons.get(path) === PUBLISH_EXCLUSION_REASONS.terraformignore) mentioned.push(path)
   }
-  const hasRoot = [...files.keys()].some((path) => isModuleFile(path) && !path.includes('/'))
+  const hasRoot = [...files.keys()].some((path) => isTfOrTofuFile(path) && !path.includes('/'))
   const findReferrer = (path: string): string | undefined => {
     const isConfiguration = path.endsWith('/')
       ? module.isCallable(path.slice(0, -1), !hasRoot && damaged.has(path))
-      : isModuleFile(path) && module.isCallable(getParentPath(path), damaged.has(path))
+      : isTfOrTofuFile(path) && module.isCallable(getParentPath(path), damaged.has(path))
     return isConfiguration ? 'Terraform' : uses.get(path)?.location
   }
   const errors = [...module.errors]
@@ -147,15 +152,19 @@ async function checkFiles(
 }
 
 /** Reports files that are left out without an explicit decision. Never suggests publishing a secret. */
-function reportUndecidedFiles(leftOut: readonly ExcludedPath[], used: ReadonlySet<string>, strict: boolean): string[] {
+function reportUndecidedFiles(
+  leftOut: readonly PathExcludedFromPublish[],
+  used: ReadonlySet<string>,
+  strict: boolean,
+): string[] {
   const having = (...some: string[]) => leftOut.filter(({ reason }) => some.includes(reason)).map(({ path }) => path)
-  const unversioned = having(FILE_EXCLUSION_REASONS.ignored, FILE_EXCLUSION_REASONS.untracked)
+  const unversioned = having(PUBLISH_EXCLUSION_REASONS.ignored, PUBLISH_EXCLUSION_REASONS.untracked)
   if (!strict)
     return formatPathListMessage(
       'These files are not in git, so they are left out (see --include and --exclude)',
       unversioned,
     )
-  const all = [...unversioned.filter((path) => !used.has(path)), ...having(FILE_EXCLUSION_REASONS.secret)]
+  const all = [...unversioned.filter((path) => !used.has(path)), ...having(PUBLISH_EXCLUSION_REASONS.secret)]
   const quote = (path: string) => `'/${path.replaceAll(/[\\*?[\]]| $/g, '\\$&').replaceAll("'", "'\\''")}'`
   const offer = (text: string, option: string, paths: readonly string[]) =>
     paths.length === 0 ? [] : [`${text}, add:\n  ${paths.map((path) => `${option} ${quote(path)}`).join(' ')}`]
@@ -175,10 +184,12 @@ function reportUndecidedFiles(leftOut: readonly ExcludedPath[], used: ReadonlySe
 }
 
 /** Replaces links with their targets, as the mirror would. */
-function layOut(entries: readonly LocalModuleEntry[]): { files: Map<string, FileToPublish>; errors: string[] } {
+function layOut(entries: readonly LocalModuleFileEntry[]): { files: Map<string, FileToPublish>; errors: string[] } {
   const usable = entries.filter((entry) => entry.kind !== 'other')
   const layout =
-    usable.length > 0 ? flattenModuleTree(usable, { limits: LOCAL_UNPACK_LIMITS, stripTopDirectory: false }) : undefined
+    usable.length > 0
+      ? resolveModuleTreeLinks(usable, { limits: LOCAL_UNPACK_LIMITS, stripTopDirectory: false })
+      : undefined
   const files = new Map<string, FileToPublish>()
   if (findCommonDirectoryPrefix([...(layout?.files.keys() ?? [])]) !== '') {
     files.set(TOP_MARKER, { size: 0, executable: false, read: () => Readable.from([]) })
@@ -211,17 +222,17 @@ async function findLfsPointersAndCrlf(files: ReadonlyMap<string, FileToPublish>)
 }
 
 /** Names a directory instead of its files if all are left out for one reason. */
-function summarize(reasons: ReadonlyMap<string, string | undefined>): ExcludedPath[] {
+function summarize(reasons: ReadonlyMap<string, string | undefined>): PathExcludedFromPublish[] {
   const shared = new Map<string, string | undefined>()
   for (const [path, reason] of reasons) {
     for (const each of listPathPrefixes(path))
       shared.set(each, shared.has(each) && shared.get(each) !== reason ? undefined : reason)
   }
-  const leftOut = new Map<string, ExcludedPath>()
+  const leftOut = new Map<string, PathExcludedFromPublish>()
   for (const [file, reason] of reasons) {
     if (reason === undefined) continue
     const path = listPathPrefixes(file).find((each) => shared.get(each) === reason) ?? file
-    leftOut.set(path, { path, reason, isRoutine: reason === FILE_EXCLUSION_REASONS.working })
+    leftOut.set(path, { path, reason, isRoutine: reason === PUBLISH_EXCLUSION_REASONS.working })
   }
   return [...leftOut.values()]
 }

@@ -4,7 +4,7 @@ import { Readable } from 'node:stream'
 import { buffer, text } from 'node:stream/consumers'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
 import { decodeTextFile } from '../../command-line/text-files.ts'
-import { isModuleFile } from '../../terraform/hcl/module-check.ts'
+import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
 import { isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import {
   findGitTagsForVersion,
@@ -15,7 +15,7 @@ import {
   readUntrustedCheckoutStatus,
 } from './git-checkout.ts'
 import { createGitignoreMatcher, createTerraformignoreMatcher, type FilePathMatcher } from './ignore-rules.ts'
-import type { LocalModuleEntry, LocalModuleSource } from './module-source.ts'
+import type { LocalModuleFileEntry, ModuleDirectoryOrArchive } from './module-source.ts'
 import { wrapFileReadError } from './release.ts'
 
 /** `--include` and `--exclude`, in the syntax of `.gitignore`. */
@@ -32,7 +32,7 @@ export interface ModulePublishOptions extends PublishFilePatterns {
 }
 
 /** Why a file is left out, as the user reads it. */
-export const FILE_EXCLUSION_REASONS = {
+export const PUBLISH_EXCLUSION_REASONS = {
   working: 'state or working file',
   excluded: '--exclude',
   terraformignore: '.terraformignore',
@@ -48,7 +48,7 @@ export interface ModuleFileSelection {
   /** Like `reasonToLeaveOut`, but considers only git. */
   gitReasonToLeaveOut(path: string): string | undefined
   /** The entries of the source, with the links, executable files and line endings that git has. */
-  readonly entries: readonly LocalModuleEntry[]
+  readonly entries: readonly LocalModuleFileEntry[]
   /** The tracked paths that are not checked out. */
   readonly absent: readonly string[]
   readonly errors: readonly string[]
@@ -87,7 +87,7 @@ const MAX_NAMED = 10
  * @throws CommandError
  */
 export async function selectFilesToPublish(
-  source: LocalModuleSource,
+  source: ModuleDirectoryOrArchive,
   options: ModulePublishOptions,
 ): Promise<ModuleFileSelection> {
   const { include, exclude } = options
@@ -101,11 +101,11 @@ export async function selectFilesToPublish(
     include.map((each) => posix.basename(each)).filter((name) => /\w/.test(name)),
   )
   const reasonToLeaveOut = (path: string): string | undefined => {
-    if (path.split('/').some(isStateOrToolFile)) return FILE_EXCLUSION_REASONS.working
-    if (isExcluded(path)) return FILE_EXCLUSION_REASONS.excluded
-    const secret = SECRET.test(path) && !git.isTracked(path) ? FILE_EXCLUSION_REASONS.secret : undefined
+    if (path.split('/').some(isStateOrToolFile)) return PUBLISH_EXCLUSION_REASONS.working
+    if (isExcluded(path)) return PUBLISH_EXCLUSION_REASONS.excluded
+    const secret = SECRET.test(path) && !git.isTracked(path) ? PUBLISH_EXCLUSION_REASONS.secret : undefined
     if (isIncluded(path)) return isNamed(posix.basename(path)) ? undefined : secret
-    if (isInTerraformignore(path)) return FILE_EXCLUSION_REASONS.terraformignore
+    if (isInTerraformignore(path)) return PUBLISH_EXCLUSION_REASONS.terraformignore
     return secret ?? git.reasonToLeaveOut(path)
   }
   const paths = source.entries.map(({ path }) => path)
@@ -116,7 +116,7 @@ export async function selectFilesToPublish(
   const unnamed = (some?: readonly string[]) =>
     published(some).filter((path) => !(isIncluded(path) && isNamed(posix.basename(path))))
   const tag = git.checkout && source.directory ? await compareWithTag(source.directory, options) : undefined
-  const committedSinceTag = published(tag?.committed).filter(isModuleFile)
+  const committedSinceTag = published(tag?.committed).filter(isTfOrTofuFile)
   // Git no longer tracks a file that was deleted after the tag.
   const differing = (tag?.changed ?? []).filter((path) =>
     present.has(path.normalize()) ? unnamed([path]).length > 0 : !isExcluded(path) && !isInTerraformignore(path),
@@ -195,13 +195,13 @@ export function createIncludeExcludeMatcher(patterns: readonly string[]): FilePa
  */
 async function restoreGitAttributes(
   checkout: GitCheckoutStatus,
-  entries: readonly LocalModuleEntry[],
-): Promise<LocalModuleEntry[]> {
+  entries: readonly LocalModuleFileEntry[],
+): Promise<LocalModuleFileEntry[]> {
   const executables = new Set(checkout.executables)
   const links = new Set(checkout.links)
   const converted = new Set(checkout.converted)
   for (const path of checkout.changed) links.delete(path)
-  return await Array.fromAsync(entries, async (entry): Promise<LocalModuleEntry> => {
+  return await Array.fromAsync(entries, async (entry): Promise<LocalModuleFileEntry> => {
     const { path } = entry
     if (entry.kind !== 'file') return entry
     if (links.has(path)) return { kind: 'link', path, target: await text(entry.content()), from: 'folder' }
@@ -213,14 +213,14 @@ async function restoreGitAttributes(
   })
 }
 
-async function queryGit(source: LocalModuleSource): Promise<GitView> {
+async function queryGit(source: ModuleDirectoryOrArchive): Promise<GitView> {
   if (source.directory === undefined) return await viewOfArchive(source)
   const local = new LocalDirectory(source.directory)
   const byIgnoreFiles = async (...warnings: string[]): Promise<GitView> => {
     const isIgnored = await readGitignores(source, local)
     return {
       isTracked: () => false,
-      reasonToLeaveOut: (path) => (isIgnored(path) ? FILE_EXCLUSION_REASONS.ignored : undefined),
+      reasonToLeaveOut: (path) => (isIgnored(path) ? PUBLISH_EXCLUSION_REASONS.ignored : undefined),
       warnings,
     }
   }
@@ -259,14 +259,14 @@ function viewOfCheckout({ tracked, untracked, changed }: GitCheckoutStatus): Git
       isTracked(path)
         ? undefined
         : isUntracked(path)
-          ? FILE_EXCLUSION_REASONS.untracked
-          : FILE_EXCLUSION_REASONS.ignored,
+          ? PUBLISH_EXCLUSION_REASONS.untracked
+          : PUBLISH_EXCLUSION_REASONS.ignored,
     warnings: formatPathListMessage('These files were changed or deleted since the last commit', changed),
   }
 }
 
 /** Whoever packed an archive chose its files. An ignored file in it may be a build output, or tracked anyway. */
-async function viewOfArchive(source: LocalModuleSource): Promise<GitView> {
+async function viewOfArchive(source: ModuleDirectoryOrArchive): Promise<GitView> {
   const isIgnored = await readGitignores(source, undefined)
   const ignored = source.entries
     .map(({ path }) => path)
@@ -278,7 +278,10 @@ async function viewOfArchive(source: LocalModuleSource): Promise<GitView> {
 /**
  * The source's own rules, plus those of the enclosing repository unless they ignore the whole source as a build output.
  */
-async function readGitignores(source: LocalModuleSource, local: LocalDirectory | undefined): Promise<FilePathMatcher> {
+async function readGitignores(
+  source: ModuleDirectoryOrArchive,
+  local: LocalDirectory | undefined,
+): Promise<FilePathMatcher> {
   const own = await readTexts(source, (path) => posix.basename(path) === '.gitignore')
   const below = (prefix: string) =>
     own.map(([path, text]) => [prefix + path.replace(/\.gitignore$/, ''), text] as const)
@@ -296,7 +299,7 @@ async function readGitignores(source: LocalModuleSource, local: LocalDirectory |
 }
 
 async function readTexts(
-  { entries, directory }: LocalModuleSource,
+  { entries, directory }: ModuleDirectoryOrArchive,
   shouldRead: FilePathMatcher,
 ): Promise<[string, string][]> {
   const texts: [string, string][] = []

@@ -2,23 +2,23 @@ import { createReadStream } from 'node:fs'
 import { lstat, mkdtemp, open, readdir, readlink, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
-import { isModuleFile } from '../../terraform/hcl/module-check.ts'
-import type { FileOrLinkEntry } from '../../terraform/module-archive/tree-layout.ts'
+import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
+import type { FileOrLinkEntry } from '../../terraform/module-archive/tree-links.ts'
 import { unpackModuleArchive } from '../../terraform/module-archive/unpack.ts'
 import { findCommonDirectoryPrefix, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { type FileToPublish, wrapFileReadError } from './release.ts'
 
 /** A file, a link, or something that cannot be published, such as a socket or an unreadable directory. */
-export type LocalModuleEntry =
+export type LocalModuleFileEntry =
   | FileOrLinkEntry<FileToPublish['read']>
   | { readonly kind: 'other'; readonly path: string; readonly reason: string }
 
 /** Everything in the directory or archive that the user named. */
-export interface LocalModuleSource {
+export interface ModuleDirectoryOrArchive {
   /** Undefined for an archive. */
   readonly directory: string | undefined
   /** The path of a directory that was not read ends in a slash. */
-  readonly entries: readonly LocalModuleEntry[]
+  readonly entries: readonly LocalModuleFileEntry[]
   readonly warnings: readonly string[]
 }
 
@@ -32,18 +32,18 @@ export const LOCAL_UNPACK_LIMITS = { files: 1_000_000, unpackedBytes: 20e9, down
 export async function openModuleDirectoryOrArchive(
   path: string,
   resources: AsyncDisposableStack,
-): Promise<LocalModuleSource> {
+): Promise<ModuleDirectoryOrArchive> {
   if (!(await wrapFileReadError(path, stat(path))).isDirectory()) return await openArchive(path, resources)
   return { directory: path, entries: await wrapFileReadError(path, listDirectory(path, '')), warnings: [] }
 }
 
 /** Does not follow links. */
-async function listDirectory(root: string, directory: string): Promise<LocalModuleEntry[]> {
-  const entries: LocalModuleEntry[][] = []
+async function listDirectory(root: string, directory: string): Promise<LocalModuleFileEntry[]> {
+  const entries: LocalModuleFileEntry[][] = []
   for (const name of (await readdir(join(root, directory))).sort()) {
     const path = directory + name
     // An error matters only if the entry is to be published.
-    const unreadable = ({ code }: NodeJS.ErrnoException): LocalModuleEntry[] => [
+    const unreadable = ({ code }: NodeJS.ErrnoException): LocalModuleFileEntry[] => [
       { kind: 'other', path: code === 'EACCES' ? `${path}/` : path, reason: `cannot be read (${code})` },
     ]
     entries.push(await listEntry(root, path).catch(unreadable))
@@ -51,7 +51,7 @@ async function listDirectory(root: string, directory: string): Promise<LocalModu
   return entries.flat()
 }
 
-async function listEntry(root: string, path: string): Promise<LocalModuleEntry[]> {
+async function listEntry(root: string, path: string): Promise<LocalModuleFileEntry[]> {
   const file = join(root, path)
   const stats = await lstat(file)
   if (stats.isSymbolicLink()) return [{ kind: 'link', path, target: await readlink(file), from: 'folder' }]
@@ -64,7 +64,7 @@ async function listEntry(root: string, path: string): Promise<LocalModuleEntry[]
   return await listDirectory(root, `${path}/`)
 }
 
-async function openArchive(path: string, resources: AsyncDisposableStack): Promise<LocalModuleSource> {
+async function openArchive(path: string, resources: AsyncDisposableStack): Promise<ModuleDirectoryOrArchive> {
   const temporary = await mkdtemp(join(tmpdir(), 'terramirror-publish-'))
   const spoolPath = join(temporary, 'spool')
   try {
@@ -95,11 +95,11 @@ async function openArchive(path: string, resources: AsyncDisposableStack): Promi
 }
 
 /** Archives usually have one directory around the module. More are removed only if that uncovers a root module. */
-function withoutWrapper(unpacked: readonly FileOrLinkEntry<FileToPublish['read']>[]): LocalModuleSource {
+function withoutWrapper(unpacked: readonly FileOrLinkEntry<FileToPublish['read']>[]): ModuleDirectoryOrArchive {
   const normalize = (path: string): string => posix.normalize(`./${path}`)
   const paths = unpacked.map(({ path }) => normalize(path)).filter((path) => !path.split('/').some(isStateOrToolFile))
   const enclosing = findCommonDirectoryPrefix(paths)
-  const hasRoot = paths.some((path) => isModuleFile(path) && !path.includes('/', enclosing.length))
+  const hasRoot = paths.some((path) => isTfOrTofuFile(path) && !path.includes('/', enclosing.length))
   const wrapper = hasRoot ? enclosing : enclosing.slice(0, enclosing.indexOf('/') + 1)
   const unwrap = (path: string): string =>
     normalize(path).slice(normalize(path).startsWith(wrapper) ? wrapper.length : 0)

@@ -9,7 +9,12 @@ import {
   parseReleaseFileName,
 } from '../../terraform/protocol/release-files.ts'
 import { findReleasePlatformProblems } from '../../terraform/protocol/release-platforms.ts'
-import { type ExcludedPath, type FileToPublish, type ReleaseToPublish, wrapFileReadError } from './release.ts'
+import {
+  type FileToPublish,
+  type PathExcludedFromPublish,
+  type ReleaseToPublish,
+  wrapFileReadError,
+} from './release.ts'
 
 /** The manifest's name at the top of a repository. GoReleaser does not copy it to `dist/`. */
 const MANIFEST = 'terraform-registry-manifest.json'
@@ -55,7 +60,7 @@ export async function prepareProviderUpload(paths: readonly string[]): Promise<R
     files: await openFiles(sources),
     leftOut: [...found.directories, ...found.files]
       .filter((path) => ![...sources.values()].includes(path))
-      .map((path): ExcludedPath => ({ path, reason: 'not part of a release', isRoutine: true })),
+      .map((path): PathExcludedFromPublish => ({ path, reason: 'not part of a release', isRoutine: true })),
     errors,
     warnings: [],
   }

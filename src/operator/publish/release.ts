@@ -10,7 +10,7 @@ export interface FileToPublish {
 }
 
 /** Something that was found and is not uploaded. A path that ends in a slash stands for a whole directory. */
-export interface ExcludedPath {
+export interface PathExcludedFromPublish {
   readonly path: string
   readonly reason: string
   /** True if no one could expect it to be published. */
@@ -21,7 +21,7 @@ export interface ExcludedPath {
 export interface ReleaseToPublish extends ModuleCheckFindings {
   /** By path. */
   readonly files: ReadonlyMap<string, FileToPublish>
-  readonly leftOut: readonly ExcludedPath[]
+  readonly leftOut: readonly PathExcludedFromPublish[]
 }
 
 export function packReleaseAsTar({ files }: ReleaseToPublish): Readable {

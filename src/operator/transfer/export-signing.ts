@@ -6,10 +6,10 @@ import type { ExportSigner } from '../../admin-api/transfer.ts'
 import { getErrorMessage } from '../../base/errors.ts'
 import { CommandError, usageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
-import { readTextFile } from '../../command-line/text-files.ts'
+import { readTextFileOrStdin } from '../../command-line/text-files.ts'
 import { readKeyFile } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
-import { findSignatureFiles } from '../../terraform/verify/signature-files.ts'
+import { findExportSignatureFiles } from '../../terraform/verify/signature-files.ts'
 import { createStreamSigner } from '../../terraform/verify/stream-signature.ts'
 import { type OutputStreamWriter, openOutputFileOrStdout } from './output.ts'
 
@@ -69,8 +69,8 @@ export async function prepareExportSigning(
 }
 
 /** Warns about signature files next to a new export, other than `current`. They are the user's files, so they stay. */
-export async function warnOfStaleSignatures(tar: string, current: string | undefined): Promise<void> {
-  for (const file of await findSignatureFiles(tar)) {
+export async function warnOfLeftoverSignatureFiles(tar: string, current: string | undefined): Promise<void> {
+  for (const file of await findExportSignatureFiles(tar)) {
     if (current === undefined || resolve(file) !== resolve(current))
       printNotice(`warning: ${file} is left from an earlier export; replace or delete it`)
   }
@@ -121,7 +121,7 @@ async function unlock(secret: SecretKeyPacket, file: string, passphraseFile: str
   if (passphraseFile === undefined)
     throw usageError(`the key in ${file} has a passphrase; pass it with --passphrase-file`)
   // As in gpg, the first line is the passphrase.
-  const [passphrase = ''] = (await readTextFile(passphraseFile)).split(/\r?\n/)
+  const [passphrase = ''] = (await readTextFileOrStdin(passphraseFile)).split(/\r?\n/)
   await secret.decrypt(passphrase).catch((cause: unknown) => {
     throw new CommandError(`cannot unlock the key in ${file}: ${getErrorMessage(cause)}`, { cause })
   })

@@ -7,13 +7,13 @@ import { type DirectoryWalkOptions, walkDirectories } from '../../command-line/d
 import { LocalDirectory } from '../../command-line/local-directory.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { InitRequirements, startRequirementScan } from '../../terraform/hcl/requirement-scan.ts'
-import { ROOT_FILE_KINDS, scanRootRequirements } from '../../terraform/hcl/root-requirements.ts'
+import { ROOT_CONFIG_FILE_KINDS, scanRootRequirements } from '../../terraform/hcl/root-requirements.ts'
 import { getParentPath, joinSourcePath, SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { AutoLoadedTfvars } from '../../terraform/hcl/variable-files.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
-import { listVersionFiles } from '../../terraform/protocol/version-files.ts'
+import { listVersionPinFilePaths } from '../../terraform/protocol/version-files.ts'
+import { findVarFilesIgnoredByWarm } from './ignored-var-files.ts'
 import { RecordingFileReader } from './recording-file-reader.ts'
-import { reportUnusedVarFiles } from './unused-var-files.ts'
 
 /** The API takes 10,000 files and 32 MB. The rest of the request needs room too. */
 const MAX_FILES = 10_000
@@ -76,7 +76,7 @@ export async function scanDirectoryForWarm(
   for (const { path, kinds, variables } of roots) {
     if (namesVariableFiles && kinds.has('terragruntUnit')) continue
     const unset = variables.filter((name) => !Object.hasOwn(environment, `TF_VAR_${name}`))
-    notCovered.push(...reportUnusedVarFiles(local, path, unset))
+    notCovered.push(...findVarFilesIgnoredByWarm(local, path, unset))
   }
   const optional = listOptional(read, roots, recorded)
   const usesPaths = [...recorded.texts.keys()].some(
@@ -106,7 +106,7 @@ function findCandidates(local: LocalDirectory, options: DirectoryWalkOptions): C
     const hasPlainFile = files.some(
       ({ name, isLink }) => !isLink && /^(?:module|lock)$/.test(getTerraformFileKind(name) ?? ''),
     )
-    if (ROOT_FILE_KINDS.some((kind) => kinds.has(kind)))
+    if (ROOT_CONFIG_FILE_KINDS.some((kind) => kinds.has(kind)))
       candidates.push({ path, kinds, isPlain: hasPlainFile && !/(?:^|\/)\./.test(path) })
   }
   return candidates
@@ -160,7 +160,7 @@ function recordVersionFiles(
       visited.add(path)
       const list = (below: string) =>
         tryOrUndefined(() => local.list(joinSourcePath(path, below)).map(({ name }) => name))
-      const files = listVersionFiles(process.env, list)
+      const files = listVersionPinFilePaths(process.env, list)
         .map((name) => joinSourcePath(path, name))
         .filter((file) => local.find(file)?.kind === 'file')
       for (const file of files) if (recorded.texts.size < MAX_FILES) recorded.recordVersionFile(file)

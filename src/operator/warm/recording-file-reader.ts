@@ -8,7 +8,7 @@ import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { getParentPath, joinSourcePath, type SourceFileSystem } from '../../terraform/hcl/source-tree.ts'
 import { TerragruntVariableFile } from '../../terraform/hcl/terragrunt/variable-file.ts'
 import type { HclObjectValue } from '../../terraform/hcl/value.ts'
-import { redactVersionFile } from '../../terraform/protocol/version-files.ts'
+import { redactVersionPinFile } from '../../terraform/protocol/version-files.ts'
 
 /** The API's limits. */
 const MAX_FILE_BYTES = 1_000_000
@@ -138,7 +138,7 @@ export class RecordingFileReader {
   /** A file that the configuration itself reads stays whole. */
   recordVersionFile(path: string): void {
     const text = this.texts.get(path) ? undefined : this.#read(path, true)
-    if (text !== undefined) this.record(path, redactVersionFile(path, text))
+    if (text !== undefined) this.record(path, redactVersionPinFile(path, text))
   }
 
   /** Without a work tree, a Terragrunt project reaches up to a directory that has `.hcl` files itself. */

@@ -2,7 +2,7 @@ import { posix } from 'node:path'
 import { WarmRequest } from '../../admin-api/warm.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { usageError } from '../../command-line/command-error.ts'
-import { readTextFile } from '../../command-line/text-files.ts'
+import { readTextFileOrStdin } from '../../command-line/text-files.ts'
 import { getTerraformFileKind, isTofuFile } from '../../terraform/hcl/file-names.ts'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
@@ -51,12 +51,12 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
     directory === undefined
       ? {}
       : await scanDirectoryForWarm(directory, { recursive, exclude, environment: readEnvironment(env) })
-  const lists = await Promise.all(fromFile.map(async (file) => parseWarmList(await readTextFile(file), file)))
+  const lists = await Promise.all(fromFile.map(async (file) => parseWarmList(await readTextFileOrStdin(file), file)))
   const named = [parseWarmArguments(args.filter((word) => !isDirectory(word))), ...lists]
   const request = {
     providers: named.flatMap((each) => each.providers),
     modules: [...modules.map(parseWarmSource), ...named.flatMap((each) => each.modules)],
-    lockFiles: await Promise.all(lockFile.map(readTextFile)),
+    lockFiles: await Promise.all(lockFile.map(readTextFileOrStdin)),
     ...guardAgainstOlderMirrors(configuration, options),
     ...(clients.length > 1 ? { clients } : clients.length === 1 ? { client: clients[0] } : {}),
     platforms: readPlatforms(options.platform),

@@ -5,11 +5,11 @@ import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import { isMirrorError, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { getTokenHolderName } from '../../base/token-holder.ts'
-import type { IdentityConfig, LoginConfig } from '../../config/auth-schema.ts'
+import type { LoginConfig, OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { CLOCK_SKEW_SECONDS, claimMatchesLoosely, OFFLINE_ACCESS_SCOPE } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
-import type { BrowserLogin, LoginAccount, PendingSignIn, SignedInUser } from './access-gate.ts'
+import type { BrowserLogin, PendingSignIn, SessionOwnerIdentity, SignedInUser } from './caller-authenticator.ts'
 import { getIdentityMatchRules } from './claims.ts'
 import type { JwtVerifier } from './jwt-verifier.ts'
 
@@ -23,16 +23,16 @@ export interface BrowserLoginParts {
   /** The mirror's own client at the provider. */
   readonly client: { readonly id: string; readonly secret: string | undefined }
   /** The identity that `login` names. */
-  readonly identity: IdentityConfig
+  readonly identity: OidcIdentityConfig
   /** All identities of its issuer, in order. */
-  readonly candidates: readonly IdentityConfig[]
-  readonly identities: JwtVerifier
+  readonly candidates: readonly OidcIdentityConfig[]
+  readonly jwtVerifier: JwtVerifier
   readonly withClient: <T>(work: (client: OriginClient) => Promise<T>) => Promise<T>
 }
 
 /** The authorization code flow with PKCE, with the mirror as the client. It keeps no token of the provider. */
 export class OidcBrowserLogin implements BrowserLogin {
-  readonly accounts: readonly LoginAccount[]
+  readonly accounts: readonly SessionOwnerIdentity[]
   readonly #parts: BrowserLoginParts
   readonly #redemptions = new ResourceBudget({
     name: `sign-ins (${MAX_REDEMPTIONS} at a time)`,
@@ -74,7 +74,7 @@ export class OidcBrowserLogin implements BrowserLogin {
   }
 
   async finish({ state, nonce, verifier, redirectUri }: PendingSignIn, query: string): Promise<SignedInUser> {
-    const { login, identity, identities } = this.#parts
+    const { login, identity, jwtVerifier } = this.#parts
     using _redemption = await this.#redemptions.acquire()
     const { resource } = login.parameters
     const checks = { expectedState: state, expectedNonce: nonce, pkceCodeVerifier: verifier }
@@ -88,8 +88,8 @@ export class OidcBrowserLogin implements BrowserLogin {
       .catch((error: Error) => Promise.reject(toSignInError(error, identity.issuer)))
     const isOurs = claimMatchesLoosely(tryOrUndefined(() => decodeJwt(accessToken))?.aud, identity.audience)
     // An ID token is issued for the client that requested it, and the grant has checked that.
-    const byId = await identities.verify(idToken, undefined, identity.audience)
-    const decisions = [byId, isOurs ? await identities.verify(accessToken) : undefined]
+    const byId = await jwtVerifier.verify(idToken, undefined, identity.audience)
+    const decisions = [byId, isOurs ? await jwtVerifier.verify(accessToken) : undefined]
     // A claim may be in only one of the two tokens, so use the first identity that either token reaches.
     for (const account of this.accounts) {
       const reached = decisions.filter((each) => each?.identity === account.identity)

@@ -1,7 +1,7 @@
 import type { JWTPayload } from 'jose'
 import type { TokenHolder } from '../../base/token-holder.ts'
-import { isMandatoryClaim } from '../../config/auth-rules.ts'
-import type { IdentityConfig } from '../../config/auth-schema.ts'
+import { isClaimAlwaysIssued } from '../../config/auth-rules.ts'
+import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 import { claimMatchesLoosely } from '../../terraform/protocol/login.ts'
 
@@ -9,7 +9,7 @@ import { claimMatchesLoosely } from '../../terraform/protocol/login.ts'
 export type ClaimsMatch = Readonly<{ result: 'yes' | 'no' | 'undecided'; mismatch?: string; missing?: string }>
 
 /** Compares the issuer, the audience and the claims of a token with an identity. */
-export function matchClaims(identity: IdentityConfig, claims: JWTPayload, isStrict = false): ClaimsMatch {
+export function matchClaims(identity: OidcIdentityConfig, claims: JWTPayload, isStrict = false): ClaimsMatch {
   const { name, issuer, audience, admin } = identity
   // Some providers mark every email address as unverified, so only an admin role requires verification.
   const verified = admin && trustsUnverifiedEmail(identity, claims) && { email_verified: 'true' }
@@ -28,12 +28,12 @@ export function matchClaims(identity: IdentityConfig, claims: JWTPayload, isStri
 function isClaimOmitted(claims: JWTPayload, name: string, isStrict: boolean): boolean {
   const names = Object.keys(Object(claims._claim_names))
   if (claims.hasgroups === true || claims.hasgroups === 'true') names.push('groups')
-  if (isStrict && !claims[name] && isMandatoryClaim(`${claims.iss}`, name)) return true
+  if (isStrict && !claims[name] && isClaimAlwaysIssued(`${claims.iss}`, name)) return true
   return names.some((each) => each === name || each === /[^/.]+/.exec(name)?.[0])
 }
 
 /** True if the token would match the identity, but for the spelling of its audience or issuer. */
-export function hasMisspelledIssuerOrAudience(identity: IdentityConfig, claims: JWTPayload): boolean {
+export function hasMisspelledIssuerOrAudience(identity: OidcIdentityConfig, claims: JWTPayload): boolean {
   const { result } = matchClaims(identity, { ...claims, iss: identity.issuer, aud: identity.audience })
   return (
     result !== 'no' && claimMatchesLoosely(claims.aud, identity.audience) && !matchesIssuerAndAudience(identity, claims)
@@ -41,15 +41,15 @@ export function hasMisspelledIssuerOrAudience(identity: IdentityConfig, claims: 
 }
 
 /** The settings that an identity's links and sessions are bound to. */
-export function getIdentityMatchRules({ issuer, audience, claims }: IdentityConfig): unknown[] {
+export function getIdentityMatchRules({ issuer, audience, claims }: OidcIdentityConfig): unknown[] {
   return [issuer, audience, Object.entries(claims).sort()]
 }
 
-export function matchesIssuerAndAudience({ issuer, audience }: IdentityConfig, { iss, aud }: JWTPayload): boolean {
+export function matchesIssuerAndAudience({ issuer, audience }: OidcIdentityConfig, { iss, aud }: JWTPayload): boolean {
   return iss === issuer && [aud].flat().includes(audience)
 }
 
-export function trustsUnverifiedEmail({ claims: required }: IdentityConfig, claims: JWTPayload): boolean {
+export function trustsUnverifiedEmail({ claims: required }: OidcIdentityConfig, claims: JWTPayload): boolean {
   return 'email' in required && !('email_verified' in required) && hasUnverifiedEmail(claims)
 }
 

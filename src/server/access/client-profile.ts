@@ -1,19 +1,22 @@
 import type { Config } from '../../config/schema.ts'
-import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
+import type { CallerAccessProfile } from '../../terraform/protocol/client-profile.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { GitHostUrls, GitUrlAlias } from '../../terraform/protocol/git-rules.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { MIRRORED_PROGRAMS } from '../../terraform/protocol/programs.ts'
-import { matchesRepositoryPatterns, narrowPatternToPath } from '../../terraform/protocol/repository-patterns.ts'
+import {
+  matchesRepositoryPatterns,
+  narrowRepositoryGlobToPrefix,
+} from '../../terraform/protocol/repository-patterns.ts'
 import type { FleetModuleSync } from '../mirror/modules/module-fleet.ts'
 import type { ModuleStore } from '../mirror/modules/module-store.ts'
-import { type CallerView, findIfVisible } from '../mirror/view.ts'
+import { type CallerView, findIfVisibleToCaller } from '../mirror/view.ts'
 import { getApplicablePolicies } from './policies.ts'
 
 /** The origins, repositories and programs that a caller may use, by the current configuration. */
-export function createClientProfile(config: Config, view: CallerView): ClientProfile {
+export function createClientProfile(config: Config, view: CallerView): CallerAccessProfile {
   const policies = [undefined, ...Object.keys(config.policies)].flatMap((name) => getApplicablePolicies(config, name))
   const policyPatterns = [...new Set(policies.flatMap(({ git }) => git?.include ?? []))]
   const git = Object.entries(config.git).flatMap(([host, settings]) => {
@@ -31,7 +34,7 @@ export function createClientProfile(config: Config, view: CallerView): ClientPro
     const leadsToAllowed = ({ path }: GitUrlAlias): boolean =>
       !path ||
       view.filter === undefined ||
-      patterns.flatMap((pattern) => narrowPatternToPath(pattern, { host, path }) ?? []).some(isAllowed)
+      patterns.flatMap((pattern) => narrowRepositoryGlobToPrefix(pattern, { host, path }) ?? []).some(isAllowed)
     const others = [...aliases.filter(leadsToAllowed), ...(url === undefined ? [] : [{ prefix: url }])]
     return patterns.length === 0 ? [] : [[host, { include: patterns, aliases: others }] as const]
   })
@@ -70,5 +73,5 @@ export async function allowsDirectDownload(
       (await moduleStore.findCaseVariant(item)) ??
       (await fleet?.find(item))
     )
-  return (await findIfVisible(view, item, isUnknown)) === true
+  return (await findIfVisibleToCaller(view, item, isUnknown)) === true
 }

@@ -2,15 +2,15 @@ import { decodeJwt, type JWTPayload } from 'jose'
 import { MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { redactUrl } from '../../base/redaction.ts'
-import type { IdentityConfig } from '../../config/auth-schema.ts'
+import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
 import {
+  AUDIENCE_OR_ISSUER_TYPO_MESSAGE,
   CLOCK_SKEW_SECONDS,
   claimMatchesLoosely,
   IDENTITY_MISMATCH_MESSAGES,
-  MISSPELLED_CLAIM_MESSAGE,
   OMITTED_CLAIM_MESSAGE,
 } from '../../terraform/protocol/login.ts'
-import type { JwtDecision } from './access-gate.ts'
+import type { JwtDecision } from './caller-authenticator.ts'
 import {
   type ClaimsMatch,
   getTokenHolder,
@@ -32,7 +32,7 @@ const MISSING_CLAIMS =
 
 /** A configured identity with the keys of its source. */
 export interface IdentityWithKeys {
-  readonly config: IdentityConfig
+  readonly config: OidcIdentityConfig
   readonly keys: IssuerKeyCache
 }
 
@@ -77,7 +77,7 @@ export class JwtVerifier {
       return {
         result: 'undecided',
         identity: missed.config,
-        error: reject(`${MISSPELLED_CLAIM_MESSAGE}[${missed.rank}]`),
+        error: reject(`${AUDIENCE_OR_ISSUER_TYPO_MESSAGE}[${missed.rank}]`),
       }
     const hasIssuer = candidates.some(({ config }) => config.issuer === claims.iss)
     const isOurs = misspelled.length > 0 || (this.#parts.isStrict && (hasIssuer || isForUs))
@@ -119,7 +119,7 @@ export class JwtVerifier {
     return result === 'undecided' ? reject(`${OMITTED_CLAIM_MESSAGE} "${missing}"`) : undefined
   }
 
-  #accept(identity: IdentityConfig, earlier: Candidate[], claims: JWTPayload): JwtDecision {
+  #accept(identity: OidcIdentityConfig, earlier: Candidate[], claims: JWTPayload): JwtDecision {
     const { now, log } = this.#parts
     const holder = getTokenHolder(claims)
     const missingClaims = [...new Set(earlier.flatMap(({ missing }) => missing ?? []))]
@@ -130,7 +130,7 @@ export class JwtVerifier {
   }
 }
 
-function getExpiryTime({ exp = 0 }: JWTPayload, { leeway }: IdentityConfig): number {
+function getExpiryTime({ exp = 0 }: JWTPayload, { leeway }: OidcIdentityConfig): number {
   return exp * 1_000 + leeway
 }
 

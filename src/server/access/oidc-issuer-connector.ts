@@ -1,20 +1,20 @@
 import { hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { MirrorError } from '../../base/errors.ts'
-import { describeErrno } from '../../base/files/storage-error.ts'
+import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
 import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import type { Log } from '../../base/log.ts'
 import { getIdentityKeySource } from '../../config/auth-rules.ts'
-import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
+import type { AuthConfig, OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { readPemCertificateFile } from '../../config/ca-files.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchIssuerKeys, fetchLoginEndpoints, JsonWebKeySet, parseJsonWithSchema } from '../upstream/openid-issuer.ts'
-import type { BrowserLogin, LoginDiscovery } from './access-gate.ts'
+import type { BrowserLogin, LoginServiceAdvertiser } from './caller-authenticator.ts'
 import { IssuerKeyCache } from './issuer-key-cache.ts'
 import { type IdentityWithKeys, JwtVerifier } from './jwt-verifier.ts'
-import { createLoginDiscovery } from './login-discovery.ts'
+import { createLoginServiceAdvertiser } from './login-service-advertiser.ts'
 
 const FETCH_TIMEOUT_MS = 20_000
 
@@ -53,7 +53,7 @@ export class OidcIssuerConnector {
    * Reads the files that the identities refer to, without connecting to any issuer.
    * @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED`
    */
-  async createVerifier(all: readonly IdentityConfig[], isStrict = false): Promise<JwtVerifier> {
+  async createVerifier(all: readonly OidcIdentityConfig[], isStrict = false): Promise<JwtVerifier> {
     const identities: IdentityWithKeys[] = []
     for (const config of all) {
       const sibling = identities.find((each) => getIdentityKeySource(each.config) === getIdentityKeySource(config))
@@ -64,7 +64,7 @@ export class OidcIssuerConnector {
   }
 
   /** The current keys of an identity's source. The connection settings of any identity of that source will do. */
-  async loadKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<JsonWebKeySet> {
+  async loadKeys(config: OidcIdentityConfig, all: readonly OidcIdentityConfig[]): Promise<JsonWebKeySet> {
     const { records, fleet, log } = this.#parts
     const { issuer, keysUrl } = config
     if (config.keys !== undefined) return await readKeyFile(config.keys, `${formatSettingPath(config, all)}.keys`)
@@ -81,7 +81,7 @@ export class OidcIssuerConnector {
   }
 
   /** Undefined without `auth.login`. The issuer is contacted only when a client requests service discovery. */
-  createLoginDiscovery({ login, identities }: AuthConfig): LoginDiscovery | undefined {
+  createLoginServiceAdvertiser({ login, identities }: AuthConfig): LoginServiceAdvertiser | undefined {
     const { now, log } = this.#parts
     const identity = identities.find(({ name }) => name === login?.identity)
     if (login === undefined || identity === undefined) return undefined
@@ -89,11 +89,14 @@ export class OidcIssuerConnector {
       this.#withClient(identity, identities, (client) =>
         fetchLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_TIMEOUT_MS)),
       )
-    return createLoginDiscovery(login, identity, { fetchEndpoints, now, log })
+    return createLoginServiceAdvertiser(login, identity, { fetchEndpoints, now, log })
   }
 
   /** Undefined without `auth.login.browser`, and if the mirror is sealed. Makes no connection. */
-  async openBrowserLogin({ login, identities }: AuthConfig, verifier: JwtVerifier): Promise<BrowserLogin | undefined> {
+  async createBrowserLogin(
+    { login, identities }: AuthConfig,
+    verifier: JwtVerifier,
+  ): Promise<BrowserLogin | undefined> {
     const identity = identities.find(({ name }) => name === login?.identity)
     if (login?.browser === undefined || identity === undefined) return undefined
     if (this.#parts.upstreams === undefined) {
@@ -110,13 +113,16 @@ export class OidcIssuerConnector {
       client,
       identity,
       candidates: identities.filter(({ issuer }) => issuer === identity.issuer),
-      identities: verifier,
+      jwtVerifier: verifier,
       withClient: (work) => this.#withClient(identity, identities, work),
     })
   }
 
   /** The keys that were last fetched for an identity, which is one of `all`. */
-  async findStoredKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<JsonWebKeySet | undefined> {
+  async findStoredKeys(
+    config: OidcIdentityConfig,
+    all: readonly OidcIdentityConfig[],
+  ): Promise<JsonWebKeySet | undefined> {
     const { records } = this.#parts
     const { issuer, address } = config
     // Older records are named after the issuer alone, so they are used only if that name is unambiguous.
@@ -127,8 +133,8 @@ export class OidcIssuerConnector {
   }
 
   async #withClient<T>(
-    identity: IdentityConfig,
-    all: readonly IdentityConfig[],
+    identity: OidcIdentityConfig,
+    all: readonly OidcIdentityConfig[],
     work: (client: OriginClient) => Promise<T>,
     url = identity.issuer,
   ): Promise<T> {
@@ -137,7 +143,7 @@ export class OidcIssuerConnector {
     return await upstreams.withClient(new URL(url).host as Hostname, await readConnection(identity, all), work)
   }
 
-  async #getKeyCache(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<IssuerKeyCache> {
+  async #getKeyCache(config: OidcIdentityConfig, all: readonly OidcIdentityConfig[]): Promise<IssuerKeyCache> {
     const { upstreams, fleet, now, log } = this.#parts
     const parts = { issuer: config.issuer, load: () => this.loadKeys(config, all), now, log }
     if (config.keys !== undefined) return new IssuerKeyCache({ ...parts, isFile: true, known: await parts.load() })
@@ -155,17 +161,20 @@ export class OidcIssuerConnector {
 }
 
 /** One identity for each way to connect to the source of `config`. */
-function getDistinctConnections(config: IdentityConfig, all: readonly IdentityConfig[]): Map<string, IdentityConfig> {
+function getDistinctConnections(
+  config: OidcIdentityConfig,
+  all: readonly OidcIdentityConfig[],
+): Map<string, OidcIdentityConfig> {
   const siblings = all.filter((each) => getIdentityKeySource(each) === getIdentityKeySource(config))
   return new Map(siblings.map((each) => [`${each.caFile} ${each.tokenFile} ${each.allowPrivateAddresses}`, each]))
 }
 
-function formatSettingPath(config: IdentityConfig, all: readonly IdentityConfig[]): string {
+function formatSettingPath(config: OidcIdentityConfig, all: readonly OidcIdentityConfig[]): string {
   return `auth.identities[${all.indexOf(config)}]`
 }
 
 /** Read for each fetch: Kubernetes replaces the token of a pod every hour. */
-async function readConnection(config: IdentityConfig, all: readonly IdentityConfig[]) {
+async function readConnection(config: OidcIdentityConfig, all: readonly OidcIdentityConfig[]) {
   const { caFile, tokenFile, address, allowPrivateAddresses } = config
   const key = formatSettingPath(config, all)
   return {
@@ -186,14 +195,14 @@ async function readKeyFile(file: string, key: string): Promise<JsonWebKeySet> {
 
 async function readText(file: string, key: string): Promise<string> {
   const decoded = await readFile(file).then(tryDecodeTextFile, (error) => ({
-    problem: `cannot be read (${describeErrno(error)})`,
+    problem: `cannot be read (${getErrnoCodeOrUnknown(error)})`,
   }))
   if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${key}: ${file} ${decoded.problem}`, { key })
   return decoded.text
 }
 
 /** The issuer's name is not enough: by default, all Kubernetes clusters have the same one, each with its own keys. */
-function recordKey({ issuer, keysUrl, address }: Pick<IdentityConfig, 'issuer' | 'keysUrl' | 'address'>): string[] {
+function recordKey({ issuer, keysUrl, address }: Pick<OidcIdentityConfig, 'issuer' | 'keysUrl' | 'address'>): string[] {
   return ['issuers', hash('sha256', [issuer, keysUrl, address].filter(Boolean).join(' '))]
 }
 

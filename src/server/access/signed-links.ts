@@ -2,7 +2,7 @@ import { createHmac, hash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
 import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts'
 import { createFreshnessCheck } from '../mirror/freshness.ts'
-import type { LinkOrSessionOwner, SignedLink } from './access-gate.ts'
+import type { LinkOrSessionOwner, SignedLinkSegment } from './caller-authenticator.ts'
 
 /**
  * A caller gets the same link for this fraction of the validity period (5 minutes of an hour), so that its metadata
@@ -35,7 +35,7 @@ export class LinkSigner {
   }
 
   /** A link for `owner` to the files of `scope`. */
-  sign(owner: LinkOrSessionOwner, scope: string): SignedLink {
+  sign(owner: LinkOrSessionOwner, scope: string): SignedLinkSegment {
     const { keys, validForMs, now } = this.#options
     const stepMs = Math.ceil(validForMs * ROUNDING)
     const from = Math.floor(now() / stepMs) * stepMs

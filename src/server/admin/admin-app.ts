@@ -4,7 +4,7 @@ import { except } from 'hono/combine'
 import { HTTPException } from 'hono/http-exception'
 import { routePath } from 'hono/route'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { getHttpExchange } from '../http/requests/exchange.ts'
+import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponse } from '../http/responses/error-response.ts'
 import type { AdminApiObserver } from '../metrics/admin-metrics.ts'
 import type { AdminHonoEnv, AuditedChange } from './admin-env.ts'
@@ -13,18 +13,18 @@ import type { AuditLog } from './audit-log.ts'
 import { createAuditMiddleware } from './audit-middleware.ts'
 import { createAuditRoutes } from './audit-routes.ts'
 import { createPurgeAndRefreshRoutes } from './change-routes.ts'
-import { createCleanupRoutes } from './cleanup-routes.ts'
 import { createInventoryRoutes } from './inventory-routes.ts'
 import { createJobRoutes } from './job-routes.ts'
 import { createOpenApiRoutes } from './openapi-document.ts'
 import type { AdminOperations } from './operations.ts'
-import { describeRoleSetting, getRequestOperator } from './operators.ts'
+import { describeOperatorRoleSource, getRequestOperator } from './operators.ts'
 import { createPinRoutes } from './pin-routes.ts'
 import { createPublishRoutes } from './publish-routes.ts'
+import { createPurgeUnpinnedRoutes } from './purge-unpinned-routes.ts'
 import { createRepositoryRoutes } from './repository-routes.ts'
 import { limitConcurrentTransfers, limitRequestBodies } from './request-limits.ts'
 import { createInvalidRequestError } from './request-problems.ts'
-import { createTransferRoutes } from './transfer-routes.ts'
+import { createExportImportRoutes } from './transfer-routes.ts'
 import { createUnpublishRoutes } from './unpublish-routes.ts'
 import { createUsageRoutes } from './usage-routes.ts'
 import { createWantedRoutes } from './wanted-routes.ts'
@@ -67,8 +67,8 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminHonoEnv> 
     createWantedRoutes(parts),
     createPinRoutes(parts),
     createPurgeAndRefreshRoutes(parts),
-    createCleanupRoutes(parts),
-    createTransferRoutes(parts),
+    createPurgeUnpinnedRoutes(parts),
+    createExportImportRoutes(parts),
     createPublishRoutes(parts),
     createUnpublishRoutes(parts),
   ]) {
@@ -81,7 +81,7 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminHonoEnv> 
     throw new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl: `${ADMIN_API_BASE_PATH}/` })
   })
   app.onError((error, context) => {
-    const logContext = getHttpExchange(context.env.incoming)
+    const logContext = getRequestLogContext(context.env.incoming)
     logContext.error = toAdminError(error)
     return toAdminErrorResponse(logContext.error, logContext.id)
   })
@@ -102,7 +102,7 @@ const recordRoute: MiddlewareHandler<AdminHonoEnv> = async (context, next) => {
   // Use the last match. The earlier matches are middleware for every path.
   const route = routePath(context, -1)
   context.set('route', route)
-  getHttpExchange(context.env.incoming).route = route === '/*' ? 'not found' : route
+  getRequestLogContext(context.env.incoming).route = route === '/*' ? 'not found' : route
   await next()
   context.header('Cache-Control', 'no-store')
 }
@@ -122,7 +122,7 @@ const enforceRole: MiddlewareHandler<AdminHonoEnv> = async (context, next) => {
   const { name, role } = operator
   const needed = context.req.path === PUBLISH_PATH ? 'publish' : context.var.change.isChange ? 'write' : 'read'
   if (role !== needed && role !== 'write') {
-    const message = `${name} has the role ${role}, and this request needs the role ${needed} (${describeRoleSetting(operator)})`
+    const message = `${name} has the role ${role}, and this request needs the role ${needed} (${describeOperatorRoleSource(operator)})`
     throw new MirrorError('ROLE_INSUFFICIENT', message, {})
   }
   await next()

@@ -1,4 +1,4 @@
-import type { HonoNodeEnv } from '../http/requests/exchange.ts'
+import type { HonoNodeEnv } from '../http/requests/request-log-context.ts'
 
 /** What a request changes, for the audit log. The handler fills it in as soon as it is known. */
 export interface AuditedChange {

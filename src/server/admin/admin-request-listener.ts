@@ -3,8 +3,8 @@ import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { createRequestListener, findMaliciousUrlError, type RequestListenerParts } from '../http/request-listener.ts'
-import { getHttpExchange } from '../http/requests/exchange.ts'
-import { getRequestSeconds, logRequest } from '../http/requests/request-recorder.ts'
+import { getRequestLogContext } from '../http/requests/request-log-context.ts'
+import { getRequestElapsedSeconds, logRequest } from '../http/requests/request-recorder.ts'
 import type { AdminApiObserver } from '../metrics/admin-metrics.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AuditLog } from './audit-log.ts'
@@ -29,10 +29,10 @@ export function createAdminRequestListener(
   { operators, audit, observer, proxies, log }: AdminRequestListenerParts,
 ): RequestListener {
   return createRequestListener(app, {
-    recorder: createAdminRequestAccounting({ observer, log }),
+    recorder: createAdminRequestRecorder({ observer, log }),
     proxies,
     async findRejection(incoming) {
-      const { id: requestId, fields } = getHttpExchange(incoming)
+      const { id: requestId, fields } = getRequestLogContext(incoming)
       const caller = await operators.authenticate(incoming)
       if ('name' in caller && caller.name) fields.operator = caller.name
       if (!('refusal' in caller)) return findMaliciousUrlError(withoutImportQuery(incoming.url ?? ''))
@@ -53,7 +53,7 @@ function withoutImportQuery(url: string): string {
 }
 
 /** Logs and counts the requests of the admin listener. */
-export function createAdminRequestAccounting({
+export function createAdminRequestRecorder({
   observer,
   log,
 }: Pick<AdminRequestListenerParts, 'observer' | 'log'>): RequestListenerParts['recorder'] {
@@ -62,7 +62,7 @@ export function createAdminRequestAccounting({
       observer.adminRequestEnded({
         route: logContext.route,
         status: ending.status,
-        seconds: getRequestSeconds(logContext),
+        seconds: getRequestElapsedSeconds(logContext),
       })
       logRequest(log, logContext, ending)
     },

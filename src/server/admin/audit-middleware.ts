@@ -2,9 +2,9 @@ import type { IncomingMessage } from 'node:http'
 import type { MiddlewareHandler } from 'hono'
 import { isMirrorError } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
-import { normalizeVersionSeparator } from '../../terraform/protocol/item-address.ts'
+import { replaceVersionAtSignWithSpace } from '../../terraform/protocol/item-address.ts'
 import { stripPlatformFromName } from '../cache/inventory/import-times.ts'
-import { getHttpExchange } from '../http/requests/exchange.ts'
+import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { unmapIpv4 } from '../http/requests/trusted-proxies.ts'
 import type { AdminApiObserver } from '../metrics/admin-metrics.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
@@ -40,7 +40,7 @@ export function createAuditMiddleware({
     const { change, route } = context.var
     const action = findAction(context.req.method, route)
     if (action === undefined || !(change.isChange || action === 'export')) return
-    const { id, error } = getHttpExchange(incoming)
+    const { id, error } = getRequestLogContext(incoming)
     const code = error === undefined ? undefined : isMirrorError(error) ? error.code : 'UNEXPECTED'
     const { status } = context.res
     const { name, oidc } = getRequestOperator(incoming)
@@ -73,11 +73,11 @@ function listVersions(items: readonly string[] = []): Pick<AuditEntry, 'versions
 }
 
 /** A name prefix for an entry's target: as the operator typed it, but without a password. */
-export function redactNamePrefix(prefix: string): string {
-  return redactInput(normalizeVersionSeparator(prefix), MAX_PREFIX_LENGTH)
+export function redactPasswordInNamePrefix(prefix: string): string {
+  return redactInput(replaceVersionAtSignWithSpace(prefix), MAX_PREFIX_LENGTH)
 }
 
 /** The caller's address in the audit log. */
 export function getAuditClientAddress(incoming: IncomingMessage): string {
-  return unmapIpv4(getHttpExchange(incoming).client ?? SOCKET)
+  return unmapIpv4(getRequestLogContext(incoming).client ?? SOCKET)
 }

@@ -2,7 +2,7 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { type AuditLogLine, AuditPage, AuditQuery } from '../../admin-api/audit.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { searchAuditLog } from './audit-search.ts'
-import { toPageRequest, toPageResponse } from './paging.ts'
+import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
 const list = defineAdminRoute({
@@ -20,8 +20,8 @@ export function createAuditRoutes(parts: Parameters<typeof searchAuditLog>[0]): 
   const routes = createAdminRouter()
   routes.openapi(list, async (context) => {
     const { cursor, limit, ...filters } = context.req.valid('query')
-    const { coverage, ...page } = await searchAuditLog(parts, { ...filters, ...toPageRequest({ cursor, limit }) })
-    return context.json({ ...toPageResponse<AuditLogLine>(page), coverage }, 200)
+    const { coverage, ...page } = await searchAuditLog(parts, { ...filters, ...toPaginationOptions({ cursor, limit }) })
+    return context.json({ ...toPaginatedResponse<AuditLogLine>(page), coverage }, 200)
   })
   return routes
 }

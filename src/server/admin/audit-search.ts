@@ -1,9 +1,9 @@
 import { type AuditCoverage, AuditLogLine, type AuditQuery } from '../../admin-api/audit.ts'
 import { redactUrlsInText } from '../../base/redaction.ts'
-import { normalizeVersionSeparator } from '../../terraform/protocol/item-address.ts'
-import type { ListPage } from '../cache/list-page.ts'
+import { replaceVersionAtSignWithSpace } from '../../terraform/protocol/item-address.ts'
+import type { CursorPage } from '../cache/cursor-page.ts'
 import { AUDIT_LINES_KEPT_AFTER_TRIM, type AuditLog } from './audit-log.ts'
-import type { PageRequest } from './operations.ts'
+import type { PaginationOptions } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 
 const DAY_MS = 86_400_000
@@ -17,8 +17,8 @@ type AuditFilters = Omit<AuditQuery, 'cursor' | 'limit'>
  */
 export async function searchAuditLog(
   { audit, replica }: { readonly audit: AuditLog; readonly replica?: string | undefined },
-  { after, limit, ...filters }: AuditFilters & PageRequest,
-): Promise<ListPage<AuditLogLine> & { readonly coverage: AuditCoverage }> {
+  { after, limit, ...filters }: AuditFilters & PaginationOptions,
+): Promise<CursorPage<AuditLogLine> & { readonly coverage: AuditCoverage }> {
   const matches = createFilter(filters)
   const found: AuditLogLine[] = []
   let since: string | null = null
@@ -67,7 +67,7 @@ function toCursorKey({ at, requestId, action }: AuditLogLine): string {
 
 function createFilter({ who, action, target, result, since, until }: AuditFilters): (line: AuditLogLine) => boolean {
   const fold = (text?: string | null) => text?.toLowerCase() ?? ''
-  const targetPart = normalizeVersionSeparator(fold(target))
+  const targetPart = replaceVersionAtSignWithSpace(fold(target))
   const first = since === undefined ? Number.NEGATIVE_INFINITY : Date.parse(since)
   const last =
     until === undefined ? Number.POSITIVE_INFINITY : Date.parse(until) + (until.includes('T') ? 0 : DAY_MS - 1)

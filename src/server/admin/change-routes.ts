@@ -2,19 +2,19 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult, RefreshConflict, RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../admin-api/common.ts'
-import { type ErrorFields, isMirrorError } from '../../base/errors.ts'
+import { type ErrorFieldsByCode, isMirrorError } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import {
-  assertItemVersion,
   formatItemName,
   type ItemKind,
-  type ItemScope,
+  type ItemSelector,
+  parseItemVersionOrThrow,
 } from '../../terraform/protocol/item-address.ts'
 import { parseModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../terraform/protocol/versions/version.ts'
-import { getHttpExchange } from '../http/requests/exchange.ts'
+import { parseVersionOrThrow } from '../../terraform/protocol/versions/version.ts'
+import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponseBody } from '../http/responses/error-response.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { splitVersionFromAddress } from './named-item.ts'
@@ -98,7 +98,7 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
   const routes = createAdminRouter()
   const remove = (
     change: AdminHonoEnv['Variables']['change'],
-    scope: ItemScope,
+    scope: ItemSelector,
     { forget }: z.output<typeof PurgeQuery>,
   ) => {
     change.target = formatItemName(scope)
@@ -123,7 +123,7 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
       return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept })), 200)
     } catch (error) {
       if (!isMirrorError(error) || !error.is('ACCEPT_REQUIRED')) throw error
-      const logContext = getHttpExchange(context.env.incoming)
+      const logContext = getRequestLogContext(context.env.incoming)
       logContext.error = error
       const conflict = { ...toErrorResponseBody(error, logContext.id), ...changedResult(error.fields) }
       return context.json(asMutable<RefreshConflict>(conflict), 409)
@@ -132,7 +132,11 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
   return routes
 }
 
-function changedResult({ address, version, changes }: ErrorFields['ACCEPT_REQUIRED']): DeepReadonly<RefreshResult> {
+function changedResult({
+  address,
+  version,
+  changes,
+}: ErrorFieldsByCode['ACCEPT_REQUIRED']): DeepReadonly<RefreshResult> {
   return { address, version, outcome: 'changed', added: [], changes }
 }
 
@@ -146,12 +150,12 @@ function packageScope(path: {
   type: string
   version?: string
   platform?: string
-}): ItemScope {
+}): ItemSelector {
   const { origin: hostname, namespace, type, version, platform } = path
   return {
     kind: 'provider',
     address: parseProviderAddress({ hostname, namespace, type }),
-    ...(version === undefined ? {} : { version: assertVersion(version) }),
+    ...(version === undefined ? {} : { version: parseVersionOrThrow(version) }),
     ...(platform === undefined ? {} : { platform: parsePlatform(platform) }),
   }
 }
@@ -166,11 +170,11 @@ function moduleScope(path: {
   name: string
   system: string
   version?: string
-}): ItemScope {
+}): ItemSelector {
   const { origin: hostname, namespace, name, system: targetSystem, version } = path
   return {
     kind: 'module',
     address: parseModuleAddress({ hostname, namespace, name, targetSystem }),
-    ...(version === undefined ? {} : { version: assertItemVersion('module', version) }),
+    ...(version === undefined ? {} : { version: parseItemVersionOrThrow('module', version) }),
   }
 }

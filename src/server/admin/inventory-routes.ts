@@ -13,12 +13,12 @@ import {
 } from '../../admin-api/inventory.ts'
 import { HiddenItemsQuery, type PolicyHiddenItem, PolicyHiddenItemPage } from '../../admin-api/policy.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-import type { ListPage } from '../cache/list-page.ts'
-import type { CacheListingQuery } from '../operations/cache-listing.ts'
+import type { CursorPage } from '../cache/cursor-page.ts'
+import type { CacheListingQuery } from '../operations/cached-item-lister.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { splitVersionFromAddress } from './named-item.ts'
 import type { AdminOperations } from './operations.ts'
-import { toPageRequest, toPageResponse } from './paging.ts'
+import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import {
   asMutable,
   createAdminRouter,
@@ -95,7 +95,7 @@ const hidden = defineAdminRoute({
 type ListQuery = z.output<typeof PackageListQuery | typeof ModuleListQuery>
 type Parts = Pick<
   AdminOperations,
-  'replica' | 'fleet' | 'cacheListing' | 'withPublished' | 'statistics' | 'origins' | 'explain' | 'policy'
+  'replica' | 'fleet' | 'cacheListing' | 'withInHouseItems' | 'statistics' | 'origins' | 'explain' | 'policy'
 >
 
 /** What is cached, and why: `/packages`, `/modules`, `/stats`, `/origins`, `/explain`, `/policy`. */
@@ -106,13 +106,13 @@ export function createInventoryRoutes(parts: Parts): OpenAPIHono<AdminHonoEnv> {
   const list = async (kind: ItemKind, query: ListQuery, signal: AbortSignal) => {
     const selection = toListingQuery(lowercaseFilters(kind, query))
     const shared = await fleetFor(query)?.list(kind, selection, signal)
-    const cached: ListPage<{ item: string }> =
+    const cached: CursorPage<{ item: string }> =
       shared ?? (await parts.cacheListing[kind === 'provider' ? 'listPackages' : 'listModules'](selection, signal))
     const details = query.details === 'true'
     const all =
-      query.published === 'true' ? await parts.withPublished(cached, { ...selection, kind, details }) : undefined
+      query.published === 'true' ? await parts.withInHouseItems(cached, { ...selection, kind, details }) : undefined
     return {
-      ...toPageResponse(all ?? cached),
+      ...toPaginatedResponse(all ?? cached),
       ...(shared === undefined ? scope : { indexedAt: shared.indexedAt }),
       ...(all && { uncached: all.uncached }),
       ...(all?.warnings.length && { warnings: all.warnings }),
@@ -141,7 +141,9 @@ export function createInventoryRoutes(parts: Parts): OpenAPIHono<AdminHonoEnv> {
   routes.openapi(hidden, async (context) => {
     const { policy, days, ...page } = context.req.valid('query')
     return context.json(
-      toPageResponse<PolicyHiddenItem>(await parts.policy.listHidden({ policy, days, ...toPageRequest(page) })),
+      toPaginatedResponse<PolicyHiddenItem>(
+        await parts.policy.listHidden({ policy, days, ...toPaginationOptions(page) }),
+      ),
       200,
     )
   })
@@ -165,5 +167,5 @@ function toListingQuery({
   ...filters
 }: ListQuery): CacheListingQuery {
   const given = Object.entries(filters).filter(([, value]) => value !== undefined)
-  return { ...toPageRequest({ cursor, limit }), ...Object.fromEntries(given) }
+  return { ...toPaginationOptions({ cursor, limit }), ...Object.fromEntries(given) }
 }

@@ -2,7 +2,7 @@ import { ReadableStream } from 'node:stream/web'
 import type { Context } from 'hono'
 import type { DeepReadonly } from '../../admin-api/common.ts'
 import type { JobEvent } from '../../admin-api/jobs.ts'
-import { getHttpExchange } from '../http/requests/exchange.ts'
+import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 
 /** Reverse proxies and clients close idle connections. */
@@ -23,7 +23,7 @@ export function sendJobEvents(
   const disconnected = new AbortController()
   outgoing.once('close', () => disconnected.abort())
   if (outgoing.destroyed) disconnected.abort()
-  const logContext = getHttpExchange(incoming)
+  const logContext = getRequestLogContext(incoming)
   const onSent = (bytes: number): void => {
     logContext.sentBytes += bytes
   }

@@ -1,13 +1,13 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { VerifyRequest } from '../../admin-api/changes.ts'
-import { pageQuerySchema } from '../../admin-api/common.ts'
-import { Job, type JobItem, JobItemsQuery, JobPage, JobWithItems } from '../../admin-api/jobs.ts'
+import { paginationQuerySchema } from '../../admin-api/common.ts'
+import { Job, type JobItem, JobItemsQuery, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
-import { redactNamePrefix } from './audit-middleware.ts'
+import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import { sendJobEvents } from './job-events.ts'
 import type { AdminOperations } from './operations.ts'
-import { toPageRequest, toPageResponse } from './paging.ts'
+import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import {
   asMutable,
   createAdminRouter,
@@ -27,8 +27,8 @@ const list = defineAdminRoute({
   operationId: 'listJobs',
   summary: 'The jobs, newest first.',
   tags,
-  request: { query: pageQuerySchema },
-  responses: { 200: defineJsonResponse(JobPage, 'A page of jobs.'), default: ERROR_RESPONSE_SPEC },
+  request: { query: paginationQuerySchema },
+  responses: { 200: defineJsonResponse(JobListResponse, 'A page of jobs.'), default: ERROR_RESPONSE_SPEC },
 })
 
 const show = defineAdminRoute({
@@ -90,14 +90,14 @@ export type JobRouteParts = Pick<AdminOperations, 'jobs' | 'verify'> & {
 export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRouteParts): OpenAPIHono<AdminHonoEnv> {
   const routes = createAdminRouter()
   routes.openapi(list, async (context) => {
-    return context.json(toPageResponse<Job>(await jobs.list(toPageRequest(context.req.valid('query')))), 200)
+    return context.json(toPaginatedResponse<Job>(await jobs.list(toPaginationOptions(context.req.valid('query')))), 200)
   })
   routes.openapi(show, async (context) => {
     const { id } = context.req.valid('param')
     const { outcome, ...query } = context.req.valid('query')
     const job = await jobs.get(id)
-    const items = await jobs.items(id, { ...toPageRequest(query), ...(outcome === undefined ? {} : { outcome }) })
-    return context.json({ ...asMutable<Job>(job), ...toPageResponse<JobItem>(items) }, 200)
+    const items = await jobs.items(id, { ...toPaginationOptions(query), ...(outcome === undefined ? {} : { outcome }) })
+    return context.json({ ...asMutable<Job>(job), ...toPaginatedResponse<JobItem>(items) }, 200)
   })
   routes.openapi(events, async (context) => {
     const { id } = context.req.valid('param')
@@ -112,7 +112,7 @@ export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRout
   })
   routes.openapi(verify, async (context) => {
     const request = context.req.valid('json')
-    context.var.change.target = request.prefix === '' ? 'everything' : redactNamePrefix(request.prefix)
+    context.var.change.target = request.prefix === '' ? 'everything' : redactPasswordInNamePrefix(request.prefix)
     const job = await operations.verify.start(request)
     context.var.change.target += `: job ${job.id}`
     return context.json(asMutable<Job>(job), 202, { Location: `${base}/jobs/${job.id}` })

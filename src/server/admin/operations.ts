@@ -1,9 +1,9 @@
 import type {
-  CleanupRequest,
-  CleanupResult,
   PinRequest,
   PinSet,
   PurgeResult,
+  PurgeUnpinnedRequest,
+  PurgeUnpinnedResult,
   RefreshRequest,
   RefreshResult,
   VerifyRequest,
@@ -21,23 +21,23 @@ import type {
 import type { Job, JobEvent, JobItem, JobItemOutcome } from '../../admin-api/jobs.ts'
 import type { PolicyHiddenItem } from '../../admin-api/policy.ts'
 import type { PublishResult, UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
-import type { ExportSigner, ImportedItem } from '../../admin-api/transfer.ts'
+import type { ExportSigner, ImportItemResult } from '../../admin-api/transfer.ts'
 import type { WantedItem } from '../../admin-api/wanted.ts'
 import type { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
-import type { ItemKind, ItemScope, ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { ItemKind, ItemSelector, ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import type { ListPage } from '../cache/list-page.ts'
-import type { AccessRules } from '../operations/access-rules/access-rules.ts'
+import type { CursorPage } from '../cache/cursor-page.ts'
+import type { RedactedAccessRules } from '../operations/access-rules/access-rules.ts'
 import type { ProposedPolicyEdits } from '../operations/access-rules/policy-edits.ts'
 import type { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
-import type { CacheListingQuery, FleetListingPage } from '../operations/cache-listing.ts'
+import type { BucketInventoryPage, CacheListingQuery } from '../operations/cached-item-lister.ts'
+import type { PageWithInHouseItems } from '../operations/in-house-inventory.ts'
 import type { ListingRowByKind } from '../operations/kinds/kind.ts'
-import type { PageWithInHouseItems } from '../operations/published.ts'
 import type { RepositoryListingFilter } from '../operations/repositories/repository-listing.ts'
 import type { PreparedExport } from '../operations/transfer/export.ts'
+import type { ExportImpactReport } from '../operations/transfer/export-impact-report.ts'
 import type { ExportSelection } from '../operations/transfer/export-selection.ts'
-import type { TransferReport } from '../operations/transfer/transfer-report.ts'
 
 /**
  * The operations that the admin app needs, which `src/server/startup/admin-operations.ts` assembles from the use cases.
@@ -45,7 +45,7 @@ import type { TransferReport } from '../operations/transfer/transfer-report.ts'
  */
 
 /** Selects at most `limit` entries that follow the entry `after`. */
-export interface PageRequest {
+export interface PaginationOptions {
   readonly after?: string
   readonly limit: number
 }
@@ -54,10 +54,10 @@ type Awaitable<T> = DeepReadonly<T> | Promise<DeepReadonly<T>>
 
 /** Lists, follows and cancels background jobs. */
 export interface JobOperations {
-  list(page: PageRequest): Awaitable<ListPage<Job>>
+  list(page: PaginationOptions): Awaitable<CursorPage<Job>>
   /** @throws MirrorError `ITEM_NOT_FOUND`, as do all methods below */
   get(id: string): Awaitable<Job>
-  items(id: string, page: PageRequest & { readonly outcome?: JobItemOutcome }): Awaitable<ListPage<JobItem>>
+  items(id: string, page: PaginationOptions & { readonly outcome?: JobItemOutcome }): Awaitable<CursorPage<JobItem>>
   /** Yields the job's current state, then its events until it ends. Keeps a bounded backlog for slow readers. */
   events(id: string, signal: AbortSignal): AsyncIterable<DeepReadonly<JobEvent>>
   cancel(id: string): Awaitable<Job>
@@ -80,25 +80,25 @@ export interface AdminOperations {
           kind: K,
           query: CacheListingQuery,
           signal: AbortSignal,
-        ): Promise<FleetListingPage<ListingRowByKind[K]>>
+        ): Promise<BucketInventoryPage<ListingRowByKind[K]>>
         listRepositories(
           query: RepositoryListingFilter,
           signal: AbortSignal,
-        ): Promise<FleetListingPage<CachedRepository>>
+        ): Promise<BucketInventoryPage<CachedRepository>>
         statistics(signal: AbortSignal): Promise<FleetStatistics>
       }
     | undefined
   readonly cacheListing: {
-    listPackages(query: CacheListingQuery, signal: AbortSignal): Promise<ListPage<DeepReadonly<CachedPackage>>>
-    listModules(query: CacheListingQuery, signal: AbortSignal): Promise<ListPage<DeepReadonly<CachedModule>>>
+    listPackages(query: CacheListingQuery, signal: AbortSignal): Promise<CursorPage<DeepReadonly<CachedPackage>>>
+    listModules(query: CacheListingQuery, signal: AbortSignal): Promise<CursorPage<DeepReadonly<CachedModule>>>
   }
   /** Adds the uncached items of in-house origins to a page from `cacheListing` or `fleet`. */
-  readonly withPublished: <Row extends { readonly item: string }>(
-    page: ListPage<Row>,
+  readonly withInHouseItems: <Row extends { readonly item: string }>(
+    page: CursorPage<Row>,
     query: CacheListingQuery & { readonly kind: ItemKind; readonly details: boolean },
   ) => Promise<PageWithInHouseItems<Row>>
   readonly repositories: {
-    list(query: RepositoryListingFilter): Promise<ListPage<DeepReadonly<CachedRepository>>>
+    list(query: RepositoryListingFilter): Promise<CursorPage<DeepReadonly<CachedRepository>>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
     purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<DeepReadonly<PurgeResult>>
   }
@@ -109,7 +109,7 @@ export interface AdminOperations {
   /** What callers needed and the mirror does not have; in a fleet, of all replicas. */
   readonly wanted: { list(signal: AbortSignal): Promise<WantedItem[]>; clear(lines?: readonly string[]): Promise<void> }
   readonly pins: {
-    list(page: PageRequest): Awaitable<ListPage<PinSet>>
+    list(page: PaginationOptions): Awaitable<CursorPage<PinSet>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
     get(name: string): Awaitable<PinSet>
     put(name: string, request: PinRequest): Promise<DeepReadonly<PinSet>>
@@ -117,9 +117,15 @@ export interface AdminOperations {
     /** @throws MirrorError `ITEM_NOT_FOUND` */
     delete(name: string): Promise<void>
   }
-  readonly purge: { purge(scope: ItemScope, options: { readonly forget: boolean }): Promise<DeepReadonly<PurgeResult>> }
+  readonly purge: {
+    purge(scope: ItemSelector, options: { readonly forget: boolean }): Promise<DeepReadonly<PurgeResult>>
+  }
   readonly cleanup: {
-    run(request: CleanupRequest, signal: AbortSignal, onRemoved: (name: string) => void): Promise<CleanupResult>
+    run(
+      request: PurgeUnpinnedRequest,
+      signal: AbortSignal,
+      onRemoved: (name: string) => void,
+    ): Promise<PurgeUnpinnedResult>
   }
   readonly refresh: {
     /** @throws MirrorError `ACCEPT_REQUIRED` if the content differs and `accept` is not set */
@@ -147,7 +153,7 @@ export interface AdminOperations {
         /** Called before anything is imported, so that a failed import has a signer too. */
         readonly onVerified?: (signer: ExportSigner) => void
       },
-    ): Promise<TransferReport & { readonly items: ImportedItem[]; readonly signer?: ExportSigner }>
+    ): Promise<ExportImpactReport & { readonly items: ImportItemResult[]; readonly signer?: ExportSigner }>
   }
   /**
    * Calls `authorize` with each additional address under which the item would be served.
@@ -155,7 +161,7 @@ export interface AdminOperations {
    *   `authorize`
    */
   readonly publish: (
-    item: ItemScope,
+    item: ItemSelector,
     body: AsyncIterable<Uint8Array>,
     options: { signal: AbortSignal; authorize: (address: string) => void; force: boolean },
   ) => Promise<PublishResult>
@@ -169,13 +175,13 @@ export interface AdminOperations {
     explain(address: string, version: string | undefined, policy?: string): Promise<DeepReadonly<ExplainResult>>
   }
   readonly accessRules: {
-    read(): AccessRules
+    read(): RedactedAccessRules
     proposeEdits(address: string, version: Version): Promise<ProposedPolicyEdits | undefined>
   }
   readonly policy: {
     /** @throws MirrorError `ITEM_NOT_FOUND` for an unknown policy */
     listHidden(
-      query: PageRequest & { readonly policy: string | undefined; readonly days: number },
-    ): Promise<ListPage<DeepReadonly<PolicyHiddenItem>>>
+      query: PaginationOptions & { readonly policy: string | undefined; readonly days: number },
+    ): Promise<CursorPage<DeepReadonly<PolicyHiddenItem>>>
   }
 }

@@ -3,8 +3,8 @@ import type { IncomingMessage } from 'node:http'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { getTokenHolderName } from '../../base/token-holder.ts'
 import type { AddressPattern } from '../../terraform/protocol/address-pattern.ts'
-import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
-import type { IdentityMatch, JwtDecision } from '../access/access-gate.ts'
+import { EXPECTED_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
+import type { IdentityMatch, JwtDecision } from '../access/caller-authenticator.ts'
 
 /** A person or program that may use the admin API. */
 export interface AdminOperator {
@@ -71,7 +71,7 @@ export class OperatorAuthenticator {
 
   /** Finds a request's operator by its bearer token, and stores it for `getRequestOperator`. Never rejects. */
   async authenticate(incoming: IncomingMessage): Promise<AdminOperator | AdminTokenDenial> {
-    const { authorization, [REQUIRE_IDENTITY_HEADER]: requiredIdentity } = incoming.headers
+    const { authorization, [EXPECTED_IDENTITY_HEADER]: requiredIdentity } = incoming.headers
     if (authorization === undefined) return { refusal: 'missing' }
     const [, token] = /^Bearer +(\S+) *$/i.exec(authorization) ?? []
     if (token === undefined) return { refusal: 'wrong' }
@@ -140,7 +140,7 @@ export function identityToOperator({ identity: { name, admin }, holder }: Identi
 }
 
 /** The setting that gives an operator its role, for messages. */
-export function describeRoleSetting({ oidc }: AdminOperator): string {
+export function describeOperatorRoleSource({ oidc }: AdminOperator): string {
   return oidc === undefined ? 'admin.tokens' : `admin of the identity ${oidc.identity}`
 }
 

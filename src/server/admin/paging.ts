@@ -1,6 +1,6 @@
 import type { DeepReadonly } from '../../admin-api/common.ts'
-import type { ListPage } from '../cache/list-page.ts'
-import type { PageRequest } from './operations.ts'
+import type { CursorPage } from '../cache/cursor-page.ts'
+import type { PaginationOptions } from './operations.ts'
 import { asMutable } from './route.ts'
 
 /** The page that a client requests. `cursor` is the opaque `next` value of the previous page. */
@@ -10,17 +10,17 @@ interface PageQuery {
 }
 
 /** Decodes the cursor. A cursor that the mirror never issued is not an error: it decodes to some name too. */
-export function toPageRequest({ cursor, limit }: PageQuery): PageRequest {
+export function toPaginationOptions({ cursor, limit }: PageQuery): PaginationOptions {
   return { limit, ...(cursor === undefined ? {} : { after: Buffer.from(cursor, 'base64url').toString() }) }
 }
 
 /** Like `toPaginatedResponse`, for a page of the bucket's contents. */
-export function toFleetPageResponse<Item>(page: ListPage<Item> & { readonly indexedAt: string }) {
-  return { ...toPageResponse<Item>(page as ListPage<DeepReadonly<Item>>), indexedAt: page.indexedAt }
+export function toPaginatedBucketResponse<Item>(page: CursorPage<Item> & { readonly indexedAt: string }) {
+  return { ...toPaginatedResponse<Item>(page as CursorPage<DeepReadonly<Item>>), indexedAt: page.indexedAt }
 }
 
 /** Builds the response body for a page, with the name to continue after encoded as a cursor. */
-export function toPageResponse<Item>({ items, next }: ListPage<DeepReadonly<Item>>): {
+export function toPaginatedResponse<Item>({ items, next }: CursorPage<DeepReadonly<Item>>): {
   items: Item[]
   next: string | null
 } {

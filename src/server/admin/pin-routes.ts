@@ -1,10 +1,10 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PinRequest, PinSet, PinSetName, PinSetPage } from '../../admin-api/changes.ts'
-import { pageQuerySchema } from '../../admin-api/common.ts'
+import { paginationQuerySchema } from '../../admin-api/common.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
-import { toPageRequest, toPageResponse } from './paging.ts'
+import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import {
   asMutable,
   createAdminRouter,
@@ -24,7 +24,7 @@ const listPins = defineAdminRoute({
   operationId: 'listPins',
   summary: 'The pin sets, by name.',
   tags,
-  request: { query: pageQuerySchema },
+  request: { query: paginationQuerySchema },
   responses: { 200: defineJsonResponse(PinSetPage, 'A page of sets.'), default: ERROR_RESPONSE_SPEC },
 })
 
@@ -62,7 +62,10 @@ const unpin = defineAdminRoute({
 export function createPinRoutes({ pins }: Pick<AdminOperations, 'pins'>): OpenAPIHono<AdminHonoEnv> {
   const routes = createAdminRouter()
   routes.openapi(listPins, async (context) => {
-    return context.json(toPageResponse<PinSet>(await pins.list(toPageRequest(context.req.valid('query')))), 200)
+    return context.json(
+      toPaginatedResponse<PinSet>(await pins.list(toPaginationOptions(context.req.valid('query')))),
+      200,
+    )
   })
   routes.openapi(showPin, async (context) =>
     context.json(asMutable<PinSet>(await pins.get(context.req.valid('param').name)), 200),

@@ -3,10 +3,14 @@ import { z } from 'zod'
 import { PublishQuery, PublishResult } from '../../admin-api/publish.ts'
 import { MirrorError } from '../../base/errors.ts'
 import { matchesAddressPattern } from '../../terraform/protocol/address-pattern.ts'
-import { assertItemVersion, formatItemAddress, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
+import {
+  formatItemAddress,
+  parseFullItemAddress,
+  parseItemVersionOrThrow,
+} from '../../terraform/protocol/item-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
-import { describeRoleSetting, getRequestOperator } from './operators.ts'
+import { describeOperatorRoleSource, getRequestOperator } from './operators.ts'
 import { enforceMinimumUploadRate } from './request-limits.ts'
 import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 import { streamRequestBody } from './transfer-routes.ts'
@@ -33,7 +37,7 @@ export function createPublishRoutes(parts: Pick<AdminOperations, 'publish'>): Op
     const { incoming } = context.env
     const query = context.req.valid('query')
     const item = parseFullItemAddress(query.address)
-    const version = query.version === undefined ? undefined : assertItemVersion(item.kind, query.version)
+    const version = query.version === undefined ? undefined : parseItemVersionOrThrow(item.kind, query.version)
     const address = formatItemAddress(item)
     context.var.change.target = version === undefined ? address : `${address} ${version}`
     const operator = getRequestOperator(incoming)
@@ -41,7 +45,7 @@ export function createPublishRoutes(parts: Pick<AdminOperations, 'publish'>): Op
     const authorize = (served: string): void => {
       if (role !== 'publish' || addresses.some((pattern) => matchesAddressPattern(pattern, served))) return
       const reason = served === address ? '' : ', whose origin has the same directory'
-      const message = `${name} may publish only ${addresses.join(', ')}, not ${served}${reason} (${describeRoleSetting(operator)})`
+      const message = `${name} may publish only ${addresses.join(', ')}, not ${served}${reason} (${describeOperatorRoleSource(operator)})`
       throw new MirrorError('ROLE_INSUFFICIENT', message, {})
     }
     authorize(address)

@@ -2,10 +2,10 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult } from '../../admin-api/changes.ts'
 import { type CachedRepository, CachedRepositoryPage, RepositoryListQuery } from '../../admin-api/inventory.ts'
-import { formatRepositoryAddress, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { formatRepositoryAddress, parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
-import { toFleetPageResponse, toPageRequest, toPageResponse } from './paging.ts'
+import { toPaginatedBucketResponse, toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import { asMutable, createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
 const list = defineAdminRoute({
@@ -38,15 +38,18 @@ export function createRepositoryRoutes({
   const routes = createAdminRouter()
   routes.openapi(list, async (context) => {
     const { scope, cursor, limit, ...filters } = context.req.valid('query')
-    const query = { ...filters, ...toPageRequest({ cursor, limit }) }
+    const query = { ...filters, ...toPaginationOptions({ cursor, limit }) }
     if (scope === 'fleet' && fleet !== undefined)
-      return context.json(toFleetPageResponse(await fleet.listRepositories(query, context.req.raw.signal)), 200)
+      return context.json(toPaginatedBucketResponse(await fleet.listRepositories(query, context.req.raw.signal)), 200)
     const page = await repositories.list(query)
-    return context.json({ ...toPageResponse<CachedRepository>(page), ...(replica !== undefined && { replica }) }, 200)
+    return context.json(
+      { ...toPaginatedResponse<CachedRepository>(page), ...(replica !== undefined && { replica }) },
+      200,
+    )
   })
   routes.openapi(purge, async (context) => {
     const { address: name, forget } = context.req.valid('query')
-    const address = parseRepositoryName(name)
+    const address = parseRepositoryFromGitSource(name)
     context.var.change.target = formatRepositoryAddress(address)
     return context.json(asMutable<PurgeResult>(await repositories.purge(address, { forget: forget === 'true' })), 200)
   })

@@ -4,7 +4,7 @@ import { text as readText } from 'node:stream/consumers'
 import type { MiddlewareHandler } from 'hono'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
-import { measureJson } from '../../terraform/protocol/json-size.ts'
+import { measureJsonComplexity } from '../../terraform/protocol/json-complexity.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 
@@ -43,7 +43,7 @@ export function limitRequestBodies(): MiddlewareHandler<AdminHonoEnv> {
         throw createInvalidRequestError(['body: the upload was interrupted'], error)
       },
     )
-    if (measureJson(text).values > MAX_VALUES)
+    if (measureJsonComplexity(text).values > MAX_VALUES)
       throw createInvalidRequestError([`body: more than ${MAX_VALUES} JSON values`])
     // The route parses this. If Hono read the body, it would keep the bytes as well as the text.
     Object.assign(req.bodyCache, { text: Promise.resolve(text) })

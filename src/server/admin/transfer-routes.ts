@@ -10,9 +10,9 @@ import {
   ImportResult,
   SIGNED_IMPORT_TIMEOUT_MS,
 } from '../../admin-api/transfer.ts'
-import { getHttpExchange } from '../http/requests/exchange.ts'
+import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
-import { redactNamePrefix } from './audit-middleware.ts'
+import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
@@ -68,7 +68,7 @@ const importing = defineAdminRoute({
 })
 
 /** Transfers between mirrors: `/export`, `/import`. */
-export function createTransferRoutes(parts: Pick<AdminOperations, 'export' | 'import'>): OpenAPIHono<AdminHonoEnv> {
+export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' | 'import'>): OpenAPIHono<AdminHonoEnv> {
   const routes = createAdminRouter()
   routes.openapi(exporting, async (context) => {
     const { since, ...selection } = context.req.valid('query')
@@ -78,7 +78,7 @@ export function createTransferRoutes(parts: Pick<AdminOperations, 'export' | 'im
       raw.signal,
     )
     const url = new URL(raw.url)
-    if (selection.prefix.includes('@')) url.searchParams.set('prefix', redactNamePrefix(selection.prefix))
+    if (selection.prefix.includes('@')) url.searchParams.set('prefix', redactPasswordInNamePrefix(selection.prefix))
     context.var.change.target = `${prepared.items} items${url.search.replace('?', ' with ')}`
     return new Response(ReadableStream.from(countSentBytes(prepared.archive(), context)) as BodyInit, {
       headers: {
@@ -134,7 +134,7 @@ async function* countSentBytes(
   bytes: AsyncIterable<Uint8Array>,
   { env }: Context<AdminHonoEnv>,
 ): AsyncGenerator<Uint8Array> {
-  const logContext = getHttpExchange(env.incoming)
+  const logContext = getRequestLogContext(env.incoming)
   try {
     for await (const chunk of bytes) {
       logContext.sentBytes += chunk.length

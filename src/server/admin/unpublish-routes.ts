@@ -1,10 +1,10 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { UnpublishPreview, UnpublishPreviewQuery, UnpublishQuery, UnpublishResult } from '../../admin-api/publish.ts'
 import {
-  assertItemVersion,
   formatItemName,
   type ItemVersion,
   parseFullItemAddress,
+  parseItemVersionOrThrow,
 } from '../../terraform/protocol/item-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
@@ -51,5 +51,5 @@ export function createUnpublishRoutes({ unpublish }: Pick<AdminOperations, 'unpu
 
 function parseItemVersion({ address, version }: { address: string; version: string }): ItemVersion {
   const item = parseFullItemAddress(address)
-  return { ...item, version: assertItemVersion(item.kind, version) }
+  return { ...item, version: parseItemVersionOrThrow(item.kind, version) }
 }

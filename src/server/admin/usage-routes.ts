@@ -1,8 +1,8 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
-import { type FetchHistoryEntry, UsagePage, UsageQuery } from '../../admin-api/usage.ts'
+import { type FetchHistoryEntry, FetchHistoryQueryParams, FetchHistoryResponse } from '../../admin-api/usage.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
-import { toPageRequest, toPageResponse } from './paging.ts'
+import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
 const list = defineAdminRoute({
@@ -11,8 +11,8 @@ const list = defineAdminRoute({
   operationId: 'listUsage',
   summary: 'Which callers fetched which versions, the most recent first. In a fleet, from all replicas.',
   tags: ['stock'],
-  request: { query: UsageQuery },
-  responses: { 200: defineJsonResponse(UsagePage, 'A page of fetches.'), default: ERROR_RESPONSE_SPEC },
+  request: { query: FetchHistoryQueryParams },
+  responses: { 200: defineJsonResponse(FetchHistoryResponse, 'A page of fetches.'), default: ERROR_RESPONSE_SPEC },
 })
 
 /** Who uses what: `/usage`. */
@@ -23,10 +23,10 @@ export function createUsageRoutes({
   const routes = createAdminRouter()
   routes.openapi(list, async (context) => {
     const { cursor, limit, ...filters } = context.req.valid('query')
-    const { coverage, ...page } = await activity.listFetches({ ...filters, ...toPageRequest({ cursor, limit }) })
+    const { coverage, ...page } = await activity.listFetches({ ...filters, ...toPaginationOptions({ cursor, limit }) })
     const recording = activity.recordsCallers
     const covered = recording && { coverage: { ...coverage, isFleet: replica !== undefined } }
-    return context.json({ ...toPageResponse<FetchHistoryEntry>(page), recording, ...covered }, 200)
+    return context.json({ ...toPaginatedResponse<FetchHistoryEntry>(page), recording, ...covered }, 200)
   })
   return routes
 }

@@ -4,9 +4,16 @@ import { z } from 'zod'
 import type { DeepReadonly } from '../../admin-api/common.ts'
 import { findJobFailure, findWarmPlanFailure } from '../../admin-api/job-failure.ts'
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
-import { WarmFailure, WarmPlan, WarmQuery, WarmRequest, WarmResult, WarmStartedResponse } from '../../admin-api/warm.ts'
+import {
+  WarmFailureResponse,
+  WarmPlan,
+  WarmQuery,
+  WarmRequest,
+  WarmResult,
+  WarmStartedResponse,
+} from '../../admin-api/warm.ts'
 import { MirrorError } from '../../base/errors.ts'
-import { getHttpExchange } from '../http/requests/exchange.ts'
+import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponseBody } from '../http/responses/error-response.ts'
 import { isFinalJobState } from '../operations/jobs/job.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
@@ -14,11 +21,11 @@ import type { AuditLog } from './audit-log.ts'
 import { getAuditClientAddress } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { getRequestOperator } from './operators.ts'
-import { toPageResponse } from './paging.ts'
+import { toPaginatedResponse } from './paging.ts'
 import { disableIdleTimeout } from './request-limits.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
-import { readWarmInput } from './warm-input.ts'
+import { readWarmHttpRequest } from './warm-http-request.ts'
 
 /** A job can wait an hour for each rate limit. */
 const MAX_WAIT_MS = 12 * 3_600_000
@@ -43,7 +50,10 @@ const warm = defineAdminRoute({
     200: defineJsonResponse(WarmPlan, 'With `dryRun`: what would be fetched.'),
     201: defineJsonResponse(WarmResult, 'With `wait`: the new job, which has succeeded; `Location` is its path.'),
     202: defineJsonResponse(WarmStartedResponse, 'The new job; `Location` is its path.'),
-    422: defineJsonResponse(WarmFailure, 'With `wait`: the job or the plan, for which the command would exit with 1.'),
+    422: defineJsonResponse(
+      WarmFailureResponse,
+      'With `wait`: the job or the plan, for which the command would exit with 1.',
+    ),
     default: ERROR_RESPONSE_SPEC,
   },
 })
@@ -61,7 +71,7 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEn
   const routes = createAdminRouter()
   routes.openAPIRegistry.registerPath(warm)
   routes.post(warm.path, async (context) => {
-    const { wait, strict, ...request } = await readWarmInput(context.req)
+    const { wait, strict, ...request } = await readWarmHttpRequest(context.req)
     const { change } = context.var
     const { pin, dryRun } = request
     const named = describeWarm(request)
@@ -107,7 +117,7 @@ async function respondWhenJobEnds(
   const hasPinned = job.state === 'done' && job.outcomes.done + job.outcomes.held > 0
   const result = {
     ...job,
-    ...toPageResponse<JobItem>(await jobs.items(id, { outcome: 'failed', limit: MAX_FAILED_ITEMS })),
+    ...toPaginatedResponse<JobItem>(await jobs.items(id, { outcome: 'failed', limit: MAX_FAILED_ITEMS })),
     ...(hasPinned && pin !== undefined && { pin: await pins.get(pin) }),
     ...(job.state === 'done' && warnIfEmpty(job.progress.total)),
   }
@@ -117,7 +127,7 @@ async function respondWhenJobEnds(
 }
 
 function fail(context: Context<AdminHonoEnv>, result: object, message: string): Response {
-  const logContext = getHttpExchange(context.env.incoming)
+  const logContext = getRequestLogContext(context.env.incoming)
   logContext.error = new MirrorError('WARM_FAILED', message, {})
   return context.json({ ...toErrorResponseBody(logContext.error, logContext.id), ...result }, 422)
 }
@@ -129,7 +139,7 @@ function warnIfEmpty(items: number): { warnings?: string[] } {
 /** Writes a separate line, so that a search for the action `pin` finds every change to a pin set. */
 function auditPin({ env: { incoming } }: Context<AdminHonoEnv>, audit: AuditLog, target: string): Promise<void> {
   const { name: who, oidc } = getRequestOperator(incoming)
-  const requestId = getHttpExchange(incoming).id
+  const requestId = getRequestLogContext(incoming).id
   return audit.record({
     who,
     ...oidc,

@@ -1,7 +1,7 @@
 import { isMirrorError } from '../../base/errors.ts'
 import {
+  ADDRESS_SYNTAX_BY_ITEM_KIND,
   formatItemName,
-  ITEM_ADDRESS_SYNTAX,
   type ItemVersion,
   parseFullItemAddress,
 } from '../../terraform/protocol/item-address.ts'
@@ -22,23 +22,23 @@ export interface PackageId extends ReleaseId {
 }
 
 /** One version of a module. */
-export interface ModuleId {
+export interface ModuleVersionId {
   readonly address: ModuleAddress
   readonly version: Version
 }
 
 /** The name of a release: `registry.terraform.io/hashicorp/aws 5.100.0`. */
-export function formatReleaseName({ address, version }: ReleaseId): string {
+export function formatReleaseId({ address, version }: ReleaseId): string {
   return `${formatProviderAddress(address)} ${version}`
 }
 
 /** The name of a package: `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64`. */
-export function formatPackageName(id: PackageId): string {
-  return `${formatReleaseName(id)} ${formatPlatform(id.platform)}`
+export function formatPackageId(id: PackageId): string {
+  return `${formatReleaseId(id)} ${formatPlatform(id.platform)}`
 }
 
 /** The name of a module version: `registry.terraform.io/terraform-aws-modules/vpc/aws 5.1.0`. */
-export function formatModuleName({ address, version }: ModuleId): string {
+export function formatModuleVersionId({ address, version }: ModuleVersionId): string {
   return `${formatModuleAddress(address)} ${version}`
 }
 
@@ -47,12 +47,12 @@ export function parseItemName(name: string): ItemVersion | undefined {
   const [address = '', versionText = '', platform] = name.split(' ')
   try {
     const item = parseFullItemAddress(address)
-    const version = ITEM_ADDRESS_SYNTAX[item.kind].parseVersion(versionText)
+    const version = ADDRESS_SYNTAX_BY_ITEM_KIND[item.kind].parseVersion(versionText)
     if (version === undefined) return undefined
     const id = {
       ...item,
       version,
-      ...(ITEM_ADDRESS_SYNTAX[item.kind].hasPlatforms && { platform: parsePlatform(platform ?? '') }),
+      ...(ADDRESS_SYNTAX_BY_ITEM_KIND[item.kind].hasPlatforms && { platform: parsePlatform(platform ?? '') }),
     }
     return formatItemName(id) === name ? id : undefined
   } catch (error) {

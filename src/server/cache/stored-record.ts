@@ -42,10 +42,10 @@ export const packageHashSchema = z.string().transform((text, context): PackageHa
 })
 
 /** A canonical provider version. */
-export const providerVersionSchema = createVersionSchema(parseVersion)
+export const providerVersionStringSchema = createVersionSchema(parseVersion)
 
 /** A canonical module version. */
-export const moduleVersionSchema = createVersionSchema(parseModuleVersion)
+export const moduleVersionStringSchema = createVersionSchema(parseModuleVersion)
 
 function createVersionSchema(parse: (text: string) => Version | undefined) {
   return z.string().transform((text, context): Version => {

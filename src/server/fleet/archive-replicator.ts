@@ -2,7 +2,7 @@ import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
-import { formatPackageName, type PackageId } from '../cache/item-name.ts'
+import { formatPackageId, type PackageId } from '../cache/item-name.ts'
 import type { ArchiveReplication, FleetArchiveSync } from '../mirror/providers/provider-fleet.ts'
 import { notCachedError } from '../mirror/upstreams.ts'
 import type { ReleaseBucketSync, ReleaseBucketSyncParts } from './release-sync.ts'
@@ -26,7 +26,7 @@ export class ArchiveReplicator implements FleetArchiveSync {
     const { store, sources } = this.#parts
     await store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.pull(id), signal)
     if (sources.isSealed(id.address.hostname) && !this.#sync.storedPlatforms(id).includes(formatPlatform(id.platform)))
-      throw notCachedError(formatPackageName(id))
+      throw notCachedError(formatPackageId(id))
   }
 
   async replicate(
@@ -48,7 +48,7 @@ export class ArchiveReplicator implements FleetArchiveSync {
       publishInBackground: () => {
         const kept = resources.move()
         const uploading = this.publish(id).finally(() => kept.dispose())
-        retryPolicy.runInBackground(`upload ${formatPackageName(id)} to the bucket`, uploading)
+        retryPolicy.runInBackground(`upload ${formatPackageId(id)} to the bucket`, uploading)
       },
       [Symbol.dispose]: () => resources.dispose(),
     }
@@ -56,14 +56,14 @@ export class ArchiveReplicator implements FleetArchiveSync {
 
   publish(id: PackageId): Promise<void> {
     return this.#parts.store.retryPolicy.retryUntilOutageTimeout(() =>
-      this.#uploads.run(formatPackageName(id), () => this.#upload(id)),
+      this.#uploads.run(formatPackageId(id), () => this.#upload(id)),
     )
   }
 
   /** Runs `publish` in the background, with limited concurrency. */
   resume(id: PackageId): void {
     this.#parts.store.retryPolicy.runInBackground(
-      `upload ${formatPackageName(id)} to the bucket`,
+      `upload ${formatPackageId(id)} to the bucket`,
       this.#resumed.run(() => this.publish(id)),
     )
   }

@@ -6,16 +6,16 @@ import {
   type ItemVersion,
   parseFullItemAddress,
 } from '../../terraform/protocol/item-address.ts'
-import { assertSha256, type Sha256 } from '../../terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow, type Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { blobObjectName } from '../store/bucket/bucket-blobs.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
-import type { FleetItemKinds, FleetParts } from './fleet-parts.ts'
+import type { FleetAdaptersByItemKind, FleetParts } from './fleet-parts.ts'
 import { getReferencedBlobs } from './record-summary.ts'
 
 const ForgottenRecordSchema = z.union([z.object({ record: z.null() }), z.object({ release: z.null() })])
 
 export interface BucketCacheRemoverParts extends Pick<FleetParts, 'store'> {
-  readonly kinds: FleetItemKinds
+  readonly kinds: FleetAdaptersByItemKind
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
 }
 
@@ -32,7 +32,7 @@ export class BucketCacheRemover {
 
   /** The digests of the version's archives. */
   async findDigests(item: ItemVersion): Promise<Sha256[]> {
-    return (await this.#findRecords(item)).flatMap(({ digests }) => digests.map((digest) => assertSha256(digest)))
+    return (await this.#findRecords(item)).flatMap(({ digests }) => digests.map((digest) => parseSha256OrThrow(digest)))
   }
 
   /** Purges the version like `purge --forget`, which older replicas understand too. Running fetches start over. */
@@ -61,7 +61,7 @@ export class BucketCacheRemover {
     const { deleted, index } = await cleanup.deleteBlobs(stored)
     for (const digest of stored) {
       const place = `${blobObjectName(digest)} in the bucket`
-      const owners = index.items.ownersOf(assertSha256(digest)).map(({ name }) => name)
+      const owners = index.items.ownersOf(parseSha256OrThrow(digest)).map(({ name }) => name)
       const reason = `it is also the content of ${owners.join(', ') || 'another version'}; unpublish or purge that too`
       if (deleted.has(digest)) result.removed.push(place)
       else result.remaining.push({ place, reason })

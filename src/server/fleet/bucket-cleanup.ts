@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { forEachConcurrently } from '../../base/concurrency/for-each-concurrently.ts'
 import { dispatchByItemKind } from '../../terraform/protocol/item-address.ts'
-import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../cache/item-name.ts'
 import {
   type BucketBlobObject,
@@ -12,24 +12,24 @@ import {
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { BucketIndex } from './bucket-index.ts'
 import type { BucketIndexCache } from './bucket-index-cache.ts'
-import type { FleetItemKinds, FleetParts } from './fleet-parts.ts'
+import type { FleetAdaptersByItemKind, FleetParts } from './fleet-parts.ts'
 import { purgeSharedRepository } from './shared-tags.ts'
 import type { SharedUsageTracker } from './shared-usage.ts'
 
 const CONCURRENCY = 8
 
 /** `maxSize` is in bytes, and `maxAge` in milliseconds since the last use. */
-export interface BucketLimits {
+export interface BucketEvictionLimits {
   readonly maxSize?: number | undefined
   readonly maxAge?: number | undefined
 }
 
 export interface BucketCleanupParts extends Pick<FleetParts, 'store' | 'sharedPins' | 'pins' | 'shutdown' | 'log'> {
-  readonly kinds: FleetItemKinds
+  readonly kinds: FleetAdaptersByItemKind
   readonly indexCache: BucketIndexCache
   readonly usage: SharedUsageTracker
   /** Undefined if this replica evicts nothing from the bucket. */
-  readonly limits: BucketLimits | undefined
+  readonly limits: BucketEvictionLimits | undefined
 }
 
 /** Deletes archives from the bucket. Every method throws MirrorError `BUCKET_*` and `STORAGE_*`. */
@@ -146,7 +146,7 @@ export class BucketCleanup {
       if (pins.isPinned(name)) return
       const id = parseItemName(name)
       if (id === undefined) {
-        const { bundles } = await purgeSharedRepository(store, parseRepositoryName(name), false)
+        const { bundles } = await purgeSharedRepository(store, parseRepositoryFromGitSource(name), false)
         for (const digest of bundles) released.add(digest)
         return
       }

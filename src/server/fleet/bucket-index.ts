@@ -2,13 +2,18 @@ import { z } from 'zod'
 import { forEachConcurrently } from '../../base/concurrency/for-each-concurrently.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
+import type { CursorPage } from '../cache/cursor-page.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import { CachedItemIndex, type CachedItemQuery } from '../cache/inventory/item-index.ts'
-import type { ListPage } from '../cache/list-page.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
-import { type BucketRecordState, skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { type BucketRecordSnapshot, skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
-import type { BucketItemKind, BucketListingRow, BucketRecordKind, BucketRecordSummary } from './record-summary.ts'
+import type {
+  BucketInventoryRow,
+  BucketItemKind,
+  BucketRecordSummarizer,
+  BucketRecordSummary,
+} from './record-summary.ts'
 
 const CONCURRENT_READS = 16
 /** The saved index is only a cache by ETag, so a missing or outdated chunk just causes more reads. */
@@ -20,7 +25,7 @@ const MIN_UNSAVED = 200
 const ChunkSchema = z.array(z.tuple([z.array(z.string()), z.string(), z.string()]))
 
 /** Must cover every kind of record that references blobs. A blob that no such record references is deleted. */
-export type BucketRecordKinds = { readonly [K in BucketItemKind]: BucketRecordKind<K> }
+export type RecordSummarizersByKind = { readonly [K in BucketItemKind]: BucketRecordSummarizer<K> }
 
 interface Entry {
   readonly etag: string
@@ -37,18 +42,18 @@ export class BucketIndex {
   /** Packages and modules. */
   readonly items = new CachedItemIndex()
   /** By name, unsorted. */
-  readonly repositories = new Map<string, BucketListingRow<'repository'>>()
+  readonly repositories = new Map<string, BucketInventoryRow<'repository'>>()
   /** How long the last `update` took to list the records, in milliseconds. */
   listingMs = 0
   readonly #store: FleetStore
-  readonly #summarizers: BucketRecordKinds
+  readonly #summarizers: RecordSummarizersByKind
   /** By key, joined with NUL. */
   readonly #entries = new Map<string, Entry>()
   /** `otherBlobs` of the records that have any. */
   readonly #otherBlobs = new Map<string, readonly string[]>()
   #unsaved = 0
 
-  constructor(store: FleetStore, summarizers: BucketRecordKinds) {
+  constructor(store: FleetStore, summarizers: RecordSummarizersByKind) {
     this.#store = store
     this.#summarizers = summarizers
   }
@@ -65,10 +70,10 @@ export class BucketIndex {
   }
 
   /** Like `CachedItemIndex.page`, but returns complete rows. */
-  page<K extends ItemKind>(query: CachedItemQuery & { kind: K }): ListPage<BucketListingRow<K>> {
+  page<K extends ItemKind>(query: CachedItemQuery & { kind: K }): CursorPage<BucketInventoryRow<K>> {
     const { items, next } = this.items.page(query)
     const rowsOf = ({ entry, name }: IndexedItem) => parseSummary(entry).rows.filter(({ item }) => item === name)
-    return { items: (items as IndexedItem[]).flatMap(rowsOf) as BucketListingRow<K>[], next }
+    return { items: (items as IndexedItem[]).flatMap(rowsOf) as BucketInventoryRow<K>[], next }
   }
 
   /**
@@ -102,12 +107,12 @@ export class BucketIndex {
   }
 
   /** Accepts records of any kind. The response to a write can arrive after a read has found a later state. */
-  applyIfNewer(key: RecordKey, state: BucketRecordState): void {
+  applyIfNewer(key: RecordKey, state: BucketRecordSnapshot): void {
     if (state.generation > (this.#entries.get(key.join('\0'))?.generation ?? 0)) this.#apply(key, state)
   }
 
   /** `state` is undefined if the record was deleted. */
-  #apply(key: RecordKey, state: BucketRecordState | undefined): void {
+  #apply(key: RecordKey, state: BucketRecordSnapshot | undefined): void {
     const kind = this.#kindOf(key)
     if (kind === undefined) return
     const summary = state && this.#summarizers[kind].summarize(state.content, { key, writtenAt: state.generation })

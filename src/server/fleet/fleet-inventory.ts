@@ -1,9 +1,13 @@
 import type { CachedRepository, FleetStatistics } from '../../admin-api/inventory.ts'
 import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
-import { type CacheListingQuery, type FleetListingPage, getItemUsageAndPins } from '../operations/cache-listing.ts'
+import {
+  type BucketInventoryPage,
+  type CacheListingQuery,
+  getItemUsageAndPins,
+} from '../operations/cached-item-lister.ts'
 import type { ListingRowByKind } from '../operations/kinds/kind.ts'
 import { paginateRepositories, type RepositoryListingFilter } from '../operations/repositories/repository-listing.ts'
 import { MOST_USED_ITEMS_LIMIT } from '../operations/statistics.ts'
@@ -36,7 +40,7 @@ export class FleetInventory {
     kind: K,
     query: CacheListingQuery,
     signal: AbortSignal,
-  ): Promise<FleetListingPage<ListingRowByKind[K]>> {
+  ): Promise<BucketInventoryPage<ListingRowByKind[K]>> {
     const { index, indexedAt } = await this.#recent(signal)
     const { items, next } = index.page({ ...query, kind })
     const rows = items.map((row) => ({ ...row, ...getItemUsageAndPins(this.#parts, row.item) }))
@@ -47,7 +51,7 @@ export class FleetInventory {
   async listRepositories(
     query: RepositoryListingFilter,
     signal: AbortSignal,
-  ): Promise<FleetListingPage<CachedRepository>> {
+  ): Promise<BucketInventoryPage<CachedRepository>> {
     const { index, indexedAt } = await this.#recent(signal)
     const { items, next } = paginateRepositories(listRepositoryCopies(index), query)
     return {
@@ -103,6 +107,6 @@ export class FleetInventory {
 function listRepositoryCopies({ repositories }: BucketIndex) {
   return Array.from(repositories, ([name, row]) => {
     const changedAt = Date.parse(row.cachedAt)
-    return { name, address: parseRepositoryName(name), bytes: row.size, changedAt, usedAt: changedAt, row }
+    return { name, address: parseRepositoryFromGitSource(name), bytes: row.size, changedAt, usedAt: changedAt, row }
   }).sort((a, b) => (a.name < b.name ? -1 : 1))
 }

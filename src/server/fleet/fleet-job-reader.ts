@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { forEachConcurrently } from '../../base/concurrency/for-each-concurrently.ts'
+import { jobNotFoundError } from '../operations/jobs/background-job-service.ts'
 import { isEndedJobExpired } from '../operations/jobs/ended-jobs.ts'
 import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent } from '../operations/jobs/job.ts'
 import { JobItemList } from '../operations/jobs/job-items.ts'
 import { parseJobJournalItems } from '../operations/jobs/job-journal.ts'
-import { jobNotFoundError } from '../operations/jobs/job-scheduler.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
-import { readJournalChunks, SharedJobRecord } from './shared-journal.ts'
+import { readJobJournalChunks, SharedJobRecord } from './shared-journal.ts'
 
 const CONCURRENT_READS = 16
 const WATCH_EVERY_MS = 500
@@ -69,7 +69,7 @@ export class FleetJobReader {
   async items(id: string): Promise<JobItemList> {
     const { pieces, recent } = await this.get(id)
     const items = new JobItemList()
-    for (const item of parseJobJournalItems([...(await readJournalChunks(this.#store, id, pieces)), ...recent]))
+    for (const item of parseJobJournalItems([...(await readJobJournalChunks(this.#store, id, pieces)), ...recent]))
       items.restore(item)
     return items
   }
@@ -81,7 +81,7 @@ export class FleetJobReader {
     yield { event: 'job', data: job }
     while (!isFinalJobState(job.state) && (await sleep(WATCH_EVERY_MS, true, { signal }).catch(() => false))) {
       const shared = await this.#store.retryPolicy.retryUntilOutageTimeout(() => this.get(id), signal)
-      const entries = await readJournalChunks(
+      const entries = await readJobJournalChunks(
         this.#store,
         id,
         shared.pieces.filter((chunk) => !seenChunks.has(chunk)),

@@ -3,6 +3,11 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import {
+  BackgroundJobService,
+  type BackgroundJobServiceParts,
+  paginateJobs,
+} from '../operations/jobs/background-job-service.ts'
+import {
   isFinalJobState,
   type ReadonlyJob,
   type ReadonlyJobEvent,
@@ -16,11 +21,10 @@ import {
   type StoredJob,
   writeFinalJobState,
 } from '../operations/jobs/job-journal.ts'
-import { JobScheduler, type JobSchedulerParts, paginateJobs } from '../operations/jobs/job-scheduler.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import { FleetJobReader, type ListedFleetJob } from './fleet-job-reader.ts'
-import { readJournalChunks, SharedJobJournal, SharedJobRecord } from './shared-journal.ts'
+import { readJobJournalChunks, SharedJobJournal, SharedJobRecord } from './shared-journal.ts'
 
 /** How long a request to cancel a job waits for its owner. */
 const CANCEL_MS = 20_000
@@ -31,14 +35,14 @@ const TOPIC = 'job'
 const LISTINGS_PER_HINT = 2
 
 /**
- * Runs the jobs of a fleet, with the same methods as `JobScheduler`. They also throw MirrorError `BUCKET_*`. A
+ * Runs the jobs of a fleet, with the same methods as `BackgroundJobService`. They also throw MirrorError `BUCKET_*`. A
  * job runs at one replica, but any replica can report on it. Another replica continues the job when its owner stops or
  * becomes unresponsive.
  */
 export class FleetJobScheduler {
   readonly #store: FleetStore
   readonly #log: Log
-  readonly #local: JobScheduler
+  readonly #local: BackgroundJobService
   readonly #reader: FleetJobReader
   /** The journals of the jobs that are queued or running here. */
   readonly #journals = new Map<string, SharedJobJournal>()
@@ -46,17 +50,17 @@ export class FleetJobScheduler {
   #listingsDue = 0
   #listedAt = Number.NEGATIVE_INFINITY
 
-  constructor(store: FleetStore, parts: Omit<JobSchedulerParts, 'store' | 'now'>) {
+  constructor(store: FleetStore, parts: Omit<BackgroundJobServiceParts, 'store' | 'now'>) {
     this.#store = store
     this.#log = parts.log
     this.#reader = new FleetJobReader(store, this.#closing.signal)
-    const journals: JobSchedulerParts['store'] = {
+    const journals: BackgroundJobServiceParts['store'] = {
       journal: async (name) => this.#journalOf(getJobIdFromJournalName(name)),
       // `FleetJobReader` lists and prunes jobs for the whole fleet.
       journals: async () => [],
       deleteJournal: async () => undefined,
     }
-    this.#local = new JobScheduler({ ...parts, store: journals, now: () => store.bucket.now() })
+    this.#local = new BackgroundJobService({ ...parts, store: journals, now: () => store.bucket.now() })
     store.changes.follow(TOPIC, {
       changed: async () => {
         this.#listingsDue = LISTINGS_PER_HINT
@@ -185,7 +189,7 @@ export class FleetJobScheduler {
       current?.owner === previous && !isFinalJobState(current.job.state) ? { ...current, owner } : undefined,
     )
     if (shared?.owner !== owner) return
-    const inChunks = (await readJournalChunks(this.#store, id, shared.pieces).catch(skipInvalidRecord)) ?? []
+    const inChunks = (await readJobJournalChunks(this.#store, id, shared.pieces).catch(skipInvalidRecord)) ?? []
     const journal = this.#createJournal(id, owner, { ...shared, inChunks })
     const stored = await readJobJournal(journal).catch(() => undefined)
     const end = findFinalState(shared, stored)

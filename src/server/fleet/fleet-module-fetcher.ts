@@ -2,13 +2,17 @@ import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
-import { formatModuleName, type ModuleId } from '../cache/item-name.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../cache/item-name.ts'
 import { chooseOriginOrBucketError } from '../mirror/fleet-failure.ts'
-import type { FleetModuleSync, ModuleOriginFetch, ProposedModuleRecord } from '../mirror/modules/module-fleet.ts'
+import type {
+  FleetModuleSync,
+  ModuleOriginFetchCallbacks,
+  ProposedModuleRecord,
+} from '../mirror/modules/module-fleet.ts'
 import type { ModuleRecord } from '../mirror/modules/module-record.ts'
 import type { FleetParts } from './fleet-parts.ts'
 import type { ModuleBucketSync } from './module-sync.ts'
-import { assertRequestedSincePurge } from './purged-at.ts'
+import { assertNotPurgedDuringFetch } from './purged-at.ts'
 
 /** How long the bucket may take for a record after the origin has failed. Clients wait 10 seconds in all. */
 const LAST_CHANCE_MS = 5_000
@@ -29,7 +33,7 @@ export class FleetModuleFetcher implements FleetModuleSync {
     })
   }
 
-  async fetch(id: ModuleId, origin: ModuleOriginFetch): Promise<ModuleRecord> {
+  async fetch(id: ModuleVersionId, origin: ModuleOriginFetchCallbacks): Promise<ModuleRecord> {
     const { locate, abandoned, onLocated, onDelayed, requestedAt } = origin
     const { store, shutdown } = this.#parts
     const signal = AbortSignal.any([shutdown, abandoned])
@@ -39,7 +43,7 @@ export class FleetModuleFetcher implements FleetModuleSync {
       onLocated?.(shared.state.subfolder)
       return await store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.pull(id), signal)
     }
-    this.#compared.set(formatModuleName(id), true)
+    this.#compared.set(formatModuleVersionId(id), true)
     const bucketRead = await store.retryPolicy.tryOnce(read)
     const pulled = await pullIfShared(bucketRead?.value?.record)
     if (pulled !== undefined) return pulled
@@ -58,26 +62,26 @@ export class FleetModuleFetcher implements FleetModuleSync {
     }
   }
 
-  record(id: ModuleId, offer: ProposedModuleRecord): Promise<ModuleRecord> {
+  record(id: ModuleVersionId, offer: ProposedModuleRecord): Promise<ModuleRecord> {
     const requestedAt = performance.now()
     return this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.record(id, offer, requestedAt))
   }
 
-  async find(id: ModuleId): Promise<ModuleRecord | undefined> {
+  async find(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
     return (await this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.read(id)))?.record ?? undefined
   }
 
-  async obtain(id: ModuleId, digest: Sha256): Promise<void> {
+  async obtain(id: ModuleVersionId, digest: Sha256): Promise<void> {
     const pull = () => this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.pull(id, digest))
-    await this.#flights.run(`${formatModuleName(id)} ${digest}`, pull).done
+    await this.#flights.run(`${formatModuleVersionId(id)} ${digest}`, pull).done
   }
 
-  publish(id: ModuleId): Promise<void> {
+  publish(id: ModuleVersionId): Promise<void> {
     return this.#parts.store.retryPolicy.retryUntilOutageTimeout(() => this.#sync.exchange(id))
   }
 
-  used(id: ModuleId): void {
-    const name = formatModuleName(id)
+  used(id: ModuleVersionId): void {
+    const name = formatModuleVersionId(id)
     if (this.#compared.has(name)) return
     this.#compared.set(name, true)
     this.#parts.store.retryPolicy.runInBackground(
@@ -87,9 +91,9 @@ export class FleetModuleFetcher implements FleetModuleSync {
   }
 
   async #fetchOnce(
-    id: ModuleId,
-    fetchFiles: Awaited<ReturnType<ModuleOriginFetch['locate']>>,
-    { signal, requestedAt }: Pick<ModuleOriginFetch, 'requestedAt'> & { signal: AbortSignal },
+    id: ModuleVersionId,
+    fetchFiles: Awaited<ReturnType<ModuleOriginFetchCallbacks['locate']>>,
+    { signal, requestedAt }: Pick<ModuleOriginFetchCallbacks, 'requestedAt'> & { signal: AbortSignal },
   ): Promise<ModuleRecord> {
     const { bucket, retryPolicy, leases } = this.#parts.store
     let pulled: ModuleRecord | undefined
@@ -98,12 +102,12 @@ export class FleetModuleFetcher implements FleetModuleSync {
       return pulled !== undefined
     }
     using _lease = await retryPolicy.retryUntilOutageTimeout(
-      () => leases.acquire(hash('sha256', formatModuleName(id)), { isDone, signal }),
+      () => leases.acquire(hash('sha256', formatModuleVersionId(id)), { isDone, signal }),
       signal,
     )
     if (pulled !== undefined) return pulled
     const { record, purgedAt } = (await retryPolicy.retryUntilOutageTimeout(() => this.#sync.read(id))) ?? {}
-    assertRequestedSincePurge(formatModuleName(id), { purgedAt, requestedAt: requestedAt() }, bucket)
+    assertNotPurgedDuringFetch(formatModuleVersionId(id), { purgedAt, requestedAt: requestedAt() }, bucket)
     return await fetchFiles(record ?? undefined)
   }
 }

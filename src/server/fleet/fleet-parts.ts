@@ -2,22 +2,22 @@ import type { Log } from '../../base/log.ts'
 import type { AddressByItemKind, ItemAddress, ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
-import type { ItemRemover } from '../cache/inventory/item-removal.ts'
+import type { ItemRemover } from '../cache/inventory/item-remover.ts'
 import type { FetchObserver } from '../cache/observer.ts'
-import type { UpstreamAvailability } from '../mirror/upstreams.ts'
+import type { AllowedUpstreamSources } from '../mirror/upstreams.ts'
 import type { VersionAndPlatform } from '../operations/kinds/kind.ts'
 import type { BlobHoldTracker } from '../store/blob-holds.ts'
 import type { BlobStore } from '../store/blob-store.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { RecordKey } from '../store/record-store.ts'
-import type { BucketRecordKind } from './record-summary.ts'
+import type { BucketRecordSummarizer } from './record-summary.ts'
 import type { SharedPinStore } from './shared-pins.ts'
 
 export interface FleetParts {
   readonly store: FleetStore
   /** For a sealed origin, the bucket is the only source. */
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   /** How long responses of origins stay fresh. Milliseconds. */
   readonly freshForMs: number
   readonly blobs: BlobStore
@@ -71,11 +71,11 @@ export interface SharedVersionOperations {
   isPurged(part: VersionAndPlatform): Promise<boolean>
 }
 
-export interface FleetItemKind<K extends ItemKind> extends BucketRecordKind<K> {
+export interface FleetItemKindAdapter<K extends ItemKind> extends BucketRecordSummarizer<K> {
   /** The topic of its changes in the feed. */
   readonly topic: string
   at(address: AddressByItemKind[K]): SharedVersionOperations
 }
 
 /** `createFleetServices` fills this table. */
-export type FleetItemKinds = { readonly [K in ItemKind]: FleetItemKind<K> }
+export type FleetAdaptersByItemKind = { readonly [K in ItemKind]: FleetItemKindAdapter<K> }

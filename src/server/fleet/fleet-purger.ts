@@ -1,19 +1,19 @@
 import type { PurgeResult } from '../../admin-api/changes.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import {
+  ADDRESS_SYNTAX_BY_ITEM_KIND,
   dispatchByItemKind,
   formatItemAddress,
-  ITEM_ADDRESS_SYNTAX,
-  type ItemScope,
+  type ItemSelector,
 } from '../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import type { CachePurger } from '../operations/maintenance/purge.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
-import type { FleetItemKinds, FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
+import type { FleetAdaptersByItemKind, FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
 
 export interface FleetPurgerParts extends Pick<FleetParts, 'store' | 'sharedPins'> {
-  readonly kinds: FleetItemKinds
+  readonly kinds: FleetAdaptersByItemKind
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
 }
@@ -29,7 +29,7 @@ export class FleetPurger {
   }
 
   /** @throws MirrorError `BUCKET_*`, and the errors of the local purge */
-  async purge(scope: ItemScope, options: { forget: boolean }): Promise<PurgeResult> {
+  async purge(scope: ItemSelector, options: { forget: boolean }): Promise<PurgeResult> {
     const sizes = new Map<string, number>()
     const result = await this.#purgeRecords(scope, options, sizes)
     return { ...result, bytes: result.bytes + (await this.#deleteBlobs(sizes)) }
@@ -39,7 +39,7 @@ export class FleetPurger {
    * Runs many purges and deletes their blobs together, because deleting lists the whole bucket. The `bytes` in their
    * results omit the bucket.
    */
-  async inBatch(work: (purge: (scope: ItemScope) => Promise<PurgeResult>) => Promise<void>): Promise<void> {
+  async inBatch(work: (purge: (scope: ItemSelector) => Promise<PurgeResult>) => Promise<void>): Promise<void> {
     const sizes = new Map<string, number>()
     try {
       await work((scope) => this.#purgeRecords(scope, { forget: false }, sizes))
@@ -50,7 +50,7 @@ export class FleetPurger {
 
   /** Adds the blobs that it releases to `sizes`. */
   async #purgeRecords(
-    scope: ItemScope,
+    scope: ItemSelector,
     { forget }: { forget: boolean },
     sizes: Map<string, number>,
   ): Promise<PurgeResult> {
@@ -87,12 +87,12 @@ export class FleetPurger {
   }
 
   /** False if the fleet knows no version in the scope. */
-  async #purgeVersions(scope: ItemScope, purge: VersionPurgeOptions): Promise<boolean> {
+  async #purgeVersions(scope: ItemSelector, purge: VersionPurgeOptions): Promise<boolean> {
     const { store, kinds } = this.#parts
     const shared = dispatchByItemKind(kinds, scope)
     const listVersions = async () =>
       (await store.records.list(shared.key)).flatMap(
-        ({ key }) => ITEM_ADDRESS_SYNTAX[scope.kind].parseVersion(key.at(-1) ?? '') ?? [],
+        ({ key }) => ADDRESS_SYNTAX_BY_ITEM_KIND[scope.kind].parseVersion(key.at(-1) ?? '') ?? [],
       )
     const versions = scope.version === undefined ? await listVersions() : [scope.version]
     const names = versions.map((version) => `${formatItemAddress(scope)} ${version}`)

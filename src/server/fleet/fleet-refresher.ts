@@ -1,23 +1,23 @@
 import type { RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import {
-  assertItemVersion,
   dispatchByItemKind,
   formatItemAddress,
   type ItemKind,
   parseFullItemAddress,
   parseItemAddress,
+  parseItemVersionOrThrow,
 } from '../../terraform/protocol/item-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import type { OriginRefresher } from '../operations/maintenance/refresh.ts'
+import type { CachedItemRefresher } from '../operations/maintenance/refresh.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
-import type { FleetItemKinds, FleetParts } from './fleet-parts.ts'
+import type { FleetAdaptersByItemKind, FleetParts } from './fleet-parts.ts'
 import { getReferencedBlobs } from './record-summary.ts'
 
 export interface FleetRefresherParts extends Pick<FleetParts, 'store' | 'sources'> {
-  readonly kinds: FleetItemKinds
+  readonly kinds: FleetAdaptersByItemKind
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
   readonly defaultHost: Hostname
 }
@@ -25,9 +25,9 @@ export interface FleetRefresherParts extends Pick<FleetParts, 'store' | 'sources
 /** Refreshes for all replicas. Lists are not shared, so each replica queries the origin for its own. */
 export class FleetRefresher implements ChangeFeedFollower {
   readonly #parts: FleetRefresherParts
-  readonly #local: Pick<OriginRefresher, 'refresh'>
+  readonly #local: Pick<CachedItemRefresher, 'refresh'>
 
-  constructor(parts: FleetRefresherParts, local: Pick<OriginRefresher, 'refresh'>) {
+  constructor(parts: FleetRefresherParts, local: Pick<CachedItemRefresher, 'refresh'>) {
     this.#parts = parts
     this.#local = local
     parts.store.changes.follow('list', this)
@@ -56,7 +56,7 @@ export class FleetRefresher implements ChangeFeedFollower {
     }
     const result = await (request.version === undefined || sources.isSealed(item.address.hostname)
       ? refreshHere()
-      : refreshVersion(assertItemVersion(item.kind, request.version)))
+      : refreshVersion(parseItemVersionOrThrow(item.kind, request.version)))
     await store.changes.announce('list', [result.address])
     return result
   }

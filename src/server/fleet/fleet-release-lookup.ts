@@ -1,10 +1,10 @@
 import { LRUCache } from 'lru-cache'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { formatReleaseName, type ReleaseId } from '../cache/item-name.ts'
+import { formatReleaseId, type ReleaseId } from '../cache/item-name.ts'
 import { chooseOriginOrBucketError } from '../mirror/fleet-failure.ts'
 import type { FleetReleaseSync } from '../mirror/providers/provider-fleet.ts'
-import { addValidityDeadline, type CacheResult, type RequestContext } from '../mirror/request-context.ts'
+import { addCacheValidityDeadline, type CacheResult, type RequestContext } from '../mirror/request-context.ts'
 import { isBucketFailure } from '../store/bucket/bucket.ts'
 import type { ReleaseBucketSync, ReleaseBucketSyncParts } from './release-sync.ts'
 
@@ -35,7 +35,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
     lookUp: () => Promise<CacheResult<T>>,
   ): Promise<CacheResult<T>> {
     const { providerStore, store, sources } = this.#parts
-    const name = formatReleaseName(id)
+    const name = formatReleaseId(id)
     const { release, frozen } = await providerStore.find(id)
     const isFrozen = release !== undefined && frozen !== undefined
     const isInvalidated = this.#invalidated.delete(name)
@@ -55,32 +55,29 @@ export class FleetReleaseLookup implements FleetReleaseSync {
         .withTimeout(context.deadline.remainingMs(), () => this.#pull(id))
         .catch((failure: unknown) => Promise.reject(chooseOriginOrBucketError(error, failure)))
       if (!isShared) throw error
-      return addValidityDeadline(until, await lookUp())
+      return addCacheValidityDeadline(until, await lookUp())
     }
-    if (wasRead || (isFrozen && !needsBucket)) return addValidityDeadline(until, first)
+    if (wasRead || (isFrozen && !needsBucket)) return addCacheValidityDeadline(until, first)
     // Try the bucket again: by now, the origin may have different bytes than the fleet serves.
     const late = await store.retryPolicy
       .retryWithin(() => this.#pull(id), context.deadline.remainingMs())
       .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
-    if (!isBucketFailure(late)) return addValidityDeadline(until, late ? await lookUp() : first)
+    if (!isBucketFailure(late)) return addCacheValidityDeadline(until, late ? await lookUp() : first)
     this.#unread.set(name, true)
     return { value: first.value, outcome: 'stale', reason: late }
   }
 
   invalidate(id: ReleaseId): true {
-    this.#invalidated.set(formatReleaseName(id), true)
+    this.#invalidated.set(formatReleaseId(id), true)
     return true
   }
 
   checked(id: ReleaseId): void {
-    this.#parts.store.retryPolicy.runInBackground(
-      `compare ${formatReleaseName(id)} with the bucket`,
-      this.#exchange(id),
-    )
+    this.#parts.store.retryPolicy.runInBackground(`compare ${formatReleaseId(id)} with the bucket`, this.#exchange(id))
   }
 
   hasArchive(id: ReleaseId, platform: string): boolean {
-    return this.#unread.has(formatReleaseName(id)) || this.#sync.storedPlatforms(id).includes(platform)
+    return this.#unread.has(formatReleaseId(id)) || this.#sync.storedPlatforms(id).includes(platform)
   }
 
   /** False if the bucket was not read. */
@@ -90,7 +87,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
   }
 
   async #pull(id: ReleaseId): Promise<boolean> {
-    const name = formatReleaseName(id)
+    const name = formatReleaseId(id)
     const isShared = await this.#pulls.run(name, () => this.#sync.pull(id)).done
     this.#recent.set(name, true)
     this.#unread.delete(name)
@@ -99,7 +96,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
 
   /** A queued exchange will see all new changes, so one running and one queued exchange are enough. */
   async #exchange(id: ReleaseId): Promise<void> {
-    const name = formatReleaseName(id)
+    const name = formatReleaseId(id)
     const count = (): number => this.#exchanges.get(name) ?? 0
     if ((await this.#parts.providerStore.find(id)).frozen === undefined || count() >= 2) return
     this.#exchanges.set(name, count() + 1)

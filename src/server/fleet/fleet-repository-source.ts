@@ -3,11 +3,11 @@ import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import {
   formatRepositoryAddress,
-  parseRepositoryName,
+  parseRepositoryFromGitSource,
   type RepositoryAddress,
 } from '../../terraform/protocol/repository-address.ts'
 import type { RepositoryFetchRequest, RepositorySource } from '../mirror/repositories/repository-source.ts'
-import type { RepositoryUpdater } from '../mirror/repositories/repository-updates.ts'
+import type { RepositoryUpdater } from '../mirror/repositories/repository-updater.ts'
 import { notCachedError } from '../mirror/upstreams.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type {
@@ -72,7 +72,10 @@ export class FleetRepositorySource implements RepositorySource {
     // In the background, because a running clone must not delay other changes.
     store.changes.follow(GIT_CHANGE_FEED_TOPIC, {
       changed: async (name) =>
-        store.retryPolicy.runInBackground(`follow a change of ${name}`, updates.sync(parseRepositoryName(name))),
+        store.retryPolicy.runInBackground(
+          `follow a change of ${name}`,
+          updates.sync(parseRepositoryFromGitSource(name)),
+        ),
       changedAll: async () => store.retryPolicy.runInBackground('follow changes of git repositories', syncAll()),
     })
   }

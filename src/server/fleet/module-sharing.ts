@@ -1,16 +1,16 @@
 import { parseModuleAddressText } from '../../terraform/protocol/module-address.ts'
 import { ModuleRecord } from '../mirror/modules/module-record.ts'
 import { toModuleListingRow } from '../operations/kinds/module/module-rows.ts'
-import type { FleetItemKind, FleetParts } from './fleet-parts.ts'
+import type { FleetItemKindAdapter, FleetParts } from './fleet-parts.ts'
 import { type ModuleBucketSync, SharedModuleRecord, sharedModuleKeyPrefix } from './module-sync.ts'
 import { type BucketRecordSummary, EMPTY_RECORD_SUMMARY } from './record-summary.ts'
 import { SharedVersionLists } from './shared-versions.ts'
 
 /** Modules in the bucket: one record for each version. */
-export function createFleetModuleKind(
+export function createFleetModuleAdapter(
   sync: ModuleBucketSync,
   { store }: Pick<FleetParts, 'store'>,
-): FleetItemKind<'module'> {
+): FleetItemKindAdapter<'module'> {
   return {
     topic: 'module',
     root: 'modules',

@@ -4,16 +4,16 @@ import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
-import { formatModuleName, type ModuleId, parseItemName } from '../cache/item-name.ts'
+import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../cache/item-name.ts'
 import { hasFrozenModuleChanged } from '../mirror/modules/module-change.ts'
 import type { ProposedModuleRecord } from '../mirror/modules/module-fleet.ts'
-import { listModuleArchiveStates, ModuleRecord } from '../mirror/modules/module-record.ts'
+import { listModuleContentSnapshots, ModuleRecord } from '../mirror/modules/module-record.ts'
 import type { ModuleStore } from '../mirror/modules/module-store.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
-import { assertRequestedSincePurge, PurgedAtSchema, PurgeTracker } from './purged-at.ts'
+import { assertNotPurgedDuringFetch, PurgedAtSchema, PurgeTracker } from './purged-at.ts'
 
 /** A module version in the bucket. It is written after its archive. */
 export const SharedModuleRecord = z.object({
@@ -49,15 +49,15 @@ export class ModuleBucketSync implements ChangeFeedFollower {
   }
 
   /** Reads the bucket's record, without changing anything. An unpublished version counts as forgotten. */
-  async read(id: ModuleId): Promise<SharedModuleRecord | undefined> {
+  async read(id: ModuleVersionId): Promise<SharedModuleRecord | undefined> {
     const { store, isUnpublished } = this.#parts
     const shared = await store.records.read(keyOf(id), SharedModuleRecord)
-    const isGone = shared && (shared.record === null || (await isUnpublished(formatModuleName(id))))
+    const isGone = shared && (shared.record === null || (await isUnpublished(formatModuleVersionId(id))))
     return isGone ? { ...shared, ...FORGOTTEN_MODULE } : shared
   }
 
   /** Caches the fleet's copy, and a branch's earlier archive `digest`. Undefined if the fleet has no usable copy. */
-  pull(id: ModuleId, digest?: Sha256): Promise<ModuleRecord | undefined> {
+  pull(id: ModuleVersionId, digest?: Sha256): Promise<ModuleRecord | undefined> {
     return this.#runSerially(id, async () => {
       const shared = await this.read(id)
       if (
@@ -76,14 +76,14 @@ export class ModuleBucketSync implements ChangeFeedFollower {
    * the first attempt.
    */
   record(
-    id: ModuleId,
+    id: ModuleVersionId,
     { record, before, assertWanted }: ProposedModuleRecord,
     requestedAt: number,
   ): Promise<ModuleRecord> {
     const { store, releaseBlob } = this.#parts
-    const name = formatModuleName(id)
+    const name = formatModuleVersionId(id)
     const change = async (current: SharedModuleRecord | undefined) => {
-      assertRequestedSincePurge(name, { purgedAt: current?.purgedAt, requestedAt }, store.bucket)
+      assertNotPurgedDuringFetch(name, { purgedAt: current?.purgedAt, requestedAt }, store.bucket)
       if (current?.record === null) await this.#applySharedRecord(id, current)
       assertWanted()
       return nextSharedRecord(current, record, before)
@@ -108,12 +108,16 @@ export class ModuleBucketSync implements ChangeFeedFollower {
   }
 
   /** Makes sure that the bucket has a cached version, or removes it here if the fleet has replaced or purged it. */
-  exchange(id: ModuleId): Promise<void> {
+  exchange(id: ModuleVersionId): Promise<void> {
     const { store, moduleStore } = this.#parts
     return this.#runSerially(id, async () => {
       const offer = async (current: SharedModuleRecord | undefined) => {
         if (current === undefined) return await this.#uploadLocalCopy(id)
-        if (!current.purged || !current.record || !(await this.#parts.sharedPins.isStillPinned(formatModuleName(id))))
+        if (
+          !current.purged ||
+          !current.record ||
+          !(await this.#parts.sharedPins.isStillPinned(formatModuleVersionId(id)))
+        )
           return undefined
         const own = (await this.#uploadLocalCopy(id))?.record
         return own ? nextSharedRecord(current, own, undefined) : undefined
@@ -125,7 +129,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
   }
 
   /** Runs an operator's `refresh --accept`, and makes all replicas use its result. Also replaces an invalid record. */
-  async accept<T>(id: ModuleId, refresh: () => Promise<T>): Promise<T> {
+  async accept<T>(id: ModuleVersionId, refresh: () => Promise<T>): Promise<T> {
     const { records, retryPolicy } = this.#parts.store
     const overrule = () =>
       this.#runSerially(id, async () => {
@@ -148,7 +152,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
    * Purges a version from the bucket and this replica. With `forget`, it also replaces an invalid record. Returns false
    * if the version is unknown.
    */
-  purge(id: ModuleId, { forget, overrulesPins, selectItem }: VersionPurgeOptions): Promise<boolean> {
+  purge(id: ModuleVersionId, { forget, overrulesPins, selectItem }: VersionPurgeOptions): Promise<boolean> {
     const { store, moduleStore } = this.#parts
     return this.#runSerially(id, async () => {
       const own = (await moduleStore.find(id)) ?? null
@@ -158,8 +162,8 @@ export class ModuleBucketSync implements ChangeFeedFollower {
         if (overrulesPins) return { ...FORGOTTEN_MODULE, purged: false, purgedAt: store.bucket.now() }
         if (current?.record === null) return undefined
         const shared = current ?? { record: own, purged: false, overrules: false }
-        const states = shared.purged ? [] : listModuleArchiveStates(shared.record ?? undefined)
-        if (!states.every((state) => selectItem({ name: formatModuleName(id), ...state }))) return undefined
+        const states = shared.purged ? [] : listModuleContentSnapshots(shared.record ?? undefined)
+        if (!states.every((state) => selectItem({ name: formatModuleVersionId(id), ...state }))) return undefined
         const purgedAt = shared.purged ? shared.purgedAt : store.bucket.now()
         return { ...(forget ? FORGOTTEN_MODULE : shared), purged: true, purgedAt }
       }
@@ -183,12 +187,12 @@ export class ModuleBucketSync implements ChangeFeedFollower {
     }
   }
 
-  #runSerially<T>(id: ModuleId, work: () => Promise<T>): Promise<T> {
-    return this.#serial.run(formatModuleName(id), work)
+  #runSerially<T>(id: ModuleVersionId, work: () => Promise<T>): Promise<T> {
+    return this.#serial.run(formatModuleVersionId(id), work)
   }
 
   /** Uploads this replica's archive, and returns a bucket record for it. */
-  async #uploadLocalCopy(id: ModuleId): Promise<SharedModuleRecord | undefined> {
+  async #uploadLocalCopy(id: ModuleVersionId): Promise<SharedModuleRecord | undefined> {
     const { store, moduleStore } = this.#parts
     const record = await moduleStore.find(id)
     return record && (await store.blobs.upload(record.state.digest, { renew: true })) !== 'lost'
@@ -197,16 +201,20 @@ export class ModuleBucketSync implements ChangeFeedFollower {
   }
 
   /** Call it after the record was written or read. False if neither the bucket nor this replica has the archive. */
-  async #ensureStored(id: ModuleId, { state: { digest } }: ModuleRecord): Promise<boolean> {
+  async #ensureStored(id: ModuleVersionId, { state: { digest } }: ModuleRecord): Promise<boolean> {
     const { store, releaseBlob } = this.#parts
     const result = await store.blobs.ensureStored(digest)
     if (result === 'uploaded' && (await this.read(id))?.purged) releaseBlob(digest)
     return result !== 'lost'
   }
 
-  async #cacheLocally(id: ModuleId, record: ModuleRecord, earlierDigest?: Sha256): Promise<ModuleRecord | undefined> {
+  async #cacheLocally(
+    id: ModuleVersionId,
+    record: ModuleRecord,
+    earlierDigest?: Sha256,
+  ): Promise<ModuleRecord | undefined> {
     const { store, moduleStore, holds, cacheVersionList } = this.#parts
-    const digests = listModuleArchiveStates(record).map(({ digest }) => digest)
+    const digests = listModuleContentSnapshots(record).map(({ digest }) => digest)
     await using held = new AsyncDisposableStack()
     for (const digest of digests) held.use(await holds.hold(digest, 'recording'))
     if (!(await store.blobs.download(record.state.digest))) return undefined
@@ -219,11 +227,11 @@ export class ModuleBucketSync implements ChangeFeedFollower {
 
   /** Discards a copy that the fleet has purged or replaced. False if this replica keeps conflicting files. */
   async #applySharedRecord(
-    id: ModuleId,
+    id: ModuleVersionId,
     { record, purged, overrules, purgedAt }: SharedModuleRecord,
   ): Promise<boolean> {
     const { moduleStore, removal, observer, log } = this.#parts
-    const name = formatModuleName(id)
+    const name = formatModuleVersionId(id)
     const item = { kind: 'module', ...id } as const
     // Even without a copy, so that a running fetch starts over.
     if (record === null && this.#purges.isNew(name, purgedAt))
@@ -272,6 +280,6 @@ export function sharedModuleKeyPrefix({ hostname, namespace, name, targetSystem 
   return ['modules', hostname, namespace, name, targetSystem]
 }
 
-function keyOf({ address, version }: ModuleId): RecordKey {
+function keyOf({ address, version }: ModuleVersionId): RecordKey {
   return [...sharedModuleKeyPrefix(address), version]
 }

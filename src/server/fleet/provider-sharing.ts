@@ -1,21 +1,21 @@
 import { redactUrl } from '../../base/redaction.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
-import { storedVersionEntrySchema } from '../mirror/providers/provider-lists.ts'
+import { storedVersionEntrySchema } from '../mirror/providers/provider-version-lister.ts'
 import { toPackageListingRow } from '../operations/kinds/provider/package-rows.ts'
 import type { ArchiveReplicator } from './archive-replicator.ts'
-import type { FleetItemKind, FleetParts } from './fleet-parts.ts'
+import type { FleetItemKindAdapter, FleetParts } from './fleet-parts.ts'
 import { type BucketRecordSummary, EMPTY_RECORD_SUMMARY } from './record-summary.ts'
 import type { ReleaseBucketSync } from './release-sync.ts'
 import { getPlatformsInBucket, SharedReleaseRecord, sharedReleaseKeyPrefix } from './shared-release.ts'
-import type { SharedProviderTrust } from './shared-trust.ts'
 import { SharedVersionLists } from './shared-versions.ts'
+import type { FleetSignedProviderTracker } from './signed-provider-tracker.ts'
 
 /** Providers in the bucket: one record for each release. */
-export function createFleetProviderKind(
+export function createFleetProviderAdapter(
   sync: ReleaseBucketSync,
-  { archives, trust }: { archives: ArchiveReplicator; trust: SharedProviderTrust },
-): FleetItemKind<'provider'> {
+  { archives, trust }: { archives: ArchiveReplicator; trust: FleetSignedProviderTracker },
+): FleetItemKindAdapter<'provider'> {
   return {
     topic: 'release',
     root: 'releases',

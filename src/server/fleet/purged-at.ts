@@ -14,7 +14,7 @@ export const PurgedAtSchema = z.number().optional()
  * purged after the last request for it. `requestedAt` is that request's `performance.now()`.
  * @throws MirrorError `ITEM_PURGED`
  */
-export function assertRequestedSincePurge(
+export function assertNotPurgedDuringFetch(
   item: string,
   { purgedAt = 0, requestedAt }: { purgedAt: number | undefined; requestedAt: number },
   bucket: Pick<Bucket, 'now'>,

@@ -7,20 +7,20 @@ import type { RecordKey } from '../store/record-store.ts'
 export type BucketItemKind = ItemKind | 'repository'
 
 /** A row of a listing without usage and pins, which change independently of the record. */
-export type BucketListingRow<K extends BucketItemKind = BucketItemKind> = {
+export type BucketInventoryRow<K extends BucketItemKind = BucketItemKind> = {
   [Each in K]: Omit<(ListingRowByKind & { repository: CachedRepository })[Each], 'lastUsedAt' | 'hits' | 'pins'>
 }[K]
 
 /** The part of a record that the bucket index stores. */
 export interface BucketRecordSummary<K extends BucketItemKind = BucketItemKind> {
   /** The items whose archives are in the bucket. */
-  readonly rows: BucketListingRow<K>[]
+  readonly rows: BucketInventoryRow<K>[]
   /** Blobs that the record needs besides the `digest` of its rows. */
   readonly otherBlobs: string[]
 }
 
 /** Locates and summarizes the records of one kind, for the bucket index. */
-export interface BucketRecordKind<K extends BucketItemKind> {
+export interface BucketRecordSummarizer<K extends BucketItemKind> {
   /** The bucket directory that contains these records. */
   readonly root: string
   /** `writtenAt` is in milliseconds since 1970. Undefined if the content is not such a record. */

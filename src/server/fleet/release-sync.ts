@@ -4,8 +4,8 @@ import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../terraform/protocol/versions/version.ts'
-import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../cache/item-name.ts'
+import { parseVersionOrThrow } from '../../terraform/protocol/versions/version.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../cache/item-name.ts'
 import type { ProviderVersionRecords } from '../mirror/providers/provider-records.ts'
 import type { ProviderStore } from '../mirror/providers/provider-store.ts'
 import type { ReleaseCache } from '../mirror/providers/release-cache.ts'
@@ -14,23 +14,23 @@ import { getVerificationFileDigests, toCachedPackageItem } from '../mirror/provi
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
-import { assertRequestedSincePurge, PurgeTracker } from './purged-at.ts'
+import { assertNotPurgedDuringFetch, PurgeTracker } from './purged-at.ts'
 import {
   FORGOTTEN_RELEASE_RECORD,
   findDigestConflict,
   getPlatformsInBucket,
-  isOverruledByOperator,
   isPackagePurged,
+  isReleaseReplacedOrForgotten,
   mergeSharedRelease,
-  planReleaseAdoption,
+  planFleetReleaseAdoption,
   SharedReleaseRecord,
   sharedReleaseKey,
 } from './shared-release.ts'
-import type { SharedProviderTrust } from './shared-trust.ts'
+import type { FleetSignedProviderTracker } from './signed-provider-tracker.ts'
 
 export interface ReleaseBucketSyncParts extends FleetParts {
   readonly providerStore: ProviderStore
-  readonly trust: SharedProviderTrust
+  readonly trust: FleetSignedProviderTracker
   /** Uploads a cached archive in the background. */
   readonly resumeUpload: (id: PackageId) => void
   /** A function, because `ReleaseCache` in turn depends on the fleet. */
@@ -60,7 +60,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
 
   /** The platforms whose archive was in the bucket at the last read. */
   storedPlatforms(id: ReleaseId): readonly string[] {
-    return this.#stored.get(formatReleaseName(id)) ?? []
+    return this.#stored.get(formatReleaseId(id)) ?? []
   }
 
   /** True if an operator has purged a package, and no replica has fetched it since. */
@@ -101,7 +101,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
     const platform = formatPlatform(id.platform)
     await this.#update(id, async (shared, cached) => {
       const purgedAt = isPackagePurged(shared, id) ? shared?.purgedAt : undefined
-      assertRequestedSincePurge(formatPackageName(id), { purgedAt, requestedAt }, store.bucket)
+      assertNotPurgedDuringFetch(formatPackageId(id), { purgedAt, requestedAt }, store.bucket)
       if (cached.release?.platforms[platform]?.digest !== digest) return undefined
       if (!shared?.release && cached.frozen === undefined) await trust.assertAcceptable(id.address, cached.release)
       const merged = await this.#mergeLocalRelease(id, shared, cached)
@@ -129,7 +129,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
   accept<T>(id: ReleaseId, refresh: () => Promise<T>): Promise<T> {
     const { store, providerStore } = this.#parts
     const key = sharedReleaseKey(id)
-    return this.#serial.run(formatReleaseName(id), async () => {
+    return this.#serial.run(formatReleaseId(id), async () => {
       const before = await store.records.read(key, SharedReleaseRecord).catch(skipInvalidRecord)
       await this.#apply(id, before)
       const result = await refresh()
@@ -170,7 +170,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
       for (const [platform, { state, size }] of Object.entries(archives)) {
         const digest = shared.release?.platforms[platform]?.digest
         if (state === 'purged' || digest === undefined) continue
-        if (selectItem({ name: `${formatReleaseName(id)} ${platform}`, digest, size }))
+        if (selectItem({ name: `${formatReleaseId(id)} ${platform}`, digest, size }))
           archives[platform] = { state: 'purged', size }
       }
       const isEmpty = Object.values(archives).every(({ state }) => state === 'purged')
@@ -186,7 +186,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
 
   async changed(name: string): Promise<void> {
     const [address = '', version = ''] = name.split(' ')
-    const id = { address: parseProviderAddressText(address), version: assertVersion(version) }
+    const id = { address: parseProviderAddressText(address), version: parseVersionOrThrow(version) }
     const { release, frozen } = await this.#parts.providerStore.read(id)
     if (release !== undefined || frozen !== undefined) await this.repair(id)
   }
@@ -201,7 +201,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
 
   #update(id: ReleaseId, change: Change, options = { repair: false }): Promise<SharedReleaseRecord | undefined> {
     const { store, providerStore } = this.#parts
-    return this.#serial.run(formatReleaseName(id), async () => {
+    return this.#serial.run(formatReleaseId(id), async () => {
       const next = async (current: SharedReleaseRecord | undefined) => {
         // A copy that was fetched before the version was forgotten must not go back into the bucket.
         if (current?.release === null) await this.#apply(id, current)
@@ -222,7 +222,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
     const archives = { ...shared.archives }
     for (const [platform, { digest, size }] of cached.archives) {
       if (archives[platform]?.state !== 'purged' || shared.release?.platforms[platform]?.digest !== digest) continue
-      if (await this.#parts.sharedPins.isStillPinned(`${formatReleaseName(id)} ${platform}`))
+      if (await this.#parts.sharedPins.isStillPinned(`${formatReleaseId(id)} ${platform}`))
         archives[platform] = { state: 'fetched', size }
     }
     return isDeepStrictEqual(archives, shared.archives) ? undefined : { ...shared, archives }
@@ -235,7 +235,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
     cached: ProviderVersionRecords,
   ): Promise<SharedReleaseRecord | undefined> {
     if (cached.release === undefined) return undefined
-    if (shared !== undefined && (isOverruledByOperator(cached, shared) || findDigestConflict(cached, shared)))
+    if (shared !== undefined && (isReleaseReplacedOrForgotten(cached, shared) || findDigestConflict(cached, shared)))
       return undefined
     if (!shared?.release) await this.#parts.trust.push(id.address, cached.release)
     const own = await this.#toSharedRecord(cached)
@@ -255,15 +255,16 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
   /** Applies a record to this replica's cache. A missing record or an unpublished release changes nothing. */
   async #apply(id: ReleaseId, shared: SharedReleaseRecord | undefined): Promise<void> {
     const { providerStore, releases, removal, observer, log } = this.#parts
-    const name = formatReleaseName(id)
+    const name = formatReleaseId(id)
     this.#stored.set(name, shared === undefined ? [] : getPlatformsInBucket(shared))
     if (shared === undefined || (shared.release && (await this.#parts.isUnpublished(name)))) return
     using version = await providerStore.lock(id)
-    const adoption = planReleaseAdoption(version.cached, shared)
+    const adoption = planFleetReleaseAdoption(version.cached, shared)
     if (adoption !== undefined) await releases().adopt(version, adoption)
     const { cached } = version
     const isForgotten =
-      shared.release === null && (this.#purges.isNew(name, shared.purgedAt) || isOverruledByOperator(cached, shared))
+      shared.release === null &&
+      (this.#purges.isNew(name, shared.purgedAt) || isReleaseReplacedOrForgotten(cached, shared))
     const reason = isForgotten && shared.overrulesPins ? 'invalid' : 'purged'
     for (const [platform, archive] of cached.archives) {
       if (isForgotten || shared.archives[platform]?.state === 'purged')

@@ -1,9 +1,9 @@
 import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import { type BucketRecordKind, EMPTY_RECORD_SUMMARY } from './record-summary.ts'
+import { type BucketRecordSummarizer, EMPTY_RECORD_SUMMARY } from './record-summary.ts'
 import { SharedRepositoryRecord } from './shared-tags.ts'
 
 /** Git repositories in the bucket index. A repository's size is the size of its bundle. */
-export const REPOSITORY_RECORD_KIND: BucketRecordKind<'repository'> = {
+export const GIT_RECORD_SUMMARIZER: BucketRecordSummarizer<'repository'> = {
   root: 'git',
   summarize(content, { key: [, origin = '', ...segments] }) {
     const shared = SharedRepositoryRecord.safeParse(content).data

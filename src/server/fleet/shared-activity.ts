@@ -1,12 +1,12 @@
 import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
-import { ActivityLog } from '../operations/activity/activity-log.ts'
 import {
-  type ActivityRecord,
+  type ActivityHistory,
   anonymizeActivity,
   storedActivitySchema,
   upgradeStoredActivity,
-} from '../operations/activity/activity-record.ts'
+} from '../operations/activity/activity-history.ts'
+import { ActivityLog } from '../operations/activity/activity-log.ts'
 import type { ActivityStore } from '../operations/activity/activity-recorder.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
@@ -19,7 +19,7 @@ const NO_ACTIVITY: z.infer<typeof SharedActivitySchema> = { hours: [], rejection
 
 /** The activity of all replicas, as one record in the bucket. Both methods throw MirrorError `BUCKET_*`. */
 export function createSharedActivityStore({ records }: FleetStore, recordsCallers: boolean): ActivityStore {
-  const ids = new WeakMap<ActivityRecord, string>()
+  const ids = new WeakMap<ActivityHistory, string>()
   return {
     appends: false,
     async add(batch) {
@@ -29,7 +29,7 @@ export function createSharedActivityStore({ records }: FleetStore, recordsCaller
         if (current.batches.includes(id)) return undefined
         const before = upgradeStoredActivity(current)
         const sum = new ActivityLog().add(recordsCallers ? before : anonymizeActivity(before)).add(batch)
-        return { ...sum.toRecord(), batches: [...current.batches, id].slice(-MAX_BATCH_IDS) }
+        return { ...sum.toHistory(), batches: [...current.batches, id].slice(-MAX_BATCH_IDS) }
       }
       // An invalid record is reset, which loses only history.
       await records.update(KEY, SharedActivitySchema, change, { repair: true })

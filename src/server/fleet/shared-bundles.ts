@@ -21,7 +21,7 @@ const MAX_UPLOADS = 2
 
 type Contents = Pick<NonNullable<SharedRepositoryRecord['bundle']>, 'refs' | 'releases'>
 
-export interface BundleUploadOptions {
+export interface GitBundleUploadOptions {
   /** The bucket's record when the update of the copy began. */
   readonly seen: SharedRepositoryRecord
   /**
@@ -84,12 +84,12 @@ export class SharedGitBundleStore {
    * Replaces the bundle if it is missing or outdated; true if it did.
    * @throws MirrorError `BUCKET_*`, `STORAGE_*`
    */
-  async publish(address: RepositoryAddress, options: BundleUploadOptions): Promise<boolean> {
+  async publish(address: RepositoryAddress, options: GitBundleUploadOptions): Promise<boolean> {
     const publish = () => this.#serial.run(formatRepositoryAddress(address), () => this.#publish(address, options))
     return await this.#parts.space.use(address, publish)
   }
 
-  async #publish(address: RepositoryAddress, { seen, maxAgeMs, signal }: BundleUploadOptions): Promise<boolean> {
+  async #publish(address: RepositoryAddress, { seen, maxAgeMs, signal }: GitBundleUploadOptions): Promise<boolean> {
     const { gitStore, store } = this.#parts
     const record = await this.#sharedTags.read(address)
     if (record.purged !== seen.purged || !(await gitStore.has(address))) return false

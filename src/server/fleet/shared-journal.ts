@@ -26,7 +26,7 @@ export type SharedJobRecord = z.infer<typeof SharedJobRecord>
  * Reads the entries in a journal's chunks. Items in a missing chunk run again.
  * @throws MirrorError `BUCKET_*`
  */
-export async function readJournalChunks(
+export async function readJobJournalChunks(
   { records }: FleetStore,
   id: string,
   chunks: readonly string[],

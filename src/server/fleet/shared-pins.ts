@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
-import { createPinnedSet, PinnedSet, type PinSetUpdater } from '../cache/pins/pinned-set.ts'
+import { createPinnedSet, PinnedSet, type PinSetUpdateFunction } from '../cache/pins/pinned-set.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
@@ -28,7 +28,7 @@ export class SharedPinStore implements ChangeFeedFollower {
   }
 
   /** Creates or changes a set at all replicas. */
-  async put(name: string, change: PinSetUpdater): Promise<PinnedSet> {
+  async put(name: string, change: PinSetUpdateFunction): Promise<PinnedSet> {
     const now = this.#store.bucket.now()
     let set = createPinnedSet(name, change(this.#sets.get(name)), now)
     await this.#replace(name, (shared) => {

@@ -15,7 +15,7 @@ import {
   type ReleasePackage,
   ReleaseRecord,
 } from '../mirror/providers/release-record.ts'
-import type { ReleaseToAdopt } from '../mirror/providers/release-recorder.ts'
+import type { ReleaseToRecord } from '../mirror/providers/release-recorder.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import { PurgedAtSchema } from './purged-at.ts'
 
@@ -96,7 +96,7 @@ export function findDigestConflict(
  * True if an operator replaced or removed the release that this replica has frozen. Each generation has its own
  * `firstSeenAt`.
  */
-export function isOverruledByOperator(cached: ProviderVersionRecords, shared: SharedReleaseRecord): boolean {
+export function isReleaseReplacedOrForgotten(cached: ProviderVersionRecords, shared: SharedReleaseRecord): boolean {
   if (cached.frozen === undefined || !shared.overrules) return false
   return (
     shared.release === null ||
@@ -125,12 +125,12 @@ export function mergeSharedRelease(
 }
 
 /** Decides how this replica records the fleet's release. Undefined if it keeps a conflicting frozen copy. */
-export function planReleaseAdoption(
+export function planFleetReleaseAdoption(
   cached: ProviderVersionRecords,
   shared: SharedReleaseRecord,
-): ReleaseToAdopt | undefined {
+): ReleaseToRecord | undefined {
   if (shared.release === null) return undefined
-  const overruled = isOverruledByOperator(cached, shared)
+  const overruled = isReleaseReplacedOrForgotten(cached, shared)
   const replaces = overruled || findDigestConflict(cached, shared) !== undefined
   if (replaces && !overruled && cached.frozen !== undefined) return undefined
   const content =

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 import { z } from 'zod'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
-import type { ItemUsage, UsageTracker } from '../cache/inventory/usage-tracker.ts'
+import type { ItemUsage, ItemUsageTracker } from '../cache/inventory/item-usage-tracker.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
 
@@ -26,14 +26,14 @@ type Uses = Map<string, { lastUsedAt: number; hits: number }>
 /** How all replicas together have used each item. Each replica adds its new uses in batches. Times are the bucket's. */
 export class SharedUsageTracker {
   readonly #store: FleetStore
-  readonly #local: Pick<UsageTracker, 'of' | 'top'>
+  readonly #local: Pick<ItemUsageTracker, 'of' | 'top'>
   readonly #serial = new KeyedMutex()
   /** These three maps are keyed by shard. `#batches` has the batches whose write is running or has failed. */
   readonly #unsent = new Map<string, Uses>()
   readonly #batches = new Map<string, { id: string; uses: Uses }>()
   #loaded: Map<string, { etag?: string; since: number; uses: Uses }> | undefined
 
-  constructor(store: FleetStore, local: Pick<UsageTracker, 'of' | 'top' | 'useListeners'>) {
+  constructor(store: FleetStore, local: Pick<ItemUsageTracker, 'of' | 'top' | 'useListeners'>) {
     this.#store = store
     this.#local = local
     local.useListeners.add((name, hits) => {

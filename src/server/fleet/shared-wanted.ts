@@ -8,7 +8,7 @@ const KEY = ['activity', 'wanted']
  * The wanted list of all replicas, as one record in the bucket. An invalid record is reset. The store throws
  * MirrorError `BUCKET_*`.
  */
-export function createSharedWantedStore({ records }: FleetStore): WantedListStore {
+export function createSharedWantedListStore({ records }: FleetStore): WantedListStore {
   return async (change) => {
     const changeRecord = (current?: StoredWantedList) => {
       const wants = change(current?.wants ?? [])

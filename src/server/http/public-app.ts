@@ -2,21 +2,21 @@ import type { IncomingMessage } from 'node:http'
 import { Hono } from 'hono'
 import { getPath } from 'hono/utils/url'
 import { MirrorError } from '../../base/errors.ts'
-import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
+import type { CallerAccessProfile } from '../../terraform/protocol/client-profile.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
-import type { LoginDiscovery } from '../access/access-gate.ts'
+import type { LoginServiceAdvertiser } from '../access/caller-authenticator.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { ModuleService } from '../mirror/modules/module-service.ts'
 import type { ArchiveDeliveryMode } from '../mirror/providers/archive-download.ts'
 import type { ProviderService } from '../mirror/providers/provider-service.ts'
 import type { UncompressedArchiveCache } from '../mirror/providers/uncompressed-archives.ts'
 import type { GitRepositoryService } from '../mirror/repositories/git-repository-service.ts'
-import type { UpstreamAvailability } from '../mirror/upstreams.ts'
+import type { AllowedUpstreamSources } from '../mirror/upstreams.ts'
 import type { CallerView } from '../mirror/view.ts'
 import type { RepositoryFileReader } from '../operations/wanted/lacks-directory.ts'
 import { getMirrorBaseUrl } from './requests/base-url.ts'
-import { getHttpExchange, type HonoNodeEnv } from './requests/exchange.ts'
+import { getRequestLogContext, type HonoNodeEnv } from './requests/request-log-context.ts'
 import type { HotResponseCache } from './responses/hot-response-cache.ts'
 import {
   MODULE_REGISTRY_BASE_PATH,
@@ -25,7 +25,7 @@ import {
   UNCOMPRESSED_MIRROR_BASE_PATH,
 } from './responses/links.ts'
 import { addDefaultOriginToPath } from './routes/default-origin.ts'
-import { createExplainRoutes } from './routes/explain-routes.ts'
+import { createExplainMissingItemRoutes } from './routes/explain-routes.ts'
 import { createGitRoutes, GIT_BASE_PATH } from './routes/git-routes.ts'
 import { createHealthRoutes, type ReadinessState } from './routes/health-routes.ts'
 import { createInstallerRoutes, type InstallerRouteParts } from './routes/installer-routes.ts'
@@ -39,7 +39,11 @@ import {
   sendSetupPage,
 } from './routes/page-routes.ts'
 import { createProviderRegistryRoutes } from './routes/provider-registry-routes.ts'
-import { createReleaseSiteRoutes, RELEASES_BASE_PATH, type ReleaseSiteRouteParts } from './routes/release-routes.ts'
+import {
+  createReleaseSiteRoutes,
+  PROGRAM_RELEASES_ROUTE_PREFIX,
+  type ReleaseSiteRouteParts,
+} from './routes/release-routes.ts'
 import { createServiceDiscoveryRoutes } from './routes/service-discovery-routes.ts'
 import { createSignInRoutes, type SignInRouteParts } from './routes/sign-in-routes.ts'
 
@@ -51,14 +55,14 @@ export interface PublicAppParts
   /** Undefined without `archives.uncompressed`. */
   readonly uncompressed?: UncompressedArchiveCache | undefined
   readonly modules: ModuleService
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   /**
    * All configured origins. Use it only for results that are the same for every caller. Routes call `getCallerView`.
    */
   readonly unrestrictedView: CallerView
-  readonly getClientProfile: (view: CallerView) => ClientProfile
+  readonly getClientProfile: (view: CallerView) => CallerAccessProfile
   readonly allowsDirectDownload: (view: CallerView, item: ItemVersion) => Promise<boolean>
-  readonly login: () => LoginDiscovery | undefined
+  readonly login: () => LoginServiceAdvertiser | undefined
   readonly instanceId: string
   readonly delivery: ArchiveDeliveryMode
   readonly responseCache: HotResponseCache
@@ -89,14 +93,14 @@ export function createPublicApp(parts: PublicAppParts): Hono<HonoNodeEnv> {
   if (parts.repositories !== undefined)
     app.route(GIT_BASE_PATH, createGitRoutes(parts.repositories, { hasParent: parts.sources.parentOf !== undefined }))
   app.route('/', createServiceDiscoveryRoutes(parts))
-  app.route('/', createExplainRoutes(parts))
-  app.route(RELEASES_BASE_PATH, createReleaseSiteRoutes(parts))
+  app.route('/', createExplainMissingItemRoutes(parts))
+  app.route(PROGRAM_RELEASES_ROUTE_PREFIX, createReleaseSiteRoutes(parts))
   app.route('/', createHealthRoutes(parts))
   app.route('/', createInstallerRoutes(parts))
   app.route('/', createSignInRoutes(parts))
   app.route('/', createPageRoutes(parts))
   app.notFound((context) => {
-    getHttpExchange(context.env.incoming).route = 'not found'
+    getRequestLogContext(context.env.incoming).route = 'not found'
     const base = getMirrorBaseUrl(context, parts.publicUrl)
     // Clients accept a network mirror only over HTTPS, whichever scheme this request used.
     base.protocol = 'https:'
@@ -105,7 +109,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HonoNodeEnv> {
     throw routeNotFound(context.req.path, base)
   })
   app.onError((error, context) => {
-    const logContext = getHttpExchange(context.env.incoming)
+    const logContext = getRequestLogContext(context.env.incoming)
     logContext.error = error
     const maySeePage = logContext.caller !== undefined && logContext.caller.assertScope === undefined
     if (error instanceof MirrorError && error.is('ROUTE_NOT_FOUND') && isBrowserRequest(context) && maySeePage) {

@@ -2,15 +2,20 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { getRequestListener } from '@hono/node-server'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
-import { beginHttpExchange, getHttpExchange, type HonoNodeEnv, type HttpExchange } from './requests/exchange.ts'
 import { findMaliciousUrlReason } from './requests/malicious-url.ts'
-import type { RequestRecorder } from './requests/request-recorder.ts'
+import {
+  createRequestLogContext,
+  getRequestLogContext,
+  type HonoNodeEnv,
+  type RequestLogContext,
+} from './requests/request-log-context.ts'
+import type { RequestLogAndMetricsRecorder } from './requests/request-recorder.ts'
 import type { TrustedProxies } from './requests/trusted-proxies.ts'
 import { isGitUserAgent } from './requests/user-agent.ts'
 import { toErrorResponse } from './responses/error-response.ts'
 
 export interface RequestListenerParts {
-  readonly recorder: Pick<RequestRecorder, 'end'>
+  readonly recorder: Pick<RequestLogAndMetricsRecorder, 'end'>
   /**
    * Returns the error with which to reject a request before its path is parsed. Must not throw. The default rejects
    * malicious URLs, and methods other than GET and HEAD.
@@ -26,11 +31,15 @@ export interface RequestListenerParts {
  */
 export function createRequestListener<Env extends HonoNodeEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
-  { recorder, proxies, findRejection = (incoming) => findPublicRequestError(incoming) }: RequestListenerParts,
+  { recorder, proxies, findRejection = (incoming) => findBadMethodOrUrlError(incoming) }: RequestListenerParts,
 ): RequestListener {
-  const dispatch = createRequestDispatcher(app, recorder)
+  const dispatch = createLoggingAppDispatcher(app, recorder)
   return (incoming, outgoing) => {
-    beginHttpExchange(incoming, outgoing, proxies?.().getClientAddress(incoming.socket.remoteAddress, incoming.headers))
+    createRequestLogContext(
+      incoming,
+      outgoing,
+      proxies?.().getClientAddress(incoming.socket.remoteAddress, incoming.headers),
+    )
     const rejection = findRejection(incoming)
     if (!(rejection instanceof Promise)) return dispatch(incoming, outgoing, rejection)
     void rejection.then((resolved) => outgoing.destroyed || dispatch(incoming, outgoing, resolved))
@@ -39,9 +48,9 @@ export function createRequestListener<Env extends HonoNodeEnv>(
 
 /**
  * Creates a function that sends a request's rejection or passes the request to the app, and records the request when it
- * ends. Call `beginHttpExchange` first.
+ * ends. Call `createRequestLogContext` first.
  */
-export function createRequestDispatcher<Env extends HonoNodeEnv>(
+export function createLoggingAppDispatcher<Env extends HonoNodeEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
   recorder: RequestListenerParts['recorder'],
 ): (incoming: IncomingMessage, outgoing: ServerResponse, rejection: Error | undefined) => void {
@@ -53,7 +62,7 @@ export function createRequestDispatcher<Env extends HonoNodeEnv>(
     errorHandler: () => undefined,
   })
   return (incoming, outgoing, rejection) => {
-    const logContext = getHttpExchange(incoming)
+    const logContext = getRequestLogContext(incoming)
     outgoing.once('close', () => recordRequestEnd(logContext, { incoming, outgoing, recorder }))
     if (rejection !== undefined) {
       sendRejection(logContext, outgoing, rejection)
@@ -73,7 +82,7 @@ export function createRequestDispatcher<Env extends HonoNodeEnv>(
 }
 
 /** Rejects malicious URLs, and methods other than GET and HEAD unless `isGitPost` accepts the request. */
-export function findPublicRequestError(
+export function findBadMethodOrUrlError(
   incoming: IncomingMessage,
   isGitPost: (incoming: IncomingMessage) => boolean = () => false,
 ): MirrorError | undefined {
@@ -95,7 +104,7 @@ function hostileInputError(reason: string): MirrorError {
   return new MirrorError('HOSTILE_INPUT', `rejected: ${reason}`, { input: '', reason })
 }
 
-function sendRejection(logContext: HttpExchange, outgoing: ServerResponse, error: Error): void {
+function sendRejection(logContext: RequestLogContext, outgoing: ServerResponse, error: Error): void {
   logContext.error = error
   logContext.route = 'refused'
   const printsText = isGitUserAgent(outgoing.req.headers['user-agent'])
@@ -106,12 +115,12 @@ function sendRejection(logContext: HttpExchange, outgoing: ServerResponse, error
 
 /** Archive bytes are counted as they are sent. For other bodies, `Content-Length` is used. */
 function recordRequestEnd(
-  logContext: HttpExchange,
+  logContext: RequestLogContext,
   {
     incoming,
     outgoing,
     recorder,
-  }: { incoming: IncomingMessage; outgoing: ServerResponse; recorder: Pick<RequestRecorder, 'end'> },
+  }: { incoming: IncomingMessage; outgoing: ServerResponse; recorder: Pick<RequestLogAndMetricsRecorder, 'end'> },
 ): void {
   const complete = outgoing.writableFinished
   const length = incoming.method === 'HEAD' ? 0 : Number(outgoing.getHeader('Content-Length') ?? 0)

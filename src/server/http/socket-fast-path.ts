@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { LRUCache } from 'lru-cache'
 import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
-import type { AccessGate } from '../access/access-gate.ts'
+import type { CallerAuthenticator } from '../access/caller-authenticator.ts'
 import { urlMayHaveCredentials } from './requests/credentials.ts'
 import { nextRequestId } from './requests/request-id.ts'
 import type { TrustedProxies } from './requests/trusted-proxies.ts'
@@ -38,7 +38,7 @@ const GRACE_MS = 1_000
  */
 export class SocketFastPath {
   readonly #responseCache: HotResponseCache
-  readonly #authenticator: () => AccessGate
+  readonly #authenticator: () => CallerAuthenticator
   readonly #proxies: () => TrustedProxies
   readonly #idleMs: number
   readonly #writes = new SocketWriteBatch()
@@ -49,12 +49,12 @@ export class SocketFastPath {
   /** `idleMs`: how long clients may expect an idle connection to stay open. */
   constructor(parts: {
     responseCache: HotResponseCache
-    gate: () => AccessGate
+    authenticator: () => CallerAuthenticator
     proxies: () => TrustedProxies
     idleMs: number
   }) {
     this.#responseCache = parts.responseCache
-    this.#authenticator = parts.gate
+    this.#authenticator = parts.authenticator
     this.#proxies = parts.proxies
     this.#idleMs = parts.idleMs
   }

@@ -2,17 +2,17 @@ import { LRUCache } from 'lru-cache'
 import { z } from 'zod'
 import { mapInBatches } from '../../base/concurrency/map-in-batches.ts'
 import { formatItemAddress, type ItemAddress } from '../../terraform/protocol/item-address.ts'
-import { providerVersionSchema, storedSha256Schema } from '../cache/stored-record.ts'
+import { providerVersionStringSchema, storedSha256Schema } from '../cache/stored-record.ts'
 import { type SignedRecordStore, skipInvalidRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 
 /** Purges and eviction never touch this prefix. */
-export const PUBLISHED_KEY_PREFIX = 'published'
-export const PUBLISHED_FILES_PREFIX = `${PUBLISHED_KEY_PREFIX}/files/`
+export const IN_HOUSE_BUCKET_PREFIX = 'published'
+export const IN_HOUSE_FILES_PREFIX = `${IN_HOUSE_BUCKET_PREFIX}/files/`
 
 const PublishedVersionSchema = z.object({
   format: z.literal(1),
-  version: providerVersionSchema,
+  version: providerVersionStringSchema,
   publishedAt: z.number(),
 })
 
@@ -70,8 +70,8 @@ export class CachingRecordLister {
 }
 
 /** The key prefix of an address's published versions. */
-export function publishedAddressKey(item: ItemAddress): string[] {
-  return [PUBLISHED_KEY_PREFIX, `${item.kind}s`, ...formatItemAddress(item).toLowerCase().split('/')]
+export function publishedVersionsKeyPrefix(item: ItemAddress): string[] {
+  return [IN_HOUSE_BUCKET_PREFIX, `${item.kind}s`, ...formatItemAddress(item).toLowerCase().split('/')]
 }
 
 /** `ADDRESS VERSION` for the key of a record. */

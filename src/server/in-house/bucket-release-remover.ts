@@ -9,10 +9,10 @@ import {
   CachingRecordLister,
   getPublicationTime,
   getPublishedDigests,
-  PUBLISHED_FILES_PREFIX,
-  PUBLISHED_KEY_PREFIX,
+  IN_HOUSE_BUCKET_PREFIX,
+  IN_HOUSE_FILES_PREFIX,
   PublishedVersionRecord,
-  publishedAddressKey,
+  publishedVersionsKeyPrefix,
   recordKeyToItemName,
 } from './bucket-records.ts'
 import type { InHouseReleaseRemover, ReleaseRemovalScope } from './releases.ts'
@@ -35,7 +35,7 @@ export class BucketReleaseRemover implements InHouseReleaseRemover {
     const digests = getPublishedDigests(
       await this.#store.records.read(keyOf(item), PublishedVersionRecord).catch(skipInvalidRecord),
     )
-    return { places: digests.map((digest) => formatLocation(PUBLISHED_FILES_PREFIX + digest)), digests }
+    return { places: digests.map((digest) => formatLocation(IN_HOUSE_FILES_PREFIX + digest)), digests }
   }
 
   /** The record is emptied rather than deleted, so that no replica, however old, can create it again. */
@@ -53,25 +53,25 @@ export class BucketReleaseRemover implements InHouseReleaseRemover {
     await records.update(keyOf(item), PublishedVersionRecord, empty, { repair: true })
     const result: UnpublishRemoval = { removed: [], remaining: [] }
     const stored: string[] = []
-    for (const digest of digests) if (await bucket.stat(PUBLISHED_FILES_PREFIX + digest)) stored.push(digest)
+    for (const digest of digests) if (await bucket.stat(IN_HOUSE_FILES_PREFIX + digest)) stored.push(digest)
     const findUnowned = async (): Promise<string[]> => {
       const all = await this.#listRecords()
       return stored.flatMap((digest) => {
         const owners = all.filter(({ record }) => getPublishedDigests(record).some((each) => each === digest))
-        if (owners.length === 0) return PUBLISHED_FILES_PREFIX + digest
+        if (owners.length === 0) return IN_HOUSE_FILES_PREFIX + digest
         const reason = `it is also the content of ${owners.map(({ key }) => recordKeyToItemName(key)).join(', ')}; unpublish that too`
-        result.remaining.push({ place: formatLocation(PUBLISHED_FILES_PREFIX + digest), reason })
+        result.remaining.push({ place: formatLocation(IN_HOUSE_FILES_PREFIX + digest), reason })
         return []
       })
     }
-    const names = stored.map((digest) => PUBLISHED_FILES_PREFIX + digest)
+    const names = stored.map((digest) => IN_HOUSE_FILES_PREFIX + digest)
     result.removed.push(...(await deletions.delete(names, findUnowned)).map(formatLocation))
     if (digests.length > 0 && (await bucket.stat(recordFilePath(keyOf(item))))?.isVersioned) {
       const reason =
         'the bucket has versioning, so it keeps deleted objects; delete the noncurrent versions of these names with your S3 tools'
       for (const digest of digests) {
         result.remaining.push({
-          place: formatLocation(`${PUBLISHED_FILES_PREFIX}${digest} and ${blobObjectName(digest)}`),
+          place: formatLocation(`${IN_HOUSE_FILES_PREFIX}${digest} and ${blobObjectName(digest)}`),
           reason,
         })
       }
@@ -90,14 +90,14 @@ export class BucketReleaseRemover implements InHouseReleaseRemover {
       const all = await this.#listRecords()
       if (all.some(({ record }) => record === undefined)) return []
       const needed = new Set(
-        all.flatMap(({ record }) => getPublishedDigests(record).map((digest) => PUBLISHED_FILES_PREFIX + digest)),
+        all.flatMap(({ record }) => getPublishedDigests(record).map((digest) => IN_HOUSE_FILES_PREFIX + digest)),
       )
       const orphans: string[] = []
       // A file may have been uploaded again since the listing.
       for (const name of names) if (!needed.has(name) && isOld(await bucket.stat(name))) orphans.push(name)
       return orphans
     }
-    const files = await Array.fromAsync(bucket.list(PUBLISHED_FILES_PREFIX))
+    const files = await Array.fromAsync(bucket.list(IN_HOUSE_FILES_PREFIX))
     const orphans = await findOrphans(files.filter(isOld).map(({ name }) => name))
     return (await deletions.delete(orphans, () => findOrphans(orphans))).length
   }
@@ -105,7 +105,7 @@ export class BucketReleaseRemover implements InHouseReleaseRemover {
   /** Deleting a tombstone also deletes the emptied record, which frees the version number. */
   createTombstoneStore(hostname: Hostname): TombstoneStore {
     const { records } = this.#store
-    const prefix = [PUBLISHED_KEY_PREFIX, 'tombstones']
+    const prefix = [IN_HOUSE_BUCKET_PREFIX, 'tombstones']
     const segmentsOf = ({ item }: VersionTombstone) => item.split(/[/ ]/)
     return {
       list: () => this.#lister.listValid([...prefix, hostname], VersionTombstone),
@@ -123,7 +123,7 @@ export class BucketReleaseRemover implements InHouseReleaseRemover {
   async #listRecords() {
     return (
       await Promise.all(
-        ITEM_KINDS.map((kind) => this.#lister.list([PUBLISHED_KEY_PREFIX, `${kind}s`], PublishedVersionRecord)),
+        ITEM_KINDS.map((kind) => this.#lister.list([IN_HOUSE_BUCKET_PREFIX, `${kind}s`], PublishedVersionRecord)),
       )
     ).flat()
   }
@@ -134,5 +134,5 @@ function formatLocation(name: string): string {
 }
 
 function keyOf(item: ItemVersion): string[] {
-  return [...publishedAddressKey(item), item.version]
+  return [...publishedVersionsKeyPrefix(item), item.version]
 }

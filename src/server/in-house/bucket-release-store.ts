@@ -11,18 +11,18 @@ import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
-import type { InHouseItem } from '../operations/published.ts'
+import type { InHouseItem } from '../operations/in-house-inventory.ts'
 import type { BucketUploadSource } from '../store/bucket/bucket.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { streamBucketObject } from '../store/bucket/read-object.ts'
 import {
   CachingRecordLister,
   getPublicationTime,
-  PUBLISHED_FILES_PREFIX,
-  PUBLISHED_KEY_PREFIX,
+  IN_HOUSE_BUCKET_PREFIX,
+  IN_HOUSE_FILES_PREFIX,
   PublishedModuleSchema,
   PublishedProviderSchema,
-  publishedAddressKey,
+  publishedVersionsKeyPrefix,
   recordKeyToItemName,
 } from './bucket-records.ts'
 import { BucketReleaseRemover } from './bucket-release-remover.ts'
@@ -49,7 +49,7 @@ export class BucketReleaseStore implements InHouseReleaseStore {
   async providers(address: ProviderAddress): Promise<InHouseProviderRelease[]> {
     const decode = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text, 'base64'))
     const records = await this.#lister.listValid(
-      publishedAddressKey({ kind: 'provider', address }),
+      publishedVersionsKeyPrefix({ kind: 'provider', address }),
       PublishedProviderSchema,
     )
     return records
@@ -71,7 +71,7 @@ export class BucketReleaseStore implements InHouseReleaseStore {
 
   async modules(address: ModuleAddress): Promise<InHouseModuleRelease[]> {
     const records = await this.#lister.listValid(
-      publishedAddressKey({ kind: 'module', address }),
+      publishedVersionsKeyPrefix({ kind: 'module', address }),
       PublishedModuleSchema,
     )
     return records.flatMap(({ version, publishedAt, digest }) => {
@@ -84,9 +84,9 @@ export class BucketReleaseStore implements InHouseReleaseStore {
   /** Everything that an origin has in the bucket, with three listings however many addresses there are. */
   async listItems(hostname: Hostname): Promise<InHouseItem[]> {
     const [providers, modules, files] = await Promise.all([
-      this.#lister.list([PUBLISHED_KEY_PREFIX, 'providers', hostname], PublishedProviderSchema),
-      this.#lister.list([PUBLISHED_KEY_PREFIX, 'modules', hostname], PublishedModuleSchema),
-      Array.fromAsync(this.#store.bucket.list(PUBLISHED_FILES_PREFIX)),
+      this.#lister.list([IN_HOUSE_BUCKET_PREFIX, 'providers', hostname], PublishedProviderSchema),
+      this.#lister.list([IN_HOUSE_BUCKET_PREFIX, 'modules', hostname], PublishedModuleSchema),
+      Array.fromAsync(this.#store.bucket.list(IN_HOUSE_FILES_PREFIX)),
     ])
     const sizes = new Map(files.map(({ name, size }) => [name, size]))
     const items: InHouseItem[] = []
@@ -118,7 +118,7 @@ export class BucketReleaseStore implements InHouseReleaseStore {
     const acceptedAt = Math.floor(this.#store.bucket.now())
     const times = { acceptedAt, publishedAt: acceptedAt - SIGNATURE_BACKDATE_MS }
     return await this.#create(
-      publishedAddressKey({ kind: 'provider', address }),
+      publishedVersionsKeyPrefix({ kind: 'provider', address }),
       { version, protocols, packages, ...proof, ...times },
       files,
     )
@@ -128,7 +128,7 @@ export class BucketReleaseStore implements InHouseReleaseStore {
     const read = () => createReadStream(archive)
     const digest = await computeStreamSha256(read())
     const files = new Map([[fileName(digest), { size: (await stat(archive)).size, read }]])
-    return await this.#create(publishedAddressKey({ kind: 'module', address }), { version, digest }, files)
+    return await this.#create(publishedVersionsKeyPrefix({ kind: 'module', address }), { version, digest }, files)
   }
 
   async #create<Content extends { version: Version }>(
@@ -172,7 +172,7 @@ export class BucketReleaseStore implements InHouseReleaseStore {
 export async function loadFleetSigningKey({ records, keys, bucket }: FleetStore): Promise<PrivateKey> {
   const { openpgp } = await loadOpenPgp()
   const passphrases = keys.derive('signing key')
-  const key = [PUBLISHED_KEY_PREFIX, 'signing-key']
+  const key = [IN_HOUSE_BUCKET_PREFIX, 'signing-key']
   const encrypt = async (privateKey: PrivateKey): Promise<string> =>
     (await openpgp.encryptKey({ privateKey, passphrase: passphrases[0] })).armor()
   const decrypt = async (armoredKey: string): Promise<PrivateKey> => {
@@ -191,5 +191,5 @@ export async function loadFleetSigningKey({ records, keys, bucket }: FleetStore)
 }
 
 function fileName(digest: string): string {
-  return PUBLISHED_FILES_PREFIX + digest
+  return IN_HOUSE_FILES_PREFIX + digest
 }

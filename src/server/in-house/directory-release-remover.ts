@@ -1,19 +1,19 @@
 import { lstat, realpath, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import type { UnpublishRemoval } from '../../admin-api/publish.ts'
-import { fallbackIfMissing, getErrnoCode } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, getErrnoCode } from '../../base/files/storage-error.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { parseReleaseFileName } from '../../terraform/protocol/release-files.ts'
 import { parseVersion, type Version } from '../../terraform/protocol/versions/version.ts'
 import { fsyncDirectory } from '../store/disk/durable-directories.ts'
 import {
+  inHouseModulePathSegments,
   listProviderDirectoryEntries,
-  moduleDirectorySegments,
-  PROVIDER_SEARCH_DEPTH,
+  MAX_PROVIDER_DIRECTORY_DEPTH,
 } from './directory-release-store.ts'
-import { parseModuleEntryVersion } from './module-files.ts'
-import { isDirectoryMissingOrEmpty, OriginDirectory, type OriginDirectoryEntry } from './origin-directory.ts'
+import { InHouseDirectory, type InHouseDirectoryEntry, isDirectoryMissingOrEmpty } from './in-house-directory.ts'
+import { parseModuleVersionFromFileName } from './module-files.ts'
 import type { InHouseReleaseRemover } from './releases.ts'
 
 /** Deletes versions from an origin's directory, in every spelling and format, even if they are not served. */
@@ -41,10 +41,10 @@ export class DirectoryReleaseRemover implements InHouseReleaseRemover {
     }
     const links: [string, string][] = []
     for (const { absolutePath: path } of entries) {
-      const stats = await fallbackIfMissing(lstat(path), undefined)
+      const stats = await fallbackIfFileMissing(lstat(path), undefined)
       if (stats === undefined || stats.ctimeMs > before) continue
       try {
-        if (stats.isSymbolicLink()) links.push([path, await fallbackIfMissing(realpath(path), path)])
+        if (stats.isSymbolicLink()) links.push([path, await fallbackIfFileMissing(realpath(path), path)])
         await rm(path, { recursive: true, force: true })
         await fsyncDirectory(dirname(path))
         result.removed.push(path)
@@ -55,38 +55,38 @@ export class DirectoryReleaseRemover implements InHouseReleaseRemover {
     }
     for (const [link, place] of links) {
       const reason = `${link} was only a link to it, and other versions may use it too; delete it yourself`
-      if (await fallbackIfMissing(lstat(place), undefined)) result.remaining.push({ place, reason })
+      if (await fallbackIfFileMissing(lstat(place), undefined)) result.remaining.push({ place, reason })
     }
     return result
   }
 
   async #search(
     item: ItemVersion,
-  ): Promise<{ entries: OriginDirectoryEntry[]; problems: UnpublishRemoval['remaining'] }> {
+  ): Promise<{ entries: InHouseDirectoryEntry[]; problems: UnpublishRemoval['remaining'] }> {
     const problems: UnpublishRemoval['remaining'] = []
-    const directory = new OriginDirectory(this.#root, ({ path, text }) => {
+    const directory = new InHouseDirectory(this.#root, ({ path, text }) => {
       problems.push({ place: `${this.#root}/${path}`, reason: `it ${text}, so the mirror did not search it` })
     })
-    const search = async (): Promise<OriginDirectoryEntry[]> =>
+    const search = async (): Promise<InHouseDirectoryEntry[]> =>
       item.kind === 'provider'
         ? await findProviderEntries(directory, item.address, item.version)
-        : (await directory.listAt(moduleDirectorySegments(item.address))).filter(
-            (each) => parseModuleEntryVersion(each) === item.version,
+        : (await directory.listAt(inHouseModulePathSegments(item.address))).filter(
+            (each) => parseModuleVersionFromFileName(each) === item.version,
           )
-    return { entries: await fallbackIfMissing(search(), []), problems }
+    return { entries: await fallbackIfFileMissing(search(), []), problems }
   }
 }
 
 /** A directory named after the version is deleted whole, because GoReleaser leaves binaries beside the zips. */
 async function findProviderEntries(
-  directory: OriginDirectory,
+  directory: InHouseDirectory,
   address: ProviderAddress,
   version: Version,
-): Promise<OriginDirectoryEntry[]> {
-  const versionOf = ({ name }: OriginDirectoryEntry) => parseReleaseFileName(name)?.release?.version
-  const found: OriginDirectoryEntry[] = []
+): Promise<InHouseDirectoryEntry[]> {
+  const versionOf = ({ name }: InHouseDirectoryEntry) => parseReleaseFileName(name)?.release?.version
+  const found: InHouseDirectoryEntry[] = []
   for (const entry of await listProviderDirectoryEntries(directory, address)) {
-    const files = await directory.files([entry], PROVIDER_SEARCH_DEPTH)
+    const files = await directory.files([entry], MAX_PROVIDER_DIRECTORY_DEPTH)
     const isNamed = entry.stats.isDirectory() && parseVersion(entry.name.replace(/^v/i, '')) === version
     const isWhole = isNamed && files.every((file) => (versionOf(file) ?? version) === version)
     found.push(...(isWhole ? [entry] : files.filter((file) => versionOf(file) === version)))

@@ -2,21 +2,21 @@ import { hash, randomUUID } from 'node:crypto'
 import { copyFile, link, mkdir, open, readdir, realpath, rename, rm, stat, statfs } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
-import { fallbackIfMissing, getErrnoCode, withStorageErrors } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, getErrnoCode, withStorageErrors } from '../../base/files/storage-error.ts'
 import { displayHostname } from '../../terraform/protocol/hostname.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { parseReleaseFileName } from '../../terraform/protocol/release-files.ts'
 import { parseVersion, type Version } from '../../terraform/protocol/versions/version.ts'
 import { DurableDirectoryTree, fsyncDirectory } from '../store/disk/durable-directories.ts'
-import { readModuleReleases } from './module-files.ts'
+import { InHouseDirectory, type InHouseDirectoryEntry } from './in-house-directory.ts'
+import { readInHouseModuleReleases } from './module-files.ts'
 import type { ModuleUnpackingParts } from './module-trees.ts'
-import { OriginDirectory, type OriginDirectoryEntry } from './origin-directory.ts'
-import { readProviderReleases } from './provider-files.ts'
+import { readInHouseProviderReleases } from './provider-files.ts'
 import type { InHouseModuleRelease, InHouseProviderRelease, InHouseReleaseStore } from './releases.ts'
 
 /** Allows `TYPE/1.2.0/dist/…`. */
-export const PROVIDER_SEARCH_DEPTH = 2
+export const MAX_PROVIDER_DIRECTORY_DEPTH = 2
 const STAGING = '.publishing'
 /** Another mirror may be publishing to the same directory, so its leftovers are deleted only at this age. */
 const ABANDONED_MS = 3_600_000
@@ -25,7 +25,7 @@ const ABANDONED_MS = 3_600_000
 const inUse = new Set<string>()
 
 export interface DirectoryReleaseStoreParts extends ModuleUnpackingParts {
-  readonly directory: OriginDirectory
+  readonly directory: InHouseDirectory
   /** True if the origin has `keys`, so that a provider release needs SHA256SUMS and a signature. */
   readonly needsSignature: boolean
   /** `archives.minFree`. Bytes. */
@@ -48,8 +48,8 @@ export class DirectoryReleaseStore implements InHouseReleaseStore {
   async providers(address: ProviderAddress): Promise<InHouseProviderRelease[]> {
     const { needsSignature } = this.#parts
     const { directory, entries } = await this.#list((directory) => listProviderDirectoryEntries(directory, address))
-    const files = await directory.files(entries, PROVIDER_SEARCH_DEPTH)
-    const found = await readProviderReleases(files, { directory, type: address.type, needsSignature })
+    const files = await directory.files(entries, MAX_PROVIDER_DIRECTORY_DEPTH)
+    const found = await readInHouseProviderReleases(files, { directory, type: address.type, needsSignature })
     const releases = new Map(found.map((release) => [release.version, release]))
     for (const [path, denied] of directory.denied) {
       const version = parseVersionFromPath(path)
@@ -63,8 +63,8 @@ export class DirectoryReleaseStore implements InHouseReleaseStore {
   }
 
   async modules(address: ModuleAddress): Promise<InHouseModuleRelease[]> {
-    const { directory, entries } = await this.#list((directory) => directory.listAt(moduleDirectorySegments(address)))
-    return await readModuleReleases(entries, directory, this.#parts)
+    const { directory, entries } = await this.#list((directory) => directory.listAt(inHouseModulePathSegments(address)))
+    return await readInHouseModuleReleases(entries, directory, this.#parts)
   }
 
   addProvider(
@@ -78,13 +78,17 @@ export class DirectoryReleaseStore implements InHouseReleaseStore {
   }
 
   addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean> {
-    return this.#add([archive], [...moduleDirectorySegments(address), `${version}.tar.gz`], async (staged, target) => {
-      const file = join(staged, basename(archive))
-      // Unlike a rename, a link never replaces a file. Some network file systems have no links.
-      await link(file, target).catch((error: unknown) =>
-        getErrnoCode(error) === 'EEXIST' ? Promise.reject(error) : rename(file, target),
-      )
-    })
+    return this.#add(
+      [archive],
+      [...inHouseModulePathSegments(address), `${version}.tar.gz`],
+      async (staged, target) => {
+        const file = join(staged, basename(archive))
+        // Unlike a rename, a link never replaces a file. Some network file systems have no links.
+        await link(file, target).catch((error: unknown) =>
+          getErrnoCode(error) === 'EEXIST' ? Promise.reject(error) : rename(file, target),
+        )
+      },
+    )
   }
 
   /**
@@ -94,25 +98,25 @@ export class DirectoryReleaseStore implements InHouseReleaseStore {
   async deleteAbandoned(): Promise<void> {
     const staging = join(this.#parts.directory.root, STAGING)
     await this.#assertInside([STAGING])
-    for (const name of await fallbackIfMissing(readdir(staging), [])) {
+    for (const name of await fallbackIfFileMissing(readdir(staging), [])) {
       const path = join(staging, name)
-      const stats = await fallbackIfMissing(stat(path), undefined)
+      const stats = await fallbackIfFileMissing(stat(path), undefined)
       if (stats === undefined || inUse.has(path)) continue
       if (!name.startsWith(this.#owner) && Date.now() - stats.mtimeMs <= ABANDONED_MS) continue
       // Two containers can have the same `dataDir`. If the other container is still copying, it must fail rather than
       // publish an incomplete release.
       const trash = join(staging, this.#owner + randomUUID())
-      await fallbackIfMissing(rename(path, trash), undefined)
+      await fallbackIfFileMissing(rename(path, trash), undefined)
       await rm(trash, { recursive: true, force: true })
     }
   }
 
   /** Lists an address's entries. An unreadable directory throws, so that it does not appear to have no versions. */
   async #list(
-    list: (directory: OriginDirectory) => Promise<OriginDirectoryEntry[]>,
-  ): Promise<{ directory: OriginDirectory; entries: OriginDirectoryEntry[] }> {
+    list: (directory: InHouseDirectory) => Promise<InHouseDirectoryEntry[]>,
+  ): Promise<{ directory: InHouseDirectory; entries: InHouseDirectoryEntry[] }> {
     const { root, report } = this.#parts.directory
-    const directory = new OriginDirectory(root, report)
+    const directory = new InHouseDirectory(root, report)
     const entries = await list(directory)
     const [denied] = directory.denied.values()
     if (denied !== undefined && entries.length === 0) throw denied
@@ -157,7 +161,7 @@ export class DirectoryReleaseStore implements InHouseReleaseStore {
     let path = directory.root
     for (const name of names) {
       path = join(path, name)
-      const target = await fallbackIfMissing(realpath(path), undefined)
+      const target = await fallbackIfFileMissing(realpath(path), undefined)
       if (target === undefined || (await directory.contains(target))) continue
       const message = `${path} is a link to something outside the origin's directory; replace it with a directory`
       throw new MirrorError('STORAGE_FAILED', message, { operation: 'publish to' })
@@ -179,16 +183,16 @@ export class DirectoryReleaseStore implements InHouseReleaseStore {
 
 /** The top-level entries in a provider's directories. */
 export async function listProviderDirectoryEntries(
-  directory: OriginDirectory,
+  directory: InHouseDirectory,
   address: ProviderAddress,
-): Promise<OriginDirectoryEntry[]> {
+): Promise<InHouseDirectoryEntry[]> {
   const { hostname, namespace, type } = address
   const hosts = [...new Set([hostname, displayHostname(hostname)])]
   return (await Promise.all(hosts.map((host) => directory.listAt([host, namespace, type])))).flat()
 }
 
 /** The path of a module's directory. */
-export function moduleDirectorySegments({ namespace, name, targetSystem }: ModuleAddress): string[] {
+export function inHouseModulePathSegments({ namespace, name, targetSystem }: ModuleAddress): string[] {
   return ['modules', namespace.toLowerCase(), name.toLowerCase(), targetSystem]
 }
 

@@ -4,12 +4,12 @@ import { displayHostname, type Hostname } from '../../terraform/protocol/hostnam
 import { formatItemAddress, type ItemAddress } from '../../terraform/protocol/item-address.ts'
 import { parseModuleAddressText } from '../../terraform/protocol/module-address.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
-import { normalizeFileName, type OriginDirectory } from './origin-directory.ts'
+import { type InHouseDirectory, normalizeFileName } from './in-house-directory.ts'
 
 const MAX_DEPTH = 6
 const SERVABLE = /\.(?:zip|tar\.gz|tgz|tf|tofu)$/i
 
-export interface OriginScanOptions {
+export interface InHouseDirectoryScanOptions {
   readonly hostname: Hostname
   /** All origins with this directory. Their providers are not misplaced. */
   readonly hosts: readonly string[]
@@ -17,9 +17,9 @@ export interface OriginScanOptions {
 }
 
 /** Finds all providers and modules with a readable directory. Reports misplaced archives and configuration files. */
-export async function scanOriginDirectory(
-  directory: OriginDirectory,
-  { hostname, hosts, signal }: OriginScanOptions,
+export async function scanInHouseDirectory(
+  directory: InHouseDirectory,
+  { hostname, hosts, signal }: InHouseDirectoryScanOptions,
 ): Promise<ItemAddress[]> {
   const found = new Map<string, ItemAddress>()
   const remedy = `Providers belong in ${hostname}/NAMESPACE/TYPE/, and modules in modules/NAMESPACE/NAME/SYSTEM/VERSION.`

@@ -1,10 +1,10 @@
 import { hash, randomUUID } from 'node:crypto'
 import { lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { fallbackIfMissing, getErrnoCode, withStorageErrors } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, getErrnoCode, withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { fsyncDirectory } from '../store/disk/durable-directories.ts'
-import { isDirectoryMissingOrEmpty } from './origin-directory.ts'
+import { isDirectoryMissingOrEmpty } from './in-house-directory.ts'
 import type { FileProblemReporter } from './releases.ts'
 import { type TombstoneStore, VersionTombstone } from './tombstones.ts'
 
@@ -34,7 +34,7 @@ export class DirectoryTombstoneStore implements TombstoneStore {
   async list(): Promise<VersionTombstone[]> {
     const read = new Map<string, VersionTombstone | undefined>()
     for (const directory of this.#directories) {
-      const names = await fallbackIfMissing(readdir(directory), []).catch((error: unknown) => {
+      const names = await fallbackIfFileMissing(readdir(directory), []).catch((error: unknown) => {
         // `doctor` may run as a user who cannot read the mirror's private state.
         if (directory === this.#directories[1] && getErrnoCode(error) === 'EACCES') return []
         throw error
@@ -59,12 +59,12 @@ export class DirectoryTombstoneStore implements TombstoneStore {
   async delete(tombstone: VersionTombstone): Promise<void> {
     for (const path of this.#directories.map((directory) => tombstonePath(directory, tombstone))) {
       // A read-only file system also fails to delete what does not exist.
-      if (await fallbackIfMissing(lstat(path), undefined)) await withStorageErrors('delete', path, () => rm(path))
+      if (await fallbackIfFileMissing(lstat(path), undefined)) await withStorageErrors('delete', path, () => rm(path))
     }
   }
 
   async #parse(path: string): Promise<VersionTombstone | undefined> {
-    const text = await fallbackIfMissing(readFile(path, 'utf8'), undefined)
+    const text = await fallbackIfFileMissing(readFile(path, 'utf8'), undefined)
     try {
       return text === undefined ? undefined : VersionTombstone.parse(JSON.parse(text))
     } catch {

@@ -5,9 +5,10 @@ import { createGunzip } from 'node:zlib'
 import { openPromise } from 'yauzl'
 import { mapInBatches } from '../../base/concurrency/map-in-batches.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { invalidModuleError } from '../../terraform/module-archive/tree-layout.ts'
+import { invalidModuleError } from '../../terraform/module-archive/tree-links.ts'
 import { parseModuleVersion, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
+import { type InHouseDirectory, type InHouseDirectoryEntry, memoizeFileInspection } from './in-house-directory.ts'
 import {
   hasTerraformExtension,
   listModuleDirectory,
@@ -16,7 +17,6 @@ import {
   openModuleArchive,
   openModuleDirectory,
 } from './module-trees.ts'
-import { memoizeFileInspection, type OriginDirectory, type OriginDirectoryEntry } from './origin-directory.ts'
 import type { InHouseModuleRelease } from './releases.ts'
 
 /** Nothing marks the end of a directory's copy, so it counts as complete after this long without a change. */
@@ -24,9 +24,9 @@ const SETTLE_MS = 2_000
 const ARCHIVE = /\.(?:zip|tar\.gz|tgz)$/i
 
 /** Turns the entries of `modules/NAMESPACE/NAME/SYSTEM` into releases. Reports every entry that cannot be served. */
-export async function readModuleReleases(
-  entries: readonly OriginDirectoryEntry[],
-  directory: OriginDirectory,
+export async function readInHouseModuleReleases(
+  entries: readonly InHouseDirectoryEntry[],
+  directory: InHouseDirectory,
   parts: ModuleUnpackingParts,
 ): Promise<InHouseModuleRelease[]> {
   const releases = mapInBatches(
@@ -52,15 +52,15 @@ export async function readModuleReleases(
 
 /** One entry for each version. The canonical spelling wins, then a directory, then a `.tar.gz`. */
 function chooseEntries(
-  entries: readonly OriginDirectoryEntry[],
-  { report }: OriginDirectory,
-): Map<Version, OriginDirectoryEntry> {
-  const isCanonical = (entry: OriginDirectoryEntry): boolean =>
+  entries: readonly InHouseDirectoryEntry[],
+  { report }: InHouseDirectory,
+): Map<Version, InHouseDirectoryEntry> {
+  const isCanonical = (entry: InHouseDirectoryEntry): boolean =>
     parseModuleVersion(getVersionText(entry)) === getVersionText(entry)
-  const chosen = new Map<Version, OriginDirectoryEntry>()
+  const chosen = new Map<Version, InHouseDirectoryEntry>()
   for (const entry of entries.toSorted((a, b) => Number(isCanonical(b)) - Number(isCanonical(a)))) {
     const { path, name } = entry
-    const version = parseModuleEntryVersion(entry)
+    const version = parseModuleVersionFromFileName(entry)
     const first = version && chosen.get(version)
     if (first !== undefined) {
       const text = `has the same version as ${first.name}, which is served instead`
@@ -76,22 +76,22 @@ function chooseEntries(
 }
 
 /** The version that an entry of `modules/NAMESPACE/NAME/SYSTEM` is named after. */
-export function parseModuleEntryVersion(entry: OriginDirectoryEntry): Version | undefined {
+export function parseModuleVersionFromFileName(entry: InHouseDirectoryEntry): Version | undefined {
   return isCandidate(entry) ? parseModuleVersion(getVersionText(entry).replace(/^V/, 'v')) : undefined
 }
 
-function isCandidate({ name, stats }: OriginDirectoryEntry): boolean {
+function isCandidate({ name, stats }: InHouseDirectoryEntry): boolean {
   return stats.isDirectory() || (stats.isFile() && ARCHIVE.test(name))
 }
 
-function getVersionText({ name, stats }: OriginDirectoryEntry): string {
+function getVersionText({ name, stats }: InHouseDirectoryEntry): string {
   return stats.isDirectory() ? name : name.replace(ARCHIVE, '')
 }
 
 /** The size of a version in bytes; undefined if it is incomplete. */
 async function measureComplete(
-  entry: OriginDirectoryEntry,
-  directory: OriginDirectory,
+  entry: InHouseDirectoryEntry,
+  directory: InHouseDirectory,
   limits: ModuleSizeLimits,
 ): Promise<number | undefined> {
   const { path, absolutePath, stats } = entry
@@ -137,7 +137,7 @@ async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<M
  * @throws MirrorError `MODULE_INVALID`
  */
 async function assertCompleteArchive(
-  { name, absolutePath, stats }: OriginDirectoryEntry,
+  { name, absolutePath, stats }: InHouseDirectoryEntry,
   limits: ModuleSizeLimits,
 ): Promise<void> {
   if (stats.size === 0) throw invalidModuleError('it is empty')

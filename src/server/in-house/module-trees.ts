@@ -2,15 +2,15 @@ import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { lstat, readdir, readlink } from 'node:fs/promises'
 import { join, posix } from 'node:path'
-import { fallbackIfMissing } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import {
   type FileOrLinkEntry,
-  flattenModuleTree,
   invalidModuleError,
-} from '../../terraform/module-archive/tree-layout.ts'
+  resolveModuleTreeLinks,
+} from '../../terraform/module-archive/tree-links.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import { findCommonDirectoryPrefix, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
-import { openPackedModule } from '../upstream/module-source/packed-module.ts'
+import { unpackModuleFromMirror } from '../upstream/module-source/packed-module.ts'
 import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
 import type { ModuleFile, ModuleFileTree, ModuleSizeLimits } from '../upstream/module-upstream.ts'
 
@@ -44,7 +44,7 @@ export async function listModuleDirectory(root: string, limits: ModuleSizeLimits
     for (const name of await readdir(join(root, directory))) {
       const path = posix.join(directory, name)
       const content = join(root, path)
-      const stats = isStateOrToolFile(name) ? undefined : await fallbackIfMissing(lstat(content), undefined)
+      const stats = isStateOrToolFile(name) ? undefined : await fallbackIfFileMissing(lstat(content), undefined)
       if (stats === undefined) continue
       // Unlike the modification time, this is not preserved by cp -p, rsync or tar.
       changedAt = Math.max(changedAt, stats.ctimeMs)
@@ -67,7 +67,7 @@ export function openModuleDirectory(
   { entries }: ModuleDirectoryListing,
   limits: ModuleSizeLimits,
 ): Promise<ModuleFileTree> {
-  const { files, notes } = flattenModuleTree(entries, { limits, stripTopDirectory: false })
+  const { files, notes } = resolveModuleTreeLinks(entries, { limits, stripTopDirectory: false })
   const readable = [...files].map(([path, file]): [string, ModuleFile] => [
     path,
     { ...file, read: () => createReadStream(file.content) },
@@ -86,7 +86,9 @@ export async function openModuleArchive(
 ): Promise<NormalizedModuleTree> {
   const bytes = { [Symbol.asyncIterator]: () => read()[Symbol.asyncIterator]() }
   await using opened = new AsyncDisposableStack()
-  const tree = opened.use(await openPackedModule({ bytes, revision: { kind: 'archive', digest: '' } }, parts, signal))
+  const tree = opened.use(
+    await unpackModuleFromMirror({ bytes, revision: { kind: 'archive', digest: '' } }, parts, signal),
+  )
   const module = await toModule(tree)
   opened.move()
   return module

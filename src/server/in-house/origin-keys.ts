@@ -3,21 +3,21 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { OriginConfig } from '../../config/schema.ts'
 import { formatSettingPath } from '../../config/schema-path.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { SigningKey } from '../../terraform/protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { readPublisherKeys } from '../../terraform/verify/key-files.ts'
-import type { SigningKeyStatus } from '../upstream/origin-health-tracker.ts'
+import type { InHouseSigningKeyStatus } from '../upstream/origin-health-tracker.ts'
 import { getSigningKeyExpiry, readSigningKeyFile } from './signing.ts'
 
 const WARN_AHEAD_MS = 30 * 86_400_000
 
 /** What the file in an in-house origin's `keys` or `signingKeyFile` contained when it was read. */
-export interface OriginSigningKeys {
+export interface InHouseSigningKeys {
   /** The publishers' keys; undefined if the mirror signs. Empty if their file is unusable. */
-  readonly publishers: readonly SigningKey[] | undefined
+  readonly publishers: readonly PublicSigningKey[] | undefined
   /** Undefined without a usable `signingKeyFile`. */
   readonly signingKey: PrivateKey | undefined
   /** Undefined if the origin has no key file. */
-  describe(): SigningKeyStatus | undefined
+  describe(): InHouseSigningKeyStatus | undefined
   /** @throws MirrorError `ORIGIN_KEY_UNUSABLE` unless the keys can sign or verify a provider published at this time */
   assertUsable(publishedAt: number): void
 }
@@ -28,11 +28,11 @@ export interface OriginSigningKeys {
  * error.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function readOriginSigningKeys(
+export async function readInHouseSigningKeys(
   host: Hostname,
   { keys, signingKeyFile }: Pick<OriginConfig, 'keys' | 'signingKeyFile'>,
   hasWorked: (file: string) => Promise<boolean>,
-): Promise<OriginSigningKeys> {
+): Promise<InHouseSigningKeys> {
   const file = keys ?? signingKeyFile
   if (file === undefined) {
     return { publishers: undefined, signingKey: undefined, describe: () => undefined, assertUsable: () => undefined }
@@ -67,7 +67,7 @@ export async function readOriginSigningKeys(
 }
 
 interface Content {
-  readonly publishers?: readonly SigningKey[]
+  readonly publishers?: readonly PublicSigningKey[]
   readonly signingKey?: PrivateKey
   /** The result of `getSigningKeyExpiry`. */
   readonly until: number

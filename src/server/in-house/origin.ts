@@ -3,30 +3,30 @@ import { mkdir } from 'node:fs/promises'
 import type { PrivateKey } from 'openpgp'
 import type { PublishResult } from '../../admin-api/publish.ts'
 import { MirrorError } from '../../base/errors.ts'
-import { fallbackIfMissing, withStorageErrors } from '../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { InHouseItem, InHouseItemListing } from '../operations/published.ts'
+import type { InHouseInventory, InHouseItem } from '../operations/in-house-inventory.ts'
 import type { RecordStore } from '../store/record-store.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 import type { BucketReleaseStore } from './bucket-release-store.ts'
 import { DirectoryReleaseRemover } from './directory-release-remover.ts'
 import { DirectoryReleaseStore } from './directory-release-store.ts'
-import { scanOriginDirectory } from './directory-scan.ts'
+import { scanInHouseDirectory } from './directory-scan.ts'
 import { DirectoryTombstoneStore } from './directory-tombstones.ts'
+import { InHouseDirectory, isDirectoryMissingOrEmpty } from './in-house-directory.ts'
 import type { ModuleUnpackingParts } from './module-trees.ts'
-import { isDirectoryMissingOrEmpty, OriginDirectory } from './origin-directory.ts'
-import { type OriginSigningKeys, readOriginSigningKeys } from './origin-keys.ts'
+import { type InHouseSigningKeys, readInHouseSigningKeys } from './origin-keys.ts'
 import { listPublishedItems, PublishedItemIndex } from './published-index.ts'
 import { type PublishUpload, validateAndPublish } from './publisher.ts'
 import {
   type FileProblemReporter,
   formatFileProblem,
+  type InHouseFileProblem,
   type InHouseReleaseRemover,
   type InHouseReleaseStore,
-  type OriginFileProblem,
 } from './releases.ts'
 import { SIGNATURE_BACKDATE_MS } from './signing.ts'
 import { hideUnpublishedVersions, mergeTombstoneStores, TombstoneCache, type TombstoneStore } from './tombstones.ts'
@@ -62,7 +62,7 @@ export interface InHouseOrigin {
   readonly tombstones: TombstoneCache
   /** For the directory, then for the bucket of a fleet. */
   readonly removers: readonly InHouseReleaseRemover[]
-  readonly keys: Pick<OriginSigningKeys, 'describe'>
+  readonly keys: Pick<InHouseSigningKeys, 'describe'>
   /** @throws MirrorError `STORAGE_FAILED` if the directory has lost everything that was published to it */
   assertMounted(): Promise<void>
   /** @throws MirrorError `REQUEST_INVALID`, `VERSION_EXISTS`, `ORIGIN_KEY_UNUSABLE`, `STORAGE_*`, `BUCKET_*` */
@@ -75,7 +75,7 @@ export interface InHouseOrigin {
  * Reads the keys of an origin, and opens its directory for reading.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function openOriginDirectory(
+export async function openInHouseDirectory(
   hostname: Hostname,
   {
     config,
@@ -92,9 +92,9 @@ export async function openOriginDirectory(
   const settings = origins[hostname]
   if (settings?.filesystem === undefined) throw new Error(`${hostname} has no directory`)
   const { filesystem, verification } = settings
-  const originKeys = await readOriginSigningKeys(hostname, settings, hasWorked)
+  const originKeys = await readInHouseSigningKeys(hostname, settings, hasWorked)
   const keys = originKeys.publishers
-  const directory = new OriginDirectory(filesystem, report)
+  const directory = new InHouseDirectory(filesystem, report)
   const hosts = (Object.keys(origins) as Hostname[]).filter((host) => origins[host]?.filesystem === filesystem)
   const { minFree } = archives
   const storeParts = { ...parts, needsSignature: keys !== undefined, minFree, dataDir }
@@ -110,11 +110,11 @@ export async function openOriginDirectory(
     store: hideUnpublishedVersions(store, tombstones, report),
     tombstones,
     deleteAbandoned: () => store.deleteAbandoned(),
-    scan: (signal: AbortSignal) => scanOriginDirectory(directory, { hostname, hosts, signal }),
+    scan: (signal: AbortSignal) => scanInHouseDirectory(directory, { hostname, hosts, signal }),
     /** Everything that the directory serves, with a warning for each path that the mirror is not allowed to read. */
-    async list(signal: AbortSignal): Promise<InHouseItemListing> {
+    async list(signal: AbortSignal): Promise<InHouseInventory> {
       const denied = new Set<string>()
-      const watched = new OriginDirectory(filesystem, (problem) => {
+      const watched = new InHouseDirectory(filesystem, (problem) => {
         report(problem)
         if (problem.isDenied) denied.add(problem.path)
       })
@@ -125,7 +125,7 @@ export async function openOriginDirectory(
       )
       const items = await listPublishedItems(
         source,
-        await fallbackIfMissing(scanOriginDirectory(watched, { hostname, hosts, signal }), []),
+        await fallbackIfFileMissing(scanInHouseDirectory(watched, { hostname, hosts, signal }), []),
       )
       const explain = (path: string): string =>
         `${path} of ${hostname} is left out unless it is cached: give the mirror's user read access to it`
@@ -140,7 +140,7 @@ export async function openOriginDirectory(
  */
 export async function openInHouseOrigin(hostname: Hostname, parts: InHouseOriginParts): Promise<InHouseOrigin> {
   const { bucket, ownKey, limits, records, shutdown, log } = parts
-  const directory = await openOriginDirectory(hostname, {
+  const directory = await openInHouseDirectory(hostname, {
     ...parts,
     report: logOnce(hostname, log),
     tombstones: bucket?.removal.createTombstoneStore(hostname),
@@ -156,7 +156,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseOrigin
   const scan = async (): Promise<void> => {
     if (performance.now() < nextScanAt) return
     nextScanAt = performance.now() + MIN_SCAN_INTERVAL_MS
-    const items = await fallbackIfMissing(directory.scan(shutdown), undefined)
+    const items = await fallbackIfFileMissing(directory.scan(shutdown), undefined)
     if (items === undefined && bucket === undefined) {
       const message =
         'the directory of an in-house origin does not exist; create or mount it, or publish a first version'
@@ -242,7 +242,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseOrigin
 /** Reads from both, and writes to the bucket. A fleet that only publishes needs no directory. */
 function combine(bucket: InHouseReleaseStore, directory: InHouseReleaseStore): InHouseReleaseStore {
   const merge = async <T extends { version: string }>(published: Promise<T[]>, copied: Promise<T[]>): Promise<T[]> => {
-    const all = await Promise.all([fallbackIfMissing(copied, []), published])
+    const all = await Promise.all([fallbackIfFileMissing(copied, []), published])
     return [...new Map(all.flat().map((release) => [release.version, release])).values()]
   }
   return {
@@ -256,7 +256,7 @@ function combine(bucket: InHouseReleaseStore, directory: InHouseReleaseStore): I
 /** The directory is read every few seconds, and would repeat its problems each time. */
 function logOnce(origin: Hostname, log: Log): FileProblemReporter {
   const logged = new Set<string>()
-  return (problem: OriginFileProblem) => {
+  return (problem: InHouseFileProblem) => {
     const line = formatFileProblem(problem)
     if (logged.has(line)) return
     if (logged.size === MAX_LOGGED_PROBLEMS) logged.clear()

@@ -7,7 +7,7 @@ import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { SignedChecksums } from '../../terraform/protocol/unverified-release.ts'
-import type { ListInHouseItems } from '../operations/published.ts'
+import type { ListInHouseItems } from '../operations/in-house-inventory.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
 import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
@@ -26,8 +26,8 @@ export interface InHouseOriginSetParts {
   readonly workspaces: TempWorkspaceFactory
   readonly limitsOf: (config: Config) => ModuleSizeLimits
   /** Undefined without other replicas. */
-  readonly sharedStore: FleetStore | undefined
-  readonly states: OriginHealthTracker
+  readonly fleetStore: FleetStore | undefined
+  readonly originHealth: OriginHealthTracker
   readonly shutdown: AbortSignal
   readonly log: Log
 }
@@ -102,7 +102,7 @@ export class InHouseOriginSet {
     }
     return () => {
       for (const [host, origin] of opened) {
-        const healthRecorder = this.#parts.states.getRecorder(host)
+        const healthRecorder = this.#parts.originHealth.getRecorder(host)
         const { providers, modules } = origin
         opened.set(host, {
           ...origin,
@@ -137,11 +137,11 @@ export class InHouseOriginSet {
   }
 
   async #open(hostname: Hostname, config: Config): Promise<InHouseOrigin> {
-    const { sharedStore, records, limitsOf, ...shared } = this.#parts
+    const { fleetStore, records, limitsOf, ...shared } = this.#parts
     const hasWorked = async (file: string) => (await records.get(keyFileRecordKey(file))) !== undefined
     const parts = { ...shared, config, records, hasWorked, limits: limitsOf(config), ownKey: () => this.#openOwnKey() }
     // Only a fleet loads the code for buckets.
-    const bucket = sharedStore && new (await import('./bucket-release-store.ts')).BucketReleaseStore(sharedStore, parts)
+    const bucket = fleetStore && new (await import('./bucket-release-store.ts')).BucketReleaseStore(fleetStore, parts)
     return await openInHouseOrigin(hostname, { ...parts, bucket })
   }
 
@@ -157,11 +157,11 @@ export class InHouseOriginSet {
 
   /** After a failure, such as a full disk, the next call tries again. */
   #openOwnKey(): Promise<PrivateKey> {
-    const { config, sharedStore } = this.#parts
+    const { config, fleetStore } = this.#parts
     const open = async (): Promise<PrivateKey> =>
-      sharedStore === undefined
+      fleetStore === undefined
         ? await loadOrCreateSigningKey(config.stateDir)
-        : await (await import('./bucket-release-store.ts')).loadFleetSigningKey(sharedStore)
+        : await (await import('./bucket-release-store.ts')).loadFleetSigningKey(fleetStore)
     this.#ownKey ??= open().catch((error: unknown) => {
       this.#ownKey = undefined
       throw error

@@ -17,8 +17,8 @@ import {
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import { findZipSafetyProblem } from '../../terraform/verify/package-safety.ts'
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
-import { memoizeFileInspection, type OriginDirectory, type OriginDirectoryEntry } from './origin-directory.ts'
-import type { InHouseProviderPackage, InHouseProviderRelease, OriginFileProblem } from './releases.ts'
+import { type InHouseDirectory, type InHouseDirectoryEntry, memoizeFileInspection } from './in-house-directory.ts'
+import type { InHouseFileProblem, InHouseProviderPackage, InHouseProviderRelease } from './releases.ts'
 
 /** The limit for SHA256SUMS, a signature or a manifest. */
 const MAX_METADATA_BYTES = 1_000_000
@@ -32,19 +32,19 @@ const ManifestSchema = z.object({
   metadata: z.object({ protocol_versions: z.array(z.string().regex(/^\d+(\.\d+)?$/)).min(1) }),
 })
 
-export interface ProviderReadOptions {
-  readonly directory: OriginDirectory
+export interface InHouseProviderReadOptions {
+  readonly directory: InHouseDirectory
   readonly type: string
   /** True if the origin has `keys`. A release is then incomplete without SHA256SUMS and a signature. */
   readonly needsSignature: boolean
 }
 
-type NamedFile = OriginDirectoryEntry & ParsedReleaseFileName
+type NamedFile = InHouseDirectoryEntry & ParsedReleaseFileName
 
 /** Groups the files of one provider into releases. Reports every file that cannot be served. */
-export async function readProviderReleases(
-  entries: readonly OriginDirectoryEntry[],
-  options: ProviderReadOptions,
+export async function readInHouseProviderReleases(
+  entries: readonly InHouseDirectoryEntry[],
+  options: InHouseProviderReadOptions,
 ): Promise<InHouseProviderRelease[]> {
   const files = entries.flatMap((entry) => identifyFile(entry, options) ?? [])
   const unversioned = files.filter(({ release }) => release === undefined)
@@ -71,8 +71,8 @@ export function parseChecksumsForVersion(sums: Buffer, version: Version): Map<st
 
 /** Undefined for other files, of which GoReleaser and `providers mirror` leave many. */
 function identifyFile(
-  entry: OriginDirectoryEntry,
-  { directory: { report }, type }: ProviderReadOptions,
+  entry: InHouseDirectoryEntry,
+  { directory: { report }, type }: InHouseProviderReadOptions,
 ): NamedFile | undefined {
   const { path, name } = entry
   const file = parseReleaseFileName(name)
@@ -88,7 +88,7 @@ function identifyFile(
 }
 
 /** The canonical spelling wins: `1.2.0` over `v1.2.0`. */
-function withOneSpelling(version: Version, files: NamedFile[], { directory }: ProviderReadOptions): NamedFile[] {
+function withOneSpelling(version: Version, files: NamedFile[], { directory }: InHouseProviderReadOptions): NamedFile[] {
   const packages = files.filter(({ role }) => role === 'package')
   const spellings = packages.map(({ release }) => release?.spelling)
   const spelling = spellings.includes(version) ? version : spellings[0]
@@ -104,7 +104,7 @@ function withOneSpelling(version: Version, files: NamedFile[], { directory }: Pr
 async function readRelease(
   version: Version,
   files: NamedFile[],
-  options: ProviderReadOptions,
+  options: InHouseProviderReadOptions,
 ): Promise<InHouseProviderRelease> {
   const { directory, needsSignature } = options
   const [sumsFile, signatureFile, manifestFile] = ['sums', 'signature', 'manifest'].map((role) =>
@@ -154,7 +154,7 @@ async function readRelease(
   return { ...release, packages: [...packages.values()] }
 }
 
-async function readMetadata(file: OriginDirectoryEntry, directory: OriginDirectory): Promise<Buffer | undefined> {
+async function readMetadata(file: InHouseDirectoryEntry, directory: InHouseDirectory): Promise<Buffer | undefined> {
   const { path, absolutePath, stats } = file
   if (stats.size <= MAX_METADATA_BYTES) {
     return await directory.unlessUnreadable(
@@ -167,9 +167,9 @@ async function readMetadata(file: OriginDirectoryEntry, directory: OriginDirecto
 }
 
 function readProtocols(
-  { path }: OriginDirectoryEntry,
+  { path }: InHouseDirectoryEntry,
   manifest: Buffer | undefined,
-  { report }: OriginDirectory,
+  { report }: InHouseDirectory,
 ): string[] | undefined {
   try {
     return ManifestSchema.parse(JSON.parse(new TextDecoder().decode(manifest))).metadata.protocol_versions
@@ -182,9 +182,9 @@ function readProtocols(
 
 /** Undefined if the file is unusable. */
 function readDigests(
-  { path }: OriginDirectoryEntry,
-  { sums, version, zips }: { sums: Buffer; version: Version; zips: readonly OriginDirectoryEntry[] },
-  { report }: OriginDirectory,
+  { path }: InHouseDirectoryEntry,
+  { sums, version, zips }: { sums: Buffer; version: Version; zips: readonly InHouseDirectoryEntry[] },
+  { report }: InHouseDirectory,
 ): Map<string, Sha256> | undefined {
   try {
     const digests = parseChecksumsForVersion(sums, version)
@@ -204,7 +204,7 @@ function readDigests(
   }
 }
 
-type ZipProblem = Omit<OriginFileProblem, 'path'>
+type ZipProblem = Omit<InHouseFileProblem, 'path'>
 
 interface ZipContext {
   readonly type: string
@@ -214,7 +214,7 @@ interface ZipContext {
   readonly first: InHouseProviderPackage | undefined
 }
 
-async function findProblems(zip: OriginDirectoryEntry, context: ZipContext): Promise<ZipProblem[]> {
+async function findProblems(zip: InHouseDirectoryEntry, context: ZipContext): Promise<ZipProblem[]> {
   const { first, digests } = context
   if (first !== undefined) {
     return [{ level: 'rejected', text: `is a second copy of ${first.filename}`, remedy: 'Delete one of the two.' }]

@@ -1,7 +1,7 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { mapInBatches } from '../../base/concurrency/map-in-batches.ts'
 import { formatItemName, type ItemAddress } from '../../terraform/protocol/item-address.ts'
-import type { InHouseItem, InHouseItemListing } from '../operations/published.ts'
+import type { InHouseInventory, InHouseItem } from '../operations/in-house-inventory.ts'
 import type { InHouseReleaseSource } from './releases.ts'
 
 /** Matches how long an in-house version list is cached. */
@@ -15,22 +15,22 @@ const MAX_WAIT_MS = 1_000
 
 /** Caches the list of an in-house origin's items for a few seconds. It costs nothing until it is used. */
 export class PublishedItemIndex {
-  readonly #read: () => Promise<InHouseItemListing>
+  readonly #read: () => Promise<InHouseInventory>
   #state: {
-    last?: { published: InHouseItemListing; freshUntil: number }
-    reading?: Promise<InHouseItemListing> | undefined
+    last?: { published: InHouseInventory; freshUntil: number }
+    reading?: Promise<InHouseInventory> | undefined
   } = {}
 
-  constructor(read: () => Promise<InHouseItemListing>) {
+  constructor(read: () => Promise<InHouseInventory>) {
     this.#read = read
   }
 
   /** @throws what `read` throws */
-  async recent(): Promise<InHouseItemListing> {
+  async recent(): Promise<InHouseInventory> {
     const state = this.#state
     const { last } = state
     if (last !== undefined && performance.now() < last.freshUntil) return last.published
-    const update = async (): Promise<InHouseItemListing> => {
+    const update = async (): Promise<InHouseInventory> => {
       const startedAt = performance.now()
       const published = await this.#read()
       const reuseMs = Math.min(MAX_REUSE_MS, REUSE_FACTOR * (performance.now() - startedAt))

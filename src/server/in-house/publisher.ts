@@ -9,7 +9,7 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { toStorageError } from '../../base/files/storage-error.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../../base/files/tar.ts'
 import { checkModulePackage } from '../../terraform/hcl/module-check.ts'
-import { formatItemAddress, type ItemScope, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { formatItemAddress, type ItemSelector, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -21,22 +21,22 @@ import {
 import { findReleasePlatformProblems } from '../../terraform/protocol/release-platforms.ts'
 import { compareVersionPrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleFileTree } from '../upstream/module-upstream.ts'
+import { InHouseDirectory } from './in-house-directory.ts'
 import { type ModuleUnpackingParts, openModuleArchive } from './module-trees.ts'
-import { OriginDirectory } from './origin-directory.ts'
-import { readProviderReleases } from './provider-files.ts'
+import { readInHouseProviderReleases } from './provider-files.ts'
 import {
-  checkProviderRelease,
-  findBrokenModuleLinks,
+  findBrokenModuleSymlinks,
+  findProviderReleaseProblems,
   findSignatureProblem,
   type PublisherSignatureRules,
 } from './release-check.ts'
 import {
   formatFileProblem,
+  type InHouseFileProblem,
   type InHouseModuleRelease,
   type InHouseProviderRelease,
   type InHouseReleaseSource,
   type InHouseReleaseStore,
-  type OriginFileProblem,
 } from './releases.ts'
 
 const MAX_FILES = 100
@@ -54,7 +54,7 @@ export interface PublisherParts extends ModuleUnpackingParts, PublisherSignature
 
 /** One request to publish. */
 export interface PublishUpload {
-  readonly item: ItemScope
+  readonly item: ItemSelector
   /** For a provider, a tar of its release files. For a module, a tar or zip of its directory. */
   readonly body: AsyncIterable<Uint8Array>
   /** Publishes a release that looks broken, with warnings. */
@@ -97,11 +97,11 @@ type Staging = PublishUpload & { readonly path: string }
 async function publishProvider(address: ProviderAddress, upload: Staging, parts: PublisherParts) {
   const { store, keys, limits } = parts
   await receiveFiles(upload, limits.downloadBytes)
-  const problems: OriginFileProblem[] = []
-  const directory = new OriginDirectory(upload.path, (problem) => problems.push(problem))
+  const problems: InHouseFileProblem[] = []
+  const directory = new InHouseDirectory(upload.path, (problem) => problems.push(problem))
   const files = await directory.list('')
-  const releases = await readProviderReleases(files, { directory, type: address.type, needsSignature: !!keys })
-  for (const release of releases) problems.push(...(await checkProviderRelease(release, parts)))
+  const releases = await readInHouseProviderReleases(files, { directory, type: address.type, needsSignature: !!keys })
+  for (const release of releases) problems.push(...(await findProviderReleaseProblems(release, parts)))
   assertAcceptable(problems)
   const [release, ...others] = releases
   if (release === undefined || release.packages.length === 0)
@@ -144,7 +144,7 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   await using tree = await openModuleArchive(() => body, parts, signal).catch((error: unknown) => {
     throw isMirrorError(error) && error.is('MODULE_INVALID') ? invalid([`the module: ${error.fields.reason}`]) : error
   })
-  assertAcceptable(findBrokenModuleLinks('the module', tree))
+  assertAcceptable(findBrokenModuleSymlinks('the module', tree))
   const findings = await checkModulePackage(tree.files, { signal })
   const warnings = [...assertUsableUnlessForced(findings.errors, upload), ...findings.warnings, ...tree.changes]
   const archive = join(path, 'module.tar.gz')
@@ -252,7 +252,7 @@ async function* toTarFiles({ files }: ModuleFileTree): AsyncGenerator<TarInputFi
 }
 
 /** A published version can never be completed, so a missing part is an error too. */
-function assertAcceptable(problems: readonly OriginFileProblem[]): void {
+function assertAcceptable(problems: readonly InHouseFileProblem[]): void {
   const errors = problems.filter(({ level }) => level === 'rejected' || level === 'partial')
   if (errors.length > 0) throw invalid(errors.map(formatFileProblem))
 }

@@ -1,11 +1,11 @@
 import type { PublishResult } from '../../admin-api/publish.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { dispatchByItemKind, type ItemScope, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { dispatchByItemKind, type ItemSelector, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { ModuleStore } from '../mirror/modules/module-store.ts'
 import type { ProviderStore } from '../mirror/providers/provider-store.ts'
-import { createInternalContext } from '../mirror/request-context.ts'
+import { createInternalRequestContext } from '../mirror/request-context.ts'
 import type { OperationsByKind } from '../operations/kinds/kind.ts'
 import type { PolicyExplainer } from '../operations/policy-explainer.ts'
 import type { InHouseOriginSet } from './origins.ts'
@@ -25,7 +25,7 @@ export interface PublishOperationParts {
 export function createPublishOperation(parts: PublishOperationParts) {
   const { inHouse, kinds, policyReview, shutdown, log } = parts
   return async (
-    item: ItemScope,
+    item: ItemSelector,
     body: AsyncIterable<Uint8Array>,
     {
       signal: cancelSignal,
@@ -46,7 +46,7 @@ export function createPublishOperation(parts: PublishOperationParts) {
     const findUsed = (id: ItemVersion) => origin.tombstones.assertUnused(id).then(() => findInstalled(id, parts))
     const result = await origin.publish({ item, body, force, signal, findInstalled: findUsed })
     await dispatchByItemKind(kinds, item)
-      .fetchList(createInternalContext())
+      .fetchList(createInternalRequestContext())
       .catch((err: unknown) => log.warn({ err }, 'could not refresh the version list after publishing'))
     // The version is published by now, so this must not fail the request.
     const warnings = await policyReview.reviewPublished(result.address, result.version).catch((err: unknown) => {

@@ -1,24 +1,24 @@
 import { isMirrorError } from '../../base/errors.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
-import type { SigningKey } from '../../terraform/protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { ModuleFileTree } from '../upstream/module-upstream.ts'
-import type { InHouseProviderRelease, OriginFileProblem } from './releases.ts'
+import type { InHouseFileProblem, InHouseProviderRelease } from './releases.ts'
 
 export interface PublisherSignatureRules {
   /** The publishers' keys; undefined if the mirror signs. */
-  readonly keys: readonly SigningKey[] | undefined
+  readonly keys: readonly PublicSigningKey[] | undefined
   readonly expiredKeys: 'accept' | 'refuse'
 }
 
 /** Verifies the signature and the digests of a release now. Otherwise the cache does that when a client requests it. */
-export async function checkProviderRelease(
+export async function findProviderReleaseProblems(
   release: InHouseProviderRelease,
   rules: PublisherSignatureRules,
-): Promise<OriginFileProblem[]> {
+): Promise<InHouseFileProblem[]> {
   const { packages, sums, signature } = release
   const [first] = packages
-  const problems: OriginFileProblem[] = []
+  const problems: InHouseFileProblem[] = []
   for (const { filename: path, findDamage } of packages) {
     const damage = await findDamage?.()
     if (damage === undefined) continue
@@ -63,7 +63,7 @@ export async function findSignatureProblem(
 }
 
 /** Finds the symbolic links that dangle or point outside the module. */
-export function findBrokenModuleLinks(path: string, { notes }: ModuleFileTree): OriginFileProblem[] {
+export function findBrokenModuleSymlinks(path: string, { notes }: ModuleFileTree): InHouseFileProblem[] {
   const remedy = 'Replace the link with a copy.'
   return notes.map((note) => ({ path, level: 'partial', text: `is incomplete: ${note}`, remedy }))
 }

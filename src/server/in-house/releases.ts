@@ -86,7 +86,7 @@ export interface InHouseReleaseRemover {
 }
 
 /** Something wrong with a file of an origin. */
-export interface OriginFileProblem {
+export interface InHouseFileProblem {
   /** Relative to the origin's directory. */
   readonly path: string
   /**
@@ -105,9 +105,9 @@ export interface OriginFileProblem {
 }
 
 /** Receives a problem each time it is found. */
-export type FileProblemReporter = (problem: OriginFileProblem) => void
+export type FileProblemReporter = (problem: InHouseFileProblem) => void
 
 /** The problem with its remedy, as one line. */
-export function formatFileProblem({ path, text, remedy }: OriginFileProblem): string {
+export function formatFileProblem({ path, text, remedy }: InHouseFileProblem): string {
   return `${path} ${text}. ${remedy}`
 }

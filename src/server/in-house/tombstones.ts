@@ -2,11 +2,11 @@ import { z } from 'zod'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { MirrorError } from '../../base/errors.ts'
 import {
-  assertItemVersion,
   formatItemAddress,
   type ItemAddress,
   type ItemVersion,
   parseFullItemAddress,
+  parseItemVersionOrThrow,
 } from '../../terraform/protocol/item-address.ts'
 import { compareVersionPrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
 import { storedSha256Schema } from '../cache/stored-record.ts'
@@ -125,7 +125,7 @@ export function formatTombstoneName(item: ItemVersion): string {
 export function parseTombstoneName(name: string): ItemVersion {
   const [address = '', version = ''] = name.split(' ')
   const item = parseFullItemAddress(address)
-  return { ...item, version: assertItemVersion(item.kind, version) }
+  return { ...item, version: parseItemVersionOrThrow(item.kind, version) }
 }
 
 function findItem(name: string): ItemVersion | undefined {

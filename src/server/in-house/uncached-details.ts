@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto'
-import { CachedModuleDependencies, type UncachedItem } from '../../admin-api/inventory.ts'
+import { CachedModuleDependencies, type UncachedInHouseItem } from '../../admin-api/inventory.ts'
 import { toZhHash } from '../../terraform/protocol/package-hash.ts'
-import { type ModuleId, type PackageId, parseItemName, toPackageId } from '../cache/item-name.ts'
+import { type ModuleVersionId, type PackageId, parseItemName, toPackageId } from '../cache/item-name.ts'
 import type { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
-import { summarizeAuthentication } from '../mirror/providers/authentication-summary.ts'
 import type { ReleaseCache } from '../mirror/providers/release-cache.ts'
-import { createCancelableContext } from '../mirror/request-context.ts'
+import { summarizePackageVerification } from '../mirror/providers/verification-summary.ts'
+import { createCancelableRequestContext } from '../mirror/request-context.ts'
 import { readModuleDocFiles } from '../operations/catalog/module-docs.ts'
-import type { PageWithInHouseItems } from '../operations/published.ts'
+import type { PageWithInHouseItems } from '../operations/in-house-inventory.ts'
 import type { InHouseOriginSet } from './origins.ts'
 
 /** A page ends early after `PAGE_MS`, and its last row may take another `ROW_MS`. Commands wait a minute. */
@@ -29,7 +29,7 @@ export async function addUncachedItemDetails<Row extends { readonly item: string
   page: PageWithInHouseItems<Row>,
   parts: Parts,
 ): Promise<PageWithInHouseItems<Row>> {
-  const [uncached, warnings] = [[] as UncachedItem[], [...page.warnings]]
+  const [uncached, warnings] = [[] as UncachedInHouseItem[], [...page.warnings]]
   const endsAt = parts.now() + PAGE_MS
   for (const row of page.uncached) {
     const [id, signal] = [parseItemName(row.item), AbortSignal.timeout(ROW_MS)]
@@ -47,18 +47,18 @@ export async function addUncachedItemDetails<Row extends { readonly item: string
 }
 
 async function readPackage(id: PackageId, { releases }: Parts, signal: AbortSignal) {
-  const { value } = await releases.getPackage(id, createCancelableContext(signal, ROW_MS))
+  const { value } = await releases.getPackage(id, createCancelableRequestContext(signal, ROW_MS))
   const { filename, digest, archiveUrl, authentication } = value.published
   return {
     filename,
     digest,
     hashes: [toZhHash(digest)],
-    authentication: summarizeAuthentication(authentication),
+    authentication: summarizePackageVerification(authentication),
     archiveUrl,
   }
 }
 
-async function readModule(id: ModuleId, { inHouse, calls }: Parts, signal: AbortSignal) {
+async function readModule(id: ModuleVersionId, { inHouse, calls }: Parts, signal: AbortSignal) {
   const upstream = inHouse.find(id.address.hostname)?.modules
   if (upstream === undefined) throw new Error('its origin is no longer configured')
   const request = { signal, hops: [] }

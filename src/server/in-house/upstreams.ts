@@ -11,10 +11,14 @@ import {
 import type { ModuleDownloadLocation } from '../../terraform/protocol/module-location.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { PlatformFetchResult, SigningKey, UnverifiedRelease } from '../../terraform/protocol/unverified-release.ts'
+import type {
+  PlatformFetchResult,
+  PublicSigningKey,
+  UnverifiedRelease,
+} from '../../terraform/protocol/unverified-release.ts'
 import { sortByVersion } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
-import type { ArchiveChunk, ProviderReleaseQuery, ProviderUpstream } from '../upstream/provider-upstream.ts'
+import type { ArchiveDownloadChunk, ProviderReleaseQuery, ProviderUpstream } from '../upstream/provider-upstream.ts'
 import { responseTooLargeError } from '../upstream/upstream-errors.ts'
 import { parseChecksumsForVersion } from './provider-files.ts'
 import type { InHouseProviderPackage, InHouseProviderRelease, InHouseReleaseSource } from './releases.ts'
@@ -29,7 +33,7 @@ export interface InHouseUpstreamParts {
   readonly hostname: Hostname
   readonly source: InHouseReleaseSource
   /** The publishers' keys; undefined if the mirror signs. */
-  readonly keys: readonly SigningKey[] | undefined
+  readonly keys: readonly PublicSigningKey[] | undefined
   readonly signingKey: () => Promise<PrivateKey>
   /** @throws MirrorError `ORIGIN_KEY_UNUSABLE` unless the keys can sign or verify a provider published at this time */
   readonly assertKeysUsable: (publishedAt: number) => void
@@ -164,7 +168,7 @@ async function signedChecksums(release: InHouseProviderRelease, parts: InHouseUp
   return await signChecksums(digests, await signingKey(), signedAt)
 }
 
-async function* readChunks({ read }: InHouseProviderPackage, hostname: Hostname): AsyncGenerator<ArchiveChunk> {
+async function* readChunks({ read }: InHouseProviderPackage, hostname: Hostname): AsyncGenerator<ArchiveDownloadChunk> {
   try {
     for await (const bytes of read()) yield { kind: 'bytes', bytes }
   } catch (error) {

@@ -5,12 +5,12 @@ import { pipeline } from 'node:stream/promises'
 import { createGzip, gzipSync } from 'node:zlib'
 import { LRUCache } from 'lru-cache'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { describeErrno } from '../../base/files/storage-error.ts'
+import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
 import { packTar } from '../../base/files/tar.ts'
 import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
 import { type BlobReader, type BlobStore, readBlobChunks } from '../store/blob-store.ts'
 import { listGlibcFiles, listNodeRuntimeFiles } from './node-runtime.ts'
-import { listCliPackageFiles, listMirrorUrlAndCaFiles, type MirrorUrlAndCa } from './program-package.ts'
+import { buildMirrorUrlAndCaTarEntries, listCliPackageFiles, type MirrorUrlAndCa } from './program-package.ts'
 
 const SCRIPT = new URL('dist/install.sh', PROJECT_ROOT_URL)
 const TAR_END_BYTES = 1024
@@ -79,7 +79,7 @@ export class CliInstallerPackager implements AsyncDisposable {
     const packed = await this.#pack(name)
     if (packed === undefined || name !== 'terramirror.tgz') return packed
     // Both gzip and tar can be concatenated, so the program is compressed only once for all names of the mirror.
-    const mirrorFiles = await buffer(packTar(listMirrorUrlAndCaFiles(mirror)))
+    const mirrorFiles = await buffer(packTar(buildMirrorUrlAndCaTarEntries(mirror)))
     return prepend(gzipSync(mirrorFiles.subarray(0, -TAR_END_BYTES)), packed)
   }
 
@@ -137,6 +137,6 @@ async function hashArchive(archive: InstallerArchive | undefined): Promise<strin
 }
 
 function throwProgramMissing(cause: unknown): never {
-  const message = `this mirror cannot read its own program files (${describeErrno(cause)}); try again, or restart the mirror`
+  const message = `this mirror cannot read its own program files (${getErrnoCodeOrUnknown(cause)}); try again, or restart the mirror`
   throw new MirrorError('PROGRAM_MISSING', message, {}, cause)
 }

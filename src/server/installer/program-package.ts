@@ -2,7 +2,7 @@ import { glob, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { TarInputFile } from '../../base/files/tar.ts'
-import { INSTALLED_MIRROR_FILES } from '../../base/runtime/installed-mirror.ts'
+import { INSTALL_SOURCE_MIRROR_FILES } from '../../base/runtime/install-source-mirror.ts'
 import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
 import { findUnbundledPackage, UNBUNDLED_PACKAGE_FILES, UNBUNDLED_PACKAGES } from '../../base/runtime/unbundled.ts'
 import { tarEntryFromFile, tarEntryFromText } from './tar-files.ts'
@@ -54,10 +54,10 @@ export interface MirrorUrlAndCa {
   readonly ca: string | undefined
 }
 
-export function listMirrorUrlAndCaFiles({ url, ca = '' }: MirrorUrlAndCa): TarInputFile[] {
+export function buildMirrorUrlAndCaTarEntries({ url, ca = '' }: MirrorUrlAndCa): TarInputFile[] {
   return [
-    tarEntryFromText(`package/${INSTALLED_MIRROR_FILES.url}`, `${url}\n`),
-    tarEntryFromText(`package/${INSTALLED_MIRROR_FILES.ca}`, ca),
+    tarEntryFromText(`package/${INSTALL_SOURCE_MIRROR_FILES.url}`, `${url}\n`),
+    tarEntryFromText(`package/${INSTALL_SOURCE_MIRROR_FILES.ca}`, ca),
   ]
 }
 

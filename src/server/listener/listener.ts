@@ -2,17 +2,17 @@ import { createServer as createHttpServer, type RequestListener, type Server } f
 import { createServer as createHttpsServer, type Server as HttpsServer, type ServerOptions } from 'node:https'
 import type { ListenOptions, Socket } from 'node:net'
 import { MirrorError } from '../../base/errors.ts'
-import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
+import type { ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
 import { toBindAddress } from '../../config/address-schemas.ts'
 import { ConnectionTracker } from './connections.ts'
-import { type HeaderLimitOptions, rejectMalformedRequests } from './malformed-requests.ts'
+import { type HeaderSizeLimitOptions, rejectMalformedRequests } from './malformed-requests.ts'
 import { serializePipelinedRequests } from './pipelining.ts'
 import { listenOnPrivateUnixSocket } from './unix-socket.ts'
 
 /** A connection without any traffic is closed after this time. */
 const SOCKET_IDLE_TIMEOUT_MS = 300_000
 /** A connection without a running request is closed after this time. */
-export const KEEP_ALIVE_MS = 65_000
+export const HTTP_KEEP_ALIVE_TIMEOUT_MS = 65_000
 
 /** Time limits for the request headers and for the whole request. */
 const HEADERS_TIMEOUT_MS = 60_000
@@ -21,12 +21,12 @@ const REQUEST_TIMEOUT_MS = 300_000
 /** Where to listen: a host and a port (0: any free one), or the absolute path of a Unix socket. */
 export type ListenAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
 
-export interface HttpListenerOptions extends HeaderLimitOptions {
+export interface HttpListenerOptions extends HeaderSizeLimitOptions {
   readonly address: ListenAddress
   /** The configuration key of the address, for messages. */
   readonly key: 'listen' | 'admin.listen'
   /** Undefined for plain HTTP, for example behind a proxy that terminates TLS. */
-  readonly identity: Pick<TlsIdentity, 'secureContext' | 'contextForName' | 'onChange'> | undefined
+  readonly identity: Pick<ServerCertificateSource, 'secureContext' | 'contextForName' | 'onChange'> | undefined
   readonly handle: RequestListener
   /** If set, receives every connection first. `handOver` passes the connection on to the HTTP server. */
   readonly accept?: (socket: Socket, handOver: () => void) => void
@@ -53,7 +53,7 @@ export async function openHttpListener(options: HttpListenerOptions): Promise<Ht
   const { address, key, identity, accept, takesUploads = false, onHandshakeFailure } = options
   const handle = serializePipelinedRequests(options.handle)
   const http = {
-    keepAliveTimeout: KEEP_ALIVE_MS,
+    keepAliveTimeout: HTTP_KEEP_ALIVE_TIMEOUT_MS,
     optimizeEmptyRequests: true,
     headersTimeout: HEADERS_TIMEOUT_MS,
     requestTimeout: takesUploads ? 0 : REQUEST_TIMEOUT_MS,

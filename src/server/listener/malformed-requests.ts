@@ -9,7 +9,7 @@ const LINGER_MS = 1_000
 /** The statuses that Node.js itself would send; all other parse errors get 400. */
 const STATUSES: Readonly<Record<string, number>> = { HPE_CHUNK_EXTENSIONS_OVERFLOW: 413, ERR_HTTP_REQUEST_TIMEOUT: 408 }
 
-export interface HeaderLimitOptions {
+export interface HeaderSizeLimitOptions {
   /** Whether the larger limit applies to a new connection. Every connection can hold that much memory. Default: no. */
   readonly takesJwts?: () => boolean
   /** Called with the text of each 431 response. Such requests reach no request listener. */
@@ -17,7 +17,10 @@ export interface HeaderLimitOptions {
 }
 
 /** Limits the header size, and responds to unparsable requests. Unlike Node.js, it explains a 431. */
-export function rejectMalformedRequests(server: Server, { takesJwts, onOversizedHeaders }: HeaderLimitOptions): void {
+export function rejectMalformedRequests(
+  server: Server,
+  { takesJwts, onOversizedHeaders }: HeaderSizeLimitOptions,
+): void {
   const limit = () => MAX_HEADER_BYTES[takesJwts?.() ? 'withJwts' : 'usual']
   // Node.js reads this property for each connection, so a reload can change the limit.
   Object.defineProperty(server, 'maxHeaderSize', { get: limit })

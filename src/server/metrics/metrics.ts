@@ -1,5 +1,5 @@
 import { collectDefaultMetrics, Registry } from 'prom-client'
-import { AccessMetrics } from './access-metrics.ts'
+import { AccessControlMetrics } from './access-control-metrics.ts'
 import { AdminMetrics } from './admin-metrics.ts'
 import { ClientMetrics } from './client-metrics.ts'
 import { InstanceMetrics } from './instance-metrics.ts'
@@ -36,7 +36,7 @@ export class Metrics {
   readonly verification = new VerificationMetrics(this.registry)
   readonly storage = new StorageMetrics(this.registry)
   readonly jobs = new JobMetrics(this.registry)
-  readonly access = new AccessMetrics(this.registry)
+  readonly access = new AccessControlMetrics(this.registry)
   readonly prefetch = new PrefetchMetrics(this.registry)
   readonly admin = new AdminMetrics(this.registry)
   readonly contentType = this.registry.contentType

@@ -1,9 +1,9 @@
-import type { RevalidationTimes } from '../../base/concurrency/revalidator.ts'
+import type { RevalidationDurations } from '../../base/concurrency/revalidator.ts'
 import { isFresh } from '../../base/runtime/age.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 
 /** How long cached metadata may be used, and how long the origin may take. Times are in milliseconds. */
-export interface FreshnessSettings extends RevalidationTimes {
+export interface FreshnessSettings extends RevalidationDurations {
   /** How long the checksums of a complete, frozen release are cached. By default, every check fetches them. */
   readonly releasesForMs?: number
   /** How long a 404 from the origin is cached. */
@@ -13,7 +13,7 @@ export interface FreshnessSettings extends RevalidationTimes {
 }
 
 /** The current times for an origin. Without a host, the times for registries. A reload may change them. */
-export type FreshnessLookup = (hostname?: Hostname) => FreshnessSettings
+export type FreshnessSettingsLookup = (hostname?: Hostname) => FreshnessSettings
 
 /** The check is true for `limitMs` after `at`. A top-level function, so that the closure retains only numbers. */
 export function createFreshnessCheck(at: number, limitMs: number, now: () => number): () => boolean {

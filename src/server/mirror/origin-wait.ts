@@ -6,7 +6,7 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { RequestContext } from './request-context.ts'
 
 /** How long to keep retrying a busy origin, in milliseconds. */
-export interface OriginWaitLimits {
+export interface OriginRetryLimits {
   /** The maximum wait for rate limits to end. */
   readonly rateLimitMs: number
   /** The maximum wait for metadata that takes longer than a client's deadline. */
@@ -22,7 +22,7 @@ const MIN_PAUSE_MS = 1_000
  * attempt finds its response.
  * @throws the error from `work` once a limit would be exceeded; the reason of the signal
  */
-export async function retryWhileOriginBusy<T>(work: () => Promise<T>, limits: OriginWaitLimits): Promise<T> {
+export async function retryWhileOriginBusy<T>(work: () => Promise<T>, limits: OriginRetryLimits): Promise<T> {
   const startedAt = performance.now()
   for (;;) {
     try {
@@ -37,7 +37,7 @@ export async function retryWhileOriginBusy<T>(work: () => Promise<T>, limits: Or
 
 function findPause(
   error: unknown,
-  { rateLimitMs, slowMs }: OriginWaitLimits,
+  { rateLimitMs, slowMs }: OriginRetryLimits,
 ): { ms: number; maxWaitMs: number } | undefined {
   if (!isMirrorError(error)) return undefined
   if (error.is('UPSTREAM_RATE_LIMITED')) {
@@ -67,7 +67,7 @@ export function awaitOriginOrTimeout<T>(work: Promise<T>, signal: AbortSignal, t
 }
 
 /** Describes a refresh with the deadline and the cancel signal of a request. */
-export function createRefreshRequest<T>(
+export function createRevalidationRequest<T>(
   { deadline, cancelSignal }: RequestContext,
   target: OriginFetchTarget,
   fetch: RevalidationRequest<T>['fetch'],

@@ -17,12 +17,12 @@ export interface RequestContext {
 }
 
 /** The context for a request that the mirror makes for itself or for an operator. It times out after `ms`. */
-export function createInternalContext(ms = METADATA_TIMEOUT_MS): RequestContext {
+export function createInternalRequestContext(ms = METADATA_TIMEOUT_MS): RequestContext {
   return { deadline: createDeadline(ms), hops: [] }
 }
 
 /** The context for background work. It times out after `ms`, or ends early when the signal aborts. */
-export function createCancelableContext(cancelSignal: AbortSignal, ms = METADATA_TIMEOUT_MS): RequestContext {
+export function createCancelableRequestContext(cancelSignal: AbortSignal, ms = METADATA_TIMEOUT_MS): RequestContext {
   const { signal, remainingMs } = createDeadline(ms)
   return { deadline: { signal: AbortSignal.any([signal, cancelSignal]), remainingMs }, hops: [], cancelSignal }
 }
@@ -52,7 +52,7 @@ export interface CacheResult<T> {
 }
 
 /** The same result, current only while `condition` is true as well. */
-export function addValidityCondition<T>(
+export function addCacheValidityCondition<T>(
   result: CacheResult<T>,
   condition: (() => boolean) | undefined,
 ): CacheResult<T> {
@@ -66,6 +66,6 @@ function both(a: () => boolean, b: () => boolean): () => boolean {
 }
 
 /** Makes a result expire, because another replica can outdate it at any time. `until` is a `performance.now()` time. */
-export function addValidityDeadline<T>(until: number, result: CacheResult<T>): CacheResult<T> {
-  return until === Infinity ? result : addValidityCondition(result, () => performance.now() < until)
+export function addCacheValidityDeadline<T>(until: number, result: CacheResult<T>): CacheResult<T> {
+  return until === Infinity ? result : addCacheValidityCondition(result, () => performance.now() < until)
 }

@@ -1,4 +1,4 @@
-import { type ErrorCode, type ErrorFields, isMirrorError, MirrorError } from '../../base/errors.ts'
+import { type ErrorCode, type ErrorFieldsByCode, isMirrorError, MirrorError } from '../../base/errors.ts'
 
 /** An error as JSON, for the metadata cache. */
 export function serializeMirrorError({ code, message, fields }: MirrorError): object {
@@ -12,5 +12,5 @@ export function deserializeMirrorError(stored: unknown): MirrorError | undefined
   const { code, message } = stored
   const fields = 'fields' in stored && typeof stored.fields === 'object' && stored.fields !== null ? stored.fields : {}
   if (typeof code !== 'string' || typeof message !== 'string') return undefined
-  return new MirrorError(code as ErrorCode, message, fields as ErrorFields[ErrorCode])
+  return new MirrorError(code as ErrorCode, message, fields as ErrorFieldsByCode[ErrorCode])
 }

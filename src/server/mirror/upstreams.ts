@@ -8,7 +8,7 @@ import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 /**
  * Where uncached content can come from. `server/startup/infrastructure.ts` decides this for each origin or git host.
  */
-export interface UpstreamAvailability {
+export interface AllowedUpstreamSources {
   /** True if the origin itself must not be contacted. */
   isSealed(host: string): boolean
   /** True if there is any source: the origin, or the bucket of a fleet. Otherwise only an import adds content. */
@@ -17,11 +17,11 @@ export interface UpstreamAvailability {
   readonly parentOf?: ((host: string) => ParentMirror | undefined) | undefined
 }
 
-/** The upstream for the providers of an allowed origin; undefined exactly if `UpstreamAvailability.isSealed`. */
-export type ProviderUpstreamLookup = (hostname: Hostname) => ProviderUpstream | undefined
+/** The upstream for the providers of an allowed origin; undefined exactly if `AllowedUpstreamSources.isSealed`. */
+export type ProviderUpstreamByHost = (hostname: Hostname) => ProviderUpstream | undefined
 
 /** The same for modules. */
-export type ModuleUpstreamLookup = (hostname: Hostname) => ModuleUpstream | undefined
+export type ModuleUpstreamByHost = (hostname: Hostname) => ModuleUpstream | undefined
 
 /** Signs on request for releases that cannot have a signature. */
 export interface MirrorChecksumSigner {

@@ -14,13 +14,13 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { MetadataCache } from '../store/metadata-cache.ts'
-import type { UpstreamRequest } from '../upstream/provider-upstream.ts'
+import type { UpstreamRequestContext } from '../upstream/provider-upstream.ts'
 import type { ClientFetchTracker } from './client-fetch-tracker.ts'
-import { createFreshnessCheck, type FreshnessLookup } from './freshness.ts'
-import { createRefreshRequest } from './origin-wait.ts'
+import { createFreshnessCheck, type FreshnessSettingsLookup } from './freshness.ts'
+import { createRevalidationRequest } from './origin-wait.ts'
 import type { CacheResult, RequestContext } from './request-context.ts'
 import { deserializeMirrorError, serializeMirrorError } from './stored-error.ts'
-import type { UpstreamAvailability } from './upstreams.ts'
+import type { AllowedUpstreamSources } from './upstreams.ts'
 
 /** A list of versions as an origin gives it. */
 export interface OriginVersionList {
@@ -47,8 +47,8 @@ export interface CachedVersionListState<List> {
 /** What the lists of providers and the lists of modules have in common. */
 export interface VersionListCacheParts {
   readonly cache: MetadataCache
-  readonly sources?: UpstreamAvailability
-  readonly freshness: FreshnessLookup
+  readonly sources?: AllowedUpstreamSources
+  readonly freshness: FreshnessSettingsLookup
   /** Called after a failed refresh. Until `untilMs`, this origin's lists may be served stale without querying it. */
   readonly onBackOff?: (hostname: Hostname, untilMs: number) => void
   /** Called with each list from an origin before it is served. `findBefore` reads the previous list. */
@@ -73,7 +73,7 @@ export interface VersionListFetcher<Address, List> {
    * Queries the origin.
    * @throws MirrorError for the origin's error response; `NOT_CACHED` if the mirror is sealed
    */
-  readonly fetch: (address: Address, request: UpstreamRequest) => Promise<List>
+  readonly fetch: (address: Address, request: UpstreamRequestContext) => Promise<List>
   /** Reads a list back from the cache; undefined if it is not one, for example because another version wrote it. */
   readonly parse: (stored: unknown) => List | undefined
   /** Called when a new list or a new 404 is cached for an address. */
@@ -185,7 +185,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
   #refresh(address: Address, context: RequestContext): RevalidationRequest<Entry<List>> {
     const parent = this.#parts.sources?.parentOf?.(address.hostname)
     const target = { name: this.#key(address), hostname: (parent?.host ?? address.hostname) as Hostname }
-    return createRefreshRequest(context, target, (abandoned) =>
+    return createRevalidationRequest(context, target, (abandoned) =>
       this.#fetchFromOrigin(address, { hops: context.hops, abandoned }),
     )
   }

@@ -108,7 +108,7 @@ export async function listVisibleVersions<Document>(
  * Runs `work` if a caller may see the version.
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if it is hidden; any error from `work`
  */
-export async function runIfVisible<T>(
+export async function runIfVisibleToCaller<T>(
   view: CallerView,
   item: ItemVersion,
   context: RequestContext | undefined,
@@ -119,16 +119,17 @@ export async function runIfVisible<T>(
 }
 
 /**
- * Like `runIfVisible`, for a cache lookup. Returns undefined for a hidden version.
+ * Like `runIfVisibleToCaller`, for a cache lookup. Returns undefined for a hidden version.
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`
  */
-export async function findIfVisible<T>(
+export async function findIfVisibleToCaller<T>(
   view: CallerView,
   item: ItemVersion,
   find: () => Promise<T | undefined>,
 ): Promise<T | undefined> {
   try {
-    return (await runIfVisible(view, item, undefined, async () => ({ value: await find(), outcome: 'hit' }))).value
+    return (await runIfVisibleToCaller(view, item, undefined, async () => ({ value: await find(), outcome: 'hit' })))
+      .value
   } catch (error) {
     if (error instanceof MirrorError && error.is('VERSION_NOT_FOUND', 'NOT_CACHED')) return undefined
     throw error

@@ -2,15 +2,15 @@ import { tryOrUndefined } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import {
   formatItemAddress,
-  normalizeVersionSeparator,
   parseFullItemAddress,
+  replaceVersionAtSignWithSpace,
 } from '../../terraform/protocol/item-address.ts'
 import { findProgramByName } from '../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import {
   formatRepositoryAddress,
-  isRepositoryName,
-  parseRepositoryName,
+  hasGitSourcePrefix,
+  parseRepositoryFromGitSource,
 } from '../../terraform/protocol/repository-address.ts'
 import { matchesNamePrefix } from './transfer/export-selection.ts'
 
@@ -22,7 +22,7 @@ export type NamePrefixResult = { readonly prefix: string } | { readonly problem:
  * may follow `@`. A complete address matches only that item: `hashicorp/aws` does not match `hashicorp/awscc`.
  */
 export function resolveNamePrefix(text: string, names: readonly string[]): NamePrefixResult {
-  const candidates = isRepositoryName(text) ? expandRepository(text, names) : expandItem(text, names)
+  const candidates = hasGitSourcePrefix(text) ? expandRepository(text, names) : expandItem(text, names)
   const [prefix, ...others] = candidates.filter((each) => names.some((name) => matchesNamePrefix(name, each)))
   const quoted = JSON.stringify(redactInput(text))
   if (prefix === undefined)
@@ -41,7 +41,7 @@ export function resolvePrefixLiteralFirst(text: string, names: readonly string[]
 /** All spellings of a repository share one copy. */
 function expandRepository(text: string, names: readonly string[]): string[] {
   const isWhole = !/[/:]$/.test(text) && !/[\s?]/.test(text.trim())
-  const address = isWhole ? tryOrUndefined(() => parseRepositoryName(text.trim())) : undefined
+  const address = isWhole ? tryOrUndefined(() => parseRepositoryFromGitSource(text.trim())) : undefined
   if (address === undefined) return [text]
   const wanted = formatRepositoryAddress(address).toLowerCase()
   const copy = names.find((name) => name.toLowerCase() === wanted)
@@ -49,13 +49,13 @@ function expandRepository(text: string, names: readonly string[]): string[] {
 }
 
 function expandItem(text: string, names: readonly string[]): string[] {
-  const [written = '', ...rest] = normalizeVersionSeparator(text.trim()).split(/\s+/)
+  const [written = '', ...rest] = replaceVersionAtSignWithSpace(text.trim()).split(/\s+/)
   if (written === '') return []
   const program = findProgramByName(written)
   const address = program === undefined ? written : formatProviderAddress(program.address)
   const hosts = /^[^/]*[.:]/.test(address)
     ? ['']
-    : new Set(names.filter((name) => !isRepositoryName(name)).map((name) => name.slice(0, name.indexOf('/') + 1)))
+    : new Set(names.filter((name) => !hasGitSourcePrefix(name)).map((name) => name.slice(0, name.indexOf('/') + 1)))
   // `5.1` is a series, which does not include 5.10.0.
   const version = rest
     .join(' ')

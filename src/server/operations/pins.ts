@@ -6,15 +6,15 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { withEventLoopYields } from '../../base/concurrency/event-loop.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { addressIncludesHost, normalizeVersionSeparator } from '../../terraform/protocol/item-address.ts'
+import { addressIncludesHost, replaceVersionAtSignWithSpace } from '../../terraform/protocol/item-address.ts'
 import { findProgramByName } from '../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
-import { parsePinnedItem } from '../cache/pins/pinned-item.ts'
-import { type PinnedSet, type PinSetUpdater, sortRefsOldestFirst } from '../cache/pins/pinned-set.ts'
+import { normalizePinnedItemName } from '../cache/pins/pinned-item.ts'
+import { type PinnedSet, type PinSetUpdateFunction, sortRefsOldestFirst } from '../cache/pins/pinned-set.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from './jobs/job.ts'
 import type { JobContext } from './jobs/job-handler.ts'
 import { isJobItemSuccessful } from './jobs/job-items.ts'
@@ -154,7 +154,7 @@ export class PinSetOperations {
     if (!(await (this.#parts.fleet ?? this.#parts.sets).delete(name))) throw unknownSet(name)
   }
 
-  async #change(name: string, change: PinSetUpdater): Promise<DeepReadonly<PinSet>> {
+  async #change(name: string, change: PinSetUpdateFunction): Promise<DeepReadonly<PinSet>> {
     return await this.#describeSet(await (this.#parts.fleet ?? this.#parts.sets).put(name, change))
   }
 
@@ -217,7 +217,7 @@ function readItems(texts: readonly string[], defaultHost: Hostname): string[] {
   const problems: string[] = []
   const items = texts.flatMap((text, index) => {
     try {
-      return [parsePinnedItem(withHost(text.trim(), defaultHost))]
+      return [normalizePinnedItemName(withHost(text.trim(), defaultHost))]
     } catch (error) {
       if (!(error instanceof MirrorError)) throw error
       problems.push(`body.items[${index}]: ${error.message}`)
@@ -230,8 +230,8 @@ function readItems(texts: readonly string[], defaultHost: Hostname): string[] {
 
 /** The full name for what the commands accept, such as `hashicorp/aws@5.100.0` or `terraform 1.15.5`. */
 function withHost(text: string, defaultHost: Hostname): string {
-  if (isRepositoryName(text)) return text
-  const [address = '', ...rest] = normalizeVersionSeparator(text).split(' ')
+  if (hasGitSourcePrefix(text)) return text
+  const [address = '', ...rest] = replaceVersionAtSignWithSpace(text).split(' ')
   const program = findProgramByName(address)
   if (program !== undefined) return [formatProviderAddress(program.address), ...rest].join(' ')
   return [addressIncludesHost(address) || !address.includes('/') ? address : `${defaultHost}/${address}`, ...rest].join(

@@ -3,15 +3,15 @@ import type { PolicyHiddenItem } from '../../admin-api/policy.ts'
 import { withEventLoopYields } from '../../base/concurrency/event-loop.ts'
 import { MirrorError } from '../../base/errors.ts'
 import {
-  assertItemVersion,
   dispatchByItemKind,
   type ItemAddress,
   parseFullItemAddress,
+  parseItemVersionOrThrow,
 } from '../../terraform/protocol/item-address.ts'
-import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
 import { sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
-import type { ListPage } from '../cache/list-page.ts'
-import { createInternalContext, type RequestContext } from '../mirror/request-context.ts'
+import type { CursorPage } from '../cache/cursor-page.ts'
+import { createInternalRequestContext, type RequestContext } from '../mirror/request-context.ts'
 import { getVersionsFromCachedList } from '../mirror/version-list-cache.ts'
 import type { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
 import { formatPolicyViolation, type PolicyViolation } from '../policy/policy.ts'
@@ -56,13 +56,13 @@ export class PolicyExplainer {
       }
     }
     const callers = policy === undefined ? 'Callers without a named policy' : `Callers with the policy ${policy}`
-    if (version === null && !isRepositoryName(address)) {
+    if (version === null && !hasGitSourcePrefix(address)) {
       const list = await this.#explainList(filter, address, callers)
       const headline = list.hidesAll ? `Every version of ${address} is hidden by a policy.` : summary
       return { address, version, summary: headline, findings: [...facts, ...list.facts, ...findings] }
     }
     facts.push({ about: 'policy', verdict: 'ok', text: `${callers} may see it.` })
-    if (!isRepositoryName(address)) {
+    if (!hasGitSourcePrefix(address)) {
       const item = parseFullItemAddress(address)
       const known = (await this.#findVersions(item)).filter((each) => each === version)
       facts.push(...(await explainUndated(filter, item, known)))
@@ -79,7 +79,7 @@ export class PolicyExplainer {
     days: number
     after?: string
     limit: number
-  }): Promise<ListPage<PolicyHiddenItem>> {
+  }): Promise<CursorPage<PolicyHiddenItem>> {
     const { policy, days, after = '', limit } = query
     const filter = this.#filterOf(policy)
     if (filter === undefined) {
@@ -132,7 +132,7 @@ export class PolicyExplainer {
     const [violation] =
       filter === undefined
         ? []
-        : await findViolations(filter, name, queriesOrigin ? createInternalContext() : undefined)
+        : await findViolations(filter, name, queriesOrigin ? createInternalRequestContext() : undefined)
     return violation && `it ${describeViolationEffect(violation)}`
   }
 
@@ -143,7 +143,7 @@ export class PolicyExplainer {
    */
   async reviewPublished(address: string, version: string): Promise<string[]> {
     const name = `${address} ${version}`
-    const context = createInternalContext()
+    const context = createInternalRequestContext()
     const views = [...this.#parts.views()]
     const evaluated = await Promise.all(
       views.map(async ([policy, { filter }]) => {
@@ -223,12 +223,14 @@ async function findViolations(
   context?: RequestContext,
 ): Promise<PolicyViolation[]> {
   const [address = '', version] = name.split(' ')
-  if (isRepositoryName(address)) return filter.evaluateRepository(parseRepositoryName(address))
+  if (hasGitSourcePrefix(address)) return filter.evaluateRepository(parseRepositoryFromGitSource(address))
   const item = parseFullItemAddress(address)
   if (version !== undefined && context !== undefined)
-    await filter.fetchProvenance({ ...item, version: assertItemVersion(item.kind, version) }, context)
+    await filter.fetchProvenance({ ...item, version: parseItemVersionOrThrow(item.kind, version) }, context)
   const evaluated =
-    version === undefined ? [] : (await filter.evaluateVersions(item, [assertItemVersion(item.kind, version)])).values()
+    version === undefined
+      ? []
+      : (await filter.evaluateVersions(item, [parseItemVersionOrThrow(item.kind, version)])).values()
   return [filter.evaluateAddress(item), ...evaluated].flat()
 }
 

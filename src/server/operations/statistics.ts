@@ -1,7 +1,7 @@
 import type { MirrorStatistics } from '../../admin-api/inventory.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { CacheInventory } from '../cache/inventory/inventory.ts'
-import type { UsageTracker } from '../cache/inventory/usage-tracker.ts'
+import type { ItemUsageTracker } from '../cache/inventory/item-usage-tracker.ts'
 import type { DiskSpaceStats } from '../cache/space/disk-space-monitor.ts'
 import type { RepositoryOperations } from './repositories/repository-operations.ts'
 
@@ -25,7 +25,7 @@ export interface StatisticsCollectorParts {
   readonly inventory: CacheInventory
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all'> | undefined
-  readonly usage: Pick<UsageTracker, 'top'>
+  readonly usage: Pick<ItemUsageTracker, 'top'>
   readonly traffic: () => Promise<TrafficTotals>
   readonly space: () => Promise<DiskSpaceStats>
   readonly quarantine: () => Promise<MirrorStatistics['quarantine']>

@@ -63,7 +63,7 @@ export function isViolationEnforced({ enforced }: PolicyViolation): boolean {
 }
 
 /** A version's release date and signers. An unknown value violates no rule. */
-export interface VersionProvenance {
+export interface VersionDateAndSigners {
   readonly version: Version
   /** From when its age counts, in milliseconds since 1970. */
   readonly releasedAt?: number | undefined
@@ -72,7 +72,7 @@ export interface VersionProvenance {
 }
 
 /** Checks a provider, module or program as a whole. */
-export function findAddressViolations(policy: Policy, item: ItemAddress): PolicyViolation[] {
+export function findAddressPolicyViolations(policy: Policy, item: ItemAddress): PolicyViolation[] {
   const address = formatItemAddress(item)
   const rule = findProgramByAddress(address) ? 'programs' : SECTIONS[item.kind]
   const reason = findExclusionReason(policy[rule], (pattern) => matchesAddressPattern(pattern, address))
@@ -80,17 +80,17 @@ export function findAddressViolations(policy: Policy, item: ItemAddress): Policy
 }
 
 /** Ignores letter case, because many git hosts do. */
-export function findRepositoryViolations(policy: Policy, { host, path }: RepositoryAddress): PolicyViolation[] {
+export function findRepositoryPolicyViolations(policy: Policy, { host, path }: RepositoryAddress): PolicyViolation[] {
   const name = normalizeRepositoryPath(`${host}/${path}`)
   const reason = findExclusionReason(policy.git, (pattern) => matchesGlob(normalizeRepositoryPath(pattern), name))
   return reason === undefined ? [] : [createViolation(policy, 'git', reason)]
 }
 
 /** Checks one version of the provider or module with this full address, at the time `now`. */
-export function findVersionViolations(
+export function findVersionPolicyViolations(
   policy: Policy,
   address: string,
-  facts: VersionProvenance,
+  facts: VersionDateAndSigners,
   now: number,
 ): PolicyViolation[] {
   const { version, releasedAt, signers = [] } = facts

@@ -3,8 +3,8 @@ import type { AuthConfig } from '../../config/auth-schema.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import type { AccessGate, BrowserLogin, LoginDiscovery } from '../access/access-gate.ts'
-import { AuthGate } from '../access/auth-gate.ts'
+import type { BrowserLogin, CallerAuthenticator, LoginServiceAdvertiser } from '../access/caller-authenticator.ts'
+import { CredentialAuthenticator } from '../access/credential-authenticator.ts'
 import type { JwtVerifier } from '../access/jwt-verifier.ts'
 import type { OidcIssuerConnector } from '../access/oidc-issuer-connector.ts'
 import { getApplicablePolicies } from '../access/policies.ts'
@@ -15,8 +15,8 @@ import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
 import type { OriginVersionList } from '../mirror/version-list-cache.ts'
 import type { CallerView } from '../mirror/view.ts'
 import { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
+import { VersionDateAndSignerLookup } from '../mirror/visibility/version-date-and-signer-lookup.ts'
 import { VersionDateStore } from '../mirror/visibility/version-date-store.ts'
-import { VersionProvenanceLookup } from '../mirror/visibility/version-provenance.ts'
 import { PolicyViolationReporter } from '../mirror/visibility/violation-reporter.ts'
 import type { OperationsByKind } from '../operations/kinds/kind.ts'
 import type { Policy } from '../policy/policy.ts'
@@ -34,7 +34,7 @@ type Views = ReadonlyMap<string | undefined, CallerPolicyView>
 
 /** How callers are identified under one version of the configuration. */
 interface Callers {
-  readonly gate: AccessGate
+  readonly gate: CallerAuthenticator
   readonly identities?: JwtVerifier | undefined
   readonly browserLogin?: BrowserLogin | undefined
   readonly sessionKeys?: readonly string[]
@@ -49,11 +49,11 @@ export class AccessControl {
   /** For times that one replica writes and another one reads. */
   readonly #sharedNow: () => number
   readonly #versionDates: VersionDateStore
-  readonly #provenance: VersionProvenanceLookup
+  readonly #provenance: VersionDateAndSignerLookup
   readonly #violations: PolicyViolationReporter
   #views: Views = new Map()
   #proxies = new TrustedProxies([])
-  #login: LoginDiscovery | undefined
+  #login: LoginServiceAdvertiser | undefined
   #callers: Callers | undefined
   #hasMinimumAge = false
   #generation = 0
@@ -72,11 +72,11 @@ export class AccessControl {
     this.#sharedNow = now
     this.sessions = new SessionCookieSigner({ keys: () => this.#callers?.sessionKeys ?? [], now })
     this.#versionDates = new VersionDateStore({ records: dataDirectory.records, fleet: sharedHistory, now, log })
-    this.#provenance = new VersionProvenanceLookup({ history: this.#versionDates, kinds, sources, shutdown, now })
+    this.#provenance = new VersionDateAndSignerLookup({ history: this.#versionDates, kinds, sources, shutdown, now })
     this.#violations = new PolicyViolationReporter({ observer: metrics.access, now, log })
   }
 
-  get gate(): AccessGate {
+  get gate(): CallerAuthenticator {
     return this.#callers?.gate ?? { anonymous: undefined }
   }
 
@@ -92,7 +92,7 @@ export class AccessControl {
     return this.#callers?.browserLogin
   }
 
-  get login(): LoginDiscovery | undefined {
+  get login(): LoginServiceAdvertiser | undefined {
     return this.#login
   }
 
@@ -119,7 +119,7 @@ export class AccessControl {
       (each) => each !== undefined && (each.minimumAge > 0 || each.minimumAgeFor.some(({ age }) => age > 0)),
     )
     const proxies = new TrustedProxies(config.listen.trustedProxies)
-    const login = auth?.login && (await this.#loadIssuers()).createLoginDiscovery(auth)
+    const login = auth?.login && (await this.#loadIssuers()).createLoginServiceAdvertiser(auth)
     return () => {
       this.#callers = callers
       this.#login = login
@@ -211,17 +211,26 @@ export class AccessControl {
   ): Promise<Callers> {
     const { now, log } = this.#infrastructure
     const { stateDir, strictAccess: isStrict } = config
-    const identities =
+    const jwtVerifier =
       auth.identities.length === 0
         ? undefined
         : await (await this.#loadIssuers()).createVerifier(auth.identities, isStrict)
     const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await loadOrCreateLinkKey(stateDir)] as const)
     const links = new LinkSigner({ keys, validForMs: auth.linksValidFor, now: this.#sharedNow })
-    const browserLogin = identities && (await (await this.#loadIssuers()).openBrowserLogin(auth, identities))
+    const browserLogin = jwtVerifier && (await (await this.#loadIssuers()).createBrowserLogin(auth, jwtVerifier))
     const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])
-    const gate = new AuthGate({ auth, isStrict, getPolicyView, links, identities, findSession, now, log })
+    const gate = new CredentialAuthenticator({
+      auth,
+      isStrict,
+      getPolicyView,
+      links,
+      jwtVerifier,
+      findSession,
+      now,
+      log,
+    })
     // Mirrors that serve one name share the key of their links, and it survives a restart.
-    return { gate, identities, browserLogin, sessionKeys: keys.map((key) => `sessions ${key}`) }
+    return { gate, identities: jwtVerifier, browserLogin, sessionKeys: keys.map((key) => `sessions ${key}`) }
   }
 
   /** Only a mirror with OIDC identities loads jose. */

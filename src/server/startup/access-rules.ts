@@ -2,22 +2,25 @@ import type { Config } from '../../config/schema.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { getApplicablePolicies } from '../access/policies.ts'
 import type { AdminOperations } from '../admin/operations.ts'
-import type { AccessRules } from '../operations/access-rules/access-rules.ts'
+import type { RedactedAccessRules } from '../operations/access-rules/access-rules.ts'
 import { proposePolicyEdits } from '../operations/access-rules/policy-edits.ts'
 import type { PolicyExplainer } from '../operations/policy-explainer.ts'
 
 /** Reads `config` at each call, so the results follow a reload. */
-export function createAccessRuleOperations(config: Config, review: PolicyExplainer): AdminOperations['accessRules'] {
+export function createAccessRuleOperations(
+  config: Config,
+  policyExplainer: PolicyExplainer,
+): AdminOperations['accessRules'] {
   const isServed = (host: string) => matchConfiguredOrigin(Object.keys(config.origins), host) !== undefined
   return {
     read: () => readRules(config),
     proposeEdits: (address, version) =>
-      proposePolicyEdits(address, version, { rules: readRules(config), review, isServed }),
+      proposePolicyEdits(address, version, { rules: readRules(config), policyExplainer, isServed }),
   }
 }
 
 /** Names each setting that may be shown, so that a new secret stays out by default. */
-function readRules(config: Config): AccessRules {
+function readRules(config: Config): RedactedAccessRules {
   const { auth, policies } = config
   return {
     global: getApplicablePolicies(config, undefined)[0],

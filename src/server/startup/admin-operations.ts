@@ -1,28 +1,28 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
-import { readLockFile } from '../../terraform/hcl/lock-file.ts'
-import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { parseLockFile } from '../../terraform/hcl/lock-file.ts'
+import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { createPublishOperation } from '../in-house/publishing.ts'
 import { addUncachedItemDetails } from '../in-house/uncached-details.ts'
 import { createUnpublishOperation } from '../in-house/unpublishing.ts'
 import { ActivityJournal } from '../operations/activity/activity-journal.ts'
 import { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
-import { CacheListing } from '../operations/cache-listing.ts'
+import { CachedItemLister } from '../operations/cached-item-lister.ts'
+import { addInHouseItemsToPage } from '../operations/in-house-inventory.ts'
+import { BackgroundJobService } from '../operations/jobs/background-job-service.ts'
 import { isFinalJobState } from '../operations/jobs/job.ts'
-import { JobScheduler } from '../operations/jobs/job-scheduler.ts'
 import { CachedVersionRemover } from '../operations/maintenance/cached-version-remover.ts'
 import { ItemExplainer } from '../operations/maintenance/explain.ts'
 import { LostFileRestorer } from '../operations/maintenance/lost-file-restorer.ts'
 import { CachePurger } from '../operations/maintenance/purge.ts'
-import { OriginRefresher } from '../operations/maintenance/refresh.ts'
+import { CachedItemRefresher } from '../operations/maintenance/refresh.ts'
 import { VerifyJobHandler } from '../operations/maintenance/verify.ts'
 import { VerifySchedule } from '../operations/maintenance/verify-schedule.ts'
 import { resolvePrefixLiteralFirst } from '../operations/name-prefix.ts'
 import { PinSetOperations } from '../operations/pins.ts'
 import { PolicyExplainer } from '../operations/policy-explainer.ts'
-import { addInHouseItemsToPage } from '../operations/published.ts'
 import { DISABLED_REPOSITORY_OPERATIONS } from '../operations/repositories/repository-operations.ts'
 import { StatisticsCollector } from '../operations/statistics.ts'
 import type { WantedListTracker } from '../operations/wanted/wanted.ts'
@@ -41,7 +41,7 @@ const LIST_WAIT_MS = 10_000
 const INVENTORY_MS = 60_000
 
 /** What operators can do, and the jobs that run in the background. */
-export interface RunningAdminOperations extends AdminOperations {
+export interface AdminOperationsWithLifecycle extends AdminOperations {
   /** The caller closes it when no more requests are served. */
   readonly activity: ActivityRecorder
   /** The caller closes it when no more requests are served. */
@@ -65,22 +65,23 @@ export interface RunningAdminOperations extends AdminOperations {
 export function createAdminOperations(
   mirror: AssembledMirror,
   lastReload: () => ConfigReloadResult | undefined,
-): RunningAdminOperations {
+): AdminOperationsWithLifecycle {
   const { config, dataDirectory, state, space, pins, inventory, origins, inHouse, fleet, metrics, view, now, log } =
     mirror
   const parts = { ...mirror, repositories: mirror.git?.operations, defaultHost: config.defaultOrigin }
   const repositories = parts.repositories ?? DISABLED_REPOSITORY_OPERATIONS
   const pinsOf = (name: string) => pins.setsOf(name)
   const jobs =
-    fleet?.jobs ?? new JobScheduler({ store: state, clientWork: mirror.clientWork, observer: metrics.jobs, now, log })
+    fleet?.jobs ??
+    new BackgroundJobService({ store: state, clientWork: mirror.clientWork, observer: metrics.jobs, now, log })
   const activity = startActivity(mirror)
   const policyReview = createPolicyExplainer(mirror)
   const restorer = new LostFileRestorer(parts)
   const wanted = openWantedList(mirror)
-  const listing = new CacheListing(parts)
-  const pinSets = new PinSetOperations({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile })
+  const listing = new CachedItemLister(parts)
+  const pinSets = new PinSetOperations({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile: parseLockFile })
   const warm = createCacheWarmer(mirror, policyReview, pinSets)
-  const localRefresh = new OriginRefresher(parts)
+  const localRefresh = new CachedItemRefresher(parts)
   const refresh = fleet?.shareRefresh(localRefresh) ?? localRefresh
   const localPurge = new CachePurger(parts)
   const verify = new VerifyJobHandler({
@@ -106,7 +107,7 @@ export function createAdminOperations(
   })
   const cache = new CachedVersionRemover({ ...parts, deleteQuarantined: dataDirectory.deleteQuarantined })
   const unpublishing = createUnpublishOperation({ ...parts, cache, activity, pinsOf, now: fleet?.now ?? now })
-  jobs.register(warm.kind)
+  jobs.register(warm.jobHandler)
   jobs.register(verify)
   const { isImporting, ...transfer } = createExportImportOperations(mirror, { wanted, restorer })
   return {
@@ -115,7 +116,7 @@ export function createAdminOperations(
     jobs,
     warm: {
       plan: (request, signal) => warm.plan(request, signal),
-      start: ({ dryRun: _, ...request }) => jobs.start(warm.kind, request),
+      start: ({ dryRun: _, ...request }) => jobs.start(warm.jobHandler, request),
     },
     verify: {
       start: async (request) => jobs.start(verify, { ...request, prefix: await resolvePrefix(mirror, request) }),
@@ -124,7 +125,7 @@ export function createAdminOperations(
       listPackages: (...query) => listing.list('provider', ...query),
       listModules: (...query) => listing.list('module', ...query),
     },
-    async withPublished(page, { details, ...query }) {
+    async withInHouseItems(page, { details, ...query }) {
       const { items: published, warnings } = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
       const all = { ...addInHouseItemsToPage(page, query, { published, pinsOf }), warnings }
       return details ? await addUncachedItemDetails(all, mirror) : all
@@ -146,15 +147,17 @@ export function createAdminOperations(
     cleanup: createCacheCleanup(mirror, { purge: localPurge, activity, isImporting }),
     refresh: {
       refresh: (request, options) =>
-        isRepositoryName(request.address) ? repositories.refresh(request, options) : refresh.refresh(request, options),
+        hasGitSourcePrefix(request.address)
+          ? repositories.refresh(request, options)
+          : refresh.refresh(request, options),
     },
     ...transfer,
     publish: createPublishOperation({ ...parts, policyReview }),
     unpublish: unpublishing,
     explain: {
       async explain(address, version, policy) {
-        const explanation = await (isRepositoryName(address)
-          ? repositories.explain(parseRepositoryName(address), version)
+        const explanation = await (hasGitSourcePrefix(address)
+          ? repositories.explain(parseRepositoryFromGitSource(address), version)
           : explain.explain(view, address, version))
         return await policyReview.explain(explanation, policy)
       },
@@ -178,7 +181,8 @@ export function createAdminOperations(
       if (every !== 'off') void new VerifySchedule({ ...parts, records: state.records, every, begin }).run()
     },
     hasJobs: () =>
-      jobs instanceof JobScheduler && jobs.list({ limit: 100 }).items.some(({ state }) => !isFinalJobState(state)),
+      jobs instanceof BackgroundJobService &&
+      jobs.list({ limit: 100 }).items.some(({ state }) => !isFinalJobState(state)),
     close: () => jobs.close(),
   }
 }

@@ -1,19 +1,19 @@
 import type { IncomingMessage } from 'node:http'
 import { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
-import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
+import type { ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
 import type { AdminConfig } from '../../config/admin-schema.ts'
 import type { AdminHonoEnv } from '../admin/admin-env.ts'
 import {
   ADMIN_API_BASE_PATH,
-  createAdminRequestAccounting,
   createAdminRequestListener,
+  createAdminRequestRecorder,
 } from '../admin/admin-request-listener.ts'
 import { AuditLog } from '../admin/audit-log.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { getRequestOperator, OperatorAuthenticator } from '../admin/operators.ts'
 import { createRequestListener, findMaliciousUrlError } from '../http/request-listener.ts'
-import type { HonoNodeEnv } from '../http/requests/exchange.ts'
+import type { HonoNodeEnv } from '../http/requests/request-log-context.ts'
 import { sendMetrics } from '../http/routes/health-routes.ts'
 import { formatListenerUrl, type HttpListenerOptions, openHttpListener } from '../listener/listener.ts'
 import type { Metrics } from '../metrics/metrics.ts'
@@ -28,7 +28,7 @@ interface AdminServerOptions extends Pick<HttpListenerOptions, 'onHandshakeFailu
   /** Requests wait for this, so that no job of the previous process is reported as unknown. Must not reject. */
   readonly ready: Promise<void>
   /** Undefined for plain http. */
-  readonly identity: TlsIdentity | undefined
+  readonly identity: ServerCertificateSource | undefined
 }
 
 type App = Pick<Hono<AdminHonoEnv>, 'fetch'>
@@ -79,7 +79,7 @@ export async function openAdminServer(
   // They are separate apps, so a console session never grants access to the API.
   const api = createAdminRequestListener(withMetrics(app, metrics), parts)
   const pages = createRequestListener<AdminHonoEnv>(consoleApp, {
-    recorder: createAdminRequestAccounting(parts),
+    recorder: createAdminRequestRecorder(parts),
     proxies: parts.proxies,
     findRejection: ({ url = '' }) => findMaliciousUrlError(url),
   })
@@ -150,7 +150,7 @@ function isForConsole({ url = '', method, headers }: IncomingMessage): boolean {
 }
 
 /** The admin API requires its token, not a client certificate, which commands on the same machine do not have. */
-function withoutClientCertificates(identity: TlsIdentity | undefined): HttpListenerOptions['identity'] {
+function withoutClientCertificates(identity: ServerCertificateSource | undefined): HttpListenerOptions['identity'] {
   if (identity?.secureContext().requestCert !== true) return identity
   return {
     onChange: (listener) => identity.onChange(listener),

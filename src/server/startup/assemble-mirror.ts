@@ -1,8 +1,8 @@
 import { MirrorError } from '../../base/errors.ts'
 import type { Config } from '../../config/schema.ts'
-import { createUsageRetentionFilter } from '../cache/inventory/import-times.ts'
+import { createLiveUsageKeyPredicate } from '../cache/inventory/import-times.ts'
 import type { CliInstallerPackager } from '../installer/installer.ts'
-import { CacheListing } from '../operations/cache-listing.ts'
+import { CachedItemLister } from '../operations/cached-item-lister.ts'
 import { Catalog } from '../operations/catalog/catalog.ts'
 import { createModuleDocsReader } from '../operations/catalog/module-docs.ts'
 import type { RepositoryOperations } from '../operations/repositories/repository-operations.ts'
@@ -25,7 +25,7 @@ export async function assembleMirror(options: ServerOptions) {
   await using opened = new AsyncDisposableStack()
   const controller = new AbortController()
   const infrastructure = await openMirrorInfrastructure(options, controller.signal, opened)
-  const { config, sharedStore, inHouse, inventory, usage, itemRecords, shutdown } = infrastructure
+  const { config, fleetStore, inHouse, inventory, usage, itemRecords, shutdown } = infrastructure
   const useCases = await createMirrorUseCases(infrastructure, (...list) => access.observeList(...list))
   const access: AccessControl = new AccessControl(infrastructure, useCases)
   const git =
@@ -67,7 +67,7 @@ export async function assembleMirror(options: ServerOptions) {
     async loadInventory(): Promise<void> {
       await Promise.all([usage.load(), inventory.start(itemRecords, shutdown)])
       if (shutdown.aborted) return
-      usage.retain(createUsageRetentionFilter(inventory))
+      usage.retain(createLiveUsageKeyPredicate(inventory))
       await infrastructure.derived
         .retain((original) => config.archives.uncompressed && infrastructure.holds.isUsed(original))
         .catch((err) => infrastructure.log.warn({ err }, 'could not delete unused uncompressed copies'))
@@ -75,7 +75,7 @@ export async function assembleMirror(options: ServerOptions) {
     async [Symbol.asyncDispose](): Promise<void> {
       await using _resources = resources
       controller.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is stopping', {}))
-      await sharedStore?.[Symbol.asyncDispose]()
+      await fleetStore?.[Symbol.asyncDispose]()
       await prefetch?.stopped
       await Promise.all([closeCache(), access.idle(), inHouse.idle(), git?.updates.idle()])
     },
@@ -109,7 +109,7 @@ function createCatalog(
   repositories: RepositoryOperations | undefined,
 ): Catalog {
   const { blobs, pins, moduleStore, calls, sources, inHouse, kinds, fleet, now } = parts
-  const listing = fleet?.inventory ?? new CacheListing(parts)
+  const listing = fleet?.inventory ?? new CachedItemLister(parts)
   const usage = fleet?.usage ?? parts.usage
   return new Catalog({
     contents: (signal) => listContents(parts, repositories, signal),

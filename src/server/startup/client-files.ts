@@ -2,11 +2,11 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
 import { writeAtomically } from '../../base/files/replace-file.ts'
-import { describeErrno } from '../../base/files/storage-error.ts'
+import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
 import type { Config } from '../../config/schema.ts'
 import { formatClientConfiguration } from '../../terraform/protocol/client-configuration.ts'
 import { formatGitClientConfiguration } from '../../terraform/protocol/git-client-configuration.ts'
-import { MODULE_DIRECTORY_GLOBS } from '../../terraform/protocol/git-rules.ts'
+import { MODULE_INSTALL_DIRECTORY_GLOBS } from '../../terraform/protocol/git-rules.ts'
 
 /** Both git files replace the system gitconfig. Git uses the first of two rules for a prefix, so this comes last. */
 const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
@@ -23,7 +23,7 @@ export async function writeClientConfigFiles(config: Config): Promise<void> {
     for (const [name, text] of Object.entries(formatFiles(config)))
       await writeAtomically(join(directory, name), text, { mode: 0o644 })
   } catch (error) {
-    const message = `clientConfigDir: cannot write to ${directory}: ${describeErrno(error)}; use a directory that the mirror's user can write to`
+    const message = `clientConfigDir: cannot write to ${directory}: ${getErrnoCodeOrUnknown(error)}; use a directory that the mirror's user can write to`
     throw new MirrorError('CONFIGURATION', message, { key: 'clientConfigDir' }, error)
   }
 }
@@ -31,7 +31,7 @@ export async function writeClientConfigFiles(config: Config): Promise<void> {
 function formatFiles({ listen, origins, git }: Config): Record<string, string> {
   const common = { client: 'terraform', baseUrl: `http://${listen.host}:${listen.port}/` } as const
   const rules = formatGitClientConfiguration({ ...common, target: 'gitconfig', hosts: git, hasPrivateCa: false })
-  const inModules = MODULE_DIRECTORY_GLOBS.map(
+  const inModules = MODULE_INSTALL_DIRECTORY_GLOBS.map(
     (directory) => `[includeIf "gitdir:**/${directory}/"]\n\tpath = git-rules\n`,
   )
   return {

@@ -7,7 +7,7 @@ import type { BlobStore } from '../store/blob-store.ts'
 import { FleetKeyring } from '../store/bucket/fleet-keys.ts'
 import { FleetStore } from '../store/bucket/fleet-store.ts'
 import { openS3Bucket } from '../store/bucket/s3-bucket.ts'
-import { resolveBucketLocation } from './bucket-location.ts'
+import { loadS3ConnectionSettings } from './s3-connection-settings.ts'
 import type { LocalStorage } from './storage.ts'
 
 /**
@@ -26,7 +26,7 @@ export async function openFleetStore(
 ): Promise<FleetStore> {
   const { config, state, blobs, metrics, shutdown, log } = parts
   const observer = new BucketMetrics(metrics.registry)
-  const connection = await resolveBucketLocation(shared, config.upstream, process.env)
+  const connection = await loadS3ConnectionSettings(shared, config.upstream, process.env)
   await using opened = new AsyncDisposableStack()
   const store = new FleetStore({
     bucket: openS3Bucket(connection, { observer, maxIdleMs: shared.outageTimeout }),

@@ -5,32 +5,32 @@ import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../te
 import type { PackageId } from '../cache/item-name.ts'
 import { ArchiveReplicator } from '../fleet/archive-replicator.ts'
 import { BucketCacheRemover } from '../fleet/bucket-cache-remover.ts'
-import { BucketCleanup, type BucketLimits } from '../fleet/bucket-cleanup.ts'
+import { BucketCleanup, type BucketEvictionLimits } from '../fleet/bucket-cleanup.ts'
 import { BucketIndexCache } from '../fleet/bucket-index-cache.ts'
 import { FleetInventory } from '../fleet/fleet-inventory.ts'
 import { FleetJobScheduler } from '../fleet/fleet-job-scheduler.ts'
 import { FleetModuleFetcher } from '../fleet/fleet-module-fetcher.ts'
-import type { FleetItemKinds, FleetParts } from '../fleet/fleet-parts.ts'
+import type { FleetAdaptersByItemKind, FleetParts } from '../fleet/fleet-parts.ts'
 import { FleetPurger } from '../fleet/fleet-purger.ts'
 import { FleetRefresher } from '../fleet/fleet-refresher.ts'
 import { FleetReleaseLookup } from '../fleet/fleet-release-lookup.ts'
 import { FleetRepositorySource } from '../fleet/fleet-repository-source.ts'
-import { createFleetModuleKind, createSharedModuleVersionLists } from '../fleet/module-sharing.ts'
+import { createFleetModuleAdapter, createSharedModuleVersionLists } from '../fleet/module-sharing.ts'
 import { ModuleBucketSync } from '../fleet/module-sync.ts'
-import { createFleetProviderKind, createSharedProviderVersionLists } from '../fleet/provider-sharing.ts'
+import { createFleetProviderAdapter, createSharedProviderVersionLists } from '../fleet/provider-sharing.ts'
 import { ReleaseBucketSync } from '../fleet/release-sync.ts'
-import { REPOSITORY_RECORD_KIND } from '../fleet/repository-sharing.ts'
+import { GIT_RECORD_SUMMARIZER } from '../fleet/repository-sharing.ts'
 import { copyAuditLineToBucket, createSharedActivityStore } from '../fleet/shared-activity.ts'
-import { SharedVersionHistory } from '../fleet/shared-history.ts'
 import { SharedPinStore } from '../fleet/shared-pins.ts'
 import type { FleetRepositorySourceParts } from '../fleet/shared-tags.ts'
-import { SharedProviderTrust } from '../fleet/shared-trust.ts'
 import { SharedUsageTracker } from '../fleet/shared-usage.ts'
-import { createSharedWantedStore } from '../fleet/shared-wanted.ts'
+import { SharedVersionDateStore } from '../fleet/shared-version-dates.ts'
+import { createSharedWantedListStore } from '../fleet/shared-wanted.ts'
+import { FleetSignedProviderTracker } from '../fleet/signed-provider-tracker.ts'
 import { BucketReleaseRemover } from '../in-house/bucket-release-remover.ts'
 import type { ReleaseCache } from '../mirror/providers/release-cache.ts'
 import type { CachePurger } from '../operations/maintenance/purge.ts'
-import type { OriginRefresher } from '../operations/maintenance/refresh.ts'
+import type { CachedItemRefresher } from '../operations/maintenance/refresh.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { MirrorInfrastructure } from './infrastructure.ts'
 import { createSharedIssuerKeyStore } from './shared-issuer-keys.ts'
@@ -83,17 +83,17 @@ export function createFleetServices(
     resumeUpload,
     providerStore,
     releases,
-    trust: new SharedProviderTrust(store, providerStore),
+    trust: new FleetSignedProviderTracker(store, providerStore),
   }
   const releaseSync = new ReleaseBucketSync(providerParts)
   const moduleSync = new ModuleBucketSync({ ...parts, moduleStore })
   const archives: ArchiveReplicator = new ArchiveReplicator(providerParts, releaseSync)
-  const kinds: FleetItemKinds = {
-    provider: createFleetProviderKind(releaseSync, { ...providerParts, archives }),
-    module: createFleetModuleKind(moduleSync, parts),
+  const kinds: FleetAdaptersByItemKind = {
+    provider: createFleetProviderAdapter(releaseSync, { ...providerParts, archives }),
+    module: createFleetModuleAdapter(moduleSync, parts),
   }
   const usage = new SharedUsageTracker(store, infrastructure.usage)
-  const indexCache = new BucketIndexCache(parts, { ...kinds, repository: REPOSITORY_RECORD_KIND }, usage)
+  const indexCache = new BucketIndexCache(parts, { ...kinds, repository: GIT_RECORD_SUMMARIZER }, usage)
   const limits = findLimits(infrastructure)
   const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, limits })
   const operatorParts = { ...parts, kinds, cleanup, defaultHost: config.defaultOrigin }
@@ -107,12 +107,12 @@ export function createFleetServices(
     providerVersions: versions.provider,
     modules: new FleetModuleFetcher(parts, moduleSync),
     moduleVersions: versions.module,
-    history: new SharedVersionHistory(parts),
+    history: new SharedVersionDateStore(parts),
     issuerKeys: createSharedIssuerKeyStore(store),
     linkKeys: store.keys.derive('links'),
     sessionKeys: store.keys.derive('console sessions'),
     shareActivity: (recordsCallers: boolean) => createSharedActivityStore(store, recordsCallers),
-    wanted: createSharedWantedStore(store),
+    wanted: createSharedWantedListStore(store),
     /** The clock of the bucket. */
     now: () => store.bucket.now(),
     pins: sharedPins,
@@ -123,7 +123,7 @@ export function createFleetServices(
     shareRepositories: (local: Omit<FleetRepositorySourceParts, 'store' | 'records' | 'pins' | 'shutdown'>) =>
       new FleetRepositorySource({ ...local, store, records: dataDirectory.records, pins, shutdown }),
     sharePurge: (local: Pick<CachePurger, 'purge'>) => new FleetPurger(operatorParts, local),
-    shareRefresh: (local: Pick<OriginRefresher, 'refresh'>) => new FleetRefresher(operatorParts, local),
+    shareRefresh: (local: Pick<CachedItemRefresher, 'refresh'>) => new FleetRefresher(operatorParts, local),
     publish: (id: ItemVersion) => dispatchByItemKind(kinds, id).publish(id),
     exchange: (id: ItemVersion) =>
       store.retryPolicy.retryUntilOutageTimeout(() => dispatchByItemKind(kinds, id).exchange(id.version)),
@@ -160,7 +160,7 @@ export function createFleetServices(
   }
 }
 
-function findLimits({ config: { shared, mode }, log }: MirrorInfrastructure): BucketLimits | undefined {
+function findLimits({ config: { shared, mode }, log }: MirrorInfrastructure): BucketEvictionLimits | undefined {
   if (shared?.maxSize === undefined && shared?.maxAge === undefined) return undefined
   if (mode !== 'sealed') return shared
   log.warn('a sealed replica ignores shared.maxSize and shared.maxAge, because it could not fetch an item again')

@@ -8,7 +8,7 @@ import {
   type MirroredProgram,
   type ProgramName,
 } from '../../terraform/protocol/programs.ts'
-import type { SigningKey } from '../../terraform/protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { readProgramSigningKeys } from '../../terraform/verify/program-keys.ts'
 import { InHouseOriginSet } from '../in-house/origins.ts'
 import { Metrics } from '../metrics/metrics.ts'
@@ -49,7 +49,7 @@ export async function openMirrorInfrastructure(
   const cache = await openItemCache({ ...common, ...storage }, opened)
   const { blobs } = cache
   // Only a fleet loads the AWS SDK.
-  const sharedStore = opened.use(
+  const fleetStore = opened.use(
     config.shared &&
       (await (await import('./fleet-store.ts')).openFleetStore(config.shared, { ...common, state, blobs })),
   )
@@ -62,7 +62,7 @@ export async function openMirrorInfrastructure(
     now,
   })
   const instanceId = randomUUID()
-  const forOrigins = { ...common, workspaces, states: origins }
+  const forOrigins = { ...common, workspaces, originHealth: origins }
   const connections = { instanceId, userAgent: `Terramirror/${version}`, observer: metrics.upstream }
   const upstreams =
     config.mode === 'sealed'
@@ -72,7 +72,7 @@ export async function openMirrorInfrastructure(
     ...forOrigins,
     records: state.records,
     limitsOf: getModuleSizeLimits,
-    sharedStore,
+    fleetStore,
   })
 
   return {
@@ -80,13 +80,13 @@ export async function openMirrorInfrastructure(
     ...storage,
     ...cache,
     /** Undefined without other replicas. */
-    sharedStore,
+    fleetStore,
     impliesPrograms: options.impliesPrograms,
     origins,
     /** Undefined if the mirror is sealed. */
     upstreams,
     inHouse,
-    sources: createSources(config, { upstreams, inHouse, hasBucket: sharedStore !== undefined }),
+    sources: createSources(config, { upstreams, inHouse, hasBucket: fleetStore !== undefined }),
     /** All configured origins, as operators see them: policies do not apply to operators. */
     view,
     programKeys: ({ name }: MirroredProgram) => programKeys[name],
@@ -109,7 +109,7 @@ export async function openMirrorInfrastructure(
   }
 }
 
-async function readAllProgramKeys({ programs }: Config): Promise<Record<ProgramName, SigningKey>> {
+async function readAllProgramKeys({ programs }: Config): Promise<Record<ProgramName, PublicSigningKey>> {
   const read = (name: ProgramName) =>
     readProgramSigningKeys(MIRRORED_PROGRAMS[name], programs?.[name]?.keys, `programs.${name}.keys`)
   return { terraform: await read('terraform'), tofu: await read('tofu'), terragrunt: await read('terragrunt') }

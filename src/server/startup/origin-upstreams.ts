@@ -9,7 +9,7 @@ import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { findProgramByHost, type MirroredProgram } from '../../terraform/protocol/programs.ts'
 import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
 import { ServiceDiscoveryClient } from '../upstream/discovery.ts'
-import type { DiscoveryDocumentStore } from '../upstream/discovery-cache.ts'
+import type { UpstreamKeyValueStore } from '../upstream/discovery-cache.ts'
 import type { GitFetcher } from '../upstream/git/git-fetcher.ts'
 import { findGitHostLogin } from '../upstream/git/git-login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
@@ -48,10 +48,10 @@ export function getModuleSizeLimits({ archives: { maxArchiveSize: bytes } }: Con
 }
 
 export interface OriginUpstreamPoolParts extends OriginConnectionParts {
-  readonly memory: DiscoveryDocumentStore
+  readonly memory: UpstreamKeyValueStore
   readonly workspaces: TempWorkspaceFactory
   /** Records the health of each origin. */
-  readonly states: OriginHealthTracker
+  readonly originHealth: OriginHealthTracker
 }
 
 interface Origin {
@@ -138,7 +138,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
     if (settings === undefined) {
       throw new MirrorError('ORIGIN_NOT_ALLOWED', `${hostname} is not among the configured origins`, { hostname })
     }
-    const { config, memory, states, now, log } = this.#parts
+    const { config, memory, originHealth, now, log } = this.#parts
     const options = this.clients.optionsFor(hostname, settings)
     const client = this.clients.open(options)
     const { networkMirror, services } = config.parent ? getOriginSettingsViaParent(config.parent, hostname) : settings
@@ -146,7 +146,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
       hostname,
       client,
       overrides: services,
-      memory,
+      store: memory,
       freshForMs: config.freshness.discovery,
       graceMs: DISCOVERY_GRACE_MS,
       now,
@@ -160,7 +160,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
       networkMirror === undefined || services['modules.v1'] !== undefined
         ? new RegistryModuleUpstream({ client, discovery, sources: this.#sources(options, client) })
         : noModules(hostname, networkMirror)
-    const healthRecorder = states.getRecorder(hostname)
+    const healthRecorder = originHealth.getRecorder(hostname)
     const origin = {
       upstream: trackProviderUpstreamHealth(upstream, healthRecorder),
       modules: trackModuleUpstreamHealth(modules, healthRecorder),
@@ -202,7 +202,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
       maxArchiveBytes,
       maxKeptBytes,
       workspaces,
-      memory,
+      store: memory,
       hashPackage,
     })
   }

@@ -1,33 +1,33 @@
-import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
+import type { ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
 import type { AuthConfig } from '../../config/auth-schema.ts'
+import { listCiJobIdentities } from '../../terraform/protocol/ci-job-yaml.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { listCiJobIdentities } from '../../terraform/protocol/job-client-configuration.ts'
 import { findProgramByHost } from '../../terraform/protocol/programs.ts'
 import { createClientProfile } from '../access/client-profile.ts'
 import type { InstalledManual } from '../http/routes/manual.ts'
 import type { BrowsePageRequest, HtmlPageRequest, PageRenderer } from '../http/routes/page-routes.ts'
-import type { CatalogViewer } from '../operations/catalog/catalog.ts'
+import type { CatalogPermissions } from '../operations/catalog/catalog.ts'
 import { renderCatalogPage } from '../ui/catalog/catalog-pages.ts'
 import { OIDC_AUDIENCE_PLACEHOLDER } from '../ui/ci-section.ts'
 import { renderManualPage } from '../ui/manual-pages.ts'
 import { type PublicSiteInfo, renderPublicSignInPage } from '../ui/public-layout.ts'
 import { createSetupPageRenderer } from '../ui/setup-page.ts'
-import type { CacheUsage } from '../ui/status-line.ts'
+import type { CacheSizeTotals } from '../ui/status-line.ts'
 import type { CallerPolicyView } from './access-control.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
 
 /** Gives the public pages their data. */
 export function createPublicPages(
   mirror: AssembledMirror,
-  identity: TlsIdentity | undefined,
+  identity: ServerCertificateSource | undefined,
   manual: InstalledManual,
 ): PageRenderer {
   const { config, version, inventory, catalog, git } = mirror
   const { stored } = mirror.space.blobs
   const origins = () =>
     Object.entries(config.origins).map(([host, { verification }]) => ({ host, signatures: verification.signatures }))
-  const usage = (): CacheUsage => ({
+  const usage = (): CacheSizeTotals => ({
     packages: inventory.isComplete ? inventory.count('provider') : undefined,
     isReplica: config.shared !== undefined,
     bytes: stored.isMeasured ? stored.sum.size : undefined,
@@ -49,7 +49,7 @@ export function createPublicPages(
     const root = '../'.repeat(request.url.pathname.split('/').length - 2) || './'
     return { ...stateFor(request), auth: request.auth, root }
   }
-  const viewerOf = ({ allowsOrigin, filter }: CallerPolicyView): CatalogViewer => ({
+  const viewerOf = ({ allowsOrigin, filter }: CallerPolicyView): CatalogPermissions => ({
     allowsOrigin: (host) =>
       findProgramByHost(host)
         ? config.programs !== undefined

@@ -1,13 +1,13 @@
 import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
-import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
+import type { ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
 import { allowsDirectDownload, createClientProfile } from '../access/client-profile.ts'
 import { createPublicApp } from '../http/public-app.ts'
-import { createPublicListener } from '../http/public-listener.ts'
+import { createPublicRequestHandler } from '../http/public-request-handler.ts'
 import { createRequestFastPath } from '../http/request-fast-path.ts'
-import { findPublicRequestError } from '../http/request-listener.ts'
+import { findBadMethodOrUrlError } from '../http/request-listener.ts'
 import { resolveImplicitOrigin } from '../http/requests/implicit-origin.ts'
-import { createRequestHistory } from '../http/requests/request-activity.ts'
-import { RequestRecorder } from '../http/requests/request-recorder.ts'
+import { createRequestHistorySink } from '../http/requests/request-activity.ts'
+import { RequestLogAndMetricsRecorder } from '../http/requests/request-recorder.ts'
 import { withWantedListRecording } from '../http/requests/wanted-list-recording.ts'
 import { HotResponseCache } from '../http/responses/hot-response-cache.ts'
 import { isGitUploadPackPost } from '../http/routes/git-routes.ts'
@@ -16,7 +16,12 @@ import { InstalledManual } from '../http/routes/manual.ts'
 import { createAccessDeniedApp, type PageRenderer, type PageRouteParts } from '../http/routes/page-routes.ts'
 import { SocketFastPath } from '../http/socket-fast-path.ts'
 import { capConnectionsToUlimit } from '../listener/connections.ts'
-import { type HttpListener, type HttpListenerOptions, KEEP_ALIVE_MS, openHttpListener } from '../listener/listener.ts'
+import {
+  HTTP_KEEP_ALIVE_TIMEOUT_MS,
+  type HttpListener,
+  type HttpListenerOptions,
+  openHttpListener,
+} from '../listener/listener.ts'
 import type { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
 import type { WantedListTracker } from '../operations/wanted/wanted.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
@@ -26,7 +31,7 @@ interface PublicServerOptions extends Pick<HttpListenerOptions, 'onHandshakeFail
   readonly wanted: WantedListTracker
   readonly lifecycle: () => ReadinessState
   /** Undefined for plain http. */
-  readonly identity: TlsIdentity | undefined
+  readonly identity: ServerCertificateSource | undefined
 }
 
 /**
@@ -36,13 +41,18 @@ interface PublicServerOptions extends Pick<HttpListenerOptions, 'onHandshakeFail
 export async function openPublicServer(mirror: AssembledMirror, options: PublicServerOptions): Promise<HttpListener> {
   const { config, providers, modules, moduleStore, git, fleet, access, metrics, view, instanceId, log } = mirror
   const { activity, wanted, lifecycle, identity, onHandshakeFailure } = options
-  const gate = () => access.gate
+  const authenticator = () => access.gate
   const proxies = () => access.proxies
   const isIdentity = (caller: string) => config.auth?.identities.some(({ name }) => name === caller) === true
-  const history = withWantedListRecording(createRequestHistory(activity, isIdentity), wanted, mirror.sources)
-  const recorder = new RequestRecorder({ log, metrics, history })
+  const history = withWantedListRecording(createRequestHistorySink(activity, isIdentity), wanted, mirror.sources)
+  const recorder = new RequestLogAndMetricsRecorder({ log, metrics, history })
   const responseCache = new HotResponseCache(recorder)
-  const socketFastPath = new SocketFastPath({ responseCache, gate, proxies, idleMs: KEEP_ALIVE_MS })
+  const socketFastPath = new SocketFastPath({
+    responseCache,
+    authenticator,
+    proxies,
+    idleMs: HTTP_KEEP_ALIVE_TIMEOUT_MS,
+  })
   const page = await createPageParts(mirror, identity)
   const ownOrigin = {
     origins: () => config.origins,
@@ -79,8 +89,8 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
     address: config.listen,
     key: 'listen',
     identity,
-    handle: createPublicListener(app, {
-      gate,
+    handle: createPublicRequestHandler(app, {
+      authenticator,
       proxies,
       recorder,
       publicUrl: config.publicUrl,
@@ -89,7 +99,7 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
       socketFastPath,
       // The other connections stay available for health checks, repeated metadata requests and a quick 503.
       maxRequests: Math.floor(maxConnections / 2),
-      findRejection: (incoming) => findPublicRequestError(incoming, git && isGitUploadPackPost),
+      findRejection: (incoming) => findBadMethodOrUrlError(incoming, git && isGitUploadPackPost),
     }),
     accept: (socket, handOver) => socketFastPath.accept(socket, handOver),
     onHandshakeFailure,
@@ -99,7 +109,10 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
 }
 
 /** The pages, and the Markdown library with them, load when the first one is requested. */
-async function createPageParts(mirror: AssembledMirror, identity: TlsIdentity | undefined): Promise<PageRouteParts> {
+async function createPageParts(
+  mirror: AssembledMirror,
+  identity: ServerCertificateSource | undefined,
+): Promise<PageRouteParts> {
   const manual = await InstalledManual.open(PROJECT_ROOT_URL)
   let pages: Promise<PageRenderer> | undefined
   return {

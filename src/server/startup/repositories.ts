@@ -9,8 +9,8 @@ import { createParentRepositorySource } from '../mirror/repositories/parent-sour
 import { RepositoryRenameStore } from '../mirror/repositories/renames.ts'
 import { RepositoryCaseResolver } from '../mirror/repositories/repository-case-resolver.ts'
 import { createOriginRepositorySource, type RepositorySourceParts } from '../mirror/repositories/repository-source.ts'
-import { RepositorySpaceTracker } from '../mirror/repositories/repository-space.ts'
-import { RepositoryUpdater } from '../mirror/repositories/repository-updates.ts'
+import { RepositoryDiskSpaceTracker } from '../mirror/repositories/repository-space.ts'
+import { RepositoryUpdater } from '../mirror/repositories/repository-updater.ts'
 import { createRepositoryOperations } from '../operations/repositories/repository-operations.ts'
 import { BareRepositoryStore } from '../upstream/repository/bare-repository-store.ts'
 import type { AccessControl, CallerPolicyView } from './access-control.ts'
@@ -31,7 +31,7 @@ export function createGitRepositoryServices(
   const { ledger } = parts.space
   const gitStore = createGitStore(parts, access)
   const onChange = (bytes: number): void => ledger.setRepositories(bytes)
-  const space = new RepositorySpaceTracker({ gitStore, pins, usage, observer: metrics.storage, onChange, now, log })
+  const space = new RepositoryDiskSpaceTracker({ gitStore, pins, usage, observer: metrics.storage, onChange, now, log })
   ledger.setOtherEvictors({
     first: () => space.evict(LONG_UNUSED_MS),
     // Which copy was used least recently is known only when all are loaded.

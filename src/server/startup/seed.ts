@@ -1,15 +1,15 @@
 import { createHash } from 'node:crypto'
 import { basename } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { formatExportSigner, type ImportedItem } from '../../admin-api/transfer.ts'
+import { formatExportSigner, type ImportItemResult } from '../../admin-api/transfer.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
 import { suggestOriginAndGitSettings } from '../../config/unlisted-sources.ts'
 import {
-  findSignatureFiles,
+  findExportSignatureFiles,
   listPossibleSignaturePaths,
-  readSignatureFiles,
+  readExportSignatureFiles,
 } from '../../terraform/verify/signature-files.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { getAddressFromItemName } from '../operations/activity/name-query.ts'
@@ -21,7 +21,7 @@ import {
   SEED_RECORD_KEY,
   type SeedFile,
   SeedImportRecord,
-  seedError,
+  seedImportError,
   statSeedFile,
 } from '../store/disk/seed-files.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
@@ -59,7 +59,7 @@ export class SeedImporter {
     if (!isDeepStrictEqual(result, stored)) await this.#save(result)
     metrics.instance.setSeedStatus({ hasFailed: problems.length > 0 })
     if (!result.hasSucceeded)
-      throw seedError(['cannot start, because the seed was not imported', ...problems].join('\n'))
+      throw seedImportError(['cannot start, because the seed was not imported', ...problems].join('\n'))
     if (problems.length > 0) log.error({ problems }, LATER_FAILURE)
     else log.info({ newFiles: record.files.length - stored.files.length }, 'the seed is imported')
   }
@@ -119,7 +119,7 @@ export class SeedImporter {
   }
 
   /** Returns the rejected items. If there are none, it adds the file to `record`. */
-  async #importFile(path: string, record: SeedImportRecord, signal: AbortSignal): Promise<ImportedItem[]> {
+  async #importFile(path: string, record: SeedImportRecord, signal: AbortSignal): Promise<ImportItemResult[]> {
     const { log } = this.#mirror
     const file = await statSeedFile(path)
     const known = await findImportedSeedFile(record, file, () =>
@@ -153,8 +153,8 @@ export class SeedImporter {
 
   async #readSignature(path: string): Promise<Uint8Array | undefined> {
     const { config, log } = this.#mirror
-    const files = await findSignatureFiles(path)
-    if (config.trustedExportKeys !== undefined) return await readSignatureFiles(files)
+    const files = await findExportSignatureFiles(path)
+    if (config.trustedExportKeys !== undefined) return await readExportSignatureFiles(files)
     if (files.length > 0)
       log.warn({ files }, 'not verifying the signature of a seed file, because trustedExportKeys is not set')
     return undefined
@@ -185,7 +185,7 @@ export class SeedImporter {
 }
 
 /** One line for each reason, because thousands of items can share one. */
-function summarize(items: readonly ImportedItem[]): string[] {
+function summarize(items: readonly ImportItemResult[]): string[] {
   const groups = [...Map.groupBy(items, ({ reason }) => reason)]
   const lines = groups
     .slice(0, MAX_REASONS)

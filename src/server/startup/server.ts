@@ -1,6 +1,6 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { areCodeFilesPresent } from '../../base/runtime/program-files.ts'
-import { openTlsIdentity, type TlsIdentity } from '../../base/tls/tls-identity.ts'
+import { areOwnCodeFilesPresent } from '../../base/runtime/own-code-files.ts'
+import { openServerCertificateSource, type ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
 import type { ReadinessState } from '../http/routes/health-routes.ts'
 import { createTlsHandshakeErrorLogger } from '../listener/handshake-log.ts'
 import { formatListenerUrl } from '../listener/listener.ts'
@@ -65,7 +65,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     await seed.import(options.interrupt)
   }
   let phase: ReadinessState = 'starting'
-  const lifecycle = (): ReadinessState => (phase === 'ready' && !areCodeFilesPresent() ? 'program-missing' : phase)
+  const lifecycle = (): ReadinessState => (phase === 'ready' && !areOwnCodeFilesPresent() ? 'program-missing' : phase)
   registerLiveMetrics(mirror.metrics, {
     isReady: () => lifecycle() === 'ready',
     origins: () => mirror.origins.list([]),
@@ -113,8 +113,8 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   }
 }
 
-function openIdentity({ config, log }: ServerOptions): Promise<TlsIdentity | undefined> {
+function openIdentity({ config, log }: ServerOptions): Promise<ServerCertificateSource | undefined> {
   const { listen, stateDir, dataDir, publicUrl } = config
   const names = { listenHost: listen.host, ...(publicUrl === undefined || listen.behindTlsProxy ? {} : { publicUrl }) }
-  return openTlsIdentity({ tls: listen.tls, stateDir, dataDir, ...names, log })
+  return openServerCertificateSource({ tls: listen.tls, stateDir, dataDir, ...names, log })
 }

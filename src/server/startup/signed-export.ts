@@ -15,7 +15,7 @@ import {
   type SignerCandidate,
 } from '../../terraform/verify/signature.ts'
 import { parseDetachedSignatures, unverifiedExportError } from '../../terraform/verify/signature-files.ts'
-import { findSignatureMismatch } from '../../terraform/verify/stream-signature.ts'
+import { findStreamSignatureError } from '../../terraform/verify/stream-signature.ts'
 import { unpackExportArchive } from '../store/disk/export-archive.ts'
 import { decompressExport } from '../store/disk/export-wrappers.ts'
 
@@ -128,7 +128,7 @@ async function checkEligibility(candidate: SignerCandidate, rules: SignatureRule
 async function verify(read: Read, eligible: readonly EligibleSignature[]): Promise<ExportSigner> {
   const faults = new Set<string>()
   for (const each of eligible) {
-    const mismatch = await findSignatureMismatch(decompressExport(read()), each)
+    const mismatch = await findStreamSignatureError(decompressExport(read()), each)
     if (mismatch === undefined) {
       // An export that was cut off before it was signed would otherwise be imported in part.
       for await (const _ of unpackExportArchive(read()));
@@ -148,6 +148,6 @@ async function verify(read: Read, eligible: readonly EligibleSignature[]): Promi
 async function coversCompressedFile(read: Read, eligible: readonly EligibleSignature[]): Promise<boolean> {
   using reader = new ByteReader(read())
   if (!(await isCompressed(reader))) return false
-  for (const each of eligible) if ((await findSignatureMismatch(read(), each)) === undefined) return true
+  for (const each of eligible) if ((await findStreamSignatureError(read(), each)) === undefined) return true
   return false
 }

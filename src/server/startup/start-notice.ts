@@ -1,11 +1,11 @@
 import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { isWildcardAddress } from '../../base/tls/certificate-names.ts'
+import { isWildcardBindAddress } from '../../base/tls/certificate-names.ts'
 import type { Config } from '../../config/schema.ts'
 import {
+  formatCliConfigShellSetup,
   formatClientConfiguration,
-  formatShellSetup,
   networkMirrorUrl,
   TOKEN_ENV_VARIABLE,
   TOKEN_PLACEHOLDER,
@@ -56,7 +56,7 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
   lines.push(
     `To start with providers, ${token ? `replace ${token} and ` : ''}paste this into a shell (OpenTofu reads the same file and variables):`,
     '',
-    ...formatShellSetup(
+    ...formatCliConfigShellSetup(
       formatClientConfiguration({
         client: 'terraform',
         door: 'mirror',
@@ -69,7 +69,7 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
   )
   if (server.caBundleFile !== undefined) lines.push(`export SSL_CERT_FILE=${shellQuote(server.caBundleFile)}`)
   lines.push('terraform init', '', ...execLines(config, server), '')
-  if (isWildcardAddress(config.listen.host) && config.publicUrl === undefined) {
+  if (isWildcardBindAddress(config.listen.host) && config.publicUrl === undefined) {
     lines.push(
       'Other machines cannot use the name localhost: set publicUrl, so that the setup page and the certificate contain the right name.',
     )

@@ -2,12 +2,12 @@ import { realpath } from 'node:fs/promises'
 import { MirrorError } from '../../base/errors.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-import { assertSha256 } from '../../terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow } from '../../terraform/protocol/package-hash.ts'
 import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
 import { CacheInventory } from '../cache/inventory/inventory.ts'
 import type { ItemRecordStore } from '../cache/inventory/item-records.ts'
-import { ItemRemover } from '../cache/inventory/item-removal.ts'
-import { UsageTracker } from '../cache/inventory/usage-tracker.ts'
+import { ItemRemover } from '../cache/inventory/item-remover.ts'
+import { ItemUsageTracker } from '../cache/inventory/item-usage-tracker.ts'
 import { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { DerivedBlobCache } from '../cache/space/derived-blob-cache.ts'
 import { DiskSpaceMonitor } from '../cache/space/disk-space-monitor.ts'
@@ -16,13 +16,13 @@ import { OrphanBlobSweeper } from '../cache/space/orphan-sweep.ts'
 import { SpaceTrackingWorkspaces } from '../cache/space/space-tracking-workspaces.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
-import { ModuleItemRecords } from '../mirror/modules/module-items.ts'
+import { ModuleItemRecords } from '../mirror/modules/module-item-records.ts'
 import { ModuleStore } from '../mirror/modules/module-store.ts'
 import { PackageHashCache } from '../mirror/providers/package-hash-cache.ts'
-import { ProviderItemRecords } from '../mirror/providers/package-items.ts'
+import { ProviderItemRecords } from '../mirror/providers/provider-item-records.ts'
 import { ProviderStore } from '../mirror/providers/provider-store.ts'
 import { BlobHoldTracker } from '../store/blob-holds.ts'
-import { type DataDirectory, findDataDirectory, openDataDirectory } from '../store/disk/data-directory.ts'
+import { type DataDirectory, findEnclosingDataDirectory, openDataDirectory } from '../store/disk/data-directory.ts'
 import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../store/disk/file-systems.ts'
 import { openStateDirectory } from '../store/disk/state-directory.ts'
 import { EvictionSafeBlobStore } from '../store/eviction-safe-blob-store.ts'
@@ -86,7 +86,7 @@ export type LocalStorage = Awaited<ReturnType<typeof openLocalStorage>>
 export async function openItemCache(parts: StorageParts & LocalStorage, opened: AsyncDisposableStack) {
   const { dataDirectory, state, checked, space, pins, metrics, shutdown, now, log } = parts
   const { records, deleteQuarantined } = dataDirectory
-  const usage = new UsageTracker({ journal: opened.use(await state.journal('usage')), now, log })
+  const usage = new ItemUsageTracker({ journal: opened.use(await state.journal('usage')), now, log })
   const inventory = new CacheInventory({
     journal: opened.use(await dataDirectory.openJournal('inventory')),
     onRemoved: (name) => usage.forget(name),
@@ -95,9 +95,9 @@ export async function openItemCache(parts: StorageParts & LocalStorage, opened: 
   const holds: BlobHoldTracker = new BlobHoldTracker({
     blobs: checked,
     isReferenced: (digest) =>
-      !inventory.isComplete || inventory.isReferenced(assertSha256(digest)) || derived.includes(digest),
+      !inventory.isComplete || inventory.isReferenced(parseSha256OrThrow(digest)) || derived.includes(digest),
     async onDeleted(digest) {
-      for (const computed of [derived, hashes, calls]) await computed.forget(assertSha256(digest))
+      for (const computed of [derived, hashes, calls]) await computed.forget(parseSha256OrThrow(digest))
     },
     onReleased() {
       space.ledger.reevaluate()
@@ -157,7 +157,7 @@ export async function openItemCache(parts: StorageParts & LocalStorage, opened: 
  * data directory, that lock is needed, because both mirrors could use the same state.
  */
 async function findStateLock({ dataDir, stateDir }: Config): Promise<string | false> {
-  const enclosing = await findDataDirectory(stateDir)
+  const enclosing = await findEnclosingDataDirectory(stateDir)
   if (enclosing === undefined) return stateDir
   return (await realpath(enclosing)) === (await realpath(dataDir)) ? false : enclosing
 }
@@ -178,7 +178,7 @@ function createSpace(
     blobs: wrapBlobs?.(dataDirectory.blobs) ?? dataDirectory.blobs,
     limits: keepsAll ? { maxSize: undefined, minFree: undefined } : { maxSize, minFree },
     diskFree: () => dataDirectory.freeBytes(),
-    memory: dataDirectory.metadata,
+    metadataCache: dataDirectory.metadata,
     shutdown,
     log,
     onChange: () => {

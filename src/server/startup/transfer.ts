@@ -1,11 +1,11 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { readTarEntries } from '../../base/files/tar.ts'
-import { readLockFile } from '../../terraform/hcl/lock-file.ts'
+import { parseLockFile } from '../../terraform/hcl/lock-file.ts'
 import { formatItemName, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { AdminOperations } from '../admin/operations.ts'
-import { stripPlatformFromName, toImportUsageKey } from '../cache/inventory/import-times.ts'
-import { spoolImport } from '../cache/space/import-spool.ts'
+import { stripPlatformFromName, toLastImportTimeKey } from '../cache/inventory/import-times.ts'
+import { spoolImportToDisk } from '../cache/space/import-spool.ts'
 import type { LostFileRestorer } from '../operations/maintenance/lost-file-restorer.ts'
 import { CacheExporter } from '../operations/transfer/export.ts'
 import { CacheImporter } from '../operations/transfer/import.ts'
@@ -77,7 +77,7 @@ export function createExportImportOperations(
         const verify = await prepareExportVerification(config, { layout, signature }, new Date(mirror.now()))
         if (verify === undefined) return await runImport(archive, layout, signal)
         // The copy is what is verified and imported, so that the source cannot change in between.
-        await using copy = await spoolImport(archive, spoolParts, signal)
+        await using copy = await spoolImportToDisk(archive, spoolParts, signal)
         const signer = await verify(copy.read)
         onVerified?.(signer)
         return { ...(await runImport(copy.read(), layout, signal)), signer }
@@ -93,7 +93,7 @@ function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactRe
   const { config, inHouse, access, git } = mirror
   const beforeVersion = async (item: ItemVersion): Promise<void> => {
     await inHouse.assertImportable(item)
-    mirror.usage.touch(toImportUsageKey(stripPlatformFromName(formatItemName(item))), 0)
+    mirror.usage.touch(toLastImportTimeKey(stripPlatformFromName(formatItemName(item))), 0)
     await impactReporter.beforeVersion(item)
   }
   const exports = new CacheImporter({
@@ -101,7 +101,7 @@ function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactRe
     beforeVersion,
     repositories: git && {
       async import(address, bundle) {
-        mirror.usage.touch(toImportUsageKey(formatRepositoryAddress(address)), 0)
+        mirror.usage.touch(toLastImportTimeKey(formatRepositoryAddress(address)), 0)
         await impactReporter.beforeRefs(formatRepositoryAddress(address))
         return await git.operations.import(address, bundle)
       },
@@ -113,6 +113,11 @@ function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactRe
   const maxArchiveBytes = config.archives.maxArchiveSize
   return {
     exports,
-    directories: new MirrorDirectoryImporter({ ...mirror, beforeVersion, readLockFile, maxArchiveBytes }),
+    directories: new MirrorDirectoryImporter({
+      ...mirror,
+      beforeVersion,
+      readLockFile: parseLockFile,
+      maxArchiveBytes,
+    }),
   }
 }

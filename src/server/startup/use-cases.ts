@@ -1,24 +1,24 @@
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findZipSafetyProblem } from '../../terraform/verify/package-safety.ts'
 import { ModuleArchiveCache } from '../mirror/modules/module-archive-cache.ts'
-import { ModuleFetcher } from '../mirror/modules/module-fetch.ts'
-import { ModuleVersionLists } from '../mirror/modules/module-lists.ts'
+import { ModuleFetcher } from '../mirror/modules/module-fetcher.ts'
 import { ModuleRecorder } from '../mirror/modules/module-recorder.ts'
 import { ModuleService } from '../mirror/modules/module-service.ts'
+import { ModuleVersionLister } from '../mirror/modules/module-version-lister.ts'
 import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
 import { ArchiveCache } from '../mirror/providers/archive-cache.ts'
 import { DownloadMetadataReader } from '../mirror/providers/download-metadata.ts'
-import { ProviderVersionLists } from '../mirror/providers/provider-lists.ts'
 import { ProviderService } from '../mirror/providers/provider-service.ts'
+import { ProviderVersionLister } from '../mirror/providers/provider-version-lister.ts'
 import { ReleaseCache } from '../mirror/providers/release-cache.ts'
-import { ReleaseReplacer } from '../mirror/providers/release-replacement.ts'
+import { ReleaseReplacer } from '../mirror/providers/release-replacer.ts'
 import { UncompressedArchiveCache } from '../mirror/providers/uncompressed-archives.ts'
 import { VersionDetailsCache } from '../mirror/providers/version-details.ts'
 import type { VersionListCacheParts } from '../mirror/version-list-cache.ts'
 import type { OperationsByKind } from '../operations/kinds/kind.ts'
-import { createModuleOperations } from '../operations/kinds/module/module-kind.ts'
-import { createProviderOperations } from '../operations/kinds/provider/provider-kind.ts'
-import { openPackedModule } from '../upstream/module-source/packed-module.ts'
+import { createModuleOperations } from '../operations/kinds/module/module-operations.ts'
+import { createProviderOperations } from '../operations/kinds/provider/provider-operations.ts'
+import { unpackModuleFromMirror } from '../upstream/module-source/packed-module.ts'
 import type { FleetServices } from './fleet.ts'
 import type { MirrorInfrastructure } from './infrastructure.ts'
 import { findOriginConfig, getModuleSizeLimits } from './origin-upstreams.ts'
@@ -43,11 +43,10 @@ export type MirrorUseCases = Awaited<ReturnType<typeof createMirrorUseCases>>
 
 /** Creates the use cases of providers and modules. `onList` learns of each new version list. */
 export async function createMirrorUseCases(infrastructure: MirrorInfrastructure, onList: OnList) {
-  const { config, sharedStore, sources, workspaces } = infrastructure
+  const { config, fleetStore, sources, workspaces } = infrastructure
   // Only a fleet loads the code for buckets.
   const fleet: FleetServices | undefined =
-    sharedStore &&
-    (await import('./fleet.ts')).createFleetServices(sharedStore, infrastructure, () => providers.releases)
+    fleetStore && (await import('./fleet.ts')).createFleetServices(fleetStore, infrastructure, () => providers.releases)
   const lists = listsParts(infrastructure, onList)
   const providers = createProviders(infrastructure, lists, fleet ?? NO_OP_FLEET)
   const modules = createModules(infrastructure, lists, fleet ?? NO_OP_FLEET)
@@ -63,7 +62,7 @@ export async function createMirrorUseCases(infrastructure: MirrorInfrastructure,
       ...modules,
       upstreamFor: sources.modules,
       openPackedModule: (packed, signal) =>
-        openPackedModule(packed, { workspaces, limits: getModuleSizeLimits(config) }, signal),
+        unpackModuleFromMirror(packed, { workspaces, limits: getModuleSizeLimits(config) }, signal),
     }),
   }
   return { ...providers, ...modules, kinds, fleet }
@@ -78,7 +77,7 @@ function createProviders(
   const { sources, clientWork, metrics, shutdown, now, log } = infrastructure
   const common = { providerStore, sources, upstreamFor: sources.providers, hashes, log }
   const fetching = { ...common, holds, blobs, observer: metrics.verification, clientWork, shutdown, now }
-  const providerLists = new ProviderVersionLists({ ...lists, ...common, fleet: fleet.providerVersions })
+  const providerLists = new ProviderVersionLister({ ...lists, ...common, fleet: fleet.providerVersions })
   const replacement = new ReleaseReplacer({ providerStore, records: dataDirectory.records, removal, log })
   const releases = new ReleaseCache({
     ...fetching,
@@ -121,11 +120,11 @@ function createModules(
 ) {
   const { blobs, holds, moduleStore, usage, sources, clientWork, metrics, shutdown, now, log } = infrastructure
   const common = { moduleStore, sources, upstreamFor: sources.modules, blobs, fleet: fleet.modules, now, log }
-  const moduleLists = new ModuleVersionLists({ ...lists, ...common, fleet: fleet.moduleVersions })
+  const moduleLists = new ModuleVersionLister({ ...lists, ...common, fleet: fleet.moduleVersions })
   const moduleRecorder = new ModuleRecorder({ ...common, holds })
   const observer = metrics.verification
-  const fetches = new ModuleFetcher({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })
-  const moduleArchives = new ModuleArchiveCache({ ...common, fetches, freshness: lists.freshness, clientWork })
+  const fetcher = new ModuleFetcher({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })
+  const moduleArchives = new ModuleArchiveCache({ ...common, fetcher, freshness: lists.freshness, clientWork })
   const modules = new ModuleService({ lists: moduleLists, archives: moduleArchives, usage, sources })
   return { modules, moduleLists, moduleArchives, moduleRecorder }
 }

@@ -1,6 +1,6 @@
 import { isMirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
 import { cachedRefLacksDirectory } from '../operations/wanted/lacks-directory.ts'
 import { type WantedListStore, WantedListTracker } from '../operations/wanted/wanted.ts'
 import { StoredWantedList } from '../operations/wanted/wanted-entry.ts'
@@ -29,7 +29,7 @@ export function openWantedList({
       return [...items, ...copies].map(({ name }) => name)
     },
     async hasCall(name, { version: ref, directory }, signal) {
-      const address = parseRepositoryName(name)
+      const address = parseRepositoryFromGitSource(name)
       try {
         if (!(await git?.repositories.hasRef(view, address, ref, signal))) return false
         return !(await cachedRefLacksDirectory(git?.operations, { address, ref, directory }, signal))

@@ -25,7 +25,7 @@ export interface BlobReader extends AsyncDisposable {
   read(buffer: Uint8Array, position: number, length: number): Promise<number>
 }
 
-export interface OpenBlob extends BlobReader {
+export interface OpenBlobHandle extends BlobReader {
   readonly digest: string
   readonly size: number
   /** Identifies one copy of the blob in one state. A damaged copy and its replacement have different IDs. */
@@ -85,7 +85,7 @@ export interface BlobStore {
    * Undefined if there is none.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  open(digest: string): Promise<OpenBlob | undefined>
+  open(digest: string): Promise<OpenBlobHandle | undefined>
   /**
    * Reads and verifies a small blob, such as checksums or a signature. Undefined if it is missing or damaged.
    * @throws MirrorError `STORAGE_FAILED`

@@ -1,5 +1,5 @@
 import type { BlobHoldTracker } from './blob-holds.ts'
-import type { BlobReader, BlobStat, BlobStore, IncomingBlob, OpenBlob } from './blob-store.ts'
+import type { BlobReader, BlobStat, BlobStore, IncomingBlob, OpenBlobHandle } from './blob-store.ts'
 import { IncomingBlobDecorator } from './incoming-blob-decorator.ts'
 import { SlowClientTracker } from './slow-client-tracker.ts'
 
@@ -28,7 +28,7 @@ export class EvictionSafeBlobStore implements BlobStore {
     return this.#inner.stat(digest)
   }
 
-  async open(digest: string): Promise<OpenBlob | undefined> {
+  async open(digest: string): Promise<OpenBlobHandle | undefined> {
     await using stack = new AsyncDisposableStack()
     const clients = new SlowClientTracker()
     stack.use(await this.#holds.hold(digest, 'reading', clients))

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
-import type { BlobStat, BlobStore, IncomingBlob, OpenBlob } from './blob-store.ts'
+import type { BlobStat, BlobStore, IncomingBlob, OpenBlobHandle } from './blob-store.ts'
 import { sha256Hex } from './digest.ts'
 import { IncomingBlobDecorator } from './incoming-blob-decorator.ts'
 
@@ -70,7 +70,7 @@ export class VerifyingBlobStore implements BlobStore {
     return check === undefined || check.size === stat.size ? stat : undefined
   }
 
-  async open(digest: string): Promise<OpenBlob | undefined> {
+  async open(digest: string): Promise<OpenBlobHandle | undefined> {
     const intact = await this.#findIntact(digest)
     if (intact === undefined) return undefined
     const blob = await this.#inner.open(digest)

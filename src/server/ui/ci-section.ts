@@ -1,16 +1,12 @@
 import { html } from 'hono/html'
+import { type CiJobAuthMethod, findCommonAudience, formatCiJobYaml } from '../../terraform/protocol/ci-job-yaml.ts'
 import {
   CA_PATH_PLACEHOLDER,
+  formatCliConfigShellSetup,
   formatClientConfiguration,
-  formatShellSetup,
   type TerraformOrTofu,
 } from '../../terraform/protocol/client-configuration.ts'
-import {
-  type CiJobCredentials,
-  findCommonAudience,
-  formatCiJobYaml,
-} from '../../terraform/protocol/job-client-configuration.ts'
-import { NETWORK_MIRROR_VARIANTS, SETUP_PAGE_CLIENTS } from './client-section.ts'
+import { NETWORK_MIRROR_VARIANTS, SETUP_PAGE_TERRAFORM_CLIS } from './client-section.ts'
 import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 import { type RadioGroup, renderRadioGroup } from './radio-group.ts'
 
@@ -43,7 +39,7 @@ export const CI_CREDENTIALS_RADIO_GROUP: RadioGroup = {
 /** The set-up of a CI job that needs no credentials. */
 export function renderAnonymousCiSection(options: CiSetupOptions): HtmlMarkup {
   return section(html`<p>A job needs only two environment variables, which any CI system can set. The files that they point to contain no secrets.</p>
-${SETUP_PAGE_CLIENTS.map(
+${SETUP_PAGE_TERRAFORM_CLIS.map(
   ({ value, label }) =>
     html`<div data-client="${value}">${renderCodeBlock({ caption: `Shell, before ${label} runs`, code: jobScript(value, options) })}</div>`,
 )}`)
@@ -73,8 +69,8 @@ ${content}
 </section>`
 }
 
-function jobBlocks(options: CiSetupOptions, credentials: CiJobCredentials): HtmlMarkup[] {
-  return SETUP_PAGE_CLIENTS.flatMap(({ value: client, label: clientName }) =>
+function jobBlocks(options: CiSetupOptions, credentials: CiJobAuthMethod): HtmlMarkup[] {
+  return SETUP_PAGE_TERRAFORM_CLIS.flatMap(({ value: client, label: clientName }) =>
     NETWORK_MIRROR_VARIANTS.flatMap(({ value: form, direct }) =>
       SYSTEMS.map(({ value: system, label }) => {
         const code = formatCiJobYaml({
@@ -99,5 +95,5 @@ function jobScript(client: TerraformOrTofu, { baseUrl, hasPrivateCa }: CiSetupOp
     'cat /etc/ssl/certs/ca-certificates.crt ca.pem > ca-bundle.pem',
     'export SSL_CERT_FILE="$PWD/ca-bundle.pem"',
   ]
-  return `${[...formatShellSetup(configuration), ...(hasPrivateCa ? trust : []), `${client} init`].join('\n')}\n`
+  return `${[...formatCliConfigShellSetup(configuration), ...(hasPrivateCa ? trust : []), `${client} init`].join('\n')}\n`
 }

@@ -23,7 +23,7 @@ export interface SetupInstructionOptions {
 }
 
 /** The clients that the page has configurations for. */
-export const SETUP_PAGE_CLIENTS = (['terraform', 'tofu'] as const).map((value) => {
+export const SETUP_PAGE_TERRAFORM_CLIS = (['terraform', 'tofu'] as const).map((value) => {
   const { name: label, file } = TERRAFORM_CLIS[value]
   return { value, label, file }
 })
@@ -45,14 +45,18 @@ export const NETWORK_MIRROR_VARIANTS: readonly Variant[] = [
   },
 ]
 
-export const CLIENT_RADIO_GROUP: RadioGroup = { name: 'client', legend: 'Your client', options: SETUP_PAGE_CLIENTS }
+export const CLIENT_RADIO_GROUP: RadioGroup = {
+  name: 'client',
+  legend: 'Your client',
+  options: SETUP_PAGE_TERRAFORM_CLIS,
+}
 export const SETUP_VARIANT_RADIO_GROUP: RadioGroup = { name: 'form', legend: 'Setup', options: NETWORK_MIRROR_VARIANTS }
 
 const TOKEN_ADVICE = html`<p>Replace each <code>${TOKEN_PLACEHOLDER}</code> with your token, and make the file readable only by you.</p>`
 
 /** The network mirror configurations to copy, for every client and variant. */
 export function renderNetworkMirrorSection(setup: SetupInstructionOptions, origins: readonly string[]): HtmlMarkup {
-  const blocks = SETUP_PAGE_CLIENTS.flatMap((client) =>
+  const blocks = SETUP_PAGE_TERRAFORM_CLIS.flatMap((client) =>
     NETWORK_MIRROR_VARIANTS.map(({ value, direct }) => {
       const block = configurationBlock(setup, client, { door: 'mirror', direct, origins })
       return html`<div data-client="${client.value}" data-form="${value}">${block}</div>`
@@ -77,7 +81,7 @@ export function renderHostBlocksSection(setup: SetupInstructionOptions, origins:
 <h2 id="host">Fallback: modules without exec</h2>
 <div class="content">
 <p>Use <code>host</code> blocks only if you need modules and cannot install <code>terramirror</code>. They replace the network mirror configuration, and cover providers too.</p>
-${SETUP_PAGE_CLIENTS.map((client) => html`<div data-client="${client.value}">${configurationBlock(setup, client, { door: 'host', direct: false, origins })}</div>`)}
+${SETUP_PAGE_TERRAFORM_CLIS.map((client) => html`<div data-client="${client.value}">${configurationBlock(setup, client, { door: 'host', direct: false, origins })}</div>`)}
 ${setup.withToken && TOKEN_ADVICE}
 </div>
 </section>`
@@ -86,7 +90,7 @@ ${setup.withToken && TOKEN_ADVICE}
 /** A token is always a placeholder. */
 function configurationBlock(
   { baseUrl, withToken }: SetupInstructionOptions,
-  { value: client, label, file }: (typeof SETUP_PAGE_CLIENTS)[number],
+  { value: client, label, file }: (typeof SETUP_PAGE_TERRAFORM_CLIS)[number],
   options: Pick<ClientConfigurationOptions, 'door' | 'direct' | 'origins'>,
 ): HtmlMarkup {
   const token = withToken ? TOKEN_PLACEHOLDER : undefined

@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { html } from 'hono/html'
 import { TOKEN_PLACEHOLDER } from '../../terraform/protocol/client-configuration.ts'
-import { SETUP_PAGE_CLIENTS, type SetupInstructionOptions } from './client-section.ts'
+import { SETUP_PAGE_TERRAFORM_CLIS, type SetupInstructionOptions } from './client-section.ts'
 import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 
 interface ExecSetup extends SetupInstructionOptions {
@@ -51,7 +51,7 @@ ${clientBlocks('with exec', variables + (withLogin ? 'terramirror login\n' : '')
 }
 
 function clientBlocks(caption: string, preparation: string): HtmlMarkup[] {
-  return SETUP_PAGE_CLIENTS.map(
+  return SETUP_PAGE_TERRAFORM_CLIS.map(
     ({ value, label }) =>
       html`<div data-client="${value}">${renderCodeBlock({ caption: `${label} ${caption}`, code: `${preparation}terramirror exec -- ${value} init\n` })}</div>`,
   )

@@ -13,7 +13,7 @@ const ICON = `data:image/svg+xml,${encodeURIComponent(
 )}`
 
 /** `style` and `script` are appended to the shared ones without escaping, so they must be constants. */
-export interface PageLayout {
+export interface PageLayoutOptions {
   readonly title: string
   readonly header: HtmlMarkup
   readonly main: HtmlMarkup
@@ -26,7 +26,7 @@ export interface PageLayout {
 }
 
 /** Renders a whole page. Style and script are inline, so that visitors who are not signed in get them too. */
-export function renderPageLayout({ title, header, main, footer, allows = [], ...own }: PageLayout): HtmlPage {
+export function renderPageLayout({ title, header, main, footer, allows = [], ...own }: PageLayoutOptions): HtmlPage {
   const style = BASE_CSS + (own.style ?? CONTENT_PAGE_CSS)
   const script = `${COPY_BUTTON_SCRIPT};${own.script ?? ''}`
   const page = html`<!doctype html>

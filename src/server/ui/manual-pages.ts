@@ -3,7 +3,7 @@ import type { InstalledManual } from '../http/routes/manual.ts'
 import type { HtmlPage } from '../http/routes/page-routes.ts'
 import type { HtmlMarkup } from './code-block.ts'
 import { renderEmptyState, renderPageHeading } from './elements.ts'
-import { MAX_SEARCH_QUERY_LENGTH, type ManualSearchResult, searchManual } from './manual-search.ts'
+import { type DocumentationSearchResult, MAX_SEARCH_QUERY_LENGTH, searchDocumentation } from './manual-search.ts'
 import { type RenderedMarkdown, renderMarkdown } from './markdown.ts'
 import { type PublicSiteInfo, renderPublicPage } from './public-layout.ts'
 
@@ -26,7 +26,7 @@ export async function renderManualPage(
   if (path === 'docs/') {
     const query = (url.searchParams.get('q') ?? '').trim().slice(0, MAX_SEARCH_QUERY_LENGTH)
     const main = html`${renderPageHeading('Manual', 'The documentation of the version that runs here.', searchForm(site, query))}
-${query === '' ? raw(await renderIndex(manual, site)) : resultList(await searchManual(manual, query), site)}`
+${query === '' ? raw(await renderIndex(manual, site)) : resultList(await searchDocumentation(manual, query), site)}`
     return renderPublicPage(site, 'Manual', { title: query === '' ? 'Manual' : `${query} · Manual`, main })
   }
   const text = path.endsWith('.md') ? await manual.read(path) : undefined
@@ -72,7 +72,7 @@ function searchForm({ root }: PublicSiteInfo, query = ''): HtmlMarkup {
   return html`<form class="search" role="search" action="${root}docs/"><input type="search" name="q" value="${query}" maxlength="${MAX_SEARCH_QUERY_LENGTH}" aria-label="Search the manual" placeholder="Search the manual"><button>Search</button></form>`
 }
 
-function resultList(results: readonly ManualSearchResult[], { root }: PublicSiteInfo): HtmlMarkup {
+function resultList(results: readonly DocumentationSearchResult[], { root }: PublicSiteInfo): HtmlMarkup {
   if (results.length === 0)
     return renderEmptyState(
       'Nothing in the manual matches',

@@ -23,7 +23,7 @@ interface Entry extends MarkdownSection {
   readonly text: string
 }
 
-export interface ManualSearchResult extends Pick<Entry, 'path' | 'page' | 'id' | 'heading'> {
+export interface DocumentationSearchResult extends Pick<Entry, 'path' | 'page' | 'id' | 'heading'> {
   /** The parts with an odd index match the query. */
   readonly excerpt: readonly string[]
 }
@@ -32,7 +32,10 @@ const searchLimit = new ConcurrencyLimit(1)
 const entriesByManual = new WeakMap<InstalledManual, Promise<Entry[]>>()
 
 /** Finds sections of the pages for users, the best first. The first search reads the pages. */
-export async function searchManual(manual: InstalledManual, query: string): Promise<ManualSearchResult[]> {
+export async function searchDocumentation(
+  manual: InstalledManual,
+  query: string,
+): Promise<DocumentationSearchResult[]> {
   const words = (query.toLowerCase().match(WORD) ?? []).filter((word) => !STOP_WORD.test(word)).slice(0, MAX_TERMS)
   if (words.length === 0) return []
   const patterns = words.map(toPattern)

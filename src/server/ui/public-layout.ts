@@ -3,7 +3,7 @@ import type { HtmlPage, PageRenderer, PageVisitor } from '../http/routes/page-ro
 import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 import { renderErrorNotice } from './elements.ts'
 import { renderBrandLink, renderMainNavigation, renderPageLayout } from './layout.ts'
-import { type CacheUsage, type MirrorServingMode, renderMirrorStatusLine } from './status-line.ts'
+import { type CacheSizeTotals, type MirrorServingMode, renderMirrorStatusLine } from './status-line.ts'
 
 /** What the header and footer of every public page show. */
 export interface PublicSiteInfo extends MirrorServingMode {
@@ -11,7 +11,7 @@ export interface PublicSiteInfo extends MirrorServingMode {
   readonly root: string
   readonly version: string
   /** Undefined if the visitor may not see it. */
-  readonly usage: () => CacheUsage | undefined
+  readonly usage: () => CacheSizeTotals | undefined
   readonly hasRepositories?: boolean
   /** The programs that the visitor may use. */
   readonly programs?: readonly string[]

@@ -24,7 +24,7 @@ import { renderPublicHeader } from './public-layout.ts'
 import { buildRadioGroupCss } from './radio-group.ts'
 import { renderNoRegistriesSection, renderServedRegistriesSection, type ServedOrigin } from './served-section.ts'
 import { SETUP_PAGE_CSS } from './setup-style.ts'
-import { type CacheUsage, describeSealedMirrorScope, type MirrorServingMode } from './status-line.ts'
+import { type CacheSizeTotals, describeSealedMirrorScope, type MirrorServingMode } from './status-line.ts'
 import { OPERATING_SYSTEM_RADIO_GROUP, renderTrustCaSection } from './trust-section.ts'
 
 /** What the page says about the mirror. */
@@ -32,7 +32,7 @@ export interface SetupPageMirrorInfo extends MirrorServingMode {
   readonly version: string
   readonly origins: readonly ServedOrigin[]
   /** Undefined if the visitor may not see it. */
-  readonly usage: () => CacheUsage | undefined
+  readonly usage: () => CacheSizeTotals | undefined
   /** The CA certificate that clients must trust, if the mirror created it. */
   readonly caPem: () => string | undefined
   /** The JWTs that the mirror accepts. */

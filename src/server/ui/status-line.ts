@@ -2,7 +2,7 @@ import { html } from 'hono/html'
 import type { HtmlMarkup } from './code-block.ts'
 
 /** What is cached; undefined while it is being counted. */
-export interface CacheUsage {
+export interface CacheSizeTotals {
   readonly packages: number | undefined
   readonly bytes: number | undefined
   /** True if there are other replicas, which these figures leave out. */
@@ -23,7 +23,7 @@ export function describeSealedMirrorScope({ hasInHouse }: MirrorServingMode): st
 }
 
 /** The state of the mirror in one line. */
-export function renderMirrorStatusLine(servingMode: MirrorServingMode, usage: CacheUsage | undefined): HtmlMarkup {
+export function renderMirrorStatusLine(servingMode: MirrorServingMode, usage: CacheSizeTotals | undefined): HtmlMarkup {
   const mode = servingMode.mode === 'sealed' ? `Sealed: ${describeSealedMirrorScope(servingMode)} is served` : 'Online'
   if (usage === undefined) return html`<p class="state"><span class="mode">${mode}</span></p>`
   const { packages, bytes } = usage

@@ -12,7 +12,7 @@ import {
  * Keeps discovery documents and computed archive digests across restarts. During discovery, a failing store is logged
  * and never fails a request.
  */
-export interface DiscoveryDocumentStore {
+export interface UpstreamKeyValueStore {
   /** The last value that was set for the key, or undefined. Unknown content is ignored. */
   get(key: string): Promise<unknown>
   /** `value` is plain JSON. */
@@ -30,12 +30,12 @@ export type CachedDiscoveryDocument = z.infer<typeof CachedDiscoveryDocument>
 /** The last good discovery document of one origin, in memory and in a store for the next start. */
 export class DiscoveryDocumentCache {
   readonly #hostname: Hostname
-  readonly #store: DiscoveryDocumentStore
+  readonly #store: UpstreamKeyValueStore
   readonly #log: Log
   #loading: Promise<void> | undefined
   #cached: CachedDiscoveryDocument | undefined
 
-  constructor(parts: { hostname: Hostname; store: DiscoveryDocumentStore; log: Log }) {
+  constructor(parts: { hostname: Hostname; store: UpstreamKeyValueStore; log: Log }) {
     this.#hostname = parts.hostname
     this.#store = parts.store
     this.#log = parts.log

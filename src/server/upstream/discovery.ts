@@ -5,24 +5,24 @@ import { redactUrl } from '../../base/redaction.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import {
   findServiceUrl,
-  parseDiscoveryDocument,
+  parseServiceDiscoveryDocument,
   type RegistryServiceName,
 } from '../../terraform/protocol/service-discovery.ts'
 import {
   type CachedDiscoveryDocument,
   DiscoveryDocumentCache,
-  type DiscoveryDocumentStore,
   findValidServiceUrl,
+  type UpstreamKeyValueStore,
 } from './discovery-cache.ts'
 import type { OriginClient, UpstreamMetadataResponse } from './http-client.ts'
-import type { UpstreamRequest } from './provider-upstream.ts'
+import type { UpstreamRequestContext } from './provider-upstream.ts'
 
 export interface ServiceDiscoveryOptions {
   readonly hostname: Hostname
   readonly client: OriginClient
   /** Service URLs from the configuration. Services that are named here are never discovered. */
   readonly overrides: { readonly [service in RegistryServiceName]?: string }
-  readonly memory: DiscoveryDocumentStore
+  readonly store: UpstreamKeyValueStore
   /** How long a document is used without querying again. */
   readonly freshForMs: number
   /** How long a request waits for a refresh before it uses an expired document. */
@@ -64,7 +64,7 @@ export class ServiceDiscoveryClient {
     this.#options = options
     this.#revalidator = new Revalidator(options)
     this.#wellKnown = `https://${options.hostname}/.well-known/terraform.json`
-    const { hostname, memory: store, log } = options
+    const { hostname, store, log } = options
     this.#cache = new DiscoveryDocumentCache({ hostname, store, log })
   }
 
@@ -74,7 +74,7 @@ export class ServiceDiscoveryClient {
    * @throws MirrorError `UPSTREAM_*`, or `CONFIGURATION` if the override is not a usable URL
    * @throws MirrorError `UPSTREAM_TIMEOUT` if the signal fires first (or its reason, if that is a MirrorError)
    */
-  async serviceBase(service: RegistryServiceName, request: UpstreamRequest): Promise<{ url: URL }> {
+  async serviceBase(service: RegistryServiceName, request: UpstreamRequestContext): Promise<{ url: URL }> {
     const override = this.#options.overrides[service]
     if (override !== undefined) return { url: this.#parseOverride(service, override) }
 
@@ -158,7 +158,7 @@ export class ServiceDiscoveryClient {
       maxRedirects: MAX_REDIRECTS,
     })
     if (response.status !== 200) throw this.#statusError(response)
-    const document = parseDiscoveryDocument(response.body, {
+    const document = parseServiceDiscoveryDocument(response.body, {
       hostname,
       url: response.url,
       mediaType: response.mediaType,

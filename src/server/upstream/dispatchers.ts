@@ -3,7 +3,7 @@ import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../base/n
 import type { ProxySelector } from '../../base/net/proxy.ts'
 import { createSsrfSafeConnector } from './connector.ts'
 import { withLenientHeaderParsing } from './lenient-responses.ts'
-import { createProxyDispatcher, createSocksDispatcher } from './proxy-dispatcher.ts'
+import { createHttpProxyDispatcher, createSocksProxyDispatcher } from './proxy-dispatcher.ts'
 import type { TlsTrustStore } from './tls-trust-store.ts'
 
 /** Clients accept far more than the usual 16 kB. */
@@ -44,11 +44,18 @@ function createHostDispatcher(url: URL, options: OriginConnectionPoolOptions): D
   const address = authority === parseHostPort(options.hostname) ? options.address : undefined
   const proxy = address === undefined ? options.proxies.find(url) : undefined
   if (proxy?.kind === 'socks5') {
-    return createSocksDispatcher(url, { proxy, connections, maxHeaderSize, timeoutMs, secureContext })
+    return createSocksProxyDispatcher(url, { proxy, connections, maxHeaderSize, timeoutMs, secureContext })
   }
   if (proxy !== undefined) {
     const proxySecureContext = roots.find(proxy.authority)
-    return createProxyDispatcher({ proxy, connections, maxHeaderSize, timeoutMs, secureContext, proxySecureContext })
+    return createHttpProxyDispatcher({
+      proxy,
+      connections,
+      maxHeaderSize,
+      timeoutMs,
+      secureContext,
+      proxySecureContext,
+    })
   }
   const { allowPrivateAddresses } = options
   const hostname = getUnbracketedHostname(url)

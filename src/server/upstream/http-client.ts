@@ -1,5 +1,5 @@
 import type { BasicAuthLogin } from '../../base/net/basic-auth.ts'
-import type { ArchiveStream } from './provider-upstream.ts'
+import type { ArchiveDownloadStream } from './provider-upstream.ts'
 
 export interface UpstreamMetadataRequest {
   /** Absolute URL, https (or http where the origin allows it). */
@@ -13,7 +13,7 @@ export interface UpstreamMetadataRequest {
   readonly maxBytes: number
   /** Keeps only this many levels of a large JSON body. See `JsonDepthPruner`. */
   readonly outlineDepth?: number | undefined
-  /** As in `UpstreamRequest`. */
+  /** As in `UpstreamRequestContext`. */
   readonly memory?: DisposableStack | undefined
   /** How many redirects are followed. Default: 10. */
   readonly maxRedirects?: number
@@ -76,7 +76,7 @@ export interface OriginClient {
    * Waits out a rate limit that ends within minutes.
    * @throws the same errors as `fetchMetadata`, also while iterating, and `UPSTREAM_STATUS` for any status but 200
    */
-  openArchive(request: UpstreamArchiveRequest): Promise<ArchiveStream>
+  openArchive(request: UpstreamArchiveRequest): Promise<ArchiveDownloadStream>
 
   /** Closes all connections, including active ones. */
   close(): Promise<void>

@@ -5,7 +5,7 @@ import {
   OPEN_ARRAY_BYTE,
   OPEN_OBJECT_BYTE,
   QUOTE_BYTE,
-} from '../../terraform/protocol/json-size.ts'
+} from '../../terraform/protocol/json-complexity.ts'
 
 /** Longer than any version, date or URL that is accepted. */
 const MAX_STRING_BYTES = 4_096

@@ -6,7 +6,12 @@ import { runHedgedRequest } from './hedge.ts'
 import type { UpstreamMetadataResponse } from './http-client.ts'
 import { JsonDepthPruner } from './json-depth-pruner.ts'
 import { type OriginRequestRules, requestFollowingRedirects } from './redirects.ts'
-import { findContentLength, findResponseHeader, getResponseMediaType, type OriginResponse } from './response.ts'
+import {
+  findContentLength,
+  findResponseHeader,
+  getResponseMediaType,
+  type StreamingOriginResponse,
+} from './response.ts'
 import { parseContentEncodings, readDecodedBody } from './response-body.ts'
 import { RequestRetrier, type RetryOptions } from './retry.ts'
 import { assertNoOutageOrRateLimit, type ResponseStatusCheckOptions } from './status.ts'
@@ -85,7 +90,7 @@ async function fetchOnce(rules: OriginRequestRules, options: MetadataFetchOption
 }
 
 async function readFullBody(
-  response: OriginResponse,
+  response: StreamingOriginResponse,
   { maxBytes, outlineDepth, memory, body }: MetadataFetchOptions,
 ): Promise<Buffer> {
   const { url } = response
@@ -121,7 +126,10 @@ async function readFullBody(
   return Buffer.concat(chunks)
 }
 
-async function readErrorBody(response: OriginResponse, { maxBytes, body }: MetadataFetchOptions): Promise<Buffer> {
+async function readErrorBody(
+  response: StreamingOriginResponse,
+  { maxBytes, body }: MetadataFetchOptions,
+): Promise<Buffer> {
   const limit = Math.min(maxBytes, maxErrorBytes)
   const chunks: Buffer[] = []
   let length = 0

@@ -3,9 +3,9 @@ import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { createProxySelector, type ProxySettings } from '../../base/net/proxy.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../../terraform/protocol/diagnostic-request.ts'
 import { formatHopsHeader, HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { PROBE_HEADER } from '../../terraform/protocol/probe.ts'
 import { createUpstreamAuthSelector } from './credentials.ts'
 import type { OriginConnectionPoolOptions, OriginConnectionPools } from './dispatchers.ts'
 import type {
@@ -17,7 +17,7 @@ import type {
 import { fetchMetadataWithRetries } from './metadata-fetch.ts'
 import type { UpstreamMetricsObserver } from './observer.ts'
 import { createOutboundUrlGuard } from './outbound-url-guard.ts'
-import type { ArchiveStream } from './provider-upstream.ts'
+import type { ArchiveDownloadStream } from './provider-upstream.ts'
 import { HostRateLimitTracker } from './rate-limit-tracker.ts'
 import type { OriginRequestRules } from './redirects.ts'
 import { openResumableDownload } from './resumable-download.ts'
@@ -111,7 +111,7 @@ class GuardedOriginClient implements OriginClient {
     return await fetchMetadataWithRetries(this.#rules, {
       url,
       dispatcher,
-      headers: { ...this.#headers(request.hops), accept, ...(request.isProbe && { [PROBE_HEADER]: '1' }) },
+      headers: { ...this.#headers(request.hops), accept, ...(request.isProbe && { [DIAGNOSTIC_REQUEST_HEADER]: '1' }) },
       trusted,
       login: request.login,
       form: request.form,
@@ -124,7 +124,7 @@ class GuardedOriginClient implements OriginClient {
     })
   }
 
-  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveStream> {
+  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveDownloadStream> {
     const url = this.#parseUrl(request.url)
     const { archives: dispatcher } = await this.#connect()
     return await openResumableDownload(this.#rules, {

@@ -11,7 +11,7 @@ export interface OriginHealthRecorder {
 }
 
 /** The state of an in-house origin's `keys` or `signingKeyFile`. */
-export interface SigningKeyStatus {
+export interface InHouseSigningKeyStatus {
   /** False if new versions of providers cannot be served. */
   readonly isUsable: boolean
   /** Null if the key never expires, is revoked or cannot be read, and for `keys`. */
@@ -31,7 +31,7 @@ export interface OriginHealthTrackerParts {
   readonly origins: Readonly<Record<string, { readonly verification: Pick<OriginState, 'signatures'> }>>
   /** The configured origin of a host; undefined if it has none. */
   readonly findOriginKey: (hostname: string) => string | undefined
-  readonly getSigningKeyStatus?: (hostname: string) => SigningKeyStatus | undefined
+  readonly getSigningKeyStatus?: (hostname: string) => InHouseSigningKeyStatus | undefined
   /** Milliseconds since 1970. */
   readonly now: () => number
 }

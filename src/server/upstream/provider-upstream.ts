@@ -2,10 +2,10 @@ import type { JsonObject } from '../../base/json.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { ProviderVersionList } from '../../terraform/protocol/provider-versions.ts'
-import type { PublishedPlatform, UnverifiedRelease } from '../../terraform/protocol/unverified-release.ts'
+import type { PublishedPlatformMetadata, UnverifiedRelease } from '../../terraform/protocol/unverified-release.ts'
 
 /** What every request to an upstream needs. */
-export interface UpstreamRequest {
+export interface UpstreamRequestContext {
   /** Ends the request: time limit of the work, or shutdown. Never the signal of a single client. */
   readonly signal: AbortSignal
   /** Instances of Terramirror that this request has already passed, nearest last. */
@@ -39,17 +39,17 @@ export interface ProviderReleaseQuery {
  * A part of an archive that is being received. `restart` means that the upstream could not resume: discard all bytes so
  * far, because the archive starts again.
  */
-export type ArchiveChunk = { readonly kind: 'bytes'; readonly bytes: Buffer } | { readonly kind: 'restart' }
+export type ArchiveDownloadChunk = { readonly kind: 'bytes'; readonly bytes: Buffer } | { readonly kind: 'restart' }
 
 /** An archive that is being received. Leaving the loop early closes the connection. Can be read once. */
-export interface ArchiveStream extends AsyncIterable<ArchiveChunk> {
+export interface ArchiveDownloadStream extends AsyncIterable<ArchiveDownloadChunk> {
   /** Length of the decoded archive in bytes, if the upstream declared it. */
   readonly size: number | undefined
 }
 
 /** An archive as a release record names it. Most origins need only its URL. */
-export type UpstreamArchiveLocation = Pick<PublishedPlatform, 'archiveUrl'> &
-  Partial<Pick<PublishedPlatform, 'filename' | 'documentUrl'>> & { readonly digest?: string }
+export type UpstreamArchiveLocation = Pick<PublishedPlatformMetadata, 'archiveUrl'> &
+  Partial<Pick<PublishedPlatformMetadata, 'filename' | 'documentUrl'>> & { readonly digest?: string }
 
 /**
  * A source of providers. Nothing is verified here. An error counts as "not found" only if the upstream itself says that
@@ -60,25 +60,25 @@ export interface ProviderUpstream {
    * All versions that the upstream lists. Unreadable ones are omitted and reported.
    * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
    */
-  versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersionList>
+  versions(address: ProviderAddress, request: UpstreamRequestContext): Promise<ProviderVersionList>
 
   /**
    * Descriptive details of one version: description, source and publication time. Not every registry has them.
    * `spelling` is the version as the upstream lists it.
    * @throws MirrorError `VERSION_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
    */
-  details(address: ProviderAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject>
+  details(address: ProviderAddress, spelling: string, request: UpstreamRequestContext): Promise<JsonObject>
 
   /**
    * The unverified metadata of the requested platforms of one version, with SHA256SUMS and its signature. Failures of
    * single platforms and of the checksums are part of the result. Only a total failure (discovery) is thrown.
    * @throws MirrorError `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
    */
-  release(query: ProviderReleaseQuery, request: UpstreamRequest): Promise<UnverifiedRelease>
+  release(query: ProviderReleaseQuery, request: UpstreamRequestContext): Promise<UnverifiedRelease>
 
   /**
    * Opens the archive that `published` names. Failed transfers are resumed or retried. The caller checks the digest.
    * @throws MirrorError `UPSTREAM_*`, also while iterating
    */
-  openArchive(published: UpstreamArchiveLocation, request: UpstreamRequest): Promise<ArchiveStream>
+  openArchive(published: UpstreamArchiveLocation, request: UpstreamRequestContext): Promise<ArchiveDownloadStream>
 }

@@ -23,7 +23,7 @@ export interface HttpProxyDispatcherOptions extends ProxyDispatcherOptions<HttpP
 }
 
 /** Creates the dispatcher for one server behind a proxy: CONNECT for https, absolute URLs for http. */
-export function createProxyDispatcher(options: HttpProxyDispatcherOptions): Dispatcher {
+export function createHttpProxyDispatcher(options: HttpProxyDispatcherOptions): Dispatcher {
   const { proxy, connections, maxHeaderSize, timeoutMs, secureContext, proxySecureContext } = options
   return new ProxyAgent({
     uri: proxy.url.href,
@@ -50,7 +50,7 @@ export function createProxyDispatcher(options: HttpProxyDispatcherOptions): Disp
 }
 
 /** Creates the dispatcher for one server behind a SOCKS proxy. */
-export function createSocksDispatcher(url: URL, options: ProxyDispatcherOptions<SocksProxy>): Dispatcher {
+export function createSocksProxyDispatcher(url: URL, options: ProxyDispatcherOptions<SocksProxy>): Dispatcher {
   const { proxy, connections, maxHeaderSize, timeoutMs, secureContext } = options
   const startTls = buildConnector({ allowH2: false, timeout: timeoutMs, secureContext })
   const port = Number(url.port || (url.protocol === 'http:' ? 80 : 443))

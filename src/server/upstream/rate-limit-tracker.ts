@@ -1,7 +1,7 @@
 import { MirrorError } from '../../base/errors.ts'
 import { getHostPort, type HostPort } from '../../base/net/host-port.ts'
 import { parseRetryAfter } from './backoff.ts'
-import { findResponseHeader, type OriginResponse } from './response.ts'
+import { findResponseHeader, type StreamingOriginResponse } from './response.ts'
 import { AttemptFailed, toUpstreamErrorFields } from './upstream-errors.ts'
 
 /** The first pause if a response does not say how long the limit lasts. Each further one is twice as long. */
@@ -37,7 +37,7 @@ export class HostRateLimitTracker {
    * Records a limit if the response states one: 429, or 403 with `Retry-After` or `X-RateLimit-Remaining: 0`.
    * @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` if it does
    */
-  assertNotLimited(response: OriginResponse): void {
+  assertNotLimited(response: StreamingOriginResponse): void {
     const { status, url } = response
     const authority = getHostPort(url)
     const previous = this.#pauses.get(authority)
@@ -71,7 +71,7 @@ export class HostRateLimitTracker {
     return sinceMs <= now && now < untilMs
   }
 
-  #readPauseMs(response: OriginResponse): number | undefined {
+  #readPauseMs(response: StreamingOriginResponse): number | undefined {
     const now = this.#now()
     const retryAfterMs = parseRetryAfter(findResponseHeader(response, 'retry-after'), now)
     const reset = Number(findResponseHeader(response, 'x-ratelimit-reset') ?? Number.NaN)
@@ -88,7 +88,7 @@ export class HostRateLimitTracker {
   }
 }
 
-function isRateLimitResponse(response: OriginResponse): boolean {
+function isRateLimitResponse(response: StreamingOriginResponse): boolean {
   if (response.status === 429) return true
   if (response.status !== 403) return false
   return (

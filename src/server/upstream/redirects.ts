@@ -5,7 +5,12 @@ import type { UpstreamAuthSelector, UpstreamAuthTarget } from './credentials.ts'
 import type { UpstreamMetricsObserver } from './observer.ts'
 import type { OutboundUrlGuard } from './outbound-url-guard.ts'
 import type { HostRateLimitTracker } from './rate-limit-tracker.ts'
-import { discardResponseBody, findResponseHeader, getResponseMediaType, type OriginResponse } from './response.ts'
+import {
+  discardResponseBody,
+  findResponseHeader,
+  getResponseMediaType,
+  type StreamingOriginResponse,
+} from './response.ts'
 import { invalidUpstreamResponseError, toUpstreamError } from './upstream-errors.ts'
 
 /** The signature parameters of S3, Google Cloud Storage, CloudFront and Azure Blob Storage. */
@@ -44,7 +49,7 @@ export interface RedirectableRequest {
 export async function requestFollowingRedirects(
   rules: OriginRequestRules,
   request: RedirectableRequest,
-): Promise<OriginResponse> {
+): Promise<StreamingOriginResponse> {
   const visited = new Set<string>()
   let { url, trusted } = request
   for (;;) {
@@ -86,7 +91,7 @@ async function send(
   rules: OriginRequestRules,
   request: RedirectableRequest,
   authorization: string | undefined,
-): Promise<OriginResponse> {
+): Promise<StreamingOriginResponse> {
   const isSigned = PRESIGNED.test(request.url.search)
   const response = await sendOnce(rules, request, isSigned ? undefined : authorization)
   if (authorization === undefined) return response
@@ -105,7 +110,7 @@ async function sendOnce(
   rules: OriginRequestRules,
   request: RedirectableRequest,
   authorization: string | undefined,
-): Promise<OriginResponse> {
+): Promise<StreamingOriginResponse> {
   const { url, dispatcher, form, signal, headersTimeoutMs } = request
   rules.assertUrlAllowed(url)
   rules.rateLimits.assertNotPaused(url)

@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks'
 import { pipeline, Readable, type Transform } from 'node:stream'
 import { createBrotliDecompress, createGunzip, createInflate, createZstdDecompress } from 'node:zlib'
 import type { UpstreamMetricsObserver } from './observer.ts'
-import { findResponseHeader, type OriginResponse } from './response.ts'
+import { findResponseHeader, type StreamingOriginResponse } from './response.ts'
 import {
   invalidUpstreamResponseError,
   toUpstreamError,
@@ -34,7 +34,7 @@ const DECODERS = new Map<string, () => Transform>([
  * The content encodings of a response, outermost last. Like clients, this ignores unknown encodings, because object
  * stores echo whatever was set at upload, such as `aws-chunked` or `UTF-8`.
  */
-export function parseContentEncodings(response: OriginResponse): readonly string[] {
+export function parseContentEncodings(response: StreamingOriginResponse): readonly string[] {
   const header = findResponseHeader(response, 'content-encoding') ?? ''
   return header
     .split(',')
@@ -48,7 +48,7 @@ export function parseContentEncodings(response: OriginResponse): readonly string
  *   too slow
  */
 export async function* readDecodedBody(
-  response: OriginResponse,
+  response: StreamingOriginResponse,
   options: BodyReadOptions,
 ): AsyncGenerator<Buffer, void, undefined> {
   const context: UpstreamErrorContext = { url: response.url, signal: options.signal }
@@ -84,14 +84,17 @@ async function* decode(
   }
 }
 
-function createDecoders(response: OriginResponse): Transform[] {
+function createDecoders(response: StreamingOriginResponse): Transform[] {
   const encodings = parseContentEncodings(response)
   if (encodings.length > maxEncodings)
     throw invalidUpstreamResponseError(response.url, `it has ${encodings.length} content encodings`)
   return encodings.toReversed().flatMap((encoding) => DECODERS.get(encoding)?.() ?? [])
 }
 
-async function* readWire(response: OriginResponse, options: BodyReadOptions): AsyncGenerator<Buffer, void, undefined> {
+async function* readWire(
+  response: StreamingOriginResponse,
+  options: BodyReadOptions,
+): AsyncGenerator<Buffer, void, undefined> {
   const { body, url } = response
   const { observer, signal, idleTimeoutMs } = options
   const rate = new MinimumRate(options)

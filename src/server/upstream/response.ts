@@ -1,7 +1,7 @@
 import type { Dispatcher } from 'undici'
 
 /** A response whose headers have arrived and whose body has not been read. The receiver reads or discards the body. */
-export interface OriginResponse {
+export interface StreamingOriginResponse {
   /** The URL that responded. May carry a secret query. */
   readonly url: URL
   readonly status: number
@@ -10,12 +10,12 @@ export interface OriginResponse {
 }
 
 /** One header of a response. Repeated headers are joined by commas (RFC 9110, 5.3). `name` is lowercase. */
-export function findResponseHeader(response: OriginResponse, name: string): string | undefined {
+export function findResponseHeader(response: StreamingOriginResponse, name: string): string | undefined {
   const value = response.headers[name]
   return Array.isArray(value) ? value.join(', ') : value
 }
 
-export function findContentLength(response: OriginResponse): number | undefined {
+export function findContentLength(response: StreamingOriginResponse): number | undefined {
   const value = findResponseHeader(response, 'content-length')
   return value !== undefined && /^\d+$/.test(value) ? Number(value) : undefined
 }
@@ -24,11 +24,11 @@ const drainableBytes = 16_384
 const drainMs = 1_000
 
 /** Drops a body. A short one is read to its end, so that the connection can be reused; a longer one is cut off. */
-export function discardResponseBody({ body }: OriginResponse): void {
+export function discardResponseBody({ body }: StreamingOriginResponse): void {
   body.dump({ limit: drainableBytes, signal: AbortSignal.timeout(drainMs) }).catch(() => undefined)
 }
 
 /** Lowercase media type without parameters; empty if none was sent. */
-export function getResponseMediaType(response: OriginResponse): string {
+export function getResponseMediaType(response: StreamingOriginResponse): string {
   return (findResponseHeader(response, 'content-type') ?? '').split(';')[0]?.trim().toLowerCase() ?? ''
 }

@@ -1,8 +1,8 @@
 import type { Dispatcher } from 'undici'
 import type { BasicAuthLogin } from '../../base/net/basic-auth.ts'
-import type { ArchiveChunk, ArchiveStream } from './provider-upstream.ts'
+import type { ArchiveDownloadChunk, ArchiveDownloadStream } from './provider-upstream.ts'
 import { type OriginRequestRules, requestFollowingRedirects } from './redirects.ts'
-import { findContentLength, findResponseHeader, type OriginResponse } from './response.ts'
+import { findContentLength, findResponseHeader, type StreamingOriginResponse } from './response.ts'
 import { parseContentEncodings, readDecodedBody } from './response-body.ts'
 import { RequestRetrier, type RetryOptions } from './retry.ts'
 import { assertNoOutageOrRateLimit, type ResponseStatusCheckOptions, readUpstreamStatusError } from './status.ts'
@@ -36,7 +36,7 @@ const progressBytes = 1_000_000
 export async function openResumableDownload(
   rules: OriginRequestRules,
   options: ResumableDownloadOptions,
-): Promise<ArchiveStream> {
+): Promise<ArchiveDownloadStream> {
   const download = new ResumableDownload(rules, options)
   await download.open()
   return download
@@ -52,11 +52,11 @@ interface Entity {
   readonly resumable: boolean
 }
 
-class ResumableDownload implements ArchiveStream {
+class ResumableDownload implements ArchiveDownloadStream {
   readonly #rules: OriginRequestRules
   readonly #options: ResumableDownloadOptions
   readonly #retrier: RequestRetrier
-  #response: OriginResponse | undefined
+  #response: StreamingOriginResponse | undefined
   #entity: Entity = { validator: undefined, etag: undefined, size: undefined, resumable: false }
   #received = 0
 
@@ -74,7 +74,7 @@ class ResumableDownload implements ArchiveStream {
     await this.#retrier.run(() => this.#openFromStart())
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveChunk, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveDownloadChunk, void, undefined> {
     for (;;) {
       const before = this.#received
       try {
@@ -95,7 +95,7 @@ class ResumableDownload implements ArchiveStream {
     }
   }
 
-  async *#readChunks(): AsyncGenerator<ArchiveChunk, void, undefined> {
+  async *#readChunks(): AsyncGenerator<ArchiveDownloadChunk, void, undefined> {
     const response = this.#response
     if (response === undefined) throw new Error('an archive can be read only once')
     this.#response = undefined
@@ -141,7 +141,7 @@ class ResumableDownload implements ArchiveStream {
     this.#begin(response)
   }
 
-  #begin(response: OriginResponse): void {
+  #begin(response: StreamingOriginResponse): void {
     const entity = readEntity(response)
     if (entity.size !== undefined && entity.size > this.#options.maxBytes) {
       response.body.destroy()
@@ -151,7 +151,7 @@ class ResumableDownload implements ArchiveStream {
     this.#response = response
   }
 
-  async #send(headers: Readonly<Record<string, string>>): Promise<OriginResponse> {
+  async #send(headers: Readonly<Record<string, string>>): Promise<StreamingOriginResponse> {
     const options = this.#options
     const response = await requestFollowingRedirects(this.#rules, {
       ...options,
@@ -165,7 +165,7 @@ class ResumableDownload implements ArchiveStream {
   }
 }
 
-function readEntity(response: OriginResponse): Entity {
+function readEntity(response: StreamingOriginResponse): Entity {
   const etag = findResponseHeader(response, 'etag')
   const validator = etag?.startsWith('"') ? etag : findResponseHeader(response, 'last-modified')
   const encoded = parseContentEncodings(response).length > 0
@@ -174,7 +174,7 @@ function readEntity(response: OriginResponse): Entity {
 }
 
 /** Whether a response to a range request is the rest of the same archive. */
-function isContinuation(response: OriginResponse, entity: Entity, start: number): boolean {
+function isContinuation(response: StreamingOriginResponse, entity: Entity, start: number): boolean {
   if (response.status !== 206 || parseContentEncodings(response).length > 0) return false
   const [, first, last, total] =
     /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findResponseHeader(response, 'content-range') ?? '') ?? []

@@ -3,7 +3,12 @@ import { parseRetryAfter } from './backoff.ts'
 import type { UpstreamAuthSelector } from './credentials.ts'
 import { extractOriginErrorMessage } from './origin-error-message.ts'
 import type { HostRateLimitTracker } from './rate-limit-tracker.ts'
-import { discardResponseBody, findResponseHeader, getResponseMediaType, type OriginResponse } from './response.ts'
+import {
+  discardResponseBody,
+  findResponseHeader,
+  getResponseMediaType,
+  type StreamingOriginResponse,
+} from './response.ts'
 import { type BodyReadOptions, readDecodedBody } from './response-body.ts'
 import { AttemptFailed, toUpstreamErrorFields } from './upstream-errors.ts'
 
@@ -18,7 +23,7 @@ export interface ResponseStatusCheckOptions extends BodyReadOptions {
  * @throws AttemptFailed where another attempt makes sense, else MirrorError
  */
 export async function assertNoOutageOrRateLimit(
-  response: OriginResponse,
+  response: StreamingOriginResponse,
   options: ResponseStatusCheckOptions,
 ): Promise<void> {
   try {
@@ -40,7 +45,7 @@ export async function assertNoOutageOrRateLimit(
 
 /** The error for an unexpected status, with the upstream's explanation. Reads or discards the body. */
 export async function readUpstreamStatusError(
-  response: OriginResponse,
+  response: StreamingOriginResponse,
   options: ResponseStatusCheckOptions,
 ): Promise<MirrorError<'UPSTREAM_STATUS'>> {
   const detail = await readDetail(response, options)
@@ -53,7 +58,10 @@ export async function readUpstreamStatusError(
 const maxDetailBytes = 4_096
 const detailTimeoutMs = 1_000
 
-async function readDetail(response: OriginResponse, options: ResponseStatusCheckOptions): Promise<string | undefined> {
+async function readDetail(
+  response: StreamingOriginResponse,
+  options: ResponseStatusCheckOptions,
+): Promise<string | undefined> {
   const mediaType = getResponseMediaType(response)
   const isJson = mediaType === 'application/json' || mediaType.endsWith('+json')
   if (isJson || mediaType === 'text/plain') {
@@ -66,7 +74,7 @@ async function readDetail(response: OriginResponse, options: ResponseStatusCheck
   return undefined
 }
 
-async function readStart(response: OriginResponse, options: BodyReadOptions): Promise<Buffer> {
+async function readStart(response: StreamingOriginResponse, options: BodyReadOptions): Promise<Buffer> {
   const chunks: Buffer[] = []
   let length = 0
   const timer = setTimeout(() => response.body.destroy(), detailTimeoutMs)

@@ -1,7 +1,7 @@
 import type { UnverifiedRelease } from '../../terraform/protocol/unverified-release.ts'
 import type { ModuleUpstream } from './module-upstream.ts'
 import type { OriginHealthRecorder } from './origin-health-tracker.ts'
-import type { ArchiveChunk, ArchiveStream, ProviderUpstream } from './provider-upstream.ts'
+import type { ArchiveDownloadChunk, ArchiveDownloadStream, ProviderUpstream } from './provider-upstream.ts'
 
 /** Wraps an upstream, so that it reports the result of each request to `health`. */
 export function trackProviderUpstreamHealth(
@@ -56,11 +56,11 @@ function reportRelease(health: OriginHealthRecorder, { platforms }: UnverifiedRe
   else health.failed(failure.error)
 }
 
-class HealthTrackedArchive implements ArchiveStream {
-  readonly #stream: ArchiveStream
+class HealthTrackedArchive implements ArchiveDownloadStream {
+  readonly #stream: ArchiveDownloadStream
   readonly #health: OriginHealthRecorder
 
-  constructor(stream: ArchiveStream, health: OriginHealthRecorder) {
+  constructor(stream: ArchiveDownloadStream, health: OriginHealthRecorder) {
     this.#stream = stream
     this.#health = health
   }
@@ -69,7 +69,7 @@ class HealthTrackedArchive implements ArchiveStream {
     return this.#stream.size
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveChunk, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveDownloadChunk, void, undefined> {
     try {
       for await (const chunk of this.#stream) yield chunk
     } catch (error) {

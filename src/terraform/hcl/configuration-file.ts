@@ -22,7 +22,7 @@ export interface FileDeclarations {
   readonly requirements: RequiredProviderEntry[]
   readonly providerBlocks: ProviderBlock[]
   /** Resources, data sources and imports, which require a provider implicitly. */
-  readonly uses: ProviderUse[]
+  readonly uses: ImplicitProviderRequirement[]
   readonly calls: ModuleCallBlock[]
   /** By name. */
   readonly locals: Map<string, ExpressionWithLine>
@@ -56,7 +56,7 @@ export interface ProviderBlock {
 }
 
 /** A block whose type or `provider` argument names a provider. */
-export interface ProviderUse {
+export interface ImplicitProviderRequirement {
   /** Identifies the block in its module and in override files, e.g. `resource aws_instance web`. */
   readonly key: string
   readonly provider: string
@@ -84,7 +84,7 @@ const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable'] as const
 const TYPED = { labels: 2 }
 
 /** The blocks that `readFileDeclarations` reads. */
-export const MODULE_BLOCK_SCHEMA: HclJsonBlockSchema = {
+export const TF_JSON_BLOCK_SCHEMA: HclJsonBlockSchema = {
   terraform: { labels: 0, blocks: { required_providers: { labels: 0 }, backend: { labels: 1 }, cloud: { labels: 0 } } },
   required_providers: { labels: 0 },
   provider: { labels: 1 },
@@ -113,7 +113,7 @@ export function readFileDeclarations(body: HclBody): FileDeclarations {
 class DeclarationReader implements FileDeclarations {
   readonly requirements: RequiredProviderEntry[] = []
   readonly providerBlocks: ProviderBlock[] = []
-  readonly uses: ProviderUse[] = []
+  readonly uses: ImplicitProviderRequirement[] = []
   readonly calls: ModuleCallBlock[] = []
   readonly locals = new Map<string, ExpressionWithLine>()
   readonly variables = new Map<string, VariableDeclaration>()

@@ -6,9 +6,9 @@ import { parseVersionConstraint } from '../protocol/versions/version-constraint.
 import type {
   ConstantString,
   FileDeclarations,
+  ImplicitProviderRequirement,
   ModuleCallBlock,
   ProviderBlock,
-  ProviderUse,
   RequiredProviderEntry,
   VariableDeclaration,
 } from './configuration-file.ts'
@@ -36,9 +36,9 @@ export class ModuleFileMerger {
   readonly #registry: Hostname
   readonly #requirements = new Map<string, WithFile<RequiredProviderEntry>[]>()
   readonly #providerBlocks = new Map<string, WithFile<ProviderBlock>>()
-  readonly #uses = new Map<string, WithFile<ProviderUse>>()
+  readonly #uses = new Map<string, WithFile<ImplicitProviderRequirement>>()
   /** Imports, and the providers of test files. */
-  readonly #otherUses: WithFile<ProviderUse>[] = []
+  readonly #otherUses: WithFile<ImplicitProviderRequirement>[] = []
   readonly #calls = new Map<string, WithFile<ModuleCallBlock>>()
   readonly #values = {
     locals: new Map<string, ExpressionWithLine>(),
@@ -93,7 +93,7 @@ export class ModuleFileMerger {
   }
 
   /** Adds a `provider` block of a test file, which may repeat one of the module. */
-  addTestProvider(use: WithFile<Pick<ProviderUse, 'provider' | 'line'>>): void {
+  addTestProvider(use: WithFile<Pick<ImplicitProviderRequirement, 'provider' | 'line'>>): void {
     this.#otherUses.push({ ...use, key: '', explicit: true, isImport: false })
   }
 

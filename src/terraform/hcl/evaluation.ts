@@ -2,7 +2,7 @@ import { withEvaluationBudget } from './evaluation-budget.ts'
 import {
   asPrimitiveValue,
   type HclFunctionTable,
-  joinWithinLengthLimit,
+  joinOrThrowIfTooLong,
   PURE_HCL_FUNCTIONS,
   sortedObjectMembers,
 } from './functions.ts'
@@ -14,7 +14,7 @@ import {
   asHclObject,
   asHclString,
   EvaluationError,
-  HCL_SET_VALUES,
+  HCL_LISTS_MARKED_AS_SETS,
   type HclObjectValue,
   type HclValue,
   isHclObject,
@@ -98,7 +98,7 @@ export function createForLoopScopes(
 ): EvaluationScope[] {
   const source = evaluateExpression(collection, scope)
   const elements = Array.isArray(source)
-    ? source.map((element, index) => [HCL_SET_VALUES.has(source) ? element : index, () => element] as const)
+    ? source.map((element, index) => [HCL_LISTS_MARKED_AS_SETS.has(source) ? element : index, () => element] as const)
     : sortedObjectMembers(asHclObject(source))
   return elements
     .map(([index, element]): EvaluationScope => {
@@ -131,7 +131,7 @@ function compute(expression: CompoundExpression, scope: EvaluationScope): HclVal
     case 'object':
       return new Map(expression.entries.map(({ key, value }) => [asHclString(of(key)), lazyMember(value, () => scope)]))
     case 'template':
-      return joinWithinLengthLimit(expression.parts.map((part) => asHclString(of(part))))
+      return joinOrThrowIfTooLong(expression.parts.map((part) => asHclString(of(part))))
     case 'condition':
       return of(asHclBoolean(of(expression.test)) ? expression.yes : expression.no)
     case 'operation':

@@ -1,4 +1,4 @@
-import { parseWithinLimits } from './file-fault.ts'
+import { parseHclWithinLimits } from './file-fault.ts'
 import type { ExpressionWithLine, ForExpression, HclExpression } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
 import { HclTemplateReader } from './template-syntax.ts'
@@ -44,7 +44,7 @@ export function parseHclTemplate(text: string): HclExpression {
  */
 export function parseHclExpression(text: string): HclExpression {
   const cursor = new HclCursor(text)
-  const expression = parseWithinLimits(text, () => cursor.nested(true, () => readHclExpression(cursor)))
+  const expression = parseHclWithinLimits(text, () => cursor.nested(true, () => readHclExpression(cursor)))
   if (cursor.peek(true)) throw cursor.fault('Extra characters after expression')
   return expression
 }

@@ -20,7 +20,7 @@ export class FileFault extends Error {
  * Calls a recursive parser.
  * @throws FileFault also if `text` is too large or nested too deeply
  */
-export function parseWithinLimits<T>(text: string, parse: () => T): T {
+export function parseHclWithinLimits<T>(text: string, parse: () => T): T {
   if (text.length > MAX_HCL_FILE_LENGTH)
     throw new FileFault(`File too large: more than ${MAX_HCL_FILE_LENGTH} characters`)
   try {

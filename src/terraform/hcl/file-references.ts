@@ -3,7 +3,7 @@ import { getBlocksOfType, type HclBody, type HclExpression, isExpressionKind } f
 import { getParentPath, joinSourcePath } from './source-tree.ts'
 
 /** A string in a Terraform file, with `PATH_MODULE_MARKER` for `path.module` and `*` for other variable parts. */
-export interface ModuleString {
+export interface FileReferenceCandidate {
   readonly file: string
   readonly line: number
   readonly text: string
@@ -20,7 +20,7 @@ const PATH_IN_COMMAND = new RegExp(`${PATH_MODULE_MARKER}(/[^\\s"';${PATH_MODULE
 const MAX_LOCAL_LENGTH = 100
 
 /** The path patterns that `local.NAME` and `var.NAME` stand for in the files of one directory. */
-export function listLocalAndVarPatterns(body: HclBody): (readonly [string, string])[] {
+export function listLocalAndVarPathPatterns(body: HclBody): (readonly [string, string])[] {
   const locals = getBlocksOfType(body, 'locals').flatMap((block) => [...block.body.attributes])
   return [
     ...locals.map(([name, { value }]) => [`local.${name}`, expressionToPathPattern(value)] as const),
@@ -35,23 +35,23 @@ export function listLocalAndVarPatterns(body: HclBody): (readonly [string, strin
 }
 
 /** The paths that begin with `path.module`: the whole text, and each word of a command. */
-export function extractModulePaths(text: string, directory: string): string[] {
+export function extractPathModuleReferences(text: string, directory: string): string[] {
   const whole = text.startsWith(`${PATH_MODULE_MARKER}/`) ? [text.slice(1)] : []
   const words = Array.from(text.matchAll(PATH_IN_COMMAND), ([, path]) => path)
   return [...whole, ...words].map((suffix) => joinSourcePath(directory, `.${suffix}`))
 }
 
 /** Finds paths that leave the package or do not exist. Returns sentences with their remedy. */
-export function checkFileReferences(candidates: readonly ModuleString[], files: readonly string[]) {
+export function checkFileReferences(candidates: readonly FileReferenceCandidate[], files: readonly string[]) {
   const errors = new Map<string, string>()
   const warnings = new Map<string, string>()
   const outputs = candidates.flatMap(({ text, file, isOutput }) =>
-    isOutput ? extractModulePaths(text, getParentPath(file)) : [],
+    isOutput ? extractPathModuleReferences(text, getParentPath(file)) : [],
   )
   const creators = outputs.filter((pattern) => /[^*/]/.test(pattern)).map(createPathMatcher)
   const existing = withDirectories([...files, ...outputs])
   for (const { text, file, line } of candidates) {
-    for (const [index, path] of extractModulePaths(text, getParentPath(file)).entries()) {
+    for (const [index, path] of extractPathModuleReferences(text, getParentPath(file)).entries()) {
       if (existing.has(path)) continue
       const subject = `${file}:${line} uses ${path}, which`
       if (isOutsidePackage(path)) {

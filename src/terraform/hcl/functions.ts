@@ -65,7 +65,7 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   flatten: (list) => flatten(asHclList(list)),
   format,
   join: (separator, ...lists) =>
-    joinWithinLengthLimit(lists.flatMap(asHclList).map(asHclString), asHclString(separator)),
+    joinOrThrowIfTooLong(lists.flatMap(asHclList).map(asHclString), asHclString(separator)),
   jsondecode: (text) => decode(asHclString(text), JSON.parse),
   jsonencode: (value = null) => encodeJson(value),
   keys: (object) => [...asHclObject(object).keys()].sort(),
@@ -113,7 +113,7 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
  * Checks the length first: a few lines of HCL can describe gigabytes.
  * @throws NotConstant
  */
-export function joinWithinLengthLimit(texts: readonly string[], separator = ''): string {
+export function joinOrThrowIfTooLong(texts: readonly string[], separator = ''): string {
   const length = texts.reduce((sum, text) => sum + text.length + separator.length, 0)
   if (length > MAX_HCL_FILE_LENGTH) throw new NotConstant('its value is too large')
   return texts.join(separator)
@@ -135,7 +135,7 @@ export function sortedObjectMembers(object: HclObjectValue): [string, () => HclV
 
 function encodeJson(value: HclValue): string {
   if (Array.isArray(value))
-    return `[${joinWithinLengthLimit(
+    return `[${joinOrThrowIfTooLong(
       value.map((item) => withEvaluationBudget(() => encodeJson(item))),
       ',',
     )}]`
@@ -144,7 +144,7 @@ function encodeJson(value: HclValue): string {
   const members = sortedObjectMembers(value).map(
     ([name, member]) => `${encodeJson(name)}:${withEvaluationBudget(() => encodeJson(member()))}`,
   )
-  return `{${joinWithinLengthLimit(members, ',')}}`
+  return `{${joinOrThrowIfTooLong(members, ',')}}`
 }
 
 function flatten(list: readonly HclValue[]): HclValue[] {
@@ -160,7 +160,7 @@ function format(pattern: HclValue | undefined, ...values: (HclValue | undefined)
       if (/^%[sdv]$/.test(part)) return asHclString(asPrimitiveValue(values.shift()))
       throw new NotConstant('format() is only evaluated with %s, %d and %v')
     })
-  return joinWithinLengthLimit(parts)
+  return joinOrThrowIfTooLong(parts)
 }
 
 function lookup(object: HclValue | undefined, key: HclValue | undefined, fallback: HclValue | undefined): HclValue {
@@ -180,9 +180,8 @@ function range(...args: (HclValue | undefined)[]): number[] {
 }
 
 function replace(text: string, search: string, replacement: string): string {
-  if (/^\/.*\/$/s.test(search))
-    return joinWithinLengthLimit(replaceRegexMatches(search.slice(1, -1), text, replacement))
-  return joinWithinLengthLimit(search === '' ? ['', ...text, ''] : text.split(search), replacement)
+  if (/^\/.*\/$/s.test(search)) return joinOrThrowIfTooLong(replaceRegexMatches(search.slice(1, -1), text, replacement))
+  return joinOrThrowIfTooLong(search === '' ? ['', ...text, ''] : text.split(search), replacement)
 }
 
 function trimAffix(text: string, part: string, side: 'start' | 'end'): string {

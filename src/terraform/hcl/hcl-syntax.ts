@@ -1,5 +1,5 @@
 import { readHclExpression, readQuotedString } from './expression-syntax.ts'
-import { FileFault, parseWithinLimits } from './file-fault.ts'
+import { FileFault, parseHclWithinLimits } from './file-fault.ts'
 import type { HclAttribute, HclBlock, HclBody } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
 
@@ -8,7 +8,7 @@ import { HclCursor } from './hcl-cursor.ts'
  * @throws FileFault with the line at which clients stop; also for a text that is too large or nested too deeply
  */
 export function parseHcl(text: string): HclBody {
-  return parseWithinLimits(text, () => readBody(new HclCursor(text.replace(/^\ufeff/, ''))))
+  return parseHclWithinLimits(text, () => readBody(new HclCursor(text.replace(/^\ufeff/, ''))))
 }
 
 /** Reads to the end of the text, or to the closing brace of the block that begins at `blockLine`. */

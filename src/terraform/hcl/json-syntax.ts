@@ -1,5 +1,5 @@
 import { parseHclTemplate } from './expression-syntax.ts'
-import { FileFault, parseWithinLimits } from './file-fault.ts'
+import { FileFault, parseHclWithinLimits } from './file-fault.ts'
 import {
   type ExpressionWithLine,
   type HclAttribute,
@@ -24,7 +24,7 @@ const SEPARATORS = /[\s,:]*/y
  * @throws FileFault for what is not JSON, or not an object
  */
 export function parseHclJson(text: string, schema: HclJsonBlockSchema): HclBody {
-  return parseWithinLimits(text, () => {
+  return parseHclWithinLimits(text, () => {
     validate(text)
     return readBody(toObjects(readItem(new HclCursor(text))), schema)
   })

@@ -30,7 +30,7 @@ const ARGUMENTS: ReadonlySet<string> = new Set(['version', 'constraints', 'hashe
  * Parses the text of a lock file. `file` is its name in errors.
  * @throws MirrorError `CONFIGURATION_FILE_INVALID` with file, line and reason, for what Terraform rejects too
  */
-export async function readLockFile(text: string, file = LOCK_FILE_NAME): Promise<LockedProvider[]> {
+export async function parseLockFile(text: string, file = LOCK_FILE_NAME): Promise<LockedProvider[]> {
   try {
     return readLockedProviders(parseHcl(text))
   } catch (error) {

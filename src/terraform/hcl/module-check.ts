@@ -8,9 +8,9 @@ import { getTerraformFileKind } from './file-names.ts'
 import {
   checkFileReferences,
   expressionToPathPattern,
+  type FileReferenceCandidate,
   isOutsidePackage,
-  listLocalAndVarPatterns,
-  type ModuleString,
+  listLocalAndVarPathPatterns,
   PATH_MODULE_MARKER,
 } from './file-references.ts'
 import { type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
@@ -41,7 +41,7 @@ export interface ModuleCheckResult extends ModuleCheckFindings {
    */
   isCallable(directory: string, isIntended: boolean): boolean
   /** The strings in those directories. */
-  listTexts(): Promise<ModuleString[]>
+  listTexts(): Promise<FileReferenceCandidate[]>
 }
 
 const MAX_TOTAL_BYTES = 32_000_000
@@ -54,7 +54,7 @@ const NOT_UTF8 = '\ufffd'
 const ABSOLUTE_SOURCE = /^(?:\/|[a-z]:[/\\]|file:)/i
 
 /** True for a file that clients read as part of a module. */
-export function isModuleFile(path: string): boolean {
+export function isTfOrTofuFile(path: string): boolean {
   return getTerraformFileKind(posix.basename(path)) === 'module'
 }
 
@@ -117,7 +117,7 @@ async function readTexts(files: ModulePackageFiles): Promise<Map<string, string 
   const texts = new Map<string, string | undefined>()
   let total = 0
   for (const [path, file] of files) {
-    if (!isModuleFile(path)) continue
+    if (!isTfOrTofuFile(path)) continue
     const fits = file.size <= MAX_HCL_FILE_LENGTH && total + file.size <= MAX_TOTAL_BYTES
     total += fits ? file.size : 0
     texts.set(path, fits ? decode(await buffer(file.read())) : undefined)
@@ -146,7 +146,7 @@ async function checkContents(
   tree: SourceTree,
   usedFiles: readonly string[],
   { files, signal, leftOut = [] }: ModuleCheckOptions & { readonly files: ModulePackageFiles },
-): Promise<ModuleCheckFindings & { texts: ModuleString[] }> {
+): Promise<ModuleCheckFindings & { texts: FileReferenceCandidate[] }> {
   const errors: string[] = []
   for (const file of usedFiles) {
     await yieldToEventLoop({ signal })
@@ -172,11 +172,11 @@ async function* findStrings(
   tree: SourceTree,
   files: readonly string[],
   { isCertain, signal }: ModuleCheckOptions & { readonly isCertain: boolean },
-): AsyncGenerator<ModuleString> {
+): AsyncGenerator<FileReferenceCandidate> {
   const values = new Map<string, string>()
   for (const file of files) {
     await yieldToEventLoop({ signal })
-    for (const [name, value] of listLocalAndVarPatterns(parseOrSkip(tree, file))) {
+    for (const [name, value] of listLocalAndVarPathPatterns(parseOrSkip(tree, file))) {
       if (!isCertain || value.startsWith(PATH_MODULE_MARKER)) values.set(`${getParentPath(file)}/${name}`, value)
     }
   }

@@ -4,7 +4,7 @@ import { isMirrorError } from '../../base/errors.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../protocol/default-registry.ts'
 import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import { type ModuleConfiguration, ModuleFileMerger } from './configuration.ts'
-import { MODULE_BLOCK_SCHEMA, type ModuleCallBlock, readFileDeclarations } from './configuration-file.ts'
+import { type ModuleCallBlock, readFileDeclarations, TF_JSON_BLOCK_SCHEMA } from './configuration-file.ts'
 import { type EvaluationScope, evaluateExpression } from './evaluation.ts'
 import {
   getTerraformFileKind,
@@ -18,21 +18,21 @@ import type { HclJsonBlockSchema } from './json-syntax.ts'
 import { LOCK_FILE_NAME, type LockedProvider, readLockedProviders } from './lock-file.ts'
 import { createModuleScope, type InputVariableLookup, type TypedVariableLookup } from './module-scope.ts'
 import {
-  countCallWithinLimit,
+  createRequirementLocation,
   evaluateOrReport,
   evaluateStringArgument,
   forkRequirementScan,
-  locateRequirement,
   parseOrReport,
   type RequirementLocation,
   type RequirementScan,
+  tryCountModuleCall,
 } from './requirement-scan.ts'
 import { joinSourcePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
 import { findVarInCliArgs, isUpgradeFlag, listInitArgsFromEnv } from './variable-arguments.ts'
 import { AutoLoadedTfvars } from './variable-files.ts'
 
 /** How a module is called. */
-export interface ModuleCaller {
+export interface ModuleCallContext {
   readonly inputs: TypedVariableLookup
   /** The directory that the client runs in, if it is in the same tree. */
   readonly root?: string
@@ -44,7 +44,7 @@ export interface ModuleCaller {
 export type CalledModuleScanner = (
   directory: SourceDirectory,
   scan: RequirementScan,
-  caller: Omit<ModuleCaller, 'inputs'>,
+  caller: Omit<ModuleCallContext, 'inputs'>,
 ) => Promise<unknown>
 
 /** A call with its evaluated source, and the directory that a local source is relative to. */
@@ -61,7 +61,7 @@ export const CIRCULAR_CALL_PROBLEM = {
   reason: 'the call leads back to one of its callers, so it is not followed',
 } as const
 
-const NO_CALLER: ModuleCaller = { inputs: () => undefined }
+const NO_CALLER: ModuleCallContext = { inputs: () => undefined }
 const TEST_DIRECTORY = 'tests'
 const VARIABLES = { variables: { labels: 0 } }
 const TEST_SCHEMA: HclJsonBlockSchema = {
@@ -126,7 +126,7 @@ export async function scanRootModule(
 export async function scanModuleRequirements(
   directory: SourceDirectory,
   scan: RequirementScan,
-  caller: ModuleCaller = NO_CALLER,
+  caller: ModuleCallContext = NO_CALLER,
 ): Promise<void> {
   const { tree, path } = directory
   const configuration = await tree.memoize(`module ${scan.client} ${path}`, async () => {
@@ -141,15 +141,15 @@ export async function scanModuleRequirements(
 export function scanLockFile({ tree, path: directory }: SourceDirectory, scan: RequirementScan): void {
   const file = { tree, path: joinSourcePath(directory, LOCK_FILE_NAME) }
   const providers = parseOrReport(file, scan, () => readLockedProviders(tree.parse(file.path, {}))) ?? []
-  addLockedProviders(
-    providers.map((locked) => ({ ...locked, ...locateRequirement(file, locked.line, scan) })),
+  addLockedProvidersToScan(
+    providers.map((locked) => ({ ...locked, ...createRequirementLocation(file, locked.line, scan) })),
     tree,
     scan,
   )
 }
 
 /** Adds the providers of a lock file. Their registry identifies the client that wrote it. */
-export function addLockedProviders(
+export function addLockedProvidersToScan(
   providers: readonly (LockedProvider & RequirementLocation)[],
   tree: SourceTree,
   scan: RequirementScan,
@@ -164,14 +164,14 @@ export function addLockedProviders(
 }
 
 /** Adds the providers and problems of a merged configuration. */
-export function addDeclaredProviders(
+export function addDeclaredProvidersToScan(
   { providers, problems }: ModuleConfiguration,
   tree: SourceTree,
   scan: RequirementScan,
 ): void {
   const withLocation = <T extends { file: string; line: number }>(each: T) => ({
     ...each,
-    ...locateRequirement({ tree, path: each.file }, each.line, scan),
+    ...createRequirementLocation({ tree, path: each.file }, each.line, scan),
   })
   scan.requirements.providers.push(...providers.map(withLocation))
   scan.requirements.problems.push(...problems.map(withLocation))
@@ -187,13 +187,13 @@ export async function scanModuleCall(
     directory,
     scope,
     ...caller
-  }: { directory: SourceDirectory; scope: EvaluationScope } & Omit<ModuleCaller, 'inputs'>,
+  }: { directory: SourceDirectory; scope: EvaluationScope } & Omit<ModuleCallContext, 'inputs'>,
   scan: RequirementScan,
   follow?: CalledModuleScanner,
 ): Promise<void> {
   await yieldToEventLoop(scan)
   const at = (argument: string) =>
-    locateRequirement({ ...directory, path: file }, attributes.get(argument)?.line ?? line, scan)
+    createRequirementLocation({ ...directory, path: file }, attributes.get(argument)?.line ?? line, scan)
   const text = (argument: string) =>
     evaluateOrReport(
       `the ${argument} of "${name}"`,
@@ -235,7 +235,7 @@ export async function followModuleCall(
   { from, source, version, origin }: EvaluatedModuleCall,
   scan: RequirementScan,
   follow: CalledModuleScanner,
-  { root = from.path, chain = [] }: Omit<ModuleCaller, 'inputs'> = {},
+  { root = from.path, chain = [] }: Omit<ModuleCallContext, 'inputs'> = {},
 ): Promise<void> {
   const { requirements } = scan
   const { tree } = from
@@ -247,7 +247,7 @@ export async function followModuleCall(
       version,
       follow: async (to, inner) => void (await follow(to, inner, {})),
     })
-  if (!countCallWithinLimit(scan, origin)) return
+  if (!tryCountModuleCall(scan, origin)) return
   if (!/^\.\.?(?:[/\\]|$)/.test(source)) return addRemote(source)
   const written = joinSourcePath(from.path, source.replaceAll('\\', '/'))
   const path = tree.files.realPath?.(written) ?? written
@@ -273,11 +273,11 @@ async function scanConfiguration(
   configuration: ModuleConfiguration,
   directory: SourceDirectory,
   scan: RequirementScan,
-  { inputs, root = directory.path, chain = [directory.path] }: ModuleCaller,
+  { inputs, root = directory.path, chain = [directory.path] }: ModuleCallContext,
 ): Promise<EvaluationScope> {
   await yieldToEventLoop(scan)
   await detectClientsFromFiles(directory, scan)
-  addDeclaredProviders(configuration, directory.tree, scan)
+  addDeclaredProvidersToScan(configuration, directory.tree, scan)
   const scope = createModuleScope(configuration, { directory, root, inputs })
   for (const call of configuration.calls) await scanModuleCall(call, { directory, scope, root, chain }, scan)
   return scope
@@ -305,7 +305,7 @@ async function mergeFiles(
     const file = joinSourcePath(path, name)
     const parse = () =>
       tree.memoize(`declarations ${file}`, () =>
-        tree.retain(readFileDeclarations(tree.parse(file, MODULE_BLOCK_SCHEMA))),
+        tree.retain(readFileDeclarations(tree.parse(file, TF_JSON_BLOCK_SCHEMA))),
       )
     if (isOverrideFile(name)) merger.override(file, parse)
     else merger.add(file, parse)

@@ -105,10 +105,7 @@ const CHECK_EXPRESSION = 'Check the expression. If init accepts it, run init thr
 const MAX_VISITS = 20_000
 
 /** Counts a call. False if the root has made too many, which is reported once. */
-export function countCallWithinLimit(
-  { visits, requirements }: RequirementScan,
-  location: RequirementLocation,
-): boolean {
+export function tryCountModuleCall({ visits, requirements }: RequirementScan, location: RequirementLocation): boolean {
   visits.count += 1
   if (visits.count === MAX_VISITS + 1) {
     requirements.problems.push({
@@ -121,7 +118,7 @@ export function countCallWithinLimit(
 }
 
 /** The location for a line of the file at `path`. */
-export function locateRequirement(
+export function createRequirementLocation(
   { tree, path }: SourceDirectory,
   line: number,
   scan: RequirementScan,
@@ -146,7 +143,7 @@ export function parseOrReport<T>(file: SourceDirectory, scan: RequirementScan, p
   try {
     return parse()
   } catch (error) {
-    const location = locateRequirement(file, 1, scan)
+    const location = createRequirementLocation(file, 1, scan)
     scan.requirements.problems.push({ ...location, ...fileFaultToProblem(error, location.file) })
     return undefined
   }

@@ -7,7 +7,7 @@ import { scanTerraformStack } from './stack-requirements.ts'
 import { scanTerragruntStack, scanTerragruntUnit } from './terragrunt/requirements.ts'
 
 /** The kinds of files that make their directory a configuration. */
-export const ROOT_FILE_KINDS: readonly TerraformFileKind[] = [
+export const ROOT_CONFIG_FILE_KINDS: readonly TerraformFileKind[] = [
   'module',
   'lock',
   'stack',
@@ -39,7 +39,7 @@ const INFRASTRUCTURE = { resource: { labels: 2 }, module: { labels: 1 }, output:
  * The directories whose `terragrunt.hcl` the units below them include, and that have no resources, modules or
  * outputs. Probably nobody runs `init` there, even if a lock file or a backend suggests it.
  */
-export async function findIncludeOnlyDirectories(
+export async function findTerragruntIncludeOnlyDirs(
   tree: SourceDirectory['tree'],
   roots: readonly RequirementScan[],
 ): Promise<Set<string>> {

@@ -3,7 +3,7 @@ import { FileFault } from './file-fault.ts'
 import type { HclBody } from './hcl-body.ts'
 import { parseHcl } from './hcl-syntax.ts'
 import { type HclJsonBlockSchema, parseHclJson } from './json-syntax.ts'
-import { retainedSyntaxListener } from './retained-syntax.ts'
+import { syntaxMemoryUsageListener } from './syntax-memory-usage.ts'
 import type { HclObjectValue } from './value.ts'
 
 /**
@@ -77,7 +77,7 @@ export class SourceTree {
     const nodes = this.#retainedNodes + countNodes(syntax)
     if (nodes > MAX_RETAINED_NODES)
       throw new UnreadableFile('too many expressions to keep in memory with those of the other files')
-    retainedSyntaxListener.getStore()?.(nodes - this.#retainedNodes)
+    syntaxMemoryUsageListener.getStore()?.(nodes - this.#retainedNodes)
     this.#retainedNodes = nodes
     return syntax
   }

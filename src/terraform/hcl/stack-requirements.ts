@@ -1,15 +1,15 @@
 import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { ModuleFileMerger } from './configuration.ts'
-import { MODULE_BLOCK_SCHEMA, readFileDeclarations } from './configuration-file.ts'
+import { readFileDeclarations, TF_JSON_BLOCK_SCHEMA } from './configuration-file.ts'
 import { evaluateExpression } from './evaluation.ts'
 import { selectFilesForClient } from './file-names.ts'
 import type { HclBlock } from './hcl-body.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
 import {
-  addDeclaredProviders,
+  addDeclaredProvidersToScan,
   type CalledModuleScanner,
-  type ModuleCaller,
+  type ModuleCallContext,
   scanModuleCall,
   scanModuleRequirements,
 } from './module-requirements.ts'
@@ -21,13 +21,13 @@ import { asHclObject } from './value.ts'
 const CALL_BLOCKS: HclJsonBlockSchema = { component: { labels: 1 }, stack: { labels: 1 }, removed: { labels: 0 } }
 /** Stacks declare these like modules do. Their `provider` blocks are different, and need a requirement anyway. */
 const DECLARATION_BLOCKS: ReadonlySet<string> = new Set(['required_providers', 'locals', 'variable'])
-const SCHEMA: HclJsonBlockSchema = { ...MODULE_BLOCK_SCHEMA, ...CALL_BLOCKS, provider: { labels: 2 } }
+const SCHEMA: HclJsonBlockSchema = { ...TF_JSON_BLOCK_SCHEMA, ...CALL_BLOCKS, provider: { labels: 2 } }
 
 /** Reads a Terraform Stack: its providers, its components and its embedded stacks. */
 export async function scanTerraformStack(
   directory: SourceDirectory,
   scan: RequirementScan,
-  caller: Omit<ModuleCaller, 'inputs'> = {},
+  caller: Omit<ModuleCallContext, 'inputs'> = {},
 ): Promise<void> {
   const { tree, path } = directory
   const merger = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
@@ -42,7 +42,7 @@ export async function scanTerraformStack(
     await yieldToEventLoop(scan)
   }
   const configuration = merger.merged()
-  addDeclaredProviders(configuration, tree, scan)
+  addDeclaredProvidersToScan(configuration, tree, scan)
   const scope = createModuleScope(configuration, { directory, root: path, inputs: () => undefined })
   for (const { type, labels, body, file, line } of calls) {
     const { attributes } = body

@@ -3,7 +3,7 @@ import type { ForExpression, HclExpression } from './hcl-body.ts'
 import type { HclCursor } from './hcl-cursor.ts'
 
 /** Passed in, because templates and expressions contain each other. */
-export interface ExpressionGrammar {
+export interface HclExpressionReaders {
   readExpression(cursor: HclCursor): HclExpression
   readLoopHead(cursor: HclCursor): Omit<ForExpression, 'value'>
 }
@@ -23,13 +23,13 @@ const ESCAPED: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '
 /** Reads one string or heredoc. An indented heredoc keeps its indentation, which no source or version depends on. */
 export class HclTemplateReader {
   readonly #cursor: HclCursor
-  readonly #readers: ExpressionGrammar
+  readonly #readers: HclExpressionReaders
   readonly #terminator: TemplateTerminator
   readonly #line: number
   /** The last sequence ended with `~}`. */
   #trimsNext = false
 
-  constructor(cursor: HclCursor, readers: ExpressionGrammar, terminator: TemplateTerminator) {
+  constructor(cursor: HclCursor, readers: HclExpressionReaders, terminator: TemplateTerminator) {
     this.#cursor = cursor
     this.#readers = readers
     this.#terminator = terminator

@@ -5,7 +5,7 @@ export type HclValue = string | number | boolean | null | readonly HclValue[] | 
 export type HclObjectValue = ReadonlyMap<string, () => HclValue>
 
 /** The lists that stand for sets. In a `for` expression, each of their elements is its own key. */
-export const HCL_SET_VALUES = new WeakSet<readonly HclValue[]>()
+export const HCL_LISTS_MARKED_AS_SETS = new WeakSet<readonly HclValue[]>()
 
 /** An expression has no constant value. The message says why, and never contains a value: it may be a secret. */
 export class NotConstant extends Error {

@@ -9,7 +9,7 @@ import {
   asHclObject,
   asHclString,
   EvaluationError,
-  HCL_SET_VALUES,
+  HCL_LISTS_MARKED_AS_SETS,
   type HclValue,
   lazyValue,
   NotConstant,
@@ -107,7 +107,7 @@ export class VariableTypeConstraint {
     if (distinct.length > 1 && primitives.length < distinct.length)
       throw new NotConstant(`var.${this.#name} has a set of objects or lists, which is not evaluated`)
     const set = distinct.length > 1 ? primitives.sort((a, b) => (a < b ? -1 : 1)) : distinct
-    HCL_SET_VALUES.add(set)
+    HCL_LISTS_MARKED_AS_SETS.add(set)
     return set
   }
 

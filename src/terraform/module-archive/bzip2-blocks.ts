@@ -9,7 +9,7 @@ const READ_BYTES = 256 * 1024
  * Reads the file synchronously, so call it in a worker thread.
  * @throws Error of any kind if the file is damaged
  */
-export function* readBzip2(path: string): Generator<Buffer> {
+export function* decompressBzip2File(path: string): Generator<Buffer> {
   const file = openSync(path, 'r')
   try {
     const { size } = fstatSync(file)

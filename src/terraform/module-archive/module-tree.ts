@@ -9,7 +9,7 @@ export interface ModuleFile {
 }
 
 /** Identifies the state of a source that the files came from. */
-export type ModuleRevision =
+export type ModuleCommitOrDigest =
   | {
       readonly kind: 'commit'
       /** Full hexadecimal id. */
@@ -28,7 +28,7 @@ export type ModuleRevision =
  * caller that opened the tree must dispose of it, which deletes its temporary files.
  */
 export interface ModuleFileTree extends AsyncDisposable {
-  readonly revision: ModuleRevision
+  readonly revision: ModuleCommitOrDigest
   /** Files by their path below the root, with `/` between the names, sorted by UTF-16 code units. Never empty. */
   readonly files: ReadonlyMap<string, ModuleFile>
   /** What was left out and why, for the log. */

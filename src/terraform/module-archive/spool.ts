@@ -1,6 +1,6 @@
 import type { FileHandle } from 'node:fs/promises'
 import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../base/files/expansion-limit.ts'
-import { invalidModuleError } from './tree-layout.ts'
+import { invalidModuleError } from './tree-links.ts'
 
 export interface SpoolFileOffset {
   readonly offset: number

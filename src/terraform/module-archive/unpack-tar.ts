@@ -8,9 +8,9 @@ import { isMirrorError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress } from '../../base/files/decompress.ts'
 import type { DetectedArchiveFormat } from './archive-format.ts'
-import { readBzip2 } from './bzip2-blocks.ts'
+import { decompressBzip2File } from './bzip2-blocks.ts'
 import type { SpoolFileOffset, UnpackLimits, UnpackSpoolFile } from './spool.ts'
-import { type FileOrLinkEntry, invalidModuleError } from './tree-layout.ts'
+import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
 type TarEntry = Extract extends AsyncIterable<infer Entry> ? Entry : never
 
@@ -50,7 +50,7 @@ export async function unpackModuleTar(
 }
 
 async function decode(path: string, format: Exclude<DetectedArchiveFormat, 'zip'>, extract: Extract): Promise<void> {
-  if (format === 'bzip2') return await pipeline(Readable.from(readBzip2(path), { highWaterMark: 1 }), extract)
+  if (format === 'bzip2') return await pipeline(Readable.from(decompressBzip2File(path), { highWaterMark: 1 }), extract)
   const source = createReadStream(path, { highWaterMark: READ_BYTES })
   if (format === 'tar') return await pipeline(source, extract)
   if (format === 'xz') return await pipeline(unpackXz(source), extract)

@@ -1,8 +1,8 @@
 import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import { StoppableThread } from '../../base/concurrency/stoppable-thread.ts'
-import { toProgramMissingError } from '../../base/runtime/program-files.ts'
+import { toOwnCodeMissingError } from '../../base/runtime/own-code-files.ts'
 import type { SpoolFileOffset } from './spool.ts'
-import { type FileOrLinkEntry, invalidModuleError } from './tree-layout.ts'
+import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 import type { UnpackJob } from './unpack.ts'
 
 const MAX_HEAP_MB = 256
@@ -33,7 +33,7 @@ export async function unpackModuleInWorker(
   signal.addEventListener('abort', onAbort, { once: true })
   worker.on('message', resolve)
   worker.on('error', (error) =>
-    reject(toProgramMissingError(error) ?? invalidModuleError('unpacking it failed', error)),
+    reject(toOwnCodeMissingError(error) ?? invalidModuleError('unpacking it failed', error)),
   )
   worker.on('exit', () => reject(invalidModuleError('unpacking it ended early')))
   try {

@@ -3,7 +3,7 @@ import { crc32 } from 'node:zlib'
 import yauzl, { type Entry } from 'yauzl'
 import { isMirrorError } from '../../base/errors.ts'
 import type { SpoolFileOffset, UnpackLimits, UnpackSpoolFile } from './spool.ts'
-import { type FileOrLinkEntry, invalidModuleError } from './tree-layout.ts'
+import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
 const UNIX = 3
 const FILE_TYPE = 0o170000

@@ -2,7 +2,7 @@ import { open } from 'node:fs/promises'
 import type { ArchiveFormat } from '../protocol/module-source.ts'
 import { detectArchiveFormat, FORMAT_DETECTION_BYTES } from './archive-format.ts'
 import { type SpoolFileOffset, type UnpackLimits, UnpackSpoolFile } from './spool.ts'
-import { type FileOrLinkEntry, invalidModuleError } from './tree-layout.ts'
+import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 import { unpackModuleTar } from './unpack-tar.ts'
 import { unpackModuleZip } from './unpack-zip.ts'
 

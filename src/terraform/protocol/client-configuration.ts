@@ -1,5 +1,5 @@
 import { domainToUnicode } from 'node:url'
-import { displayHostname, type Hostname, splitHostname } from './hostname.ts'
+import { displayHostname, type Hostname, splitHostnameAndPort } from './hostname.ts'
 
 /** Both read the same language; the names of their files and a few options differ. */
 export type TerraformOrTofu = 'terraform' | 'tofu'
@@ -8,11 +8,11 @@ export type TerraformOrTofu = 'terraform' | 'tofu'
  * How a client reaches the mirror. `mirror` is the network mirror protocol. `host` uses `host` blocks, so that the
  * mirror stands in for the registries. `both` uses the first for providers and the second for everything else.
  */
-export type ClientProtocol = 'mirror' | 'host' | 'both'
+export type ClientMirrorProtocol = 'mirror' | 'host' | 'both'
 
 export interface ClientConfigurationOptions {
   readonly client: TerraformOrTofu
-  readonly door: ClientProtocol
+  readonly door: ClientMirrorProtocol
   /** Providers that the mirror does not serve come straight from their origins. */
   readonly direct: boolean
   /** The mirror's URL for clients, ending with `/`. It must be https, unless only `host` blocks are used. */
@@ -98,7 +98,7 @@ export function formatClientConfiguration(options: ClientConfigurationOptions): 
 }
 
 /** Lines for a POSIX shell that save a configuration in the current directory and point the client to it. */
-export function formatShellSetup(configuration: string): string[] {
+export function formatCliConfigShellSetup(configuration: string): string[] {
   return [
     "cat > terramirror.tfrc <<'END'",
     ...configuration.trimEnd().split('\n'),
@@ -119,8 +119,8 @@ interface Origins {
 function groupOrigins(origins: readonly string[]): Origins {
   const hosts = origins.filter((origin) => !origin.startsWith('*.')) as Hostname[]
   return {
-    plain: hosts.filter((host) => splitHostname(host).port === undefined),
-    withPort: hosts.filter((host) => splitHostname(host).port !== undefined),
+    plain: hosts.filter((host) => splitHostnameAndPort(host).port === undefined),
+    withPort: hosts.filter((host) => splitHostnameAndPort(host).port !== undefined),
     patterns: origins.filter((origin) => origin.startsWith('*.')),
   }
 }
@@ -159,7 +159,7 @@ function formatDirect(plain: readonly Hostname[], patterns: readonly string[]): 
   return ['  direct {', ...lines, ...exclude, '  }']
 }
 
-function explainPorts(withPort: readonly Hostname[], protocol: ClientProtocol): string[] {
+function explainPorts(withPort: readonly Hostname[], protocol: ClientMirrorProtocol): string[] {
   const hosts = withPort.map(displayHostname).join(', ')
   return [
     `# ${hosts}: a host with a port cannot be served by a network mirror${protocol === 'both' ? '.' : '; it needs a host block.'}`,

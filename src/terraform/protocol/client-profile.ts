@@ -6,7 +6,7 @@ export const CLIENT_PROFILE_PATH = 'v1/client'
 /**
  * Reports for `?address=…&version=…` whether `exec` may fall back to the origin if the mirror fails to serve the files.
  */
-export const DIRECT_DOWNLOAD_CHECK_PATH = 'v1/client/direct'
+export const ORIGIN_FALLBACK_CHECK_PATH = 'v1/client/direct'
 
 /** With this request header, links in responses stay relative even if the mirror has a `publicUrl`. */
 export const RELATIVE_LINKS_HEADER = 'terramirror-relative-links'
@@ -15,7 +15,7 @@ export const RELATIVE_LINKS_HEADER = 'terramirror-relative-links'
  * Names the client's identity so far. Its JWT is then rejected instead of falling back to a later identity or
  * `auth.anonymous`.
  */
-export const REQUIRE_IDENTITY_HEADER = 'terramirror-require-identity'
+export const EXPECTED_IDENTITY_HEADER = 'terramirror-require-identity'
 
 /** Has the error code in an error response for git, whose body is plain text. */
 export const ERROR_CODE_HEADER = 'terramirror-error'
@@ -34,7 +34,7 @@ const text = z.string().regex(/^[^\p{Cc}"\\]*$/u)
  * What one caller may use on a mirror. It names nothing that the caller's policy hides, except public registries with
  * `strictAccess`.
  */
-export const ClientProfile = z.object({
+export const CallerAccessProfile = z.object({
   /** The name of the caller's static token, or the person or project of its JWT. */
   caller: z.string().optional(),
   /** The name of the identity that the caller's JWT matches. */
@@ -59,4 +59,4 @@ export const ClientProfile = z.object({
     z.object({ include: z.array(text), aliases: z.array(z.object({ prefix: text, path: text.optional() })) }),
   ),
 })
-export type ClientProfile = z.infer<typeof ClientProfile>
+export type CallerAccessProfile = z.infer<typeof CallerAccessProfile>

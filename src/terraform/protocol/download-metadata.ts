@@ -3,10 +3,10 @@ import { filterStringElements, isJsonObject, type JsonObject, type JsonValue } f
 import { redactUrl } from '../../base/redaction.ts'
 import { type PackageHash, parsePackageHash, parseSha256 } from './package-hash.ts'
 import { formatPlatform, type Platform } from './platform.ts'
-import type { PublishedPlatform, SigningKey } from './unverified-release.ts'
+import type { PublicSigningKey, PublishedPlatformMetadata } from './unverified-release.ts'
 
 /** The download metadata of one platform, with the URLs of its SHA256SUMS and signature. */
-export interface ProviderDownloadMetadata extends Omit<PublishedPlatform, 'checksums'> {
+export interface ProviderDownloadMetadata extends Omit<PublishedPlatformMetadata, 'checksums'> {
   /** Absolute, and may have a secret query. Undefined if the metadata has no such URL. */
   readonly sumsUrl: string | undefined
   /** Like `sumsUrl`. */
@@ -79,7 +79,7 @@ function resolveUrl(body: JsonObject, key: string, source: Source): string | und
  * Keeps an entry without readable armor, with an empty string. A release with only unreadable keys is rejected, whereas
  * a release without keys may be accepted.
  */
-function parseSigningKeys(signingKeys: JsonValue | undefined, source: Source): SigningKey[] {
+function parseSigningKeys(signingKeys: JsonValue | undefined, source: Source): PublicSigningKey[] {
   if (signingKeys === undefined || signingKeys === null) return []
   if (!isJsonObject(signingKeys)) throw invalid(source, '"signing_keys" is not an object')
   const entries = signingKeys.gpg_public_keys ?? []

@@ -3,11 +3,11 @@ import { CA_PATH_PLACEHOLDER, type TerraformOrTofu, TOKEN_ENV_VARIABLE } from '.
 import { type GitConfigEntry, listInsteadOfRules, type MirroredGitHosts } from './git-rules.ts'
 
 /** Where the configuration of git is written. */
-export const GIT_CONFIG_TARGETS = ['gitconfig', ...CI_SYSTEMS] as const
-export type GitConfigTarget = (typeof GIT_CONFIG_TARGETS)[number]
+export const GIT_CONFIG_OUTPUT_FORMATS = ['gitconfig', ...CI_SYSTEMS] as const
+export type GitConfigOutputFormat = (typeof GIT_CONFIG_OUTPUT_FORMATS)[number]
 
 export interface GitClientConfigOptions {
-  readonly target: GitConfigTarget
+  readonly target: GitConfigOutputFormat
   readonly client: TerraformOrTofu
   /** Where clients reach the mirror; ends with `/`. */
   readonly baseUrl: string
@@ -21,7 +21,7 @@ export interface GitClientConfigOptions {
 type GitSettings = Omit<GitClientConfigOptions, 'target' | 'client'>
 
 /** Marks the place of the token while the text around it is escaped. No URL or host contains it. */
-export const TOKEN_SENTINEL = '\0'
+export const TOKEN_SUBSTITUTION_MARKER = '\0'
 
 /**
  * The part of a `.gitconfig` or CI job that makes git fetch from the mirror. In a job, it takes effect only after the
@@ -35,14 +35,14 @@ export function formatGitClientConfiguration({ target, client, ...options }: Git
 
 /** The configuration as `export` commands of a shell. With a token, they read it from its variable. */
 export function formatGitShellExports(options: GitSettings): string[] {
-  return listVariables(options, TOKEN_SENTINEL).map(
+  return listVariables(options, TOKEN_SUBSTITUTION_MARKER).map(
     ([name, value]) => `export ${name}="${shellEscapeExceptToken(value)}"`,
   )
 }
 
 /** For a here-document, or between double quotes. A URL may contain `$(…)`. */
 export function shellEscapeExceptToken(text: string): string {
-  return text.replaceAll(/[$`\\]/g, '\\$&').replaceAll(TOKEN_SENTINEL, () => `$${TOKEN_ENV_VARIABLE}`)
+  return text.replaceAll(/[$`\\]/g, '\\$&').replaceAll(TOKEN_SUBSTITUTION_MARKER, () => `$${TOKEN_ENV_VARIABLE}`)
 }
 
 function formatGitHubStep(options: GitSettings, client: TerraformOrTofu): string[] {

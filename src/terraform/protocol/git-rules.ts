@@ -2,12 +2,12 @@ import { splitModuleSource } from './module-source-parts.ts'
 import { type RepositoryAddress, tryParseRepositoryAddress } from './repository-address.ts'
 
 /** With this request header, the mirror checks a repository's refs at the origin even if it has just done so. */
-export const REVALIDATE_HEADER = 'terramirror-revalidate'
+export const REVALIDATE_GIT_REFS_HEADER = 'terramirror-revalidate'
 
 /** Terragrunt keeps a source below two hashes, wherever its cache is. */
 const HASH = '?'.repeat(27)
 /** Where clients and Terragrunt put modules, as patterns for git's `includeIf`. */
-export const MODULE_DIRECTORY_GLOBS = [
+export const MODULE_INSTALL_DIRECTORY_GLOBS = [
   '.terraform',
   '.terraform?*/modules',
   '.terragrunt-cache',

@@ -37,13 +37,13 @@ export function parseHostname(text: string): Hostname {
 
 /** Converts punycode to Unicode, and keeps the port. */
 export function displayHostname(hostname: Hostname): string {
-  const { host, port } = splitHostname(hostname)
+  const { host, port } = splitHostnameAndPort(hostname)
   const shown = domainToUnicode(host)
   return port === undefined ? shown : `${shown}:${port}`
 }
 
 /** The port is undefined if it is the default, 443. */
-export function splitHostname(hostname: Hostname): { host: string; port: number | undefined } {
+export function splitHostnameAndPort(hostname: Hostname): { host: string; port: number | undefined } {
   const colon = hostname.indexOf(':')
   if (colon < 0) return { host: hostname, port: undefined }
   return { host: hostname.slice(0, colon), port: Number(hostname.slice(colon + 1)) }

@@ -19,13 +19,13 @@ export type ItemAddress<K extends ItemKind = ItemKind> = {
 }[K]
 
 /** An address, possibly narrowed to one version, and to one platform of that version. */
-export type ItemScope = ItemAddress & {
+export type ItemSelector = ItemAddress & {
   readonly version?: Version | undefined
   readonly platform?: Platform | undefined
 }
 
 /** One version, or one platform of it. */
-export type ItemVersion = ItemScope & { readonly version: Version }
+export type ItemVersion = ItemSelector & { readonly version: Version }
 
 interface Syntax<K extends ItemKind> {
   /** The `CachedItemQuery` field for each segment of an address, in order. Each kind has a different number of them. */
@@ -37,7 +37,7 @@ interface Syntax<K extends ItemKind> {
 }
 
 /** How the full address of each kind is written. */
-export const ITEM_ADDRESS_SYNTAX: { readonly [K in ItemKind]: Syntax<K> } = {
+export const ADDRESS_SYNTAX_BY_ITEM_KIND: { readonly [K in ItemKind]: Syntax<K> } = {
   provider: {
     segments: ['origin', 'namespace', 'type'],
     hasPlatforms: true,
@@ -54,14 +54,14 @@ export const ITEM_ADDRESS_SYNTAX: { readonly [K in ItemKind]: Syntax<K> } = {
   },
 }
 
-export const ITEM_KINDS = Object.keys(ITEM_ADDRESS_SYNTAX) as readonly ItemKind[]
+export const ITEM_KINDS = Object.keys(ADDRESS_SYNTAX_BY_ITEM_KIND) as readonly ItemKind[]
 
 /** One implementation of `T` for every kind. */
-export type PerItemKind<T> = { readonly [K in ItemKind]: { at(address: AddressByItemKind[K]): T } }
+export type HandlersByItemKind<T> = { readonly [K in ItemKind]: { at(address: AddressByItemKind[K]): T } }
 
 /** The implementation for an item's kind, bound to its address. */
 export function dispatchByItemKind<T, K extends ItemKind>(
-  handlers: PerItemKind<T>,
+  handlers: HandlersByItemKind<T>,
   { kind, address }: ItemAddress<K>,
 ): T {
   return handlers[kind].at(address)
@@ -70,7 +70,7 @@ export function dispatchByItemKind<T, K extends ItemKind>(
 /** Detects the kind from a name that begins with a full address. Does not validate the segments. */
 export function detectItemKind(name: string): ItemKind | undefined {
   const { length } = name.split('/', 6)
-  return ITEM_KINDS.find((kind) => ITEM_ADDRESS_SYNTAX[kind].segments.length === length)
+  return ITEM_KINDS.find((kind) => ADDRESS_SYNTAX_BY_ITEM_KIND[kind].segments.length === length)
 }
 
 /**
@@ -80,7 +80,7 @@ export function detectItemKind(name: string): ItemKind | undefined {
 export function parseFullItemAddress(text: string): ItemAddress {
   const parseAs = <K extends ItemKind>(kind: K): ItemAddress<K> => ({
     kind,
-    address: ITEM_ADDRESS_SYNTAX[kind].parse(text),
+    address: ADDRESS_SYNTAX_BY_ITEM_KIND[kind].parse(text),
   })
   // If no kind fits, the provider parser reports the expected form.
   return parseAs(detectItemKind(text) ?? 'provider')
@@ -90,17 +90,17 @@ export function parseFullItemAddress(text: string): ItemAddress {
  * Parses text that must be a version of this kind.
  * @throws MirrorError `INVALID_ADDRESS`
  */
-export function assertItemVersion(kind: ItemKind, text: string): Version {
-  return ITEM_ADDRESS_SYNTAX[kind].parseVersion(text) ?? throwInvalidVersion(text)
+export function parseItemVersionOrThrow(kind: ItemKind, text: string): Version {
+  return ADDRESS_SYNTAX_BY_ITEM_KIND[kind].parseVersion(text) ?? throwInvalidVersion(text)
 }
 
 /** The full address, with its host. */
 export function formatItemAddress<K extends ItemKind>({ kind, address }: ItemAddress<K>): string {
-  return ITEM_ADDRESS_SYNTAX[kind].format(address)
+  return ADDRESS_SYNTAX_BY_ITEM_KIND[kind].format(address)
 }
 
 /** `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64`, or as much of it as the selector has. */
-export function formatItemName(selector: ItemScope): string {
+export function formatItemName(selector: ItemSelector): string {
   const { version, platform } = selector
   return [formatItemAddress(selector), version, platform && formatPlatform(platform)].filter(Boolean).join(' ')
 }
@@ -132,6 +132,6 @@ export function addressIncludesHost(text: string): boolean {
  * Turns `ADDRESS@VERSION` into `ADDRESS VERSION`. Any other `@` stays, because it may end a password that error
  * messages must redact.
  */
-export function normalizeVersionSeparator(text: string): string {
+export function replaceVersionAtSignWithSpace(text: string): string {
   return text.replace(/^([^\s/:@]+(?:(?::\d+)?\/[^\s:@]+)?)@(?=v?\d[^/@]*$)/, '$1 ')
 }

@@ -21,7 +21,7 @@ export const IDENTITY_MISMATCH_MESSAGES = {
 }
 
 /** Precedes the identity's `[INDEX]` in the message for a verified JWT. `terramirror login` reads that index. */
-export const MISSPELLED_CLAIM_MESSAGE = 'its audience or issuer is spelled differently in auth.identities'
+export const AUDIENCE_OR_ISSUER_TYPO_MESSAGE = 'its audience or issuer is spelled differently in auth.identities'
 
 /** True if the claim `aud` or `iss` has the expected value, apart from case, scheme, `:443` and a final slash. */
 export function claimMatchesLoosely(claim: unknown, expected: string): boolean {

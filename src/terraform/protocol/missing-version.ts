@@ -6,10 +6,10 @@ import { lowestPossibleVersion, type VersionConstraint } from './versions/versio
  * if the mirror can serve that to the caller. Otherwise, the error explains why not. Each `hash` parameter is a hash
  * from the lock file.
  */
-export const EXPLAIN_VERSION_PATH = 'v1/client/explain/'
+export const EXPLAIN_MISSING_VERSION_PATH = 'v1/client/explain/'
 
 /** The same for `?repository=git::https://HOST/PATH&ref=REF`. */
-export const EXPLAIN_GIT_REF_PATH = 'v1/client/explain-ref'
+export const EXPLAIN_MISSING_GIT_REF_PATH = 'v1/client/explain-ref'
 
 const NEIGHBORS = 2
 

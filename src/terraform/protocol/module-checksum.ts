@@ -1,16 +1,16 @@
 import { posix } from 'node:path'
 import { stripUrlLogin } from '../../base/net/basic-auth.ts'
 
-export interface ArchiveDigest {
+export interface ModuleArchiveChecksum {
   readonly algorithm: 'md5' | 'sha1' | 'sha256' | 'sha512'
   /** Lower-case hexadecimal. */
   readonly hex: string
 }
 
 /** The parameter `checksum` of a source: a digest, or the URL of a file that lists digests. */
-export type ModuleSourceChecksum = ArchiveDigest | { readonly listedIn: URL }
+export type ModuleSourceChecksum = ModuleArchiveChecksum | { readonly listedIn: URL }
 
-const ALGORITHMS_BY_LENGTH: ReadonlyMap<number, ArchiveDigest['algorithm']> = new Map([
+const ALGORITHMS_BY_LENGTH: ReadonlyMap<number, ModuleArchiveChecksum['algorithm']> = new Map([
   [32, 'md5'],
   [40, 'sha1'],
   [64, 'sha256'],
@@ -39,7 +39,7 @@ export function formatSourceChecksum(checksum: ModuleSourceChecksum): string {
 export function findDigestInChecksumFile(
   list: string,
   { listedIn, archive }: { listedIn: URL; archive: URL },
-): ArchiveDigest | undefined {
+): ModuleArchiveChecksum | undefined {
   const path = archive.pathname
   const names = [posix.basename(path), posix.relative(posix.dirname(listedIn.pathname), path), path]
   for (const line of list.split('\n')) {
@@ -49,7 +49,7 @@ export function findDigestInChecksumFile(
   return undefined
 }
 
-function readLine(line: string): { name?: string | undefined; digest?: ArchiveDigest | undefined } {
+function readLine(line: string): { name?: string | undefined; digest?: ModuleArchiveChecksum | undefined } {
   const [first = '', second, third, fourth, ...rest] = line.trim().split(/\s+/)
   if (rest.length > 0) return {}
   if (fourth !== undefined)
@@ -58,7 +58,7 @@ function readLine(line: string): { name?: string | undefined; digest?: ArchiveDi
   return third === undefined ? { name: second?.replace(/^[*?]?(?:\.\/)?/, ''), digest: parseDigest(first) } : {}
 }
 
-function parseDigest(text: string): ArchiveDigest | undefined {
+function parseDigest(text: string): ModuleArchiveChecksum | undefined {
   const [, named, hex = ''] = /^(?:(md5|sha1|sha256|sha512):)?([0-9a-f]+)$/.exec(text.toLowerCase()) ?? []
   const algorithm = ALGORITHMS_BY_LENGTH.get(hex.length)
   return algorithm !== undefined && (named === undefined || named === algorithm) ? { algorithm, hex } : undefined

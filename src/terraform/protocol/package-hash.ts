@@ -22,7 +22,7 @@ export function parseSha256(text: string): Sha256 | undefined {
  * Parses text that must be a digest.
  * @throws MirrorError `INVALID_ADDRESS`
  */
-export function assertSha256(text: string): Sha256 {
+export function parseSha256OrThrow(text: string): Sha256 {
   const digest = parseSha256(text)
   if (digest !== undefined) return digest
   throw new MirrorError('INVALID_ADDRESS', 'not a SHA-256 digest in hexadecimal', {
@@ -34,7 +34,7 @@ export function assertSha256(text: string): Sha256 {
 export async function computeStreamSha256(bytes: AsyncIterable<Uint8Array>): Promise<Sha256> {
   const hash = createHash('sha256')
   for await (const chunk of bytes) hash.update(chunk)
-  return assertSha256(hash.digest('hex'))
+  return parseSha256OrThrow(hash.digest('hex'))
 }
 
 /** `zh:` and the digest of the zip. */

@@ -108,7 +108,11 @@ export function executableName(name: string, { os }: Platform): string {
 }
 
 /** The inverse of `programArchiveName`. Returns undefined for any other file. */
-export function findArchivePlatform(program: MirroredProgram, version: string, filename: string): Platform | undefined {
+export function parseProgramArchivePlatform(
+  program: MirroredProgram,
+  version: string,
+  filename: string,
+): Platform | undefined {
   const platform = tryParsePlatform(/_([a-z0-9]+_[a-z0-9]+)(?:\.zip|\.exe)?$/.exec(filename)?.[1] ?? '')
   return platform && programArchiveName(program, version, platform) === filename ? platform : undefined
 }
@@ -150,7 +154,7 @@ export function parseProgramReleasePath(
 }
 
 /** The versions that a page links to. Other numbers, such as the version of the server, do not count. */
-export function parseVersionsPage(page: string): Version[] {
+export function parseVersionsFromHtmlLinks(page: string): Version[] {
   const names = Array.from(page.matchAll(/href="(?:[^"]{0,300}\/)?([^"/]{1,128})\/?"/gi), ([, name = '']) => name)
   return names.flatMap((name) => parseExactVersion(name) ?? [])
 }

@@ -26,7 +26,7 @@ const MAX_SEGMENTS = 20
 const AZURE_SSH_PATH = /^v3\/([^/]+)\/([^/]+)\/([^/]+)$/
 
 /** What patterns of repositories look like: `acme/net`, `acme/terraform-*`, `acme/Cloud Platform/**`. */
-export const REPOSITORY_GLOB_SYNTAX = /^(?![/ ]|.*(?:\/[/ ]| \/))[\p{L}\p{M}\p{N} ._~!&'()+,=@%*/-]+(?<![/ ])$/u
+export const VALID_REPOSITORY_GLOB_REGEX = /^(?![/ ]|.*(?:\/[/ ]| \/))[\p{L}\p{M}\p{N} ._~!&'()+,=@%*/-]+(?<![/ ])$/u
 
 /**
  * Parses a host and a path, which may be percent-encoded.
@@ -70,7 +70,7 @@ function toHttpsPath(host: string, path: string): string {
 }
 
 /** Converts a path prefix to its form below `https://HOST/`. Only Azure DevOps has different paths over ssh. */
-export function toHttpsPathPrefix(host: string, prefix: string): string {
+export function gitSshPathPrefixToHttps(host: string, prefix: string): string {
   if (host === 'dev.azure.com') return prefix.replace(/^v3\//, '')
   return host.endsWith('.visualstudio.com') ? prefix.replace(/^v3\/(?:[^/]+\/)?/, '') : prefix
 }
@@ -107,7 +107,7 @@ export function isFullCommitId(ref: string): boolean {
 }
 
 /** True if an operator means a repository. Without `git::`, `github.com/acme/net` is the address of a provider. */
-export function isRepositoryName(text: string): boolean {
+export function hasGitSourcePrefix(text: string): boolean {
   return text.startsWith('git::')
 }
 
@@ -115,8 +115,8 @@ export function isRepositoryName(text: string): boolean {
  * Parses the name of a repository, or any `git::` source that leads to it.
  * @throws MirrorError `INVALID_ADDRESS`
  */
-export function parseRepositoryName(text: string): RepositoryAddress {
-  const call = isRepositoryName(text) ? parseRepositoryModuleCall(text) : undefined
+export function parseRepositoryFromGitSource(text: string): RepositoryAddress {
+  const call = hasGitSourcePrefix(text) ? parseRepositoryModuleCall(text) : undefined
   if (call === undefined) throw invalid(text, 'expected git::https://HOST/OWNER/NAME')
   return call.address
 }

@@ -1,9 +1,9 @@
 import { matchesGlob } from './glob.ts'
 import {
+  gitSshPathPrefixToHttps,
   isPublicGitHost,
   normalizeRepositoryPath,
   type RepositoryAddress,
-  toHttpsPathPrefix,
 } from './repository-address.ts'
 
 /** Whether one of the patterns of a host matches a repository. */
@@ -19,8 +19,8 @@ export function matchesRepositoryPatterns(
 }
 
 /** The part of a pattern that is below a path with a final slash. Undefined if there is none. */
-export function narrowPatternToPath(pattern: string, { host, path }: RepositoryAddress): string | undefined {
-  const directories = normalizeRepositoryPath(toHttpsPathPrefix(host, path)).split('/').slice(0, -1)
+export function narrowRepositoryGlobToPrefix(pattern: string, { host, path }: RepositoryAddress): string | undefined {
+  const directories = normalizeRepositoryPath(gitSshPathPrefixToHttps(host, path)).split('/').slice(0, -1)
   const parts = normalizeRepositoryPath(pattern).split('/')
   for (const [index, directory] of directories.entries()) {
     const [part = '', ...rest] = parts.slice(index)

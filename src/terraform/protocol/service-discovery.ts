@@ -36,7 +36,7 @@ interface Source {
  * not offer its service.
  * @throws MirrorError `UPSTREAM_INVALID` if the host responded with something else
  */
-export function parseDiscoveryDocument(body: Buffer, source: Source): DiscoveryDocument {
+export function parseServiceDiscoveryDocument(body: Buffer, source: Source): DiscoveryDocument {
   if (source.mediaType !== 'application/json') {
     throw notARegistry(source, `its media type is ${source.mediaType || 'missing'}, not application/json`)
   }

@@ -9,7 +9,7 @@ import type { Platform } from './platform.ts'
  */
 
 /** One entry of `signing_keys.gpg_public_keys`, exactly as the origin gave it. */
-export interface SigningKey {
+export interface PublicSigningKey {
   readonly asciiArmor: string
   /** The whole entry, unknown fields included, for the provider registry protocol. */
   readonly document: JsonObject
@@ -17,13 +17,13 @@ export interface SigningKey {
 
 /** A SHA256SUMS that the mirror wrote and signed. */
 export interface SignedChecksums {
-  readonly keys: readonly SigningKey[]
+  readonly keys: readonly PublicSigningKey[]
   readonly sums: Uint8Array
   readonly signature: Uint8Array
 }
 
 /** The download metadata of a platform that the origin publishes. */
-export interface PublishedPlatform {
+export interface PublishedPlatformMetadata {
   readonly kind: 'published'
   readonly platform: Platform
   /** The exact name in SHA256SUMS; never derived from type, version or platform. */
@@ -34,7 +34,7 @@ export interface PublishedPlatform {
   readonly archiveUrl: string
   /** `protocols` as given; empty if absent. */
   readonly protocols: readonly string[]
-  readonly signingKeys: readonly SigningKey[]
+  readonly signingKeys: readonly PublicSigningKey[]
   /** Index into `UnverifiedRelease.checksums`, or undefined if the metadata names no SHA256SUMS. */
   readonly checksums: number | undefined
   /** Unsigned hashes of this platform from `packages` (OpenTofu), known schemes only. */
@@ -49,7 +49,7 @@ export interface PublishedPlatform {
 
 /** The origin's response for one platform. */
 export type PlatformFetchResult =
-  | PublishedPlatform
+  | PublishedPlatformMetadata
   /** A true 404: this platform is not published. `detail` is the origin's own text, shortened. */
   | { readonly kind: 'absent'; readonly platform: Platform; readonly upstreamUrl: string; readonly detail?: string }
   /**

@@ -34,7 +34,7 @@ export interface VersionFilePin {
  * or its order: some checkout would get another version. Other files need `--version-file`.
  * @param list returns the names in a subdirectory, if it exists
  */
-export function listVersionFiles(
+export function listVersionPinFilePaths(
   { MISE_PROFILE = '', MISE_ENV = MISE_PROFILE }: NodeJS.ProcessEnv,
   list: (path: string) => string[] | undefined,
 ): string[] {
@@ -42,7 +42,7 @@ export function listVersionFiles(
   const suffixes = [...environments.map((name) => `.${name}`), ''].flatMap((suffix) => [`${suffix}.local`, suffix])
   const fragments = (list(MISE_FRAGMENTS) ?? []).map((name) => `${MISE_FRAGMENTS}/${name}`)
   return [
-    ...Object.values(MIRRORED_PROGRAMS).map(getVersionFileName),
+    ...Object.values(MIRRORED_PROGRAMS).map(getVersionPinFileName),
     ...Object.values(SWITCH_FILES),
     ...suffixes.flatMap((suffix) => MISE_STEMS.map((stem) => `${stem}${suffix}.toml`)),
     ...fragments.filter(isMiseFile).sort().reverse(),
@@ -51,7 +51,7 @@ export function listVersionFiles(
 }
 
 /** Returns the first version that the file pins for each program, or nothing if it is not a version file. */
-export function parseVersionFile(path: string, content: string): VersionFilePin[] {
+export function parseVersionPinFile(path: string, content: string): VersionFilePin[] {
   const tools = isMiseFile(path) ? readMiseTools(content) : readTools(path.slice(path.lastIndexOf('/') + 1), content)
   return Object.values(MIRRORED_PROGRAMS).flatMap((program) => {
     // mise also names a tool by its source and options, as in "ubi:opentofu/opentofu[exe=tofu]".
@@ -72,10 +72,10 @@ export function describeInvalidVersionPin(text: string): string {
  * Prepares a file to be sent to a mirror. Files of mise may hold secret variables, so only their pins are kept, on the
  * same lines.
  */
-export function redactVersionFile(path: string, content: string): string {
+export function redactVersionPinFile(path: string, content: string): string {
   if (!isMiseFile(path)) return content
   const lines: string[] = []
-  for (const { program, line, text } of parseVersionFile(path, content))
+  for (const { program, line, text } of parseVersionPinFile(path, content))
     lines[line - 1] = `${lines[line - 1] ?? ''}${program.toolName} = ${JSON.stringify(text)},`
   return `tools = {${lines.join('\n')}}`
 }
@@ -84,7 +84,7 @@ function isMiseFile(path: string): boolean {
   return path.endsWith('.toml') && /(?:^|\/)\.?mise[./]/.test(path)
 }
 
-export function getVersionFileName({ toolName }: MirroredProgram): string {
+export function getVersionPinFileName({ toolName }: MirroredProgram): string {
   return `.${toolName}-version`
 }
 
@@ -107,7 +107,7 @@ function readMiseTools(content: string) {
 
 function readTools(name: string, content: string) {
   const own = Object.values(MIRRORED_PROGRAMS).find((program) =>
-    [getVersionFileName(program), SWITCH_FILES[program.name]].includes(name),
+    [getVersionPinFileName(program), SWITCH_FILES[program.name]].includes(name),
   )
   if (own === undefined && name !== TOOL_VERSIONS) return []
   return content.split('\n').flatMap((written, index) => {

@@ -3,7 +3,7 @@ import { redactInput } from '../../base/redaction.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import { type ItemAddress, parseItemAddress } from './item-address.ts'
 import { findProgramByName, partialVersionToConstraint } from './programs.ts'
-import { isRepositoryName } from './repository-address.ts'
+import { hasGitSourcePrefix } from './repository-address.ts'
 
 /** A provider or module that is to be warmed, as the API takes it. */
 export interface WarmSource {
@@ -27,7 +27,7 @@ export interface WarmSources {
 export function parseWarmArguments(args: readonly string[]): WarmSources {
   const texts: string[] = []
   for (const arg of args) {
-    const isRef = isRepositoryName(texts.at(-1) ?? '') && !arg.includes('@')
+    const isRef = hasGitSourcePrefix(texts.at(-1) ?? '') && !arg.includes('@')
     const isProgram = !isRef && findProgramByName(arg.replace(/[@\s].*/s, '')) !== undefined
     if (arg.includes('/') || isProgram || texts.length === 0) texts.push(arg)
     else texts.push(`${texts.pop()} ${arg}`)
@@ -41,7 +41,7 @@ export function parseWarmArguments(args: readonly string[]): WarmSources {
  * @throws MirrorError `REQUEST_INVALID`, also if the shell has truncated an unquoted constraint
  */
 export function parseWarmSource(text: string): WarmSource {
-  if (isRepositoryName(text)) return parseGitSource(text)
+  if (hasGitSourcePrefix(text)) return parseGitSource(text)
   const [, source = '', separator = '', rest = ''] = /^([^@\s]*)([@\s]?)(.*)$/s.exec(text.trim()) ?? []
   const [, version = '', platform] = /^(.*?)(?:(?<!\s)\s+([a-z0-9]+_[a-z0-9]+))?$/s.exec(rest.trim()) ?? []
   // In a URL, the part before `@` is a credential. It must not become an address, which later messages would repeat.
@@ -91,7 +91,7 @@ function groupByKind(sources: readonly WarmSource[]): WarmSources {
 }
 
 function detectKind(source: string): ItemAddress['kind'] {
-  if (isRepositoryName(source)) return 'module'
+  if (hasGitSourcePrefix(source)) return 'module'
   return tryOrUndefined(() => parseItemAddress(source, DEFAULT_REGISTRIES.terraform).kind) ?? 'provider'
 }
 

@@ -3,14 +3,18 @@ import { redactUrl } from '../../base/redaction.ts'
 import type { PackageAuthentication } from '../protocol/authentication.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../protocol/platform.ts'
-import type { PlatformFetchResult, PublishedPlatform, UnverifiedRelease } from '../protocol/unverified-release.ts'
+import type {
+  PlatformFetchResult,
+  PublishedPlatformMetadata,
+  UnverifiedRelease,
+} from '../protocol/unverified-release.ts'
 import { type AcceptedChecksums, ChecksumsVerifier, type VerificationRules } from './checksums-verifier.ts'
 
 export type { VerificationRules } from './checksums-verifier.ts'
 
 /** A package whose digest is established. Its bytes must still be compared with it. */
 export interface AuthenticatedPackage {
-  readonly published: PublishedPlatform
+  readonly published: PublishedPlatformMetadata
   readonly digest: Sha256
   readonly authentication: PackageAuthentication
   /** Other hashes that the origin declares. Empty if they contradict the digest. */
@@ -74,7 +78,7 @@ export interface AuthenticatedRelease {
 
 /** A published platform with its accepted checksums, or the error. */
 interface PlatformResult {
-  readonly published: PublishedPlatform
+  readonly published: PublishedPlatformMetadata
   readonly checksums: AcceptedChecksums | MirrorError
   /** The checksums were rejected because other accepted checksums contradict them. */
   readonly contradicted?: true
@@ -198,7 +202,7 @@ function acceptedChecksums(results: readonly PlatformResult[]): AcceptedChecksum
 
 /** The file's line in SHA256SUMS is authoritative, and the metadata's `shasum` must agree with it. */
 function authenticatePlatform(
-  published: PublishedPlatform,
+  published: PublishedPlatformMetadata,
   { entries, basis, sumsUrl }: AcceptedChecksums,
 ): AuthenticatedPackage | MirrorError {
   const { filename, shasum, documentUrl, statedHashes } = published

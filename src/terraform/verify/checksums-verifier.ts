@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
-import { type ErrorFields, MirrorError } from '../../base/errors.ts'
+import { type ErrorFieldsByCode, MirrorError } from '../../base/errors.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import type { PackageAuthentication } from '../protocol/authentication.ts'
-import { assertSha256, type Sha256 } from '../protocol/package-hash.ts'
-import type { PublishedPlatform, UnverifiedChecksums } from '../protocol/unverified-release.ts'
+import { parseSha256OrThrow, type Sha256 } from '../protocol/package-hash.ts'
+import type { PublishedPlatformMetadata, UnverifiedChecksums } from '../protocol/unverified-release.ts'
 import { parseSha256Sums, type Sha256Sums } from './sha256sums.ts'
 import { verifySignature } from './signature.ts'
 
@@ -55,7 +55,7 @@ export class ChecksumsVerifier {
    * @throws MirrorError `CHECKSUMS_INVALID`, `CHECKSUM_MISSING`, `SIGNATURE_*`, `KEY_UNREADABLE`, and the `UPSTREAM_*`
    *   error of a failed request for SHA256SUMS or the signature
    */
-  async accept(published: PublishedPlatform): Promise<AcceptedChecksums> {
+  async accept(published: PublishedPlatformMetadata): Promise<AcceptedChecksums> {
     const checksums = published.checksums === undefined ? undefined : this.#unverified[published.checksums]
     if (published.signingKeys.length > 0) return this.#acceptSigned(published, checksums)
     this.#assertUnsignedAllowed(published)
@@ -63,7 +63,7 @@ export class ChecksumsVerifier {
   }
 
   async #acceptSigned(
-    published: PublishedPlatform,
+    published: PublishedPlatformMetadata,
     checksums: UnverifiedChecksums | undefined,
   ): Promise<AcceptedChecksums> {
     if (checksums === undefined) throw missingSumsUrlError(published)
@@ -105,7 +105,7 @@ export class ChecksumsVerifier {
     }))
   }
 
-  #assertUnsignedAllowed(published: PublishedPlatform): void {
+  #assertUnsignedAllowed(published: PublishedPlatformMetadata): void {
     const problem = `the origin lists no signing key for ${published.filename} (${redactUrl(published.documentUrl)})`
     if (this.#rules.everSigned) {
       const reason = 'this provider was signed before, so it is not accepted unsigned'
@@ -139,7 +139,7 @@ export class ChecksumsVerifier {
 }
 
 /** Without a key and a SHA256SUMS, only the `shasum` of the download metadata is left. */
-function acceptDeclaredChecksum({ filename, shasum, documentUrl }: PublishedPlatform): AcceptedChecksums {
+function acceptDeclaredChecksum({ filename, shasum, documentUrl }: PublishedPlatformMetadata): AcceptedChecksums {
   if (shasum !== undefined) {
     const entries = new Map([[filename, shasum]])
     return { basis: { rule: 'stated-checksum' }, entries, sumsUrl: undefined, verificationFiles: new Map() }
@@ -149,7 +149,7 @@ function acceptDeclaredChecksum({ filename, shasum, documentUrl }: PublishedPlat
   throw new MirrorError('CHECKSUM_MISSING', message, { filename, upstreamUrl })
 }
 
-function missingSumsUrlError({ filename, documentUrl }: PublishedPlatform): MirrorError {
+function missingSumsUrlError({ filename, documentUrl }: PublishedPlatformMetadata): MirrorError {
   const upstreamUrl = redactUrl(documentUrl)
   const reason = 'the origin lists signing keys but names no SHA256SUMS'
   const message = `${filename} cannot be verified: ${reason} (${upstreamUrl}); ask the publisher`
@@ -178,7 +178,7 @@ function requireSignature(checksums: UnverifiedChecksums): Uint8Array {
   const status = findAbsentStatus(signature)
   if (status === undefined) throw signature
   const upstreamUrl = redactedSignatureUrl(checksums)
-  const fields: ErrorFields['SIGNATURE_MISSING'] = upstreamUrl === undefined ? {} : { upstreamUrl }
+  const fields: ErrorFieldsByCode['SIGNATURE_MISSING'] = upstreamUrl === undefined ? {} : { upstreamUrl }
   const message = `the origin lists signing keys but has no signature: signature ${status} from ${upstreamUrl}; ask the publisher to upload it`
   throw new MirrorError('SIGNATURE_MISSING', message, fields, signature)
 }
@@ -194,5 +194,5 @@ function findAbsentStatus(error: MirrorError): number | undefined {
 }
 
 function sha256(bytes: Uint8Array): Sha256 {
-  return assertSha256(createHash('sha256').update(bytes).digest('hex'))
+  return parseSha256OrThrow(createHash('sha256').update(bytes).digest('hex'))
 }

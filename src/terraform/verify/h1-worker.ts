@@ -1,5 +1,5 @@
 import { StoppableThread } from '../../base/concurrency/stoppable-thread.ts'
-import { toProgramMissingError } from '../../base/runtime/program-files.ts'
+import { toOwnCodeMissingError } from '../../base/runtime/own-code-files.ts'
 import type { H1HashResult } from './package-h1.ts'
 
 /** For tests and special cases; the defaults fit a server. */
@@ -73,7 +73,7 @@ export class PackageHasher implements AsyncDisposable {
     worker.on('error', (error) => {
       if (!isCurrent()) return
       // A result without hashes would be recorded permanently.
-      const missing = toProgramMissingError(error)
+      const missing = toOwnCodeMissingError(error)
       if (missing !== undefined) this.#job?.reject(missing)
       void this.#end(`no h1: the worker crashed: ${error.message}`)
     })

@@ -3,14 +3,14 @@ import type { Key } from 'openpgp'
 import { MirrorError } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { tryDecodeTextFile } from '../../base/files/text-file.ts'
-import type { SigningKey } from '../protocol/unverified-release.ts'
-import { readSigningKeys } from './signing-keys.ts'
+import type { PublicSigningKey } from '../protocol/unverified-release.ts'
+import { parseOpenPgpSigningKeys } from './signing-keys.ts'
 
 /**
  * Reads the publishers' public keys. `key` names the setting.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function readPublisherKeys(file: string, key: string): Promise<SigningKey[]> {
+export async function readPublisherKeys(file: string, key: string): Promise<PublicSigningKey[]> {
   return (await parsePublicKeys(await readKeyFile(file, key), file, key)).map(toRegistrySigningKey)
 }
 
@@ -19,14 +19,14 @@ export async function readPublisherKeys(file: string, key: string): Promise<Sign
  * @throws MirrorError `CONFIGURATION`
  */
 export async function parsePublicKeys(asciiArmor: string, source: string, key: string): Promise<readonly Key[]> {
-  const { readable, unreadable } = await readSigningKeys([{ asciiArmor, document: {} }])
+  const { readable, unreadable } = await parseOpenPgpSigningKeys([{ asciiArmor, document: {} }])
   if (unreadable.length === 0) return readable
   const message = `${key}: ${source} is not a file of OpenPGP public keys (${unreadable[0]}); create it with gpg --armor --export`
   throw new MirrorError('CONFIGURATION', message, { key })
 }
 
 /** The public part of a key, as the provider registry protocol lists it. */
-export function toRegistrySigningKey(key: Key): SigningKey {
+export function toRegistrySigningKey(key: Key): PublicSigningKey {
   const asciiArmor = key.toPublic().armor()
   return { asciiArmor, document: { key_id: key.getKeyID().toHex().toUpperCase(), ascii_armor: asciiArmor } }
 }

@@ -6,7 +6,7 @@ import { crc32, createInflateRaw, type ZlibOptions } from 'node:zlib'
 import { type Entry, openPromise, type ZipFile } from 'yauzl'
 import { getErrorMessage } from '../../base/errors.ts'
 import { type PackageHash, parsePackageHash } from '../protocol/package-hash.ts'
-import { hasHiddenZipEntries } from './hidden-entries.ts'
+import { hasUndeclaredZipEntries } from './undeclared-zip-entries.ts'
 
 export interface ZipLimits {
   readonly maxEntries: number
@@ -85,7 +85,7 @@ async function readContents(path: string, limits: ZipLimits): Promise<Contents> 
       if (contents.has(name)) throw new Error(`duplicate entry ${quote(name)}`)
       contents.set(name, { sha256: await hashEntry({ zip, file }, entry, name), isDirectory: name.endsWith('/') })
     }
-    if (await hasHiddenZipEntries(zip, path)) throw new Error('more entries than it states')
+    if (await hasUndeclaredZipEntries(zip, path)) throw new Error('more entries than it states')
     return contents
   } finally {
     zip.close()

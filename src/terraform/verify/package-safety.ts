@@ -1,6 +1,6 @@
 import { type Entry, openPromise, type ZipFile } from 'yauzl'
 import { getErrorMessage } from '../../base/errors.ts'
-import { hasHiddenZipEntries } from './hidden-entries.ts'
+import { hasUndeclaredZipEntries } from './undeclared-zip-entries.ts'
 
 /** Far above every known provider. */
 const MAX_ENTRIES = 100_000
@@ -29,7 +29,7 @@ export async function findZipSafetyProblem(path: string): Promise<string | undef
     try {
       const reason = await findUnsafeContents(zip)
       if (reason !== undefined) return reason
-      return (await hasHiddenZipEntries(zip, path)) ? 'it has more entries than it states' : undefined
+      return (await hasUndeclaredZipEntries(zip, path)) ? 'it has more entries than it states' : undefined
     } finally {
       zip.close()
     }

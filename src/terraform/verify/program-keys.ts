@@ -1,8 +1,8 @@
 import { MirrorError } from '../../base/errors.ts'
 import { tryReadTextFile } from '../../base/files/text-file.ts'
 import { type MirroredProgram, programArchiveName } from '../protocol/programs.ts'
-import type { SigningKey, UnverifiedRelease } from '../protocol/unverified-release.ts'
-import { readSigningKeys } from './signing-keys.ts'
+import type { PublicSigningKey, UnverifiedRelease } from '../protocol/unverified-release.ts'
+import { parseOpenPgpSigningKeys } from './signing-keys.ts'
 import { VENDOR_SIGNING_KEYS } from './vendor-keys.ts'
 
 /**
@@ -14,13 +14,13 @@ export async function readProgramSigningKeys(
   program: MirroredProgram,
   file: string | undefined,
   setting: string,
-): Promise<SigningKey> {
+): Promise<PublicSigningKey> {
   if (file === undefined) return { asciiArmor: VENDOR_SIGNING_KEYS[program.name], document: {} }
   const invalid = (problem: string) =>
     new MirrorError('CONFIGURATION', `${setting}: ${file} ${problem}`, { key: setting })
   const loaded = await tryReadTextFile(file)
   if ('problem' in loaded) throw invalid(loaded.problem)
-  const { readable, unreadable } = await readSigningKeys([{ asciiArmor: loaded.text, document: {} }])
+  const { readable, unreadable } = await parseOpenPgpSigningKeys([{ asciiArmor: loaded.text, document: {} }])
   if (unreadable.length > 0) throw invalid(`is not the output of "gpg --export --armor" (${unreadable[0]})`)
   return { asciiArmor: readable.map((key) => key.toPublic().armor()).join(''), document: {} }
 }
@@ -29,11 +29,11 @@ export async function readProgramSigningKeys(
  * Overrides the keys and file names in a program's release metadata. The names matter because a vendor signs many
  * versions and products with one key.
  */
-export function enforceProgramKeysAndNames(
+export function overrideProgramKeysAndFilenames(
   release: UnverifiedRelease,
   program: MirroredProgram,
   version: string,
-  keys: SigningKey,
+  keys: PublicSigningKey,
 ): UnverifiedRelease {
   const platforms = release.platforms.map((each) =>
     each.kind === 'published'

@@ -4,7 +4,7 @@ import { buffer } from 'node:stream/consumers'
 import type { SignaturePacket } from 'openpgp'
 import { getErrorMessage, MirrorError } from '../../base/errors.ts'
 import { decodeWithGuessedEncoding } from '../../base/files/guess-encoding.ts'
-import { describeErrno } from '../../base/files/storage-error.ts'
+import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 
 /** Enough for a dozen signatures. A larger file is usually the signed data itself. */
@@ -24,7 +24,7 @@ export function listPossibleSignaturePaths(path: string): string[] {
 }
 
 /** The signature files beside an export. */
-export async function findSignatureFiles(path: string): Promise<string[]> {
+export async function findExportSignatureFiles(path: string): Promise<string[]> {
   const found: string[] = []
   for (const name of listPossibleSignaturePaths(path))
     if ((await stat(name).catch(() => undefined))?.isFile()) found.push(name)
@@ -36,7 +36,7 @@ export async function findSignatureFiles(path: string): Promise<string[]> {
  * hide a good one. Undefined without files.
  * @throws MirrorError `EXPORT_UNVERIFIED` if none of them has a signature
  */
-export async function readSignatureFiles(files: readonly string[]): Promise<Uint8Array | undefined> {
+export async function readExportSignatureFiles(files: readonly string[]): Promise<Uint8Array | undefined> {
   const results = await Promise.allSettled(files.map(readSignatureFile))
   const signatures = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []))
   if (signatures.length > 0) return Buffer.concat(signatures)
@@ -46,7 +46,7 @@ export async function readSignatureFiles(files: readonly string[]): Promise<Uint
 
 async function readSignatureFile(file: string): Promise<Uint8Array> {
   const bytes = await buffer(createReadStream(file, { end: MAX_FILE_BYTES })).catch((error: unknown) => {
-    throw unverifiedExportError(`the signature ${file} cannot be read (${describeErrno(error)})`, error)
+    throw unverifiedExportError(`the signature ${file} cannot be read (${getErrnoCodeOrUnknown(error)})`, error)
   })
   if (bytes.length > MAX_FILE_BYTES)
     throw unverifiedExportError(`${file} is too large for a detached signature. ${ADVICE}`)

@@ -1,9 +1,9 @@
 import type { Key, KeyID, SignaturePacket, Subkey } from 'openpgp'
 import { getErrorMessage, MirrorError } from '../../base/errors.ts'
 import type { VerifiedSigner } from '../protocol/authentication.ts'
-import type { SigningKey } from '../protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../protocol/unverified-release.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
-import { readSigningKeys } from './signing-keys.ts'
+import { parseOpenPgpSigningKeys } from './signing-keys.ts'
 
 export interface SignatureRules {
   readonly now: Date
@@ -31,11 +31,11 @@ const WEAK_BITS = 2048
 export async function verifySignature(
   data: Uint8Array,
   signature: Uint8Array,
-  keys: readonly SigningKey[],
+  keys: readonly PublicSigningKey[],
   rules: SignatureRules,
 ): Promise<VerifiedSigner> {
   const packets = await readSignature(signature, rules)
-  const { readable, unreadable } = await readSigningKeys(keys)
+  const { readable, unreadable } = await parseOpenPgpSigningKeys(keys)
   const reasons = new Set<string>()
   let expired: VerifiedSigner | undefined
   let issuerIsReadable = false

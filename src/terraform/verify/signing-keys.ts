@@ -1,6 +1,6 @@
 import type { Key } from 'openpgp'
 import { getErrorMessage } from '../../base/errors.ts'
-import type { SigningKey } from '../protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../protocol/unverified-release.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 
 /** The keys that an origin lists, as far as they could be read. */
@@ -21,7 +21,7 @@ const END = '-----END PGP PUBLIC KEY BLOCK-----'
  * spaces, text around the armor, several blocks in one entry, and a binary key in a Latin-1 string. Never throws for a
  * bad key. At most 64 keys and 1 MB of text are read; what is beyond counts as unreadable.
  */
-export async function readSigningKeys(entries: readonly SigningKey[]): Promise<ParsedSigningKeys> {
+export async function parseOpenPgpSigningKeys(entries: readonly PublicSigningKey[]): Promise<ParsedSigningKeys> {
   const readable: Key[] = []
   const unreadable: string[] = []
   let budget = MAX_TEXT_LENGTH

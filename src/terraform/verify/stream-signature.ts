@@ -42,7 +42,7 @@ export async function createStreamSigner(key: PrivateKey, keyId: KeyID): Promise
  * Returns undefined if the candidate's key made its signature over `data`, and otherwise the reason.
  * @throws any error from reading `data`
  */
-export async function findSignatureMismatch(
+export async function findStreamSignatureError(
   data: AsyncIterable<Uint8Array>,
   { packet, key }: SignerCandidate,
 ): Promise<unknown> {

@@ -13,7 +13,11 @@ import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
 import { parseCertificateAuthority } from '../../../src/base/tls/certificate-authority.ts'
 import { issueServerCertificate } from '../../../src/base/tls/server-certificate.ts'
-import { openTlsIdentity, type TlsIdentity, type TlsIdentityOptions } from '../../../src/base/tls/tls-identity.ts'
+import {
+  openServerCertificateSource,
+  type ServerCertificateSource,
+  type ServerCertificateSourceOptions,
+} from '../../../src/base/tls/server-certificate-source.ts'
 import { hasPrograms, prefers } from '../../prerequisites.ts'
 
 const run = promisify(execFile)
@@ -26,8 +30,8 @@ beforeEach(async () => {
 })
 afterEach(() => rm(stateDir, { recursive: true }))
 
-async function open(options: Partial<TlsIdentityOptions> = {}): Promise<TlsIdentity> {
-  const identity = await openTlsIdentity({
+async function open(options: Partial<ServerCertificateSourceOptions> = {}): Promise<ServerCertificateSource> {
+  const identity = await openServerCertificateSource({
     tls: 'auto',
     stateDir,
     dataDir: stateDir,
@@ -41,7 +45,7 @@ async function open(options: Partial<TlsIdentityOptions> = {}): Promise<TlsIdent
 }
 
 /** Opens and closes the identity, and returns the certificates in its directory. */
-async function start(options: Partial<TlsIdentityOptions> = {}) {
+async function start(options: Partial<ServerCertificateSourceOptions> = {}) {
   await using _ = await open(options)
   return { ca: await file('ca.pem'), server: await file('server.pem'), names: namesOf(await file('server.pem')) }
 }
@@ -71,7 +75,7 @@ async function verify(name: string, certificate = join(stateDir, 'tls/server.pem
 
 test('tls: off creates no certificate and writes no files', async () => {
   expect(
-    await openTlsIdentity({ tls: 'off', stateDir, dataDir: stateDir, listenHost: '::', log: silentLog() }),
+    await openServerCertificateSource({ tls: 'off', stateDir, dataDir: stateDir, listenHost: '::', log: silentLog() }),
   ).toBeUndefined()
   expect(await readdir(stateDir)).toEqual([])
 })

@@ -11,7 +11,11 @@ import * as x509 from '@peculiar/x509'
 import { pino } from 'pino'
 import { afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { openTlsIdentity, type TlsIdentity, type TlsSettings } from '../../../src/base/tls/tls-identity.ts'
+import {
+  openServerCertificateSource,
+  type ServerCertificateSource,
+  type TlsSettings,
+} from '../../../src/base/tls/server-certificate-source.ts'
 import { createTestCa, type TestCa } from '../../fixtures/tls-fixture.ts'
 
 type Pair = { cert: string; key: string }
@@ -38,9 +42,12 @@ async function writePair({ cert, key }: Pair): Promise<void> {
   await writeFile(path('tls.key'), key)
 }
 
-async function open(settings: Partial<Exclude<TlsSettings, string>> = {}, log = silentLog()): Promise<TlsIdentity> {
+async function open(
+  settings: Partial<Exclude<TlsSettings, string>> = {},
+  log = silentLog(),
+): Promise<ServerCertificateSource> {
   const tls = { certFile: path('tls.crt'), keyFile: path('tls.key'), ...settings }
-  const identity = await openTlsIdentity({
+  const identity = await openServerCertificateSource({
     tls,
     stateDir: directory,
     dataDir: directory,
@@ -58,7 +65,7 @@ function logLines() {
 }
 
 /** A server that follows the identity as the composition root does. */
-async function serve(identity: TlsIdentity) {
+async function serve(identity: ServerCertificateSource) {
   const server = https.createServer(identity.secureContext(), (_, response) => response.end('ok'))
   identity.onChange(() => server.setSecureContext(identity.secureContext()))
   server.listen(0, '127.0.0.1')

@@ -10,9 +10,12 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { parseCertificateAuthority } from '../../../src/base/tls/certificate-authority.ts'
 import { issueServerCertificate } from '../../../src/base/tls/server-certificate.ts'
-import { openTlsIdentity, type TlsIdentityOptions } from '../../../src/base/tls/tls-identity.ts'
+import {
+  openServerCertificateSource,
+  type ServerCertificateSourceOptions,
+} from '../../../src/base/tls/server-certificate-source.ts'
 import { DAY_MS } from '../../../src/base/tls/x509-library.ts'
-import { findPrivateCa } from '../../../src/client/mirror-trust.ts'
+import { loadUserSpecifiedCa } from '../../../src/client/mirror-trust.ts'
 import { openHttpListener } from '../../../src/server/listener/listener.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
@@ -27,11 +30,11 @@ const inDays = (days: number) => ({ now: () => new Date(Date.now() + days * DAY_
 const pathOf = (name: string) => join(stateDir, 'tls', name)
 
 /** A listener with the automatic certificate. `host` is the address at which all connections arrive. */
-async function serve(names: string[], options: Partial<TlsIdentityOptions> = {}, host = '127.0.0.1') {
+async function serve(names: string[], options: Partial<ServerCertificateSourceOptions> = {}, host = '127.0.0.1') {
   const warnings: string[] = []
   const log = pino({ level: 'warn' }, { write: (line: string) => warnings.push(JSON.parse(line).msg) })
   const usual = { stateDir, dataDir: stateDir, listenHost: '::', machineName: 'builder', log }
-  const identity = await openTlsIdentity({ tls: { auto: true, names }, ...usual, ...options })
+  const identity = await openServerCertificateSource({ tls: { auto: true, names }, ...usual, ...options })
   const listener = await openHttpListener({
     address: { host, port: 0 },
     key: 'listen',
@@ -52,7 +55,7 @@ async function serve(names: string[], options: Partial<TlsIdentityOptions> = {},
 }
 
 /** Starts and stops. Returns `ca.pem`. */
-async function startAndStop(names: string[], options?: Partial<TlsIdentityOptions>): Promise<string> {
+async function startAndStop(names: string[], options?: Partial<ServerCertificateSourceOptions>): Promise<string> {
   await using server = await serve(names, options)
   return server.ca
 }
@@ -91,7 +94,7 @@ test('the fingerprint of every earlier CA certificate still works after a reissu
   await using server = await serve(['a.test', 'b.test'])
   for (const ca of [...earlier, server.ca]) {
     const caFingerprint = new X509Certificate(ca).fingerprint256
-    expect(await findPrivateCa(new URL(`https://127.0.0.1:${server.port}/`), { caFingerprint })).toContain(ca)
+    expect(await loadUserSpecifiedCa(new URL(`https://127.0.0.1:${server.port}/`), { caFingerprint })).toContain(ca)
   }
 })
 

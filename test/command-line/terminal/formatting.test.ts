@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
-import { formatSeconds, formatTimeAgo } from '../../../src/command-line/terminal/age.ts'
 import { formatLabeledValues } from '../../../src/command-line/terminal/labeled-values.ts'
 import { sanitizeForTerminal } from '../../../src/command-line/terminal/sanitize.ts'
 import { TextTable } from '../../../src/command-line/terminal/table.ts'
+import { formatSeconds, formatTimeAgo } from '../../../src/command-line/terminal/time-format.ts'
 
 test('control characters are replaced before text is printed to a terminal', () => {
   expect(sanitizeForTerminal('a\u001b[31mb\u009bc\r\u0007d\u202ee\nf\tg')).toBe(

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect } from 'vitest'
 import { parseAllDocuments } from 'yaml'
-import { isApiErrorWithStatus, KubeApiClient } from '../../../src/gateway/kubernetes/api-client.ts'
+import { isKubeErrorWithStatus, KubeApiClient } from '../../../src/gateway/kubernetes/api-client.ts'
 import type { KubernetesResource } from '../../deploy/kubernetes.ts'
 import { sharedData } from '../../shared-data.ts'
 import { clusterCa, KUBE_ADMIN_TOKEN, KUBE_API_SERVER_URL } from './control-plane.ts'
@@ -71,7 +71,7 @@ export async function deleteResources(...resources: KubernetesResource[]): Promi
     await kubeAdminClient
       .send({ method: 'DELETE', path: getResourcePath(each), body: { gracePeriodSeconds: 0 } })
       .catch((error) => {
-        if (!isApiErrorWithStatus(error, 404)) throw error
+        if (!isKubeErrorWithStatus(error, 404)) throw error
       })
   }
 }

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { PinSet } from '../../../src/admin-api/changes.ts'
 import { CachedPackagePage } from '../../../src/admin-api/inventory.ts'
-import { Job, type JobEvent, JobPage, JobWithItems } from '../../../src/admin-api/jobs.ts'
+import { Job, type JobEvent, JobListResponse, JobWithItems } from '../../../src/admin-api/jobs.ts'
 import { WarmPlan, WarmStartedResponse } from '../../../src/admin-api/warm.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
@@ -224,7 +224,7 @@ describe('terramirror verify', () => {
 
 describe('terramirror jobs', () => {
   test('lists jobs', async () => {
-    api.respondWith('GET jobs', JobPage, { items: [sampleFinishedJob({ done: 2, failed: 1 })], next: null })
+    api.respondWith('GET jobs', JobListResponse, { items: [sampleFinishedJob({ done: 2, failed: 1 })], next: null })
     for (const args of [['jobs'], ['jobs', 'list']]) {
       expect((await run(...args)).stdout).toMatch(/^JOB .*\njob-1 +warm +done +\d+ \w+ ago +3\/3 +2 MB +1\n$/)
     }

@@ -158,7 +158,7 @@ describe.runIf(ready)('a configuration that was warmed', () => {
       const { items } = await host.warm.plan(warmRequest, AbortSignal.timeout(30_000))
       plan = items.filter(({ outcome }) => outcome === 'fetch').map(({ item }) => item)
       expect(origin.count('archive')).toBe(0)
-      const { id } = await host.jobs.start(host.warm.kind, warmRequest)
+      const { id } = await host.jobs.start(host.warm.jobHandler, warmRequest)
       for await (const _ of host.jobs.events(id, AbortSignal.timeout(60_000)));
       const { items: fetched } = await host.jobs.items(id, { limit: 100 })
       expect(fetched.map(({ item, outcome }) => `${item} ${outcome}`).sort()).toEqual(
@@ -189,7 +189,7 @@ describe.runIf(ready)('a configuration that was warmed', () => {
     await mirror[Symbol.asyncDispose]()
     await using host = await openDiskWarmFixture(tempDir, silentLog())
     const { id } = await host.jobs.start(
-      host.warm.kind,
+      host.warm.jobHandler,
       buildWarmJobRequest({ lockFiles: [lockFile], platforms: [CURRENT_PLATFORM] }),
     )
     for await (const _ of host.jobs.events(id, AbortSignal.timeout(60_000)));

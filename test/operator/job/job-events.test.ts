@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { JobEvent } from '../../../src/admin-api/jobs.ts'
 import { AdminClient } from '../../../src/operator/api/client.ts'
-import { parseAdminEndpoint } from '../../../src/operator/api/endpoint.ts'
+import { parseAdminServerAddress } from '../../../src/operator/api/server-address.ts'
 import { streamJobEvents } from '../../../src/operator/job/job-events.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
 import { sampleFailedJobItem, sampleFinishedJob, sampleRunningJob } from '../samples.ts'
@@ -14,7 +14,7 @@ const lost: string[] = []
 beforeEach(() => {
   api = new MockedAdminApi()
   client = new AdminClient({
-    endpoint: parseAdminEndpoint(api.url),
+    address: parseAdminServerAddress(api.url),
     token: { getToken: async () => STUB_ADMIN_TOKEN, source: 'the test' },
     trust: { options: {}, trusted: '' },
     version: '0.0.0-test',

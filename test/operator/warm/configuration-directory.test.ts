@@ -2,7 +2,7 @@ import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { scanDirectoryForWarm } from '../../../src/operator/warm/configuration-directory.ts'
-import { readWarmConfigurations } from '../../../src/server/operations/warm/configuration-tree.ts'
+import { scanRootModulesToWarm } from '../../../src/server/operations/warm/configuration-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
 import { buildWarmJobRequest } from '../../server/operations/warm/warm-fixture.ts'
 import { createTempDirectory } from '../../server/store/temp-directory.ts'
@@ -42,7 +42,7 @@ async function read(path = '', options: Partial<Parameters<typeof scanDirectoryF
     ...options,
   })
   const known = { locked: [], defaultOrigin: DEFAULT_REGISTRIES.terraform }
-  const trees = await readWarmConfigurations(
+  const trees = await scanRootModulesToWarm(
     buildWarmJobRequest({ ...sent, client: 'terraform' }),
     known,
     new AbortController().signal,

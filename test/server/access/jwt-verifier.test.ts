@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { SignJWT } from 'jose'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import type { IdentityConfig } from '../../../src/config/auth-schema.ts'
+import type { OidcIdentityConfig } from '../../../src/config/auth-schema.ts'
 import { findUnmatchedClaims } from '../../../src/server/access/claims.ts'
 import { IssuerKeyCache } from '../../../src/server/access/issuer-key-cache.ts'
 import { JwtVerifier } from '../../../src/server/access/jwt-verifier.ts'
@@ -26,7 +26,7 @@ const other = { ...new TestJwtSigningKey('RS256').publicKey.export({ format: 'jw
 const inSeconds = (seconds: number) => Math.floor(Date.now() / 1_000) + seconds
 
 /** Identities of one issuer, which publishes these key sets one after the other. */
-function identitiesWith(keySets: unknown[][], configs: Partial<IdentityConfig>[] = [{}]): JwtVerifier {
+function identitiesWith(keySets: unknown[][], configs: Partial<OidcIdentityConfig>[] = [{}]): JwtVerifier {
   const next = () => JsonWebKeySet.parse({ keys: keySets.length > 1 ? keySets.shift() : keySets[0] })
   const parts = { issuer: TEST_ISSUER_URL, known: undefined, load: async () => next(), now: Date.now, log: silentLog() }
   const keys = new IssuerKeyCache(parts)
@@ -176,7 +176,7 @@ describe('stored issuer keys', () => {
   test.each([undefined, { keys: [other] }])(
     "one cluster's outage blocks another cluster's JWT only if it matches both identities (%#)",
     async (stored) => {
-      const withKeys = (config: IdentityConfig, known?: JsonWebKeySet) => {
+      const withKeys = (config: OidcIdentityConfig, known?: JsonWebKeySet) => {
         const load = () => Promise.reject(new Error('down'))
         return {
           config,

@@ -199,7 +199,7 @@ export function createStubAdminOperations(): AdminOperations & { readonly calls:
       for await (const chunk of body) calls.push(['publish', chunk.length])
       return { address: 'tf.acme.example/team/tool', version, outcome: 'published', platforms: [], warnings: [] }
     },
-    withPublished: async (page) => ({ ...page, uncached: [], warnings: [] }),
+    withInHouseItems: async (page) => ({ ...page, uncached: [], warnings: [] }),
     unpublish: {
       preview: async ({ version }) => {
         return {

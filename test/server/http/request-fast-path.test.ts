@@ -4,10 +4,10 @@ import type { AddressInfo } from 'node:net'
 import { gunzipSync } from 'node:zlib'
 import { Hono } from 'hono'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createPublicListener } from '../../../src/server/http/public-listener.ts'
+import { createPublicRequestHandler } from '../../../src/server/http/public-request-handler.ts'
 import { createRequestFastPath } from '../../../src/server/http/request-fast-path.ts'
-import { getHttpExchange, type HonoNodeEnv } from '../../../src/server/http/requests/exchange.ts'
-import { RequestRecorder } from '../../../src/server/http/requests/request-recorder.ts'
+import { getRequestLogContext, type HonoNodeEnv } from '../../../src/server/http/requests/request-log-context.ts'
+import { RequestLogAndMetricsRecorder } from '../../../src/server/http/requests/request-recorder.ts'
 import { getResponseCacheKey, HotResponseCache } from '../../../src/server/http/responses/hot-response-cache.ts'
 import { sendMetadataResponse } from '../../../src/server/http/responses/metadata-response.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
@@ -36,7 +36,7 @@ function createApp(): Hono<HonoNodeEnv> {
   const app = new Hono<HonoNodeEnv>()
   app.get('/documents/:name', (context) => {
     appRequests += 1
-    const exchange = getHttpExchange(context.env.incoming)
+    const exchange = getRequestLogContext(context.env.incoming)
     exchange.route = '/documents/:name'
     exchange.fields.provider = 'acme/widget'
     const size = context.req.param('name') === 'large.json' ? 200 : 1
@@ -54,10 +54,12 @@ beforeEach(async () => {
   current = true
   const recording = createRecordingLog()
   lines = recording.lines
-  const recorder = new RequestRecorder({ log: recording.log, metrics })
+  const recorder = new RequestLogAndMetricsRecorder({ log: recording.log, metrics })
   responseCache = new HotResponseCache(recorder)
   const requestFastPath = createRequestFastPath(responseCache)
-  const server = createServer(createPublicListener(createApp(), { ...noAuthListenerParts, recorder, requestFastPath }))
+  const server = createServer(
+    createPublicRequestHandler(createApp(), { ...noAuthListenerParts, recorder, requestFastPath }),
+  )
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')
   port = (server.address() as AddressInfo).port

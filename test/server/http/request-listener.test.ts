@@ -5,8 +5,8 @@ import { Hono } from 'hono'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { createRequestListener } from '../../../src/server/http/request-listener.ts'
-import { getHttpExchange, type HonoNodeEnv } from '../../../src/server/http/requests/exchange.ts'
-import { RequestRecorder } from '../../../src/server/http/requests/request-recorder.ts'
+import { getRequestLogContext, type HonoNodeEnv } from '../../../src/server/http/requests/request-log-context.ts'
+import { RequestLogAndMetricsRecorder } from '../../../src/server/http/requests/request-recorder.ts'
 import { toErrorResponse } from '../../../src/server/http/responses/error-response.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
 import { createRecordingLog } from '../mirror/parts-fixture.ts'
@@ -21,7 +21,7 @@ let port: number
 function createApp(): Hono<HonoNodeEnv> {
   const app = new Hono<HonoNodeEnv>()
   app.get('/fine/:name', (context) => {
-    const exchange = getHttpExchange(context.env.incoming)
+    const exchange = getRequestLogContext(context.env.incoming)
     exchange.route = '/fine/:name'
     exchange.fields.provider = 'acme/widget'
     exchange.outcome = 'hit'
@@ -29,14 +29,14 @@ function createApp(): Hono<HonoNodeEnv> {
     return context.text('ok')
   })
   app.get('/refused', (context) => {
-    getHttpExchange(context.env.incoming).route = '/refused'
+    getRequestLogContext(context.env.incoming).route = '/refused'
     throw new MirrorError('SIGNATURE_REQUIRED', 'no key', { reason: 'no key' })
   })
   app.get('/bug', () => {
     throw Object.assign(new TypeError('undefined is not a function'), { headers: { authorization: 'Bearer s3cret' } })
   })
   app.get('/slow', async (context) => {
-    getHttpExchange(context.env.incoming).route = '/slow'
+    getRequestLogContext(context.env.incoming).route = '/slow'
     const { outgoing } = context.env
     outgoing.writeHead(200, { 'Content-Length': 100 })
     outgoing.write('a beginning')
@@ -44,7 +44,7 @@ function createApp(): Hono<HonoNodeEnv> {
     return new Response(null, { headers: { 'x-hono-already-sent': 'true' } })
   })
   app.onError((error, context) => {
-    const exchange = getHttpExchange(context.env.incoming)
+    const exchange = getRequestLogContext(context.env.incoming)
     exchange.error = error
     const { status, headers, body } = toErrorResponse(error, exchange.id)
     return new Response(body, { status, headers })
@@ -58,7 +58,7 @@ beforeEach(async () => {
   const recording = createRecordingLog()
   lines = recording.lines
   const server = createServer(
-    createRequestListener(createApp(), { recorder: new RequestRecorder({ log: recording.log, metrics }) }),
+    createRequestListener(createApp(), { recorder: new RequestLogAndMetricsRecorder({ log: recording.log, metrics }) }),
   )
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')

@@ -4,9 +4,9 @@ import { Duplex } from 'node:stream'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { Hono } from 'hono'
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { createPublicListener } from '../../../src/server/http/public-listener.ts'
-import { getHttpExchange, type HonoNodeEnv } from '../../../src/server/http/requests/exchange.ts'
-import { RequestRecorder } from '../../../src/server/http/requests/request-recorder.ts'
+import { createPublicRequestHandler } from '../../../src/server/http/public-request-handler.ts'
+import { getRequestLogContext, type HonoNodeEnv } from '../../../src/server/http/requests/request-log-context.ts'
+import { RequestLogAndMetricsRecorder } from '../../../src/server/http/requests/request-recorder.ts'
 import { HotResponseCache } from '../../../src/server/http/responses/hot-response-cache.ts'
 import { sendMetadataResponse } from '../../../src/server/http/responses/metadata-response.ts'
 import { SocketFastPath } from '../../../src/server/http/socket-fast-path.ts'
@@ -38,10 +38,10 @@ async function start(idleMs: number): Promise<void> {
   current = true
   parsed = 0
   sockets = []
-  const recorder = new RequestRecorder({ log: recording.log, metrics })
+  const recorder = new RequestLogAndMetricsRecorder({ log: recording.log, metrics })
   const responseCache = new HotResponseCache(recorder)
   fastPath = new SocketFastPath({ ...noAuthListenerParts, responseCache, idleMs })
-  const handle = createPublicListener(createApp(responseCache), {
+  const handle = createPublicRequestHandler(createApp(responseCache), {
     ...noAuthListenerParts,
     recorder,
     socketFastPath: fastPath,
@@ -67,7 +67,7 @@ async function stop(): Promise<void> {
 function createApp(responseCache: HotResponseCache): Hono<HonoNodeEnv> {
   const app = new Hono<HonoNodeEnv>()
   app.get('/documents/:name', (context) => {
-    const exchange = getHttpExchange(context.env.incoming)
+    const exchange = getRequestLogContext(context.env.incoming)
     exchange.route = '/documents/:name'
     exchange.fields.provider = 'acme/widget'
     const response = { value: JSON.parse(TEXT), outcome: 'hit' as const, isCurrent: () => current }

@@ -89,29 +89,29 @@ export async function checkBucketInvariants(
   world: InterleavingEnvironment,
   check: InvariantCheck,
 ): Promise<void> {
-  const { sharedStore, pins } = replica.mirror
-  if (sharedStore === undefined) return
+  const { fleetStore, pins } = replica.mirror
+  if (fleetStore === undefined) return
   const name = ITEM_NAME_BY_KIND[world.setup.kind]
   const own = (await checkDiskInvariants(replica, world, check)).get(name)
-  const { digest, isStored, isForgotten } = await readShared(sharedStore, getTestItemVersion(world))
-  if (digest && isStored) check(await sharedStore.blobs.has(digest), 'every record in the bucket has its blob')
+  const { digest, isStored, isForgotten } = await readShared(fleetStore, getTestItemVersion(world))
+  if (digest && isStored) check(await fleetStore.blobs.has(digest), 'every record in the bucket has its blob')
   // A pin that comes too late for `purge --forget` keeps this copy, but must not freeze the version for all again.
   if (own === undefined || (isForgotten && pins.isPinned(name))) return
   check(own === digest, 'a replica has only what the fleet has')
 }
 
 export async function checkUploadedToBucket(
-  { mirror: { sharedStore } }: InMemoryReplica,
+  { mirror: { fleetStore } }: InMemoryReplica,
   world: InterleavingEnvironment,
   check: InvariantCheck,
 ): Promise<void> {
-  const { digest, isStored } = (sharedStore && (await readShared(sharedStore, getTestItemVersion(world)))) ?? {}
+  const { digest, isStored } = (fleetStore && (await readShared(fleetStore, getTestItemVersion(world)))) ?? {}
   check(!digest || isStored, 'what a replica has fetched reaches the bucket')
 }
 
 /** No digest if the bucket has no record of the item, or if it was purged. */
 async function readShared(
-  { records }: NonNullable<InMemoryReplica['mirror']['sharedStore']>,
+  { records }: NonNullable<InMemoryReplica['mirror']['fleetStore']>,
   id: ReturnType<typeof getTestItemVersion>,
 ) {
   if (id.kind === 'module') {

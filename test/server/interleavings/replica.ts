@@ -95,10 +95,10 @@ export async function startInMemoryReplica(
     process,
     /** Does once what a mirror does every few seconds. */
     async catchUp(): Promise<void> {
-      await mirror.sharedStore?.changes.poll()
+      await mirror.fleetStore?.changes.poll()
       void (operations.unpublish as ReturnType<typeof createUnpublishOperation>).keepFollowing()
       await scheduler.settle()
-      await mirror.sharedStore?.retryPolicy.idle()
+      await mirror.fleetStore?.retryPolicy.idle()
     },
     async stop(): Promise<void> {
       await Promise.allSettled([operations.close(), operations.activity.close(), operations.wanted.close()])
@@ -112,7 +112,7 @@ function replaceDisk({ records, blobs, metadata, state }: InMemoryDisk, watch: M
   const create = MemoryBlobStore.prototype.create.bind(blobs)
   blobs.create = async () => watch('incoming', await create(), ['commit'])
   blobs.localFile = async (digest) => (await blobs.stat(digest)) && { path: digest, ...nothingToClose }
-  vi.spyOn(dataDirectory, 'findDataDirectory').mockResolvedValue(undefined)
+  vi.spyOn(dataDirectory, 'findEnclosingDataDirectory').mockResolvedValue(undefined)
   vi.spyOn(dataDirectory, 'openDataDirectory').mockImplementation(async ({ dataDir }) => ({
     dataDir,
     blobs: watch('blobs', blobs, ['create', 'put', 'stat', 'open', 'read', 'localFile', 'delete']),
@@ -146,7 +146,7 @@ function replaceOrigins(origin: InMemoryOrigin, watch: MethodInterceptor): void 
 function replaceThreads(): void {
   vi.spyOn(safety, 'findZipSafetyProblem').mockResolvedValue(undefined)
   vi.spyOn(PackageHasher.prototype, 'hash').mockResolvedValue({ hashes: [] })
-  vi.spyOn(packed, 'openPackedModule').mockImplementation(async ({ bytes, revision }) => {
+  vi.spyOn(packed, 'unpackModuleFromMirror').mockImplementation(async ({ bytes, revision }) => {
     const tar = Readable.from([gunzipSync(Buffer.concat(await Array.fromAsync(bytes)))])
     const files = new Map()
     for await (const { name, size, content } of readTarEntries(

@@ -1,10 +1,10 @@
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { createInternalContext } from '../../../src/server/mirror/request-context.ts'
+import { createInternalRequestContext } from '../../../src/server/mirror/request-context.ts'
 import { formatItemAddress, type ItemKind, parseFullItemAddress } from '../../../src/terraform/protocol/item-address.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../src/terraform/protocol/versions/version.ts'
 import { ORIGIN_HOST, SAME_CONTENT_VERSION, VERSION_UNDER_TEST } from './origin.ts'
 import type { InMemoryReplica } from './replica.ts'
 import { InterleavingEnvironment } from './world.ts'
@@ -18,7 +18,7 @@ export const ITEM_NAME_BY_KIND = {
 }
 
 export function getTestItemVersion({ setup }: InterleavingEnvironment, version = VERSION_UNDER_TEST) {
-  return { ...parseFullItemAddress(ADDRESSES[setup.kind]), version: assertVersion(version) }
+  return { ...parseFullItemAddress(ADDRESSES[setup.kind]), version: parseVersionOrThrow(version) }
 }
 
 /** What clients, operators, origins and time do to a mirror. */
@@ -43,7 +43,7 @@ export const INTERLEAVING_STEPS = {
   unpublish: ({ operations }, world) => operations.unpublish.run(getTestItemVersion(world), { forget: false }),
   'unpublish and forget': ({ operations }, world) =>
     operations.unpublish.run(getTestItemVersion(world), { forget: true }),
-  sync: async ({ mirror }) => await mirror.sharedStore?.changes.poll(),
+  sync: async ({ mirror }) => await mirror.fleetStore?.changes.poll(),
   republish: (_, { origin }) => origin.publish(),
   expire: async (_, { clock }) => clock.advance(3_600_000),
   restart: (replica, world) => world.restart(replica),
@@ -59,8 +59,8 @@ async function download(
 ) {
   const { providers, modules, view } = mirror
   const { value } = await (id.kind === 'provider'
-    ? providers.openArchive(view, { ...id, platform: parsePlatform(platform) }, createInternalContext())
-    : modules.openLatestArchive(view, id, createInternalContext()))
+    ? providers.openArchive(view, { ...id, platform: parsePlatform(platform) }, createInternalRequestContext())
+    : modules.openLatestArchive(view, id, createInternalRequestContext()))
   await using blob = value
   return blob.digest
 }

@@ -39,7 +39,7 @@ export class InterleavingEnvironment implements ReplicaEnvironment, AsyncDisposa
     for (const disk of setup.replicas === 2 ? [new InMemoryDisk(), new InMemoryDisk()] : [new InMemoryDisk()]) {
       world.replicas.push(await startInMemoryReplica(disk, world))
     }
-    for (const { mirror } of world.replicas) await mirror.sharedStore?.changes.poll()
+    for (const { mirror } of world.replicas) await mirror.fleetStore?.changes.poll()
     return world
   }
 

@@ -1,4 +1,4 @@
-import { formatPackageName, type PackageId, type ReleaseId } from '../../../src/server/cache/item-name.ts'
+import { formatPackageId, type PackageId, type ReleaseId } from '../../../src/server/cache/item-name.ts'
 import type { ProviderStore } from '../../../src/server/mirror/providers/provider-store.ts'
 import type {
   ArchiveRecord,
@@ -24,8 +24,7 @@ export function createLockingWriter(store: ProviderStore) {
       withVersionLock(store, id, (version) => version.freeze(generation, pinnedAt)),
     saveArchive: (id: PackageId, archive: ArchiveRecord) =>
       withVersionLock(store, id, (version) => version.saveArchive(archive)),
-    deleteArchive: (id: PackageId) =>
-      withVersionLock(store, id, (version) => version.deleteItem(formatPackageName(id))),
+    deleteArchive: (id: PackageId) => withVersionLock(store, id, (version) => version.deleteItem(formatPackageId(id))),
     deleteVersion: (id: ReleaseId, options: { forget: boolean }) =>
       withVersionLock(store, id, (version) => version.clear(options)),
   }

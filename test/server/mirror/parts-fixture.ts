@@ -1,33 +1,36 @@
 import { createDeadline } from '../../../src/base/concurrency/deadline.ts'
 import { createLog, type Log } from '../../../src/base/log.ts'
 import { CacheInventory } from '../../../src/server/cache/inventory/inventory.ts'
-import { ItemRemover } from '../../../src/server/cache/inventory/item-removal.ts'
+import { ItemRemover } from '../../../src/server/cache/inventory/item-remover.ts'
 import type { ReleaseId } from '../../../src/server/cache/item-name.ts'
 import type { FetchObserver } from '../../../src/server/cache/observer.ts'
 import type { FreshnessSettings } from '../../../src/server/mirror/freshness.ts'
 import { NO_OP_FLEET } from '../../../src/server/mirror/no-op-fleet.ts'
 import { ArchiveCache } from '../../../src/server/mirror/providers/archive-cache.ts'
-import type { ArchiveDeliveryMode, UnsafeEntryFinder } from '../../../src/server/mirror/providers/archive-download.ts'
+import type {
+  ArchiveDeliveryMode,
+  UnsafeZipEntryFinder,
+} from '../../../src/server/mirror/providers/archive-download.ts'
 import { DownloadMetadataReader } from '../../../src/server/mirror/providers/download-metadata.ts'
 import { PackageHashCache, type ZipHasher } from '../../../src/server/mirror/providers/package-hash-cache.ts'
-import { ProviderItemRecords } from '../../../src/server/mirror/providers/package-items.ts'
-import { ProviderVersionLists } from '../../../src/server/mirror/providers/provider-lists.ts'
+import { ProviderItemRecords } from '../../../src/server/mirror/providers/provider-item-records.ts'
 import { ProviderService } from '../../../src/server/mirror/providers/provider-service.ts'
 import { ProviderStore } from '../../../src/server/mirror/providers/provider-store.ts'
+import { ProviderVersionLister } from '../../../src/server/mirror/providers/provider-version-lister.ts'
 import { ReleaseCache } from '../../../src/server/mirror/providers/release-cache.ts'
-import { ReleaseReplacer } from '../../../src/server/mirror/providers/release-replacement.ts'
+import { ReleaseReplacer } from '../../../src/server/mirror/providers/release-replacer.ts'
 import { VersionDetailsCache } from '../../../src/server/mirror/providers/version-details.ts'
 import type { RequestContext } from '../../../src/server/mirror/request-context.ts'
-import type { UpstreamAvailability } from '../../../src/server/mirror/upstreams.ts'
+import type { AllowedUpstreamSources } from '../../../src/server/mirror/upstreams.ts'
 import type { CallerView } from '../../../src/server/mirror/view.ts'
 import type { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
 import type { BlobStore } from '../../../src/server/store/blob-store.ts'
 import type { MetadataCache } from '../../../src/server/store/metadata-cache.ts'
 import type { RecordStore } from '../../../src/server/store/record-store.ts'
 import type { ProviderUpstream } from '../../../src/server/upstream/provider-upstream.ts'
-import { assertSha256 } from '../../../src/terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow } from '../../../src/terraform/protocol/package-hash.ts'
 import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../src/terraform/protocol/versions/version.ts'
 import { createBlobHolds, NO_PINS } from '../cache/inventory/inventory-fixture.ts'
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
@@ -36,7 +39,7 @@ import { ScriptedProviderUpstream } from './scripted-upstream.ts'
 
 export const widgetProviderAddress = parseProviderAddressText('registry.example.test/acme/widget')
 export const gadgetProviderAddress = parseProviderAddressText('other.example.test/acme/gadget')
-export const VERSION_1_0_0 = assertVersion('1.0.0')
+export const VERSION_1_0_0 = parseVersionOrThrow('1.0.0')
 export const widgetV1ReleaseId: ReleaseId = { address: widgetProviderAddress, version: VERSION_1_0_0 }
 export const unrestrictedView: CallerView = { id: 'test', allowsOrigin: () => true }
 
@@ -79,7 +82,7 @@ export interface ProviderTestOptions {
   readonly freshness?: Partial<FreshnessSettings>
   readonly hasher?: ZipHasher
   /** By default, every archive is safe, although the test archives are not zips. */
-  readonly findUnsafeEntry?: UnsafeEntryFinder
+  readonly findUnsafeEntry?: UnsafeZipEntryFinder
   /** Default: verified. */
   readonly delivery?: ArchiveDeliveryMode
   readonly upstream?: ScriptedProviderUpstream
@@ -96,7 +99,7 @@ export interface ProviderTestParts {
   readonly holds: BlobHoldTracker
   readonly inventory: CacheInventory
   readonly providerStore: ProviderStore
-  readonly providerLists: ProviderVersionLists
+  readonly providerLists: ProviderVersionLister
   readonly releases: ReleaseCache
   readonly replacement: ReleaseReplacer
   readonly archives: ArchiveCache
@@ -119,7 +122,7 @@ export function createFakeHasher(): ZipHasher {
   }
 }
 
-export function createUpstreamAvailability(upstreamFor: (host: string) => unknown): UpstreamAvailability {
+export function createUpstreamAvailability(upstreamFor: (host: string) => unknown): AllowedUpstreamSources {
   return { isSealed: (host) => !upstreamFor(host), canFetch: (host) => Boolean(upstreamFor(host)) }
 }
 
@@ -140,7 +143,9 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     downloading: (change) => observed.push(`downloading ${change}`),
   }
   const inventory = new CacheInventory({ log })
-  const holds: BlobHoldTracker = createBlobHolds(inventory, blobs, (digest) => hashes.forget(assertSha256(digest)))
+  const holds: BlobHoldTracker = createBlobHolds(inventory, blobs, (digest) =>
+    hashes.forget(parseSha256OrThrow(digest)),
+  )
   const providerStore = new ProviderStore(records, inventory, log)
   const sources = createUpstreamAvailability(upstreamFor)
   const common = {
@@ -154,7 +159,7 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     now,
     log,
   }
-  const providerLists = new ProviderVersionLists({
+  const providerLists = new ProviderVersionLister({
     ...common,
     fleet: NO_OP_FLEET.providerVersions,
     cache,

@@ -1,23 +1,23 @@
 import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { CacheInventory } from '../../../src/server/cache/inventory/inventory.ts'
-import type { ModuleId } from '../../../src/server/cache/item-name.ts'
+import type { ModuleVersionId } from '../../../src/server/cache/item-name.ts'
 import { ModuleArchiveCache } from '../../../src/server/mirror/modules/module-archive-cache.ts'
-import { ModuleFetcher } from '../../../src/server/mirror/modules/module-fetch.ts'
-import { ModuleVersionLists } from '../../../src/server/mirror/modules/module-lists.ts'
+import { ModuleFetcher } from '../../../src/server/mirror/modules/module-fetcher.ts'
 import { ModuleRecorder } from '../../../src/server/mirror/modules/module-recorder.ts'
 import { ModuleService } from '../../../src/server/mirror/modules/module-service.ts'
 import { ModuleStore } from '../../../src/server/mirror/modules/module-store.ts'
+import { ModuleVersionLister } from '../../../src/server/mirror/modules/module-version-lister.ts'
 import { NO_OP_FLEET } from '../../../src/server/mirror/no-op-fleet.ts'
 import type { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
 import type { BlobStore } from '../../../src/server/store/blob-store.ts'
 import type { RecordStore } from '../../../src/server/store/record-store.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../../../src/server/upstream/module-upstream.ts'
-import type { UpstreamRequest } from '../../../src/server/upstream/provider-upstream.ts'
+import type { UpstreamRequestContext } from '../../../src/server/upstream/provider-upstream.ts'
 import { parseModuleAddressText } from '../../../src/terraform/protocol/module-address.ts'
 import type { ModuleDownloadLocation } from '../../../src/terraform/protocol/module-location.ts'
 import { parseRemoteModuleSource } from '../../../src/terraform/protocol/module-source.ts'
-import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../src/terraform/protocol/versions/version.ts'
 import { createBlobHolds } from '../cache/inventory/inventory-fixture.ts'
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
@@ -44,7 +44,10 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
   maxConcurrent = 0
 
   async versions() {
-    const versions = ['1.0.0', '2.0.0'].map((version) => ({ version: assertVersion(version), spelling: `v${version}` }))
+    const versions = ['1.0.0', '2.0.0'].map((version) => ({
+      version: parseVersionOrThrow(version),
+      spelling: `v${version}`,
+    }))
     return { versions, problems: [] }
   }
 
@@ -52,7 +55,7 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
     return { source: parseRemoteModuleSource(this.location), withOriginToken: false, isArchive: true }
   }
 
-  async open(_location: ModuleDownloadLocation, { signal }: UpstreamRequest): Promise<ModuleFileTree> {
+  async open(_location: ModuleDownloadLocation, { signal }: UpstreamRequestContext): Promise<ModuleFileTree> {
     this.opened += 1
     this.concurrent += 1
     this.maxConcurrent = Math.max(this.maxConcurrent, this.concurrent)
@@ -85,8 +88,11 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
   }
 }
 
-export function createAcmeModuleId(name: string, version = '1.0.0'): ModuleId {
-  return { address: parseModuleAddressText(`registry.example.test/acme/${name}/aws`), version: assertVersion(version) }
+export function createAcmeModuleId(name: string, version = '1.0.0'): ModuleVersionId {
+  return {
+    address: parseModuleAddressText(`registry.example.test/acme/${name}/aws`),
+    version: parseVersionOrThrow(version),
+  }
 }
 
 export function moduleHostUnreachableError(): MirrorError {
@@ -117,7 +123,7 @@ export function createModuleTestParts(
   const cache = new MemoryMetadataCache()
   const upstreamFor = () => (isSealed ? undefined : upstream)
   const single = { sources: createUpstreamAvailability(upstreamFor), fleet: NO_OP_FLEET.modules }
-  const lists = new ModuleVersionLists({
+  const lists = new ModuleVersionLister({
     ...single,
     fleet: NO_OP_FLEET.moduleVersions,
     moduleStore,
@@ -135,7 +141,7 @@ export function createModuleTestParts(
     downloading: () => undefined,
   }
   const recorder = new ModuleRecorder({ ...single, moduleStore, holds, blobs, now, log })
-  const fetches = new ModuleFetcher({
+  const fetcher = new ModuleFetcher({
     ...single,
     moduleStore,
     lists,
@@ -152,7 +158,7 @@ export function createModuleTestParts(
   const archives = new ModuleArchiveCache({
     ...single,
     moduleStore,
-    fetches,
+    fetcher,
     blobs,
     now,
     log,

@@ -2,23 +2,23 @@ import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../src/base/errors.ts'
 import type { JsonObject } from '../../../src/base/json.ts'
 import type {
-  ArchiveChunk,
-  ArchiveStream,
+  ArchiveDownloadChunk,
+  ArchiveDownloadStream,
   ProviderReleaseQuery,
   ProviderUpstream,
-  UpstreamRequest,
+  UpstreamRequestContext,
 } from '../../../src/server/upstream/provider-upstream.ts'
-import { assertSha256, type PackageHash, type Sha256 } from '../../../src/terraform/protocol/package-hash.ts'
+import { type PackageHash, parseSha256OrThrow, type Sha256 } from '../../../src/terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import type { ProviderVersionList } from '../../../src/terraform/protocol/provider-versions.ts'
 import type {
   PlatformFetchResult,
-  PublishedPlatform,
+  PublishedPlatformMetadata,
   UnverifiedChecksums,
   UnverifiedRelease,
 } from '../../../src/terraform/protocol/unverified-release.ts'
-import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../src/terraform/protocol/versions/version.ts'
 import type { OriginSigningKey } from '../../fixtures/origin/origin-key.ts'
 
 /** The time of all signatures. It is before the start time of `ManualClock`, whatever the real time is. */
@@ -63,7 +63,7 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
   beforeRelease: (query: ProviderReleaseQuery, signal: AbortSignal) => void | Promise<void> = () => undefined
   beforeArchive: (url: URL, signal: AbortSignal) => void | Promise<void> = () => undefined
   /** Changes what an archive delivers. */
-  toChunks: (bytes: Buffer, url: URL) => Iterable<ArchiveChunk> = halves
+  toChunks: (bytes: Buffer, url: URL) => Iterable<ArchiveDownloadChunk> = halves
   /** Changes a release before it is returned. */
   transformRelease: (release: UnverifiedRelease, query: ProviderReleaseQuery) => UnverifiedRelease = (release) =>
     release
@@ -106,12 +106,12 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
     return { version: spelling }
   }
 
-  async versions(address: ProviderAddress, { signal }: UpstreamRequest): Promise<ProviderVersionList> {
+  async versions(address: ProviderAddress, { signal }: UpstreamRequestContext): Promise<ProviderVersionList> {
     this.requests.push('versions')
     await this.beforeVersions(signal)
     if (this.#published.size === 0) throw providerNotFoundError(address)
     const versions = [...this.#published].map(([spelling, { publication, files }]) => ({
-      version: assertVersion(spelling),
+      version: parseVersionOrThrow(spelling),
       spelling,
       protocols: ['5.0'],
       platforms: (publication.listed ?? [...files.keys()]).map(parsePlatform),
@@ -119,7 +119,7 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
     return { versions, warnings: [], problems: [] }
   }
 
-  async release(query: ProviderReleaseQuery, { signal }: UpstreamRequest): Promise<UnverifiedRelease> {
+  async release(query: ProviderReleaseQuery, { signal }: UpstreamRequestContext): Promise<UnverifiedRelease> {
     this.requests.push(['release', ...query.platforms.map(formatPlatform)].join(' '))
     await this.beforeRelease(query, signal)
     const published = this.#published.get(query.spelling)
@@ -131,9 +131,9 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
   }
 
   async openArchive(
-    { archiveUrl }: Pick<PublishedPlatform, 'archiveUrl'>,
-    { signal }: UpstreamRequest,
-  ): Promise<ArchiveStream> {
+    { archiveUrl }: Pick<PublishedPlatformMetadata, 'archiveUrl'>,
+    { signal }: UpstreamRequestContext,
+  ): Promise<ArchiveDownloadStream> {
     const url = new URL(archiveUrl)
     this.requests.push(`archive ${archiveUrl}`)
     await this.beforeArchive(url, signal)
@@ -145,7 +145,7 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
     return { size: file.bytes.length, [Symbol.asyncIterator]: () => this.#deliver(file.bytes, url) }
   }
 
-  async *#deliver(bytes: Buffer, url: URL): AsyncGenerator<ArchiveChunk> {
+  async *#deliver(bytes: Buffer, url: URL): AsyncGenerator<ArchiveDownloadChunk> {
     try {
       yield* this.toChunks(bytes, url)
     } finally {
@@ -179,14 +179,14 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
   }
 }
 
-function* halves(bytes: Buffer): Iterable<ArchiveChunk> {
+function* halves(bytes: Buffer): Iterable<ArchiveDownloadChunk> {
   const middle = bytes.length >> 1
   yield { kind: 'bytes', bytes: bytes.subarray(0, middle) }
   yield { kind: 'bytes', bytes: bytes.subarray(middle) }
 }
 
 export function sha256OfBytes(bytes: Uint8Array): Sha256 {
-  return assertSha256(createHash('sha256').update(bytes).digest('hex'))
+  return parseSha256OrThrow(createHash('sha256').update(bytes).digest('hex'))
 }
 
 export function originUnreachableError(): MirrorError {

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
 import { GitRepositoryService } from '../../../src/server/mirror/repositories/git-repository-service.ts'
-import { RepositoryUpdater } from '../../../src/server/mirror/repositories/repository-updates.ts'
+import { RepositoryUpdater } from '../../../src/server/mirror/repositories/repository-updater.ts'
 import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
 import { parseRepositoryAddress } from '../../../src/terraform/protocol/repository-address.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
@@ -76,7 +76,7 @@ const SUBJECTS: Record<string, Subject> = {
           (error: MirrorError) => (error.is('VERSION_NOT_FOUND') ? { status: 404, body: '' } : Promise.reject(error)),
         ),
       )
-      const parts = { hostname, client, overrides: {}, memory: new MemoryMetadataCache(), log: silentLog() }
+      const parts = { hostname, client, overrides: {}, store: new MemoryMetadataCache(), log: silentLog() }
       const discovery = new ServiceDiscoveryClient({ ...parts, ...testFreshness, now: clock.now })
       const request = { signal: createContext().deadline.signal, hops: [] }
       return { clock, get: async () => (await discovery.serviceBase('providers.v1', request)).url.pathname }

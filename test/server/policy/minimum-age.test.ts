@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { policyRulesSchema } from '../../../src/config/policy-schema.ts'
 import { getMinimumVersionAge } from '../../../src/server/policy/policy.ts'
-import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../src/terraform/protocol/versions/version.ts'
 
 const DAY = 86_400_000
 const AWS = 'registry.terraform.io/hashicorp/aws'
@@ -16,7 +16,7 @@ test.each([
   ['ignores a rule for another version', { 'hashicorp/aws 5.90.0': '0s' }, 3],
 ])('minimumAgeFor %s', (_, minimumAgeFor, days) => {
   const policy = { name: 'policy', ...policyRulesSchema().parse({ minimumAge: '3d', minimumAgeFor }) }
-  expect(getMinimumVersionAge(policy, AWS, assertVersion('5.90.1'))).toBe(days * DAY)
+  expect(getMinimumVersionAge(policy, AWS, parseVersionOrThrow('5.90.1'))).toBe(days * DAY)
 })
 
 test.each(['hashicorp/aws >= 5.90.1', 'hashicorp/aws 5.90', 'aws 5.90.1'])(

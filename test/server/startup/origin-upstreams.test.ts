@@ -46,7 +46,7 @@ function statesOf({ origins }: Config): OriginHealthTracker {
   })
 }
 
-async function create(config: Config, states = statesOf(config)): Promise<OriginUpstreamPool> {
+async function create(config: Config, originHealth = statesOf(config)): Promise<OriginUpstreamPool> {
   const memory = new MemoryMetadataCache()
   const names = { instanceId: 'test', userAgent: 'Terramirror/test' }
   const upstreams = await OriginUpstreamPool.create({
@@ -54,7 +54,7 @@ async function create(config: Config, states = statesOf(config)): Promise<Origin
     memory,
     workspaces: { create: () => Promise.reject(new Error('not used here')) },
     observer,
-    states,
+    originHealth,
     ...names,
     now: Date.now,
     log: silentLog(),

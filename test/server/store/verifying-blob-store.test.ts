@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { access, chmod, open, readFile, rm, stat, truncate, utimes, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import type { BlobStore, OpenBlob } from '../../../src/server/store/blob-store.ts'
+import type { BlobStore, OpenBlobHandle } from '../../../src/server/store/blob-store.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
 import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
 import { VerifyingBlobStore } from '../../../src/server/store/verifying-blob-store.ts'
@@ -59,7 +59,7 @@ class CountingStore extends DiskBlobStore {
   now = 0
   peak = 0
 
-  override async open(digest: string): Promise<OpenBlob | undefined> {
+  override async open(digest: string): Promise<OpenBlobHandle | undefined> {
     const blob = await super.open(digest)
     if (blob === undefined) return undefined
     this.opened += 1
@@ -69,7 +69,7 @@ class CountingStore extends DiskBlobStore {
       this.now -= 1
       await blob[Symbol.asyncDispose]()
     }
-    const read: OpenBlob['read'] = (buffer, position, length) => blob.read(buffer, position, length)
+    const read: OpenBlobHandle['read'] = (buffer, position, length) => blob.read(buffer, position, length)
     return { digest, size: blob.size, fileId: blob.fileId, read, [Symbol.asyncDispose]: close }
   }
 }
@@ -188,7 +188,7 @@ test('a blob that is repaired during its verification is not quarantined', async
   await truncate(pathOf(digest), 1_500_000)
   let replaced = false
   class ReplacingStore extends DiskBlobStore {
-    override async open(requested: string): Promise<OpenBlob | undefined> {
+    override async open(requested: string): Promise<OpenBlobHandle | undefined> {
       const blob = await super.open(requested)
       if (!replaced) {
         replaced = true
@@ -205,7 +205,7 @@ test('a blob that is repaired during its verification is not quarantined', async
 test('an I/O error during verification is thrown, and does not quarantine the blob', async () => {
   const { digest } = await inner.put(randomBytes(5000))
   class FailingStore extends DiskBlobStore {
-    override async open(requested: string): Promise<OpenBlob | undefined> {
+    override async open(requested: string): Promise<OpenBlobHandle | undefined> {
       const blob = await super.open(requested)
       // Reading a closed descriptor is the nearest thing to a broken disk.
       await blob?.[Symbol.asyncDispose]()

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { appendFile, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { PROBE_HEADER } from '../../../src/terraform/protocol/probe.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../../../src/terraform/protocol/diagnostic-request.ts'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { fetchModuleFiles } from '../../fixtures/module-client.ts'
@@ -237,7 +237,7 @@ describe('console search', () => {
   })
 
   test('omits the failures that doctor probes cause on purpose', async () => {
-    await mirror.index('acme/probed', { headers: { [PROBE_HEADER]: '1' } })
+    await mirror.index('acme/probed', { headers: { [DIAGNOSTIC_REQUEST_HEADER]: '1' } })
     expect((await search('probed')).text).toContain('Nothing matches')
   })
 })

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import {
   Catalog,
-  type CatalogPage,
   type CatalogParts,
-  type CatalogViewer,
-  OPERATOR_CATALOG_VIEWER,
+  type CatalogPermissions,
+  type CatalogSearchResults,
+  OPERATOR_CATALOG_PERMISSIONS,
 } from '../../../src/server/operations/catalog/catalog.ts'
 
 /** 100,000 packages of 5,000 providers. Many were last used at the same time. */
@@ -25,13 +25,13 @@ function createLargeCatalog(now = Date.now): Catalog {
 
 const catalog = createLargeCatalog()
 const list = async (q: string, cursor = '') =>
-  (await catalog.list(OPERATOR_CATALOG_VIEWER, {
+  (await catalog.list(OPERATOR_CATALOG_PERMISSIONS, {
     kind: 'provider',
     order: 'used',
     origin: '',
     q,
     cursor,
-  })) as CatalogPage
+  })) as CatalogSearchResults
 
 test('paging forward through the catalog lists every provider once, and Previous goes back', async () => {
   const pages = [await list('p12')]
@@ -56,13 +56,20 @@ test('the catalog caches policy results per address until a version reaches its 
     return new Map(versions.map((version) => [version, now < 1_000 ? [{ enforced: true, until: 1_000 }] : []]))
   }
   const viewer = {
-    ...OPERATOR_CATALOG_VIEWER,
+    ...OPERATOR_CATALOG_PERMISSIONS,
     filter: { isEnforced: true, allowsAddress: () => true, evaluateVersions },
-  } as unknown as CatalogViewer
+  } as unknown as CatalogPermissions
   const timed = createLargeCatalog(() => now)
   const rows = async () =>
-    ((await timed.list(viewer, { kind: 'provider', order: 'used', origin: '', q: 'p12', cursor: '' })) as CatalogPage)
-      .rows
+    (
+      (await timed.list(viewer, {
+        kind: 'provider',
+        order: 'used',
+        origin: '',
+        q: 'p12',
+        cursor: '',
+      })) as CatalogSearchResults
+    ).rows
   expect([await rows(), await rows(), evaluations]).toEqual([[], [], 111])
   now = 1_000
   expect(await rows()).toHaveLength(50)

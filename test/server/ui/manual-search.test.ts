@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
 import { InstalledManual } from '../../../src/server/http/routes/manual.ts'
-import { searchManual } from '../../../src/server/ui/manual-search.ts'
+import { searchDocumentation } from '../../../src/server/ui/manual-search.ts'
 
 const manual = await InstalledManual.open(new URL('../../../', import.meta.url))
 
@@ -19,25 +19,25 @@ test.each([
   ['terragrunt', /^Terragrunt/],
   ['airgap', /air-gapped/i],
 ])('searching the manual for "%s" has the expected section in the top three results', async (query, expected) => {
-  const first = (await searchManual(manual, query)).slice(0, 3)
+  const first = (await searchDocumentation(manual, query)).slice(0, 3)
   expect(first.map(({ heading, excerpt }) => `${heading}: ${excerpt.join('')}`)).toContainEqual(
     expect.stringMatching(expected),
   )
 })
 
 test('a search returns at most 20 results, and only from the pages for users', async () => {
-  expect(await searchManual(manual, 'mirror')).toHaveLength(20)
-  for (const { path } of await searchManual(manual, 'decision releasing'))
+  expect(await searchDocumentation(manual, 'mirror')).toHaveLength(20)
+  for (const { path } of await searchDocumentation(manual, 'decision releasing'))
     expect(path).toMatch(/^(?:README|docs\/[^/]+)\.md$/)
 })
 
 test.each(['xyzzy', 'how do I', '.*'])('searching the manual for "%s" finds nothing', async (query) => {
-  expect(await searchManual(manual, query)).toEqual([])
+  expect(await searchDocumentation(manual, query)).toEqual([])
 })
 
 test('concurrent manual searches yield to the event loop', async () => {
   let finished = 0
-  const searches = Array.from({ length: 5 }, () => searchManual(manual, 'mirror').then(() => finished++))
+  const searches = Array.from({ length: 5 }, () => searchDocumentation(manual, 'mirror').then(() => finished++))
   await searches[0]
   await setImmediate()
   expect(finished).toBeLessThan(searches.length)
@@ -47,7 +47,7 @@ test('concurrent manual searches yield to the event loop', async () => {
 test('pages that were missing at the first search are found once they are back', async () => {
   const upgraded = await InstalledManual.open(new URL('../../../', import.meta.url))
   const read = vi.spyOn(upgraded, 'read').mockResolvedValue(undefined)
-  expect(await searchManual(upgraded, 'mirror')).toEqual([])
+  expect(await searchDocumentation(upgraded, 'mirror')).toEqual([])
   read.mockRestore()
-  expect(await searchManual(upgraded, 'mirror')).not.toEqual([])
+  expect(await searchDocumentation(upgraded, 'mirror')).not.toEqual([])
 })

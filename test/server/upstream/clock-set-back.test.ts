@@ -29,9 +29,9 @@ test('setting the clock back does not prolong a rate limit pause', async () => {
 test('a clock that is set back does not keep an old discovery document in use', async () => {
   let nowMs = 100_000_000
   const client = new MemoryOriginClient().on(WELL_KNOWN, { body: { 'providers.v1': '/old/' } })
-  const memory = { get: async () => undefined, set: async () => undefined }
+  const store = { get: async () => undefined, set: async () => undefined }
   const hostname = parseHostname('registry.acme.example')
-  const options = { hostname, client, memory, overrides: {}, freshForMs: 1_000, graceMs: 1_000, log: silentLog() }
+  const options = { hostname, client, store, overrides: {}, freshForMs: 1_000, graceMs: 1_000, log: silentLog() }
   const discovery = new ServiceDiscoveryClient({ ...options, now: () => nowMs })
   const discover = () => discovery.serviceBase('providers.v1', { signal: AbortSignal.timeout(20_000), hops: [] })
   expect((await discover()).url.pathname).toBe('/old/')

@@ -5,7 +5,7 @@ import { afterEach, describe, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
 import { ServiceDiscoveryClient, type ServiceDiscoveryOptions } from '../../../src/server/upstream/discovery.ts'
-import type { DiscoveryDocumentStore } from '../../../src/server/upstream/discovery-cache.ts'
+import type { UpstreamKeyValueStore } from '../../../src/server/upstream/discovery-cache.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { hasSharedData, sharedData } from '../../shared-data.ts'
 import { createUpstreamError, hangForever, MemoryOriginClient, type StubResponse } from './memory-origin-client.ts'
@@ -20,7 +20,7 @@ afterEach(() => {
   vi.restoreAllMocks()
 })
 
-class MapStore implements DiscoveryDocumentStore {
+class MapStore implements UpstreamKeyValueStore {
   readonly entries = new Map<string, string>()
   async get(key: string): Promise<unknown> {
     const text = this.entries.get(key)
@@ -38,14 +38,14 @@ class Clock {
 
 function setUp(overrides: Partial<ServiceDiscoveryOptions> = {}) {
   const client = new MemoryOriginClient()
-  const memory = new MapStore()
+  const store = new MapStore()
   const clock = new Clock()
   const logged: Record<string, unknown>[] = []
   const log = pino({ level: 'warn' }, { write: (line: string) => logged.push(JSON.parse(line)) })
-  const options = { hostname: HOST, client, overrides: {}, memory, freshForMs: FRESH_FOR_MS, graceMs: 30, log }
+  const options = { hostname: HOST, client, overrides: {}, store, freshForMs: FRESH_FOR_MS, graceMs: 30, log }
   const create = (more: Partial<ServiceDiscoveryOptions> = {}) =>
     new ServiceDiscoveryClient({ ...options, now: clock.now, ...overrides, ...more })
-  return { client, memory, clock, logged, create, discovery: create() }
+  return { client, memory: store, clock, logged, create, discovery: create() }
 }
 
 function discoverModules(discovery: ServiceDiscoveryClient) {
@@ -403,7 +403,7 @@ describe('the stored discovery document', () => {
     const broken = { get: () => Promise.reject(new Error('disk')), set: () => Promise.reject(new Error('disk')) }
     const { client, create, logged } = setUp()
     client.on(WELL_KNOWN, GOOD)
-    const discovery = create({ memory: broken })
+    const discovery = create({ store: broken })
     expect(await discoverProviders(discovery)).toBe(BASE)
     expect(await discoverProviders(discovery)).toBe(BASE)
     expect(logged.map((line) => line.msg)).toEqual([

@@ -6,7 +6,7 @@ import type {
   UpstreamMetadataRequest,
   UpstreamMetadataResponse,
 } from '../../../src/server/upstream/http-client.ts'
-import type { ArchiveStream } from '../../../src/server/upstream/provider-upstream.ts'
+import type { ArchiveDownloadStream } from '../../../src/server/upstream/provider-upstream.ts'
 
 /** What a URL returns: a body (objects as JSON), or a redirect. */
 export type StubResponse =
@@ -69,7 +69,7 @@ export class MemoryOriginClient implements OriginClient {
     throw createUpstreamError('UPSTREAM_INVALID', url)
   }
 
-  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveStream> {
+  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveDownloadStream> {
     this.archives.push(request)
     return {
       size: 3,

@@ -5,7 +5,7 @@ import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
 import type { OriginClient } from '../../../src/server/upstream/http-client.ts'
 import { createOriginClient, type OriginClientOptions } from '../../../src/server/upstream/origin-client.ts'
-import type { ArchiveStream } from '../../../src/server/upstream/provider-upstream.ts'
+import type { ArchiveDownloadStream } from '../../../src/server/upstream/provider-upstream.ts'
 import type { Hostname } from '../../../src/terraform/protocol/hostname.ts'
 import { createTestCa, type TestCa } from '../../fixtures/tls-fixture.ts'
 
@@ -143,7 +143,7 @@ export async function catchMirrorError(promise: Promise<unknown>): Promise<Mirro
 }
 
 /** Reads an archive to its end and handles `restart`. */
-export async function readArchiveStream(stream: ArchiveStream): Promise<{ bytes: Buffer; restarts: number }> {
+export async function readArchiveStream(stream: ArchiveDownloadStream): Promise<{ bytes: Buffer; restarts: number }> {
   let chunks: Buffer[] = []
   let restarts = 0
   for await (const chunk of stream) {

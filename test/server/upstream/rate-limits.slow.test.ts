@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseRetryAfter } from '../../../src/server/upstream/backoff.ts'
 import { HostRateLimitTracker } from '../../../src/server/upstream/rate-limit-tracker.ts'
-import type { OriginResponse } from '../../../src/server/upstream/response.ts'
+import type { StreamingOriginResponse } from '../../../src/server/upstream/response.ts'
 import { AttemptFailed } from '../../../src/server/upstream/upstream-errors.ts'
 import { measureCpuMs } from '../../terraform/protocol/parser-assertions.ts'
 import {
@@ -18,8 +18,8 @@ import {
 
 const url = `https://${TEST_ORIGIN_HOST}/doc`
 
-function createResponse(status: number, headers = {}): OriginResponse {
-  return { url: new URL(url), status, headers, body: Readable.from([]) as OriginResponse['body'] }
+function createResponse(status: number, headers = {}): StreamingOriginResponse {
+  return { url: new URL(url), status, headers, body: Readable.from([]) as StreamingOriginResponse['body'] }
 }
 
 function catchRateLimit(check: () => void): AttemptFailed {

@@ -15,7 +15,7 @@ test('a module version list with 10 MB of input descriptions is accepted', async
     hostname: parseHostname('registry.acme.example'),
     client,
     overrides: { 'modules.v1': MODULES },
-    memory: { get: async () => undefined, set: async () => {} },
+    store: { get: async () => undefined, set: async () => {} },
     freshForMs: 1_000,
     graceMs: 100,
     now: Date.now,

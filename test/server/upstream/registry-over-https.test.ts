@@ -50,8 +50,8 @@ function connect(hostname: Hostname = HOST) {
     log: silentLog(),
   })
   clients.push(client)
-  const memory = { get: async () => undefined, set: async () => {} }
-  const options = { hostname, client, overrides: {}, memory, freshForMs: 60_000, graceMs: 1500 }
+  const store = { get: async () => undefined, set: async () => {} }
+  const options = { hostname, client, overrides: {}, store, freshForMs: 60_000, graceMs: 1500 }
   const discovery = new ServiceDiscoveryClient({ ...options, now: Date.now, log: silentLog() })
   return { discovery, upstream: new RegistryProviderUpstream({ hostname, client, discovery, maxArchiveBytes: 1e9 }) }
 }

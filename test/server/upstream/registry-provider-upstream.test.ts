@@ -27,7 +27,7 @@ function setUp() {
     hostname: HOST,
     client,
     overrides: { 'providers.v1': 'https://registry.acme.example/v1/providers/' },
-    memory: { get: async () => undefined, set: async () => {} },
+    store: { get: async () => undefined, set: async () => {} },
     freshForMs: 1000,
     graceMs: 100,
     now: Date.now,
@@ -345,8 +345,8 @@ describe('fetching release metadata', () => {
 
   test('a service discovery failure is thrown instead of reported for each platform', async () => {
     const client = new MemoryOriginClient()
-    const memory = { get: async () => undefined, set: async () => {} }
-    const options = { hostname: HOST, client, overrides: {}, memory, freshForMs: 1, graceMs: 1 }
+    const store = { get: async () => undefined, set: async () => {} }
+    const options = { hostname: HOST, client, overrides: {}, store, freshForMs: 1, graceMs: 1 }
     const discovery = new ServiceDiscoveryClient({ ...options, now: Date.now, log: silentLog() })
     const upstream = new RegistryProviderUpstream({ hostname: HOST, client, discovery, maxArchiveBytes: 1 })
     await expect(upstream.release(query([]), request())).rejects.toMatchObject({ code: 'NO_PROVIDER_SERVICE' })

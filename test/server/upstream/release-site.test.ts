@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest'
 import { ReleaseSiteUpstream } from '../../../src/server/upstream/release-site/release-site-upstream.ts'
-import { VENDOR_VERSION_LISTS } from '../../../src/server/upstream/release-site/version-sources.ts'
+import { PROGRAM_VERSION_LIST_SOURCES } from '../../../src/server/upstream/release-site/version-sources.ts'
 import { MIRRORED_PROGRAMS, type MirroredProgram, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
 import { authenticateRelease } from '../../../src/terraform/verify/authenticate-release.ts'
-import { enforceProgramKeysAndNames, readProgramSigningKeys } from '../../../src/terraform/verify/program-keys.ts'
+import { overrideProgramKeysAndFilenames, readProgramSigningKeys } from '../../../src/terraform/verify/program-keys.ts'
 import { hasTestVectors, readTestVectorBytes } from '../../terraform/verify/vectors.ts'
 import { MemoryOriginClient } from './memory-origin-client.ts'
 
@@ -43,11 +43,11 @@ describe("the vendors' version lists", () => {
   test('the git login is sent only to a git endpoint, and the list is fetched anonymously if it is rejected', async () => {
     const gitLogin = { user: 'x-access-token', password: 'expired' }
     const client = new MemoryOriginClient()
-      .on(VENDOR_VERSION_LISTS.terragrunt.url, ({ login }) => ({
+      .on(PROGRAM_VERSION_LIST_SOURCES.terragrunt.url, ({ login }) => ({
         status: login ? 401 : 200,
         body: 'a refs/tags/v1.0.6\n',
       }))
-      .on(VENDOR_VERSION_LISTS.tofu.url, { status: 403, body: '' })
+      .on(PROGRAM_VERSION_LIST_SOURCES.tofu.url, { status: 403, body: '' })
     const list = (program: MirroredProgram) =>
       new ReleaseSiteUpstream({ program, url: undefined, client, gitLogin, maxArchiveBytes: 1 }).versions(
         program.address,
@@ -76,7 +76,7 @@ describe('program releases', () => {
       [`${url}.72D7468F.sig`]: read('.72D7468F.sig'),
     }
     const keys = await readProgramSigningKeys(MIRRORED_PROGRAMS.terraform, undefined, '')
-    const release = enforceProgramKeysAndNames(
+    const release = overrideProgramKeysAndFilenames(
       await open('terraform', files).release('0.13.1'),
       MIRRORED_PROGRAMS.terraform,
       '0.13.1',
@@ -90,7 +90,7 @@ describe('program releases', () => {
     )
     // An import could claim this.
     const relabeled = await authenticateRelease(
-      enforceProgramKeysAndNames(release, MIRRORED_PROGRAMS.terraform, '1.9.8', keys),
+      overrideProgramKeysAndFilenames(release, MIRRORED_PROGRAMS.terraform, '1.9.8', keys),
       rules,
       new Date(),
     )

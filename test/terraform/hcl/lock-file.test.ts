@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
-import { type ErrorFields, isMirrorError } from '../../../src/base/errors.ts'
-import { type LockedProvider, readLockFile } from '../../../src/terraform/hcl/lock-file.ts'
+import { type ErrorFieldsByCode, isMirrorError } from '../../../src/base/errors.ts'
+import { type LockedProvider, parseLockFile } from '../../../src/terraform/hcl/lock-file.ts'
 import { formatProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import {
   describeWithTestVectors,
@@ -10,12 +10,12 @@ import {
   TEST_VECTORS_DIRECTORY,
 } from '../protocol/vectors.ts'
 
-type Rejection = ErrorFields['CONFIGURATION_FILE_INVALID']
+type Rejection = ErrorFieldsByCode['CONFIGURATION_FILE_INVALID']
 
-/** The result of `readLockFile`, or the fields of its error. */
+/** The result of `parseLockFile`, or the fields of its error. */
 async function read(text: string, file?: string): Promise<LockedProvider[] | Rejection> {
   try {
-    return await readLockFile(text, file)
+    return await parseLockFile(text, file)
   } catch (error) {
     if (isMirrorError(error) && error.is('CONFIGURATION_FILE_INVALID')) return error.fields
     throw error
@@ -77,7 +77,7 @@ describeWithTestVectors('the lock file test vectors', () => {
     'the lock file %s is parsed completely',
     async (file) => {
       const text = readTestVector(`lockfiles/${file}`)
-      const providers = await readLockFile(text, file)
+      const providers = await parseLockFile(text, file)
       const plain = providers.map(({ address, ...rest }) => ({ address: formatProviderAddress(address), ...rest }))
       expect(plain).toEqual(readByLines(text).map((each) => ({ ...each, hashes: [...new Set(each.hashes)] })))
     },
@@ -99,7 +99,7 @@ describeWithTestVectors('the lock file test vectors', () => {
 
 const block = (lines: string, label = 'registry.terraform.io/hashicorp/aws') => `provider "${label}" {\n${lines}\n}\n`
 
-describe('readLockFile', () => {
+describe('parseLockFile', () => {
   it('accepts an empty lock file, a BOM, CRLF and every kind of comment', async () => {
     for (const text of ['', '\n\n', '# c\n// d\n/* e\n */\n']) expect(await read(text)).toEqual([])
     const crlf = `\ufeff# c\r\n${block('  version = "1.0.0" # x\r\n  /* y */ hashes = [\r\n    "zh:00",\r\n  ]\r')}`
@@ -147,8 +147,10 @@ describe('readLockFile', () => {
   })
 
   it('names the file and line in its error, and still works afterward', async () => {
-    await expect(readLockFile(block('version = "1"'), 'a/b.hcl')).rejects.toThrow('a/b.hcl:2: Invalid provider version')
-    await expect(readLockFile(block('version = "1"'))).rejects.toThrow('.terraform.lock.hcl:2:')
-    expect(await readLockFile(block('version = "1.0.0"'))).toHaveLength(1)
+    await expect(parseLockFile(block('version = "1"'), 'a/b.hcl')).rejects.toThrow(
+      'a/b.hcl:2: Invalid provider version',
+    )
+    await expect(parseLockFile(block('version = "1"'))).rejects.toThrow('.terraform.lock.hcl:2:')
+    expect(await parseLockFile(block('version = "1.0.0"'))).toHaveLength(1)
   })
 })

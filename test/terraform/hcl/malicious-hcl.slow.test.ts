@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { readLockFile } from '../../../src/terraform/hcl/lock-file.ts'
+import { parseLockFile } from '../../../src/terraform/hcl/lock-file.ts'
 import { scanRequirements } from './scan-fixture.ts'
 
 const SIZE = 1_000_000
@@ -79,7 +79,7 @@ describe('malicious HCL', () => {
 
   it('a configuration or lock file over 1 MB is rejected as too large', async () => {
     const text = '#'.repeat(1_048_577)
-    await expect(readLockFile(text)).rejects.toMatchObject({ code: 'CONFIGURATION_FILE_INVALID' })
+    await expect(parseLockFile(text)).rejects.toMatchObject({ code: 'CONFIGURATION_FILE_INVALID' })
     const { problems } = await scanRequirements({ 'main.tf': text, 'other.tf.json': `[${' '.repeat(1_048_576)}]` })
     expect(problems.map(({ file, reason }) => [file, reason.split(':')[0]])).toEqual([
       ['main.tf', 'File too large'],
@@ -131,7 +131,7 @@ describe('malicious HCL', () => {
           expect(problem).toMatchObject({ file, line: expect.any(Number), reason: expect.stringMatching(/./) })
           expect(problem.line).toBeLessThanOrEqual(input.split('\n').length)
         }
-        await readLockFile(input).catch((error: unknown) => {
+        await parseLockFile(input).catch((error: unknown) => {
           if (!isMirrorError(error)) throw error
         })
       }),

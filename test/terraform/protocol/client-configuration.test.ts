@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import {
   type ClientConfigurationOptions,
+  formatCliConfigShellSetup,
   formatClientConfiguration,
-  formatShellSetup,
 } from '../../../src/terraform/protocol/client-configuration.ts'
 
 function format(options: Partial<ClientConfigurationOptions>): string {
@@ -100,7 +100,7 @@ describe('the generated CLI configuration', () => {
   })
 
   test('the shell setup writes terramirror.tfrc and sets TF_CLI_CONFIG_FILE', () => {
-    expect(formatShellSetup('a {\n}\n')).toEqual([
+    expect(formatCliConfigShellSetup('a {\n}\n')).toEqual([
       "cat > terramirror.tfrc <<'END'",
       'a {',
       '}',

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { displayHostname, parseHostname, splitHostname } from '../../../src/terraform/protocol/hostname.ts'
+import { displayHostname, parseHostname, splitHostnameAndPort } from '../../../src/terraform/protocol/hostname.ts'
 import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 
 const CANONICAL = /^[a-z0-9-]+(\.[a-z0-9-]+)*(:\d+)?$/
@@ -123,7 +123,10 @@ describe('parseHostname', () => {
         const hostname = parseHostname(text.toUpperCase())
         expect(hostname).toBe(port === 443 ? name.toLowerCase() : text.toLowerCase())
         expect(parseHostname(hostname)).toBe(hostname)
-        expect(splitHostname(hostname)).toEqual({ host: name.toLowerCase(), port: port === 443 ? undefined : port })
+        expect(splitHostnameAndPort(hostname)).toEqual({
+          host: name.toLowerCase(),
+          port: port === 443 ? undefined : port,
+        })
       }),
     )
   })

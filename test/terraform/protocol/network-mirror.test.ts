@@ -1,13 +1,13 @@
 import { describe, expect, it } from 'vitest'
 import { buildMirrorIndexJson, buildMirrorVersionJson } from '../../../src/terraform/protocol/network-mirror.ts'
 import {
-  assertSha256,
   type PackageHash,
   parsePackageHash,
+  parseSha256OrThrow,
   toZhHash,
 } from '../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../src/terraform/protocol/versions/version.ts'
 
 function h1(letter: string): PackageHash {
   const hash = parsePackageHash(`h1:${letter.repeat(43)}=`)
@@ -15,13 +15,13 @@ function h1(letter: string): PackageHash {
   return hash
 }
 
-const zh = toZhHash(assertSha256('a'.repeat(64)))
+const zh = toZhHash(parseSha256OrThrow('a'.repeat(64)))
 const linux = parsePlatform('linux_amd64')
 const darwin = parsePlatform('darwin_arm64')
 
 describe('buildMirrorIndexJson', () => {
   it('lists each version once, ascending', () => {
-    const versions = ['1.10.0', '1.9.0', '1.9.0-beta.1', '1.9.0+b1', '1.10.0'].map(assertVersion)
+    const versions = ['1.10.0', '1.9.0', '1.9.0-beta.1', '1.9.0+b1', '1.10.0'].map(parseVersionOrThrow)
     expect(JSON.stringify(buildMirrorIndexJson(versions))).toBe(
       '{"versions":{"1.9.0-beta.1":{},"1.9.0":{},"1.9.0+b1":{},"1.10.0":{}}}',
     )

@@ -1,7 +1,12 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { assertSha256, parsePackageHash, parseSha256, toZhHash } from '../../../src/terraform/protocol/package-hash.ts'
+import {
+  parsePackageHash,
+  parseSha256,
+  parseSha256OrThrow,
+  toZhHash,
+} from '../../../src/terraform/protocol/package-hash.ts'
 import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 
 const HEX = '61ad9739e7d6fca8fddef269cb2ba7285f0632f5f27660755662550e1f69e4bb'
@@ -9,23 +14,23 @@ const HEX = '61ad9739e7d6fca8fddef269cb2ba7285f0632f5f27660755662550e1f69e4bb'
 describe('parseSha256', () => {
   it('converts a digest to lower case', () => {
     expect(parseSha256(HEX.toUpperCase())).toBe(HEX)
-    expect(toZhHash(assertSha256(HEX))).toBe(`zh:${HEX}`)
+    expect(toZhHash(parseSha256OrThrow(HEX))).toBe(`zh:${HEX}`)
   })
 
   it.each(['', HEX.slice(1), `${HEX}0`, `${HEX}\n`, ` ${HEX}`, `g${HEX.slice(1)}`])(
     'rejects the invalid SHA-256 digest %j',
     (text) => {
       expect(parseSha256(text)).toBeUndefined()
-      expect(catchMirrorError(() => assertSha256(text)).code).toBe('INVALID_ADDRESS')
+      expect(catchMirrorError(() => parseSha256OrThrow(text)).code).toBe('INVALID_ADDRESS')
     },
   )
 })
 
-it('assertSha256 returns a canonical digest or throws INVALID_ADDRESS, quickly even for a megabyte', () => {
+it('parseSha256OrThrow returns a canonical digest or throws INVALID_ADDRESS, quickly even for a megabyte', () => {
   const text = fc.oneof(fc.string(), fc.stringMatching(/^[0-9a-fA-F]{63,65}$/))
   fc.assert(
     fc.property(text, (input) => {
-      const digest = resultOrMirrorError(() => assertSha256(input))
+      const digest = resultOrMirrorError(() => parseSha256OrThrow(input))
       if (isMirrorError(digest)) return digest.is('INVALID_ADDRESS')
       expect(digest).toBe(input.toLowerCase())
       expect([parseSha256(digest), parsePackageHash(toZhHash(digest))]).toEqual([digest, `zh:${digest}`])
@@ -33,7 +38,7 @@ it('assertSha256 returns a canonical digest or throws INVALID_ADDRESS, quickly e
     }),
   )
   for (const long of ['a'.repeat(1e6), ' '.repeat(1e6)]) {
-    expect(measureCpuMs(() => catchMirrorError(() => assertSha256(long)))).toBeLessThan(2000)
+    expect(measureCpuMs(() => catchMirrorError(() => parseSha256OrThrow(long)))).toBeLessThan(2000)
   }
 })
 

@@ -2,15 +2,15 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { tryOrUndefined } from '../../../src/base/errors.ts'
 import {
-  findArchivePlatform,
   MIRRORED_PROGRAMS,
+  parseProgramArchivePlatform,
   parseProgramConstraint,
   parseProgramReleasePath,
-  parseVersionsPage,
+  parseVersionsFromHtmlLinks,
   programArchiveName,
   programReleaseDirectory,
 } from '../../../src/terraform/protocol/programs.ts'
-import { listVersionFiles, parseVersionFile } from '../../../src/terraform/protocol/version-files.ts'
+import { listVersionPinFilePaths, parseVersionPinFile } from '../../../src/terraform/protocol/version-files.ts'
 import { formatVersionConstraint } from '../../../src/terraform/protocol/versions/version-constraint.ts'
 import { parseWarmArguments } from '../../../src/terraform/protocol/warm-source.ts'
 
@@ -28,8 +28,8 @@ describe('release paths', () => {
           const filename = programArchiveName(program, version, platform)
           const path = program.site + programReleaseDirectory(program, version) + filename
           expect(parseProgramReleasePath(path)).toEqual({ program, version, filename })
-          expect(findArchivePlatform(program, version, filename)).toEqual(platform)
-          expect(findArchivePlatform(program, version, `${filename}.zip`)).toBeUndefined()
+          expect(parseProgramArchivePlatform(program, version, filename)).toEqual(platform)
+          expect(parseProgramArchivePlatform(program, version, `${filename}.zip`)).toBeUndefined()
         },
       ),
     )
@@ -53,15 +53,15 @@ test('versions are read only from the links of a release page, not from its text
     `<a href="../">${noise}</a>${versions.map((each) => `<a href="/terraform/${each}/">x</a>`).join('')} Artifactory/7.77.3`
   fc.assert(
     fc.property(fc.array(version), fc.string(), (versions, noise) => {
-      expect(parseVersionsPage(page(versions, noise.replaceAll('"', '')))).toEqual(versions)
+      expect(parseVersionsFromHtmlLinks(page(versions, noise.replaceAll('"', '')))).toEqual(versions)
     }),
   )
-  expect(parseVersionsPage('&lt;dir&gt; <A HREF="/terraform/1.9.8/">1.9.8</A>')).toEqual(['1.9.8'])
+  expect(parseVersionsFromHtmlLinks('&lt;dir&gt; <A HREF="/terraform/1.9.8/">1.9.8</A>')).toEqual(['1.9.8'])
 })
 
 describe('version files', () => {
   const read = (name: string, text: string) =>
-    parseVersionFile(name, text).map(
+    parseVersionPinFile(name, text).map(
       ({ program, line, text }) =>
         `${program.name} ${tryOrUndefined(() => formatVersionConstraint(parseProgramConstraint(text)) || text)} in line ${line}`,
     )
@@ -100,7 +100,7 @@ describe('version files', () => {
 
   test('the list of version files and their priority do not change', () => {
     const stems = '.mise mise mise/config .mise/config .config/mise .config/mise/mise .config/mise/config'.split(' ')
-    expect(listVersionFiles({ MISE_ENV: 'ci' }, () => ['a.toml', 'b.toml'])).toEqual([
+    expect(listVersionPinFilePaths({ MISE_ENV: 'ci' }, () => ['a.toml', 'b.toml'])).toEqual([
       ...['.terraform-version', '.opentofu-version', '.terragrunt-version', '.tfswitchrc', '.tgswitchrc'],
       ...['.ci.local', '.ci', '.local', ''].flatMap((suffix) => stems.map((stem) => `${stem}${suffix}.toml`)),
       ...['.config/mise/conf.d/b.toml', '.config/mise/conf.d/a.toml', '.tool-versions'],

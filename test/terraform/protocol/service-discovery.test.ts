@@ -6,7 +6,7 @@ import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import {
   DiscoveryDocument,
   findServiceUrl,
-  parseDiscoveryDocument,
+  parseServiceDiscoveryDocument,
 } from '../../../src/terraform/protocol/service-discovery.ts'
 import { catchMirrorError, measureCpuMs, resultOrMirrorError } from './parser-assertions.ts'
 import { describeWithTestVectors, readJsonTestVector, readTestVector } from './vectors.ts'
@@ -15,14 +15,14 @@ const hostname = parseHostname('reg.example.test')
 const url = new URL('https://reg.example.test/.well-known/terraform.json?token=s3cret')
 
 function parseText(text: string, mediaType = 'application/json'): DiscoveryDocument {
-  return parseDiscoveryDocument(Buffer.from(text), { hostname, url, mediaType })
+  return parseServiceDiscoveryDocument(Buffer.from(text), { hostname, url, mediaType })
 }
 
 function providers(value: unknown): string | undefined {
   return findServiceUrl(parseText(JSON.stringify({ 'providers.v1': value })), 'providers.v1')?.href
 }
 
-describe('parseDiscoveryDocument', () => {
+describe('parseServiceDiscoveryDocument', () => {
   it.each([
     ['/v1/providers/', 'https://reg.example.test/v1/providers/'],
     ['/v1/providers', 'https://reg.example.test/v1/providers/'],
@@ -41,7 +41,7 @@ describe('parseDiscoveryDocument', () => {
   it('resolves relative service URLs against the final URL after a redirect', () => {
     const final = new URL('https://other.example.test/registry/terraform.json')
     const body = Buffer.from('{"providers.v1":"../api/tf/","modules.v1":"m"}')
-    const document = parseDiscoveryDocument(body, { hostname, url: final, mediaType: 'application/json' })
+    const document = parseServiceDiscoveryDocument(body, { hostname, url: final, mediaType: 'application/json' })
     expect(findServiceUrl(document, 'providers.v1')?.href).toBe('https://other.example.test/api/tf/')
     expect(findServiceUrl(document, 'modules.v1')?.href).toBe('https://other.example.test/registry/m/')
   })
@@ -141,7 +141,7 @@ describe('parseDiscoveryDocument', () => {
       fc.property(bytes, (body) => {
         const service = resultOrMirrorError(() =>
           findServiceUrl(
-            parseDiscoveryDocument(body, { hostname, url, mediaType: 'application/json' }),
+            parseServiceDiscoveryDocument(body, { hostname, url, mediaType: 'application/json' }),
             'providers.v1',
           ),
         )

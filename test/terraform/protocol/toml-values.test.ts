@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { readTomlValues } from '../../../src/terraform/protocol/toml-values.ts'
-import { parseVersionFile, redactVersionFile } from '../../../src/terraform/protocol/version-files.ts'
+import { parseVersionPinFile, redactVersionPinFile } from '../../../src/terraform/protocol/version-files.ts'
 
 const SYNTAX = ['\n', '\r\n', ' ', '#', '=', ',', '.', '[', ']', '{', '}', '"', "'", '"""', "'''", '\\', '[tools]']
 const soup = fc.string({ unit: fc.constantFrom(...SYNTAX, 'terraform', 'terraform = "0.1.0"', 'secret') })
@@ -27,8 +27,8 @@ test('other values in mise.toml do not affect the pinned version, and are not se
       const start = `[env]\nterraform = ${before}\n[tools]\nnode = ${after}\n`
       const content = `${start}terraform = "1.9.8"\n[tasks]\nopentofu = ${after}\n`
       const pins = [{ program: { name: 'terraform' }, text: '1.9.8', line: start.split('\n').length }]
-      const redacted = redactVersionFile('mise.toml', content)
-      for (const text of [content, redacted]) expect(parseVersionFile('mise.toml', text)).toMatchObject(pins)
+      const redacted = redactVersionPinFile('mise.toml', content)
+      for (const text of [content, redacted]) expect(parseVersionPinFile('mise.toml', text)).toMatchObject(pins)
       expect(redacted).not.toContain('secret')
     }),
   )

@@ -2,16 +2,16 @@ import { createHash } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import {
-  assertSha256,
   type PackageHash,
   parsePackageHash,
+  parseSha256OrThrow,
   type Sha256,
 } from '../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import type {
   PlatformFetchResult,
-  PublishedPlatform,
-  SigningKey,
+  PublicSigningKey,
+  PublishedPlatformMetadata,
   UnverifiedChecksums,
 } from '../../../src/terraform/protocol/unverified-release.ts'
 import { authenticateRelease, type VerificationRules } from '../../../src/terraform/verify/authenticate-release.ts'
@@ -32,7 +32,7 @@ const sumsUrl = 'https://acme.example/SHA256SUMS'
 const signatureUrl = 'https://acme.example/SHA256SUMS.sig'
 
 function digestOf(platform: string, generation = 1): Sha256 {
-  return assertSha256(createHash('sha256').update(`${platform} ${generation}`).digest('hex'))
+  return parseSha256OrThrow(createHash('sha256').update(`${platform} ${generation}`).digest('hex'))
 }
 
 function zip(platform: string): string {
@@ -57,7 +57,7 @@ function checksums(fields: Partial<UnverifiedChecksums> = {}): UnverifiedChecksu
   }
 }
 
-function published(platform: string, fields: Partial<PublishedPlatform> = {}): PublishedPlatform {
+function published(platform: string, fields: Partial<PublishedPlatformMetadata> = {}): PublishedPlatformMetadata {
   return {
     kind: 'published',
     platform: parsePlatform(platform),
@@ -125,7 +125,7 @@ describe('a signed release', () => {
       signer: { fingerprint: acme.publicKey.getFingerprint(), keyExpired: false, weak: false },
     })
     expect([...release.verificationFiles.keys()]).toEqual([sha(sums), sha(signature)])
-    expect(release.verificationFiles.get(assertSha256(sha(sums)))).toBe(sums)
+    expect(release.verificationFiles.get(parseSha256OrThrow(sha(sums)))).toBe(sums)
     expect(Object.fromEntries(release.filenames)).toEqual(
       Object.fromEntries(PLATFORMS.map((platform) => [zip(platform), digestOf(platform)])),
     )
@@ -279,7 +279,7 @@ describe('a signed release', () => {
     const many = Array.from({ length: 300 }, (_, i) => published('linux_amd64', { checksums: i }))
     const checksumFiles = many.map((_, i) => checksums({ sumsUrl: `${sumsUrl}/${i}`, sums: Buffer.from(sums) }))
     let reads = 0
-    const counting: SigningKey = {
+    const counting: PublicSigningKey = {
       document: {},
       get asciiArmor() {
         reads++
@@ -302,7 +302,7 @@ describe('a signed release', () => {
 })
 
 describe('an unsigned release', () => {
-  const unsigned = (platform: string, fields: Partial<PublishedPlatform> = {}) =>
+  const unsigned = (platform: string, fields: Partial<PublishedPlatformMetadata> = {}) =>
     published(platform, { signingKeys: [], ...fields })
   const bare = checksums({ signature: undefined, signatureUrl: undefined })
   const whenListed = { signatures: 'whenListed' } as const

@@ -127,14 +127,14 @@ describe('PackageHasher', () => {
     await symlink(fileURLToPath(new URL('node_modules', root)), join(directory.path, 'node_modules'))
     for (const name of [
       'terraform/verify/h1-worker',
-      'terraform/verify/hidden-entries',
+      'terraform/verify/undeclared-zip-entries',
       'terraform/verify/package-h1',
       'terraform/verify/package-h1-worker',
       'terraform/protocol/package-hash',
       'base/errors',
       'base/redaction',
       'base/concurrency/stoppable-thread',
-      'base/runtime/program-files',
+      'base/runtime/own-code-files',
     ]) {
       const source = await readFile(new URL(`src/${name}.ts`, root), 'utf8')
       const built = stripTypeScriptTypes(source).replace(/(from '\.[^']*)\.ts'/g, "$1.js'")

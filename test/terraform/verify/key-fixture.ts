@@ -1,5 +1,5 @@
 import * as openpgp from 'openpgp'
-import type { SigningKey } from '../../../src/terraform/protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../../../src/terraform/protocol/unverified-release.ts'
 
 /** In whole seconds, which is OpenPGP's precision. All generated keys and signatures are dated relative to it. */
 export const FIXED_NOW = new Date('2026-11-30T12:00:00Z')
@@ -29,7 +29,7 @@ export async function generatePgpKey(options: Partial<openpgp.KeyOptions> = {}):
 }
 
 /** The key as download metadata lists it. */
-export function toSigningKeyEntry(key: openpgp.Key | string): SigningKey {
+export function toSigningKeyEntry(key: openpgp.Key | string): PublicSigningKey {
   const asciiArmor = typeof key === 'string' ? key : key.armor()
   return { asciiArmor, document: { ascii_armor: asciiArmor } }
 }

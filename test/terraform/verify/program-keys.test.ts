@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { MIRRORED_PROGRAMS, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
 import { readProgramSigningKeys } from '../../../src/terraform/verify/program-keys.ts'
 import { verifySignature } from '../../../src/terraform/verify/signature.ts'
-import { readSigningKeys } from '../../../src/terraform/verify/signing-keys.ts'
+import { parseOpenPgpSigningKeys } from '../../../src/terraform/verify/signing-keys.ts'
 import { hasTestVectors, readTestVectorBytes } from './vectors.ts'
 import { createScratchDirectory } from './zip-fixture.ts'
 
@@ -18,7 +18,7 @@ describe('the built-in keys', () => {
   ] as const)(
     'the built-in key for %s has the published fingerprint, and can sign',
     async (name, fingerprint, expiry) => {
-      const { readable, unreadable } = await readSigningKeys([await builtIn(name)])
+      const { readable, unreadable } = await parseOpenPgpSigningKeys([await builtIn(name)])
       expect([unreadable, readable.map((key) => key.getFingerprint().toUpperCase())]).toEqual([[], [fingerprint]])
       const end = await readable[0]?.getExpirationTime()
       expect(end instanceof Date ? end.toISOString().slice(0, 4) : undefined).toBe(expiry)

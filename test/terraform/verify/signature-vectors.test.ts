@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import { verifySignature } from '../../../src/terraform/verify/signature.ts'
-import { readSigningKeys } from '../../../src/terraform/verify/signing-keys.ts'
+import { parseOpenPgpSigningKeys } from '../../../src/terraform/verify/signing-keys.ts'
 import { FIXED_NOW, toSigningKeyEntry } from './key-fixture.ts'
 import { hasTestVectors, readTestVectorBytes, testVectorUrl } from './vectors.ts'
 
@@ -128,12 +128,12 @@ describe.skipIf(!hasTestVectors)('real signatures', () => {
     const files = names.filter((name) => name.endsWith('.asc'))
     expect(files).toHaveLength(66)
     for (const file of files) {
-      const { readable, unreadable } = await readSigningKeys([
+      const { readable, unreadable } = await parseOpenPgpSigningKeys([
         toSigningKeyEntry(readTestVectorBytes(`opentofu-registry/keys/${file}`).toString()),
       ])
       expect(unreadable, file).toEqual([])
       expect(readable.length, file).toBeGreaterThan(0)
     }
-    expect((await readSigningKeys(keys.map(keyFile))).unreadable).toEqual([])
+    expect((await parseOpenPgpSigningKeys(keys.map(keyFile))).unreadable).toEqual([])
   })
 })

@@ -1,6 +1,6 @@
 import * as openpgp from 'openpgp'
 import { describe, expect, it } from 'vitest'
-import type { SigningKey } from '../../../src/terraform/protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../../../src/terraform/protocol/unverified-release.ts'
 import { verifySignature } from '../../../src/terraform/verify/signature.ts'
 import {
   daysFromFixedNow,
@@ -17,7 +17,7 @@ const other = await generatePgpKey()
 const good = await signDetached(sums, acme.privateKey, daysFromFixedNow(-100))
 const upstreamUrl = 'https://acme.example/SHA256SUMS.sig'
 
-function verify(signature: Uint8Array, keys: readonly SigningKey[], expiredKeys: 'accept' | 'refuse' = 'accept') {
+function verify(signature: Uint8Array, keys: readonly PublicSigningKey[], expiredKeys: 'accept' | 'refuse' = 'accept') {
   return verifySignature(sums, signature, keys, { now: FIXED_NOW, expiredKeys, upstreamUrl })
 }
 
@@ -112,7 +112,7 @@ describe('the signature format check', () => {
   it('keeps the error message short, however many keys fail', async () => {
     const wrong = await signDetached(Buffer.from('other'), acme.privateKey, daysFromFixedNow(-100))
     const many = Buffer.concat(new Array<Uint8Array>(16).fill(wrong))
-    const keys = new Array<SigningKey>(40).fill(toSigningKeyEntry(acme.publicKey))
+    const keys = new Array<PublicSigningKey>(40).fill(toSigningKeyEntry(acme.publicKey))
     const error = await verify(many, keys).catch((caught) => caught)
     expect(error.message.length).toBeLessThan(800)
   })
@@ -320,7 +320,7 @@ describe('the parser for signing keys', () => {
   })
 
   it('reads at most 64 signing keys', async () => {
-    const many = (count: number) => new Array<SigningKey>(count).fill(toSigningKeyEntry(other.publicKey))
+    const many = (count: number) => new Array<PublicSigningKey>(count).fill(toSigningKeyEntry(other.publicKey))
     await verify(good, [...many(63), toSigningKeyEntry(acme.publicKey)])
     await expect(verify(good, [...many(64), toSigningKeyEntry(acme.publicKey)])).rejects.toMatchObject(
       rejection('KEY_UNREADABLE', 'more than 64 keys'),

@@ -1,15 +1,15 @@
-import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import { toPinKey } from '../pins/pinned-item.ts'
 
 /**
- * An import does not change the record of an item that is already cached, so its time is stored in `UsageTracker`,
+ * An import does not change the record of an item that is already cached, so its time is stored in `ItemUsageTracker`,
  * whose data a fleet shares. The prefix distinguishes it from a client's request.
  */
 
 const IMPORT_PREFIX = 'import of '
 
-/** The name under which `UsageTracker` records the imports of a version or a repository. */
-export function toImportUsageKey(version: string): string {
+/** The name under which `ItemUsageTracker` records the imports of a version or a repository. */
+export function toLastImportTimeKey(version: string): string {
   return IMPORT_PREFIX + toPinKey(version)
 }
 
@@ -19,13 +19,13 @@ export function stripPlatformFromName(name: string): string {
 }
 
 /**
- * Returns a predicate for the names in `UsageTracker` that are still needed. Repositories are not in the inventory, so
- * all their names are kept.
+ * Returns a predicate for the names in `ItemUsageTracker` that are still needed. Repositories are not in the inventory,
+ * so all their names are kept.
  */
-export function createUsageRetentionFilter(inventory: {
+export function createLiveUsageKeyPredicate(inventory: {
   has(name: string): boolean
   all(): readonly { readonly name: string }[]
 }): (name: string) => boolean {
-  const imports = new Set(inventory.all().map(({ name }) => toImportUsageKey(stripPlatformFromName(name))))
-  return (name) => inventory.has(name) || imports.has(name) || isRepositoryName(name.replace(IMPORT_PREFIX, ''))
+  const imports = new Set(inventory.all().map(({ name }) => toLastImportTimeKey(stripPlatformFromName(name))))
+  return (name) => inventory.has(name) || imports.has(name) || hasGitSourcePrefix(name.replace(IMPORT_PREFIX, ''))
 }

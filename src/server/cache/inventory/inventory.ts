@@ -4,7 +4,7 @@ import type { Log } from '../../../base/log.ts'
 import { detectItemKind, type ItemKind } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Journal } from '../../store/journal.ts'
-import type { ListPage } from '../list-page.ts'
+import type { CursorPage } from '../cursor-page.ts'
 import { BackgroundThrottle } from './background-throttle.ts'
 import { type CachedItem, isSameCachedItem } from './cached-item.ts'
 import { InventoryJournal } from './inventory-journal.ts'
@@ -102,7 +102,7 @@ export class CacheInventory {
   }
 
   /** One page of items, sorted by name. */
-  page(query: CachedItemQuery): ListPage<CachedItem> {
+  page(query: CachedItemQuery): CursorPage<CachedItem> {
     return this.#index.page(query)
   }
 

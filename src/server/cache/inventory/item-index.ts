@@ -1,6 +1,6 @@
-import { ITEM_ADDRESS_SYNTAX, ITEM_KINDS, type ItemKind } from '../../../terraform/protocol/item-address.ts'
+import { ADDRESS_SYNTAX_BY_ITEM_KIND, ITEM_KINDS, type ItemKind } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { ListPage } from '../list-page.ts'
+import type { CursorPage } from '../cursor-page.ts'
 import { type CachedItem, getItemBlobs } from './cached-item.ts'
 
 /** Selects items. Address parts must match exactly. `q` matches anywhere in the name, ignoring case. */
@@ -87,7 +87,7 @@ export class CachedItemIndex {
   }
 
   /** One page of items, sorted by name. */
-  page(query: CachedItemQuery): ListPage<CachedItem> {
+  page(query: CachedItemQuery): CursorPage<CachedItem> {
     const { kind, after, limit } = query
     const all = this.#sorted[kind]
     const { prefix, matches } = compileQuery(query)
@@ -149,7 +149,7 @@ function compileQuery(query: CachedItemQuery): {
   matches: (name: string) => boolean
 } {
   const { kind, version, platform, q } = query
-  const wanted = ITEM_ADDRESS_SYNTAX[kind].segments.map((segment) => query[segment])
+  const wanted = ADDRESS_SYNTAX_BY_ITEM_KIND[kind].segments.map((segment) => query[segment])
   const gap = wanted.indexOf(undefined)
   const prefix =
     gap === -1

@@ -36,7 +36,7 @@ export interface VersionFileGroup {
 }
 
 /** Exclusive write access to a version, until it is disposed of. `ItemRemover` handles pins and blobs. */
-export interface LockedVersionItems extends Disposable {
+export interface VersionWriteLock extends Disposable {
   readonly items: readonly CachedItem[]
   /** Deletes the record of an item, if there is one. If the item is fetched again, it must be the same. */
   deleteItem(name: string): Promise<void>
@@ -64,7 +64,7 @@ export interface ItemRecordStore {
    * Waits for exclusive write access to a version.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  lock(id: ItemVersion): Promise<LockedVersionItems>
+  lock(id: ItemVersion): Promise<VersionWriteLock>
   /**
    * Every blob that a record refers to, for items whose name starts with `prefix`.
    * @throws MirrorError `STORAGE_FAILED`
@@ -73,7 +73,7 @@ export interface ItemRecordStore {
 }
 
 /** How verification checks the records of one kind. */
-export interface RecordSchemas {
+export interface ItemRecordSchemas {
   /** The schema of each record by its key, in which `*` stands for any name. */
   readonly schemas: Readonly<Record<string, z.ZodType>>
   /** The schemas of records that are computed from an archive and named after its digest, by their directory. */

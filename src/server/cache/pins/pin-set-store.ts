@@ -3,7 +3,13 @@ import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import { getCoveringPinKeys, toPinKey } from './pinned-item.ts'
-import { createPinnedSet, type PinnedRef, PinnedSet, type PinSetUpdater, sortRefsOldestFirst } from './pinned-set.ts'
+import {
+  createPinnedSet,
+  type PinnedGitRef,
+  PinnedSet,
+  type PinSetUpdateFunction,
+  sortRefsOldestFirst,
+} from './pinned-set.ts'
 
 const pinSetRecordSchema = PinnedSet.omit({ name: true })
   .extend({ format: z.literal(1) })
@@ -63,7 +69,7 @@ export class PinSetStore {
    * Creates or replaces a set. Any of its items that is cached when this resolves stays cached.
    * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`, `STORAGE_FULL`, `STORAGE_FAILED`
    */
-  async put(name: string, change: PinSetUpdater): Promise<PinnedSet> {
+  async put(name: string, change: PinSetUpdateFunction): Promise<PinnedSet> {
     const create = () => createPinnedSet(name, change(this.get(name)), this.#parts.now())
     return await this.#serial.run(name, () => this.#write(create()))
   }
@@ -112,7 +118,7 @@ export class PinSetStore {
   }
 
   /** The refs of a repository that some sets record, oldest first. By default, all sets count. */
-  refsOf(repository: string, sets: readonly string[] = this.setsOf(repository)): PinnedRef[] {
+  refsOf(repository: string, sets: readonly string[] = this.setsOf(repository)): PinnedGitRef[] {
     const refs = sets.flatMap((name) => this.get(name)?.refs ?? [])
     return sortRefsOldestFirst(refs.filter((each) => each.repository === repository))
   }

@@ -1,16 +1,16 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import {
+  ADDRESS_SYNTAX_BY_ITEM_KIND,
   formatItemAddress,
   formatItemName,
-  ITEM_ADDRESS_SYNTAX,
   parseFullItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
 import { parsePlatform } from '../../../terraform/protocol/platform.ts'
 import {
   formatRepositoryAddress,
-  isRepositoryName,
-  parseRepositoryName,
+  hasGitSourcePrefix,
+  parseRepositoryFromGitSource,
 } from '../../../terraform/protocol/repository-address.ts'
 
 /**
@@ -19,17 +19,17 @@ import {
  * name of a git repository.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-export function parsePinnedItem(text: string): string {
+export function normalizePinnedItemName(text: string): string {
   const [address = '', version, platform, ...rest] = text.trim().split(/ +/, 4)
-  if (isRepositoryName(address)) {
+  if (hasGitSourcePrefix(address)) {
     if (version !== undefined) throw invalidItemError(text, 'a git repository is pinned as a whole')
-    return formatRepositoryAddress(parseRepositoryName(address))
+    return formatRepositoryAddress(parseRepositoryFromGitSource(address))
   }
   const item = parseFullItemAddress(address)
-  if (rest.length > 0 || (platform !== undefined && !ITEM_ADDRESS_SYNTAX[item.kind].hasPlatforms))
+  if (rest.length > 0 || (platform !== undefined && !ADDRESS_SYNTAX_BY_ITEM_KIND[item.kind].hasPlatforms))
     throw invalidItemError(text, 'it has too many parts')
   if (version === undefined) return formatItemAddress(item)
-  const canonical = ITEM_ADDRESS_SYNTAX[item.kind].parseVersion(version)
+  const canonical = ADDRESS_SYNTAX_BY_ITEM_KIND[item.kind].parseVersion(version)
   if (canonical === undefined) throw invalidItemError(text, `${JSON.stringify(version)} is not a version`)
   return formatItemName({
     ...item,
@@ -40,7 +40,7 @@ export function parsePinnedItem(text: string): string {
 
 /** The key for comparing pins and items. Repository names that differ only in case share one copy. */
 export function toPinKey(item: string): string {
-  return isRepositoryName(item) ? item.toLowerCase() : item
+  return hasGitSourcePrefix(item) ? item.toLowerCase() : item
 }
 
 /** The keys of all pins that protect an item: its name and every shorter form. */

@@ -1,41 +1,41 @@
 import { z } from 'zod'
-import { parsePinnedItem, toPinKey } from './pinned-item.ts'
+import { normalizePinnedItemName, toPinKey } from './pinned-item.ts'
 
 /**
  * The commit that a git ref had when it was warmed, as stored in pin sets and jobs. See the admin API's `WarmedGitRef`.
  */
-export const PinnedRef = z.object({
+export const PinnedGitRef = z.object({
   repository: z.string(),
   ref: z.string().regex(/^[^\p{Cc} ]+$/u),
   commit: z.string().regex(/^[0-9a-f]{40,64}$/),
   seenAt: z.iso.datetime().optional(),
   isDefault: z.boolean().optional(),
 })
-export type PinnedRef = z.infer<typeof PinnedRef>
+export type PinnedGitRef = z.infer<typeof PinnedGitRef>
 
 /** A named set of items that eviction and purge leave alone. */
 export const PinnedSet = z.object({
   name: z.string(),
   /** ISO 8601. */
   updatedAt: z.string(),
-  /** Normalized by `parsePinnedItem`, without duplicates. A missing platform or version matches all of them. */
+  /** Normalized by `normalizePinnedItemName`, without duplicates. A missing platform or version matches all of them. */
   items: z.array(z.string()),
-  refs: z.array(PinnedRef).optional(),
+  refs: z.array(PinnedGitRef).optional(),
   /** Why the last job that was pinned did not provide all that was requested. */
   incomplete: z.string().optional(),
 })
 export type PinnedSet = z.infer<typeof PinnedSet>
 
 /** Computes the contents of a set from the set that it replaces. It may be called again. */
-export type PinSetUpdater = (before: PinnedSet | undefined) => Omit<PinnedSet, 'name' | 'updatedAt'>
+export type PinSetUpdateFunction = (before: PinnedSet | undefined) => Omit<PinnedSet, 'name' | 'updatedAt'>
 
 /**
  * If a ref has several entries, the last one wins. `now` is in milliseconds since 1970.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-export function createPinnedSet(name: string, contents: ReturnType<PinSetUpdater>, now: number): PinnedSet {
+export function createPinnedSet(name: string, contents: ReturnType<PinSetUpdateFunction>, now: number): PinnedSet {
   const { incomplete } = contents
-  const items = [...new Set(contents.items.map(parsePinnedItem))].sort()
+  const items = [...new Set(contents.items.map(normalizePinnedItemName))].sort()
   const keys = new Set(items.map(toPinKey))
   const byRef = new Map(contents.refs?.map((each) => [`${each.repository} ${each.ref}`, each]))
   const refs = [...byRef.values()].filter(({ repository }) => keys.has(toPinKey(repository)))
@@ -43,6 +43,6 @@ export function createPinnedSet(name: string, contents: ReturnType<PinSetUpdater
   return { name, updatedAt, items, ...(refs.length > 0 && { refs }), ...(incomplete !== undefined && { incomplete }) }
 }
 
-export function sortRefsOldestFirst(refs: readonly PinnedRef[]): PinnedRef[] {
+export function sortRefsOldestFirst(refs: readonly PinnedGitRef[]): PinnedGitRef[] {
   return refs.toSorted((a, b) => (a.seenAt ?? '').localeCompare(b.seenAt ?? '', 'en'))
 }

@@ -4,7 +4,7 @@ import type { Log } from '../../../base/log.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { isSha256Hex } from '../../store/digest.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import type { SpareSpaceBlobs } from './eviction-sources.ts'
+import type { EvictFirstBlobs } from './evictor-chain.ts'
 import type { SpaceTrackingBlobStore } from './space-tracking-blob-store.ts'
 
 const DIRECTORY = 'derived'
@@ -29,7 +29,7 @@ export interface DerivedBlobCacheParts {
  * Blobs that can be rebuilt from an original blob, by the digest of that original. They take only spare space. They are
  * not items, so nothing lists, exports or shares them. Methods throw MirrorError `STORAGE_*`.
  */
-export class DerivedBlobCache implements SpareSpaceBlobs {
+export class DerivedBlobCache implements EvictFirstBlobs {
   readonly #parts: DerivedBlobCacheParts
   readonly #known = new Map<string, Derived>()
   /** The sizes of deleted blobs that clients may still be reading, by their own digests. */

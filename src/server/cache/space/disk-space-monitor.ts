@@ -29,7 +29,7 @@ export interface DiskSpaceMonitorParts {
   readonly blobs: BlobStore
   readonly limits: DiskSpaceLimits
   /** Keeps the measured disk usage for the next start: measuring a large cache takes a minute. */
-  readonly memory: MetadataCache
+  readonly metadataCache: MetadataCache
   /** See `DiskSpaceLedgerParts.diskFree`. */
   readonly diskFree: () => Promise<number>
   readonly shutdown: AbortSignal
@@ -71,16 +71,16 @@ export class DiskSpaceMonitor {
 
   /** Measures the stored blobs, then watches for changes by other programs until the process stops. Never rejects. */
   async watch(): Promise<void> {
-    const { shutdown, memory } = this.#parts
+    const { shutdown, metadataCache } = this.#parts
     const { stored } = this.blobs
-    let saved = await memory.get(USED_KEY)
+    let saved = await metadataCache.get(USED_KEY)
     if (typeof saved === 'number') stored.setEstimate(saved)
     do {
       await this.#attempt(() => (stored.isMeasured ? stored.remeasure() : stored.measure(shutdown)))
       await this.#attempt(() => this.ledger.checkDisk())
       if (stored.isMeasured && stored.diskBytes !== saved) {
         saved = stored.diskBytes
-        await memory.set(USED_KEY, saved)
+        await metadataCache.set(USED_KEY, saved)
       }
     } while (await sleep(DISK_POLL_MS, true, { signal: shutdown, ref: false }).catch(() => false))
   }

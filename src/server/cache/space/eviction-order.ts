@@ -10,7 +10,7 @@ export interface EvictionCandidate {
   readonly usedAt: number
 }
 
-export interface EvictionScan {
+export interface EvictionScanResult {
   /** Least recently used first. The list may be truncated. */
   readonly candidates: EvictionCandidate[]
   /** True if more could be evicted once it is no longer in use. */
@@ -20,7 +20,7 @@ export interface EvictionScan {
 }
 
 /** The information about items that a scan needs. */
-export interface EvictionScanRules {
+export interface EvictionItemLookups {
   /** All items that share the blob of this one. */
   ownersOf(item: CachedItem): readonly CachedItem[]
   lastUsed(item: CachedItem): number
@@ -39,8 +39,8 @@ const ITEMS_PER_TICK = 1_000
  */
 export async function findEvictionCandidates(
   items: readonly CachedItem[],
-  lookups: EvictionScanRules,
-): Promise<EvictionScan> {
+  lookups: EvictionItemLookups,
+): Promise<EvictionScanResult> {
   let candidates: EvictionCandidate[] = []
   let isBusy = false
   let pinned = 0

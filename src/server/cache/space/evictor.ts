@@ -1,14 +1,14 @@
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import type { Log } from '../../../base/log.ts'
-import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { type CachedItem, getItemBlobs } from '../inventory/cached-item.ts'
 import type { CacheInventory } from '../inventory/inventory.ts'
-import type { ItemRemover } from '../inventory/item-removal.ts'
+import type { ItemRemover } from '../inventory/item-remover.ts'
 import type { DiskSpaceObserver } from '../observer.ts'
 import type { PinSetStore } from '../pins/pin-set-store.ts'
-import { type EvictionCandidate, type EvictionScan, findEvictionCandidates } from './eviction-order.ts'
-import type { EvictionResult } from './eviction-sources.ts'
+import { type EvictionCandidate, type EvictionScanResult, findEvictionCandidates } from './eviction-order.ts'
+import type { EvictionResult } from './evictor-chain.ts'
 import type { OrphanBlobSweeper } from './orphan-sweep.ts'
 
 /** Time between two searches for orphans. The first one is at the first eviction. */
@@ -45,7 +45,7 @@ export interface CacheEvictorParts {
 export class CacheEvictor {
   readonly #parts: CacheEvictorParts
   readonly #mutex = new ConcurrencyLimit(1)
-  #lastScan: EvictionScan = { candidates: [], isBusy: false, pinned: 0 }
+  #lastScan: EvictionScanResult = { candidates: [], isBusy: false, pinned: 0 }
   #nextScanAt = Number.NEGATIVE_INFINITY
   #sweptAt = Number.NEGATIVE_INFINITY
   #isReconciled = false
@@ -77,7 +77,7 @@ export class CacheEvictor {
   #dropSlowClients(): void {
     const { inventory, pins, holds } = this.#parts
     const dropped = holds.dropSlowClients((digest) => {
-      const owners = inventory.ownersOf(assertSha256(digest))
+      const owners = inventory.ownersOf(parseSha256OrThrow(digest))
       return owners.length > 0 && !owners.some((item) => pins.isPinned(item.name))
     })
     if (dropped !== undefined) this.#nextScanAt = Number.NEGATIVE_INFINITY

@@ -5,7 +5,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { DiskSpaceLedger } from './space-ledger.ts'
 import { getWaterMarkLimits } from './space-limits.ts'
-import type { TempWorkspaceProvider } from './space-tracking-workspaces.ts'
+import type { TempWorkspaceCreator } from './space-tracking-workspaces.ts'
 
 const READ_BYTES = 256 * 1024
 /** The free space is measured again after this many bytes. */
@@ -15,7 +15,7 @@ const MARGIN_BYTES = 16_000_000
 
 export interface ImportSpoolParts {
   /** These workspaces must not reserve space, because that would cause evictions. */
-  readonly workspaces: TempWorkspaceProvider
+  readonly workspaces: TempWorkspaceCreator
   readonly ledger: DiskSpaceLedger
   /**
    * True in a fleet, whose bucket has every evicted item. Elsewhere, a file that is not verified yet must not displace
@@ -37,7 +37,7 @@ export interface ImportSpool extends AsyncDisposable {
  * Copies a file as it arrives. It is not decompressed, so it never takes more space than was sent.
  * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from `bytes`; the reason of `signal`
  */
-export async function spoolImport(
+export async function spoolImportToDisk(
   bytes: AsyncIterable<Uint8Array>,
   { workspaces, ledger, mayEvict }: ImportSpoolParts,
   signal: AbortSignal,

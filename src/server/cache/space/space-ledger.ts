@@ -1,11 +1,6 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { MirrorError } from '../../../base/errors.ts'
-import {
-  type EvictFunction,
-  EvictionSources,
-  type NonArchiveEvictors,
-  type SpareSpaceBlobs,
-} from './eviction-sources.ts'
+import { type EvictFirstBlobs, type EvictFunction, EvictorChain, type NonArchiveEvictors } from './evictor-chain.ts'
 import { cacheFullError, tooLargeForCacheError, tooLargeForDiskError } from './space-errors.ts'
 import {
   type DiskSpaceLimits,
@@ -16,9 +11,9 @@ import {
 } from './space-limits.ts'
 import { type DiskSpaceRequest, DiskSpaceRequestQueue } from './space-queue.ts'
 import {
+  type DiskReservationIncrement,
+  type DiskReservationLedger,
   DiskSpaceReservation,
-  type ReservationIncrement,
-  type ReservationLedger,
   roundUpToDiskBlocks,
 } from './space-reservation.ts'
 
@@ -53,11 +48,11 @@ const DISK_POLL_MS = 500
  * otherwise deadlock. The excess is therefore at most one archive.
  * At 95% of the limit, eviction runs in the background until usage is down to 90%.
  */
-export class DiskSpaceLedger implements ReservationLedger {
+export class DiskSpaceLedger implements DiskReservationLedger {
   readonly limits: DiskSpaceLimits
   readonly #parts: DiskSpaceLedgerParts
   readonly #queue = new DiskSpaceRequestQueue()
-  readonly #evictors = new EvictionSources()
+  readonly #evictors = new EvictorChain()
   /** The part of `#usage.used` that git repositories take. */
   #repositoryBytes = 0
   #usage: DiskSpaceUsage = { used: 0, reserved: 0, unwritten: 0, free: Number.POSITIVE_INFINITY }
@@ -100,7 +95,7 @@ export class DiskSpaceLedger implements ReservationLedger {
   }
 
   /** Sets the eviction function, and the blobs that are evicted before all others. */
-  setEvictor(evict: EvictFunction, spare?: SpareSpaceBlobs): void {
+  setEvictor(evict: EvictFunction, spare?: EvictFirstBlobs): void {
     this.#evictors.spare = spare
     this.#evictors.archives = evict
     this.reevaluate()
@@ -187,7 +182,7 @@ export class DiskSpaceLedger implements ReservationLedger {
 
   async grow(
     reservation: DiskSpaceReservation,
-    { least, wanted }: ReservationIncrement,
+    { least, wanted }: DiskReservationIncrement,
     signal?: AbortSignal,
   ): Promise<void> {
     const { maxSize, minFree } = this.limits

@@ -5,18 +5,18 @@ const MAX_STEP_BYTES = 8 * 1024 * 1024
 const BLOCK_BYTES = 4096
 
 /** How many more bytes a reservation needs now, and how many it should get, so that it requests space less often. */
-export interface ReservationIncrement {
+export interface DiskReservationIncrement {
   readonly least: number
   readonly wanted: number
 }
 
 /** The part of `DiskSpaceLedger` that a reservation uses. All numbers are bytes. */
-export interface ReservationLedger {
+export interface DiskReservationLedger {
   /**
    * Waits until there is space for `step`, and adds it to the reservation.
    * @throws MirrorError `STORAGE_FULL`; the reason of the signal
    */
-  grow(reservation: DiskSpaceReservation, step: ReservationIncrement, signal?: AbortSignal): Promise<void>
+  grow(reservation: DiskSpaceReservation, step: DiskReservationIncrement, signal?: AbortSignal): Promise<void>
   /** Reports changes of the reserved bytes, and of those that are not written yet. */
   change(reserved: number, unwritten: number): void
   /** @throws MirrorError `STORAGE_FULL` if that many bytes can never be reserved */
@@ -28,14 +28,14 @@ export interface ReservationLedger {
 export class DiskSpaceReservation implements Disposable {
   /** Older reservations have smaller numbers. */
   readonly sequence: number
-  readonly #ledger: ReservationLedger
+  readonly #ledger: DiskReservationLedger
   #bytes = 0
   #written = 0
   #expected = Number.POSITIVE_INFINITY
   #closed = false
 
   /** Only for `DiskSpaceLedger`. */
-  constructor(ledger: ReservationLedger, sequence: number) {
+  constructor(ledger: DiskReservationLedger, sequence: number) {
     this.#ledger = ledger
     this.sequence = sequence
   }

@@ -1,4 +1,4 @@
-import type { BlobStat, BlobStore, IncomingBlob, OpenBlob } from '../../store/blob-store.ts'
+import type { BlobStat, BlobStore, IncomingBlob, OpenBlobHandle } from '../../store/blob-store.ts'
 import { sha256Hex } from '../../store/digest.ts'
 import { IncomingBlobDecorator } from '../../store/incoming-blob-decorator.ts'
 import type { DiskSpaceLedger } from './space-ledger.ts'
@@ -58,7 +58,7 @@ export class SpaceTrackingBlobStore implements BlobStore {
     return this.#inner.stat(digest)
   }
 
-  open(digest: string): Promise<OpenBlob | undefined> {
+  open(digest: string): Promise<OpenBlobHandle | undefined> {
     return this.#inner.open(digest)
   }
 

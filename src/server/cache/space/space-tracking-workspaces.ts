@@ -10,7 +10,7 @@ interface Workspace extends AsyncDisposable {
   run<T>(work: () => Promise<T>): Promise<T>
 }
 
-export interface TempWorkspaceProvider {
+export interface TempWorkspaceCreator {
   create(): Promise<Workspace>
 }
 
@@ -19,11 +19,11 @@ export interface TempWorkspaceProvider {
  * start. Their directory is measured while they run, and eviction makes up for its size. The module limits bound that
  * size.
  */
-export class SpaceTrackingWorkspaces implements TempWorkspaceProvider {
-  readonly #inner: TempWorkspaceProvider
+export class SpaceTrackingWorkspaces implements TempWorkspaceCreator {
+  readonly #inner: TempWorkspaceCreator
   readonly #ledger: DiskSpaceLedger
 
-  constructor(inner: TempWorkspaceProvider, ledger: DiskSpaceLedger) {
+  constructor(inner: TempWorkspaceCreator, ledger: DiskSpaceLedger) {
     this.#inner = inner
     this.#ledger = ledger
   }

@@ -1,7 +1,7 @@
 import type { TLSSocket } from 'node:tls'
 import type { Context } from 'hono'
 import { RELATIVE_LINKS_HEADER } from '../../../terraform/protocol/client-profile.ts'
-import type { HonoNodeEnv } from './exchange.ts'
+import type { HonoNodeEnv } from './request-log-context.ts'
 
 /** A host name or IP address, and a port. A client may send anything in `Host`. */
 const HOST = /^(?=.{1,255}$)(?:[a-z\d](?:[\w.-]*[a-z\d])?|\[[\da-f:.]+\])(?::\d{1,5})?$/i
@@ -32,7 +32,7 @@ export function findMatchingPublicUrl({ env }: Context<HonoNodeEnv>, publicUrl: 
 /**
  * Makes a link in a response absolute if `findMatchingPublicUrl` allows it. Many tools cannot resolve relative URLs.
  */
-export function toAbsoluteLinkIfPublic(
+export function toAbsoluteLinkOnPublicUrl(
   context: Context<HonoNodeEnv>,
   publicUrl: string | undefined,
   link: string,

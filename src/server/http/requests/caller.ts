@@ -1,7 +1,7 @@
 import type { Context } from 'hono'
-import type { SignedLink } from '../../access/access-gate.ts'
+import type { SignedLinkSegment } from '../../access/caller-authenticator.ts'
 import type { CallerView } from '../../mirror/view.ts'
-import { getHttpExchange, type HonoNodeEnv } from './exchange.ts'
+import { getRequestLogContext, type HonoNodeEnv } from './request-log-context.ts'
 
 /**
  * What the caller of a request may see. File routes pass the `scope` that their links are signed for. A signed link
@@ -9,15 +9,15 @@ import { getHttpExchange, type HonoNodeEnv } from './exchange.ts'
  * @throws MirrorError `LINK_INVALID`
  */
 export function getCallerView({ env }: Context<HonoNodeEnv>, scope?: string): CallerView {
-  const { caller } = getHttpExchange(env.incoming)
+  const { caller } = getRequestLogContext(env.incoming)
   if (caller === undefined) throw new Error('this path is open to everyone, so its requests have no view')
   caller.assertScope?.(scope)
   return caller.view
 }
 
 /** Signs the links in a response to the files of `scope`. Undefined if the caller is anonymous. */
-export function signLinkForCaller({ env }: Context<HonoNodeEnv>, scope: string): SignedLink | undefined {
-  return getHttpExchange(env.incoming).caller?.signLink?.(scope)
+export function signLinkForCaller({ env }: Context<HonoNodeEnv>, scope: string): SignedLinkSegment | undefined {
+  return getRequestLogContext(env.incoming).caller?.signLink?.(scope)
 }
 
 /**
@@ -25,7 +25,7 @@ export function signLinkForCaller({ env }: Context<HonoNodeEnv>, scope: string):
  * exact bytes, so no proxy may recompress them.
  */
 export function getCacheControlHeader({ env }: Context<HonoNodeEnv>, kind: 'document' | 'file'): string {
-  const isPrivate = getHttpExchange(env.incoming).auth !== undefined
+  const isPrivate = getRequestLogContext(env.incoming).auth !== undefined
   if (kind === 'file') return `${isPrivate ? 'private' : 'public'}, max-age=3600, no-transform`
   return `${isPrivate ? 'private, ' : ''}no-cache, no-transform`
 }

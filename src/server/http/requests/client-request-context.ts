@@ -2,11 +2,11 @@ import type { IncomingMessage } from 'node:http'
 import type { Context } from 'hono'
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../../base/errors.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
 import { HOPS_HEADER, parseHopsHeader } from '../../../terraform/protocol/hops.ts'
 import { METADATA_TIMEOUT_MS } from '../../../terraform/protocol/metadata-timeout.ts'
-import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
 import type { RequestContext } from '../../mirror/request-context.ts'
-import type { HonoNodeEnv } from './exchange.ts'
+import type { HonoNodeEnv } from './request-log-context.ts'
 
 /** Clients have no timeout for a module archive, so this is the longest that fetching one may take. */
 const MODULE_ARCHIVE_TIMEOUT_MS = 15 * 60_000
@@ -17,7 +17,7 @@ const MODULE_ARCHIVE_TIMEOUT_MS = 15 * 60_000
  */
 export function createClientRequestContext(context: Context<HonoNodeEnv>, instanceId: string): RequestContext {
   const hops = parseHopsHeader(context.req.header(HOPS_HEADER))
-  const isProbe = context.req.header(PROBE_HEADER) !== undefined
+  const isProbe = context.req.header(DIAGNOSTIC_REQUEST_HEADER) !== undefined
   if (!hops.includes(instanceId)) return { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, isProbe }
   throw new MirrorError(
     'MIRROR_LOOP',
@@ -27,7 +27,7 @@ export function createClientRequestContext(context: Context<HonoNodeEnv>, instan
 }
 
 /** Like `createClientRequestContext`, with the longer deadline for a module archive. */
-export function createModuleArchiveContext(context: Context<HonoNodeEnv>, instanceId: string): RequestContext {
+export function createModuleArchiveRequestContext(context: Context<HonoNodeEnv>, instanceId: string): RequestContext {
   return { ...createClientRequestContext(context, instanceId), deadline: createDeadline(MODULE_ARCHIVE_TIMEOUT_MS) }
 }
 

@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { parse } from 'hono/utils/cookie'
-import { REQUIRE_IDENTITY_HEADER } from '../../../terraform/protocol/client-profile.ts'
-import type { RequestCredentials } from '../../access/access-gate.ts'
+import { EXPECTED_IDENTITY_HEADER } from '../../../terraform/protocol/client-profile.ts'
+import type { RequestCredentials } from '../../access/caller-authenticator.ts'
 
 /** Holds the session of a browser that signed in to the catalog. */
 export const SESSION_COOKIE = 'terramirror-session'
@@ -26,7 +26,7 @@ export function extractRequestCredentials(incoming: IncomingMessage): RequestCre
     headers.cookie && /^(?:GET|HEAD)$/.test(incoming.method ?? '')
       ? parse(headers.cookie, SESSION_COOKIE)[SESSION_COOKIE]
       : undefined
-  const requiredIdentity = headers[REQUIRE_IDENTITY_HEADER]?.toString()
+  const requiredIdentity = headers[EXPECTED_IDENTITY_HEADER]?.toString()
   return { token: readToken(headers.authorization), pathToken, link, session, requiredIdentity }
 }
 

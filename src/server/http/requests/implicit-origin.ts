@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import type { TLSSocket } from 'node:tls'
-import { type Hostname, splitHostname } from '../../../terraform/protocol/hostname.ts'
+import { type Hostname, splitHostnameAndPort } from '../../../terraform/protocol/hostname.ts'
 import { getForwardedHost, type TrustedProxies } from './trusted-proxies.ts'
 
 /** Headers that clients do not send, but most reverse proxies add. */
@@ -53,5 +53,5 @@ function normalize(host: string): string {
 }
 
 function stripPort(host: string): string {
-  return splitHostname(host as Hostname).host
+  return splitHostnameAndPort(host as Hostname).host
 }

@@ -7,11 +7,11 @@ import {
   type ProviderAddress,
   parseProviderAddress,
 } from '../../../terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../../terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../terraform/protocol/versions/version.ts'
 import type { PackageId } from '../../cache/item-name.ts'
 import type { ArchiveDeliveryMode } from '../../mirror/providers/archive-download.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import { getHttpExchange, type HonoNodeEnv } from './exchange.ts'
+import { getRequestLogContext, type HonoNodeEnv } from './request-log-context.ts'
 
 export interface ProviderRouteParts {
   readonly providers: ProviderService
@@ -33,7 +33,7 @@ export function parseRequestedProvider(context: Context<HonoNodeEnv>): ProviderA
     const message = `${address.hostname} is not a provider registry; programs are served below /releases/`
     throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname: address.hostname })
   }
-  getHttpExchange(context.env.incoming).fields.provider = formatProviderAddress(address)
+  getRequestLogContext(context.env.incoming).fields.provider = formatProviderAddress(address)
   return address
 }
 
@@ -42,14 +42,14 @@ export function parseRequestedProvider(context: Context<HonoNodeEnv>): ProviderA
  * may itself end with `.json`.
  * @throws the same errors as `parseRequestedProvider`
  */
-export function parseRequestedRelease(
+export function parseRequestedProviderRelease(
   context: Context<HonoNodeEnv>,
   extension = '',
 ): Pick<PackageId, 'address' | 'version'> {
   const address = parseRequestedProvider(context)
   const { version: text = '' } = getRouteParameters(context)
-  const version = assertVersion(text.slice(0, text.length - extension.length))
-  getHttpExchange(context.env.incoming).fields.version = version
+  const version = parseVersionOrThrow(text.slice(0, text.length - extension.length))
+  getRequestLogContext(context.env.incoming).fields.version = version
   return { address, version }
 }
 
@@ -57,11 +57,11 @@ export function parseRequestedRelease(
  * The platform comes from `:platform`, or from `:os` and `:arch`.
  * @throws the same errors as `parseRequestedProvider`
  */
-export function parseRequestedPackage(context: Context<HonoNodeEnv>): PackageId {
-  const release = parseRequestedRelease(context)
+export function parseRequestedProviderPackage(context: Context<HonoNodeEnv>): PackageId {
+  const release = parseRequestedProviderRelease(context)
   const { os, arch, platform: text = `${os}_${arch}` } = getRouteParameters(context)
   const platform = parsePlatform(text)
-  getHttpExchange(context.env.incoming).fields.platform = formatPlatform(platform)
+  getRequestLogContext(context.env.incoming).fields.platform = formatPlatform(platform)
   return { ...release, platform }
 }
 

@@ -1,34 +1,37 @@
-import { ACCESS_DENIED_CODES, isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import { AUTHENTICATION_ERROR_CODES, isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import { getTokenHolderName, type TokenHolder } from '../../../base/token-holder.ts'
-import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
-import type { RejectedRequestSummary } from '../../operations/activity/activity-record.ts'
+import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
 import type { ActivityRecorder } from '../../operations/activity/activity-recorder.ts'
-import type { HttpExchange } from './exchange.ts'
-import type { FinishedRequest, RequestHistory } from './request-recorder.ts'
+import type { RequestLogContext } from './request-log-context.ts'
+import type { FinishedRequest, RequestHistorySink } from './request-recorder.ts'
 import { isGitUserAgent } from './user-agent.ts'
 
 type Fields = Readonly<Record<string, string>>
 
 /** The routes that clients request for the version that they chose, even if its archive is in their own cache. */
 const CHOSEN_VERSION = /\/:version(?:\.json|\/download\/:os\/:arch)$/
-const PROBE = PROBE_HEADER.toLowerCase()
+const PROBE = DIAGNOSTIC_REQUEST_HEADER.toLowerCase()
 
 /**
  * Turns requests into the history that operators see. A fetch is an archive download, or a request for its location.
  * For jobs with an OIDC token, download links name only the identity, so any request for a version's metadata counts
  * instead.
  */
-export function createRequestHistory(
+export function createRequestHistorySink(
   activity: ActivityRecorder,
   isIdentity: (caller: string) => boolean,
-): RequestHistory {
+): RequestHistorySink {
   const toActivityRequest = (fields: Fields, client = '') => ({
     item: formatItem(fields),
     caller: fields.caller ?? client,
     project: getTokenHolderName(fields),
   })
-  const classify = ({ route, fields }: Pick<HttpExchange, 'route' | 'fields'>): 'fetched' | 'listed' | undefined => {
+  const classify = ({
+    route,
+    fields,
+  }: Pick<RequestLogContext, 'route' | 'fields'>): 'fetched' | 'listed' | undefined => {
     if (fields.repository !== undefined) return route.endsWith('/git-upload-pack') ? 'fetched' : 'listed'
     if (fields.version === undefined) return formatItem(fields) === '' ? undefined : 'listed'
     if (fields.subject !== undefined || CHOSEN_VERSION.test(route)) return 'fetched'
@@ -69,7 +72,7 @@ function isNotable(error: MirrorError, fields: Fields, { incoming: { headers }, 
   if (headers[PROBE] !== undefined) return false
   if (error.code === 'CREDENTIALS_MISSING')
     return !isGitUserAgent(headers['user-agent']) && !headers.accept?.includes('text/html')
-  return status !== 0 && (formatItem(fields) !== '' || error.is(...ACCESS_DENIED_CODES, 'OVERLOADED'))
+  return status !== 0 && (formatItem(fields) !== '' || error.is(...AUTHENTICATION_ERROR_CODES, 'OVERLOADED'))
 }
 
 /** Details that only operators may see: the rule that hides an item, or the claim that got a token rejected. */

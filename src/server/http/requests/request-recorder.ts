@@ -1,9 +1,9 @@
 import type { IncomingMessage } from 'node:http'
-import { ACCESS_DENIED_CODES, isMirrorError } from '../../../base/errors.ts'
+import { AUTHENTICATION_ERROR_CODES, isMirrorError } from '../../../base/errors.ts'
 import { type Log, writeRawLogLine } from '../../../base/log.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
-import type { HttpExchange } from './exchange.ts'
+import type { RequestLogContext } from './request-log-context.ts'
 
 export interface FinishedRequest {
   readonly incoming: IncomingMessage
@@ -26,8 +26,8 @@ export interface FastPathResponseInfo {
 export type FastPathHitRecorder = (requestId: string, client: string | undefined) => void
 
 /** Receives requests for the history that operators see. Methods never throw. */
-export interface RequestHistory {
-  ended(logContext: HttpExchange, finished: FinishedRequest): void
+export interface RequestHistorySink {
+  ended(logContext: RequestLogContext, finished: FinishedRequest): void
   /**
    * Returns a callback for each client that gets a repeated response. It is called at least once between two readings
    * of the metrics.
@@ -39,15 +39,15 @@ export interface RequestHistory {
 const MAX_UNFLUSHED = 1_000
 
 /** Records every request, with one line in the log and one count in the metrics. */
-export class RequestRecorder {
+export class RequestLogAndMetricsRecorder {
   readonly #log: Log
   readonly #clients: Metrics['clients']
   readonly #access: Metrics['access']
-  readonly #history: RequestHistory | undefined
+  readonly #history: RequestHistorySink | undefined
   /** Each function adds its local count to the metrics. */
   readonly #pendingFlushes = new Set<() => void>()
 
-  constructor({ log, metrics, history }: { log: Log; metrics: Metrics; history?: RequestHistory }) {
+  constructor({ log, metrics, history }: { log: Log; metrics: Metrics; history?: RequestHistorySink }) {
     this.#history = history
     this.#log = log
     this.#clients = metrics.clients
@@ -57,12 +57,12 @@ export class RequestRecorder {
     })
   }
 
-  end(logContext: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
+  end(logContext: RequestLogContext, { incoming, status, complete }: FinishedRequest): void {
     const { route, fields, sentBytes, outcome, staleForMs, error } = logContext
     const { provider } = fields
-    const seconds = getRequestSeconds(logContext)
+    const seconds = getRequestElapsedSeconds(logContext)
     this.#clients.count({ route, status, outcome, bytes: sentBytes, seconds, provider, staleForMs, times: 1 })
-    if (isMirrorError(error) && error.is(...ACCESS_DENIED_CODES)) this.#access.denied(error.code)
+    if (isMirrorError(error) && error.is(...AUTHENTICATION_ERROR_CODES)) this.#access.denied(error.code)
     this.#history?.ended(logContext, { incoming, status, complete })
     logRequest(this.#log, logContext, { incoming, status, complete })
   }
@@ -113,12 +113,16 @@ export class RequestRecorder {
 }
 
 /** How long a request has taken so far. */
-export function getRequestSeconds({ startedAt }: HttpExchange): number {
+export function getRequestElapsedSeconds({ startedAt }: RequestLogContext): number {
   return (performance.now() - startedAt) / 1_000
 }
 
 /** Writes the one line of a request that has ended. */
-export function logRequest(log: Log, logContext: HttpExchange, { incoming, status, complete }: FinishedRequest): void {
+export function logRequest(
+  log: Log,
+  logContext: RequestLogContext,
+  { incoming, status, complete }: FinishedRequest,
+): void {
   const { id, client, route, fields, sentBytes, outcome, error } = logContext
   const line = {
     requestId: id,
@@ -132,7 +136,7 @@ export function logRequest(log: Log, logContext: HttpExchange, { incoming, statu
     status,
     ...(outcome === undefined ? {} : { outcome }),
     bytes: sentBytes,
-    ms: Math.round(getRequestSeconds(logContext) * 1_000),
+    ms: Math.round(getRequestElapsedSeconds(logContext) * 1_000),
     ...(complete ? {} : { aborted: true }),
     ...(error === undefined ? {} : { err: error }),
   }

@@ -1,7 +1,7 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import type { TokenHolder } from '../../../base/token-holder.ts'
-import type { LinkOrSessionOwner } from '../../access/access-gate.ts'
+import type { LinkOrSessionOwner } from '../../access/caller-authenticator.ts'
 
 export const SESSION_LIFETIME_MS = 12 * 3_600_000
 

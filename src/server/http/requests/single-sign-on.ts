@@ -3,8 +3,8 @@ import { getCookie } from 'hono/cookie'
 import { z } from 'zod'
 import { MirrorError } from '../../../base/errors.ts'
 import { parseJson } from '../../../base/json.ts'
-import type { BrowserLogin, SignedInUser } from '../../access/access-gate.ts'
-import { type HonoNodeEnv, recordMatchedRoute } from './exchange.ts'
+import type { BrowserLogin, SignedInUser } from '../../access/caller-authenticator.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from './request-log-context.ts'
 
 /** Each attempt has its own cookie, named after its `state`, so that several tabs can sign in concurrently. */
 const PENDING_COOKIE = 'terramirror-sso-'
@@ -43,7 +43,7 @@ export async function beginSignIn<Env extends HonoNodeEnv>(
   for (const name of earlier.slice(0, 1 - MAX_PENDING))
     setHttpOnlyCookie(context, name, '', { lifetimeMs: 0, isSecure })
   setHttpOnlyCookie(context, PENDING_COOKIE + pending.state, value, { lifetimeMs: PENDING_MS, isSecure })
-  return sendUncachedRedirect(context, url.href)
+  return sendNoStoreRedirect(context, url.href)
 }
 
 /**
@@ -100,7 +100,7 @@ export function setHttpOnlyCookie(
   context.header('Set-Cookie', cookie, { append: true })
 }
 
-export function sendUncachedRedirect<Env extends HonoNodeEnv>(
+export function sendNoStoreRedirect<Env extends HonoNodeEnv>(
   context: Context<Env>,
   location: string,
   status: 303 | 308 = 303,

@@ -1,20 +1,20 @@
 import { isMirrorError, isNotFoundError } from '../../../base/errors.ts'
 import { getTokenHolderName } from '../../../base/token-holder.ts'
-import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
-import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
+import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
 import type { WantedListTracker } from '../../operations/wanted/wanted.ts'
-import type { RequestHistory } from './request-recorder.ts'
+import type { RequestHistorySink } from './request-recorder.ts'
 
 /**
  * Wraps a history, so that it also adds to the wanted list the requests that a sealed mirror rejected and the misses
  * that `exec` reported.
  */
 export function withWantedListRecording(
-  history: RequestHistory,
+  history: RequestHistorySink,
   wanted: WantedListTracker,
-  sources: UpstreamAvailability,
-): RequestHistory {
+  sources: AllowedUpstreamSources,
+): RequestHistorySink {
   return {
     ...history,
     ended(logContext, finished) {
@@ -23,7 +23,7 @@ export function withWantedListRecording(
       if (!isMirrorError(error) || error.cause instanceof HiddenByPolicy || caller === undefined) return
       const { provider, module, program, repository, constraint, version, platform, directory } = fields
       const name = provider ?? module ?? program ?? repository
-      if (name === undefined || finished.incoming.headers[PROBE_HEADER.toLowerCase()] !== undefined) return
+      if (name === undefined || finished.incoming.headers[DIAGNOSTIC_REQUEST_HEADER.toLowerCase()] !== undefined) return
       const isRejected = error.code === 'NOT_CACHED' && sources.isSealed(name.slice(0, name.indexOf('/')))
       const isReported = constraint !== undefined && (isNotFoundError(error) || error.code.startsWith('UPSTREAM_'))
       if (!isRejected && !isReported) return

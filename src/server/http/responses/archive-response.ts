@@ -2,10 +2,10 @@ import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import type { Context } from 'hono'
 import type { ProviderArchiveInfo } from '../../mirror/providers/archive-cache.ts'
 import type { CacheResult } from '../../mirror/request-context.ts'
-import type { OpenBlob } from '../../store/blob-store.ts'
+import type { OpenBlobHandle } from '../../store/blob-store.ts'
 import { type ByteRange, parseByteRange } from '../requests/byte-range.ts'
 import { getCacheControlHeader } from '../requests/caller.ts'
-import { getHttpExchange, type HonoNodeEnv } from '../requests/exchange.ts'
+import { getRequestLogContext, type HonoNodeEnv } from '../requests/request-log-context.ts'
 import { type ResponseBodySource, streamBlobToResponse } from './blob-body.ts'
 
 const ZIP = 'application/zip'
@@ -19,7 +19,7 @@ export function respondToArchiveHead(
   { value, outcome }: CacheResult<ProviderArchiveInfo>,
   { mediaType, allowsUnconditionalRanges }: ArchiveResponseOptions,
 ): Response {
-  getHttpExchange(context.env.incoming).outcome = outcome
+  getRequestLogContext(context.env.incoming).outcome = outcome
   // An ETag sent before verification would let a client resume a corrupt download with a range of the good archive.
   const tag = value.size === undefined && !allowsUnconditionalRanges ? {} : { ETag: entityTag(value.digest) }
   const headers = { ...archiveHeaders(context, outcome, mediaType), ...tag }
@@ -49,12 +49,12 @@ export function requestsWholeArchive({ req }: Context<HonoNodeEnv>): boolean {
 /** Writes an archive, or the requested range, directly to the socket, bypassing Hono. Disposes of the blob. */
 export async function sendArchive(
   context: Context<HonoNodeEnv>,
-  { value, outcome }: CacheResult<OpenBlob>,
+  { value, outcome }: CacheResult<OpenBlobHandle>,
   options: ArchiveResponseOptions,
 ): Promise<Response> {
   await using blob = value
   const { outgoing } = context.env
-  getHttpExchange(context.env.incoming).outcome = outcome
+  getRequestLogContext(context.env.incoming).outcome = outcome
   const headers = {
     ...archiveHeaders(context, outcome, options.mediaType),
     ETag: entityTag(blob.digest),
@@ -85,7 +85,7 @@ export async function sendInFlightArchive(
   mediaType?: string,
 ): Promise<Response> {
   await using archive = value
-  getHttpExchange(context.env.incoming).outcome = outcome
+  getRequestLogContext(context.env.incoming).outcome = outcome
   const { size } = archive
   context.env.outgoing.writeHead(200, {
     ...archiveHeaders(context, outcome, mediaType),
@@ -100,7 +100,7 @@ export async function sendBlobBody(
   blob: ResponseBodySource,
   range: ByteRange,
 ): Promise<Response> {
-  const logContext = getHttpExchange(env.incoming)
+  const logContext = getRequestLogContext(env.incoming)
   using client = blob.clients?.add((reason) => {
     logContext.error = reason
     env.outgoing.destroy()
@@ -133,7 +133,7 @@ function entityTag(digest: string): string {
 /** The range to send; undefined for all. Ranges need no `If-Range`, because the bytes of a version never change. */
 function findRange(
   { req }: Context<HonoNodeEnv>,
-  { digest, size }: OpenBlob,
+  { digest, size }: OpenBlobHandle,
   { allowsUnconditionalRanges }: ArchiveResponseOptions,
 ): ByteRange | 'unsatisfiable' | undefined {
   const ifRange = req.header('if-range')

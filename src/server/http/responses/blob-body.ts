@@ -13,7 +13,7 @@ export interface ResponseBodyRange extends ByteRange {
 }
 
 export interface ResponseBodySource extends BlobReader {
-  /** For a stored blob, as in `OpenBlob`: downloads of the same file share their reads. */
+  /** For a stored blob, as in `OpenBlobHandle`: downloads of the same file share their reads. */
   readonly fileId?: string
   /** For a blob that is still growing: resolves when a `read` at `position` would wait only for the disk. */
   whenReadable?(position: number): Promise<void>

@@ -1,5 +1,5 @@
 import { type ErrorCode, isMirrorError, isVerificationError, MirrorError } from '../../../base/errors.ts'
-import type { RequestCaller } from '../../access/access-gate.ts'
+import type { RequestCaller } from '../../access/caller-authenticator.ts'
 import { formatHttpReasonPhrase } from './reason-phrase.ts'
 
 /** The HTTP status of each error code. No other file decides one. */

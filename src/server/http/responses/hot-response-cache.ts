@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import { LRUCache } from 'lru-cache'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
-import type { FastPathHitRecorder, RequestRecorder } from '../requests/request-recorder.ts'
+import type { FastPathHitRecorder, RequestLogAndMetricsRecorder } from '../requests/request-recorder.ts'
 import { prefersOnlyZhHashes } from '../requests/user-agent.ts'
 import type { NegotiationHeaders, RenderedJsonResponse } from './rendered-json-response.ts'
 
@@ -38,9 +38,9 @@ const ENTRY_BYTES = 4_096
  */
 export class HotResponseCache {
   readonly #entries = new LRUCache<string, Entry>({ maxSize: MAX_BYTES })
-  readonly #recorder: RequestRecorder
+  readonly #recorder: RequestLogAndMetricsRecorder
 
-  constructor(recorder: RequestRecorder) {
+  constructor(recorder: RequestLogAndMetricsRecorder) {
     this.#recorder = recorder
   }
 
@@ -70,12 +70,12 @@ export function getResponseCacheKey({ id }: CallerView, { headers, url }: Incomi
 class Entry {
   readonly isCurrent: () => boolean
   readonly #response: CacheableResponse
-  readonly #recorder: RequestRecorder
+  readonly #recorder: RequestLogAndMetricsRecorder
   readonly #plain: CachedResponseVariant
   readonly #unmodified: CachedResponseVariant
   #compressed: CachedResponseVariant | undefined
 
-  constructor(response: CacheableResponse, recorder: RequestRecorder) {
+  constructor(response: CacheableResponse, recorder: RequestLogAndMetricsRecorder) {
     this.isCurrent = response.isCurrent
     this.#response = response
     this.#recorder = recorder

@@ -4,15 +4,14 @@ import { formatPlatform, type Platform } from '../../../terraform/protocol/platf
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ProviderDownloadLinks } from '../../../terraform/protocol/provider-registry.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { SignedLink } from '../../access/access-gate.ts'
+import type { SignedLinkSegment } from '../../access/caller-authenticator.ts'
 import type { ModuleArchiveLocation } from '../../mirror/modules/module-archive-cache.ts'
 
 /**
  * Every URL that this mirror sends is built here. URLs are relative to the response that contains them, so that they
- * also work behind a path prefix. `toAbsoluteLinkIfPublic` makes them absolute for clients that use the mirror's public
- * name.
- * For an authenticated caller, file links have an extra segment after the version, with the signature. The signature is
- * never in the query string, because the clients' module getters rewrite that.
+ * also work behind a path prefix. `toAbsoluteLinkOnPublicUrl` makes them absolute for clients that use the mirror's
+ * public name. For an authenticated caller, file links have an extra segment after the version, with the signature. The
+ * signature is never in the query string, because the clients' module getters rewrite that.
  */
 
 /** Path of the network mirror's base URL. */
@@ -34,7 +33,7 @@ export function formatProviderArchiveLink(
   address: ProviderAddress,
   version: Version,
   platform: Platform,
-  signed?: SignedLink,
+  signed?: SignedLinkSegment,
   copyOf?: string,
 ): string {
   return [
@@ -55,7 +54,7 @@ export function formatProviderArchiveLink(
 export function buildProviderDownloadLinks(
   { address, version, platform }: { address: ProviderAddress; version: Version; platform: Platform },
   { sums = 'none', signature = 'none' }: { sums?: string; signature?: string },
-  signed?: SignedLink,
+  signed?: SignedLinkSegment,
 ): ProviderDownloadLinks {
   const name = `terraform-provider-${address.type}_${version}_SHA256SUMS`
   const link = (...segments: string[]): string =>
@@ -71,7 +70,10 @@ export function buildProviderDownloadLinks(
  * The value of `X-Terraform-Get` for a module: its archive, the digest for clients to verify, and the subdirectory.
  * There is no digest while the archive is being fetched. Clients detect the format from the file extension.
  */
-export function formatModuleDownloadLink({ digest, subfolder }: ModuleArchiveLocation, signed?: SignedLink): string {
+export function formatModuleDownloadLink(
+  { digest, subfolder }: ModuleArchiveLocation,
+  signed?: SignedLinkSegment,
+): string {
   const base = ['.', ...signatureSegments(signed)].join('/')
   const directory = subfolder === '' ? '' : `//${escapeSubdirectory(subfolder)}`
   if (digest === undefined) return `${base}/archive/module.tar.gz${directory}`
@@ -92,6 +94,6 @@ function archiveSegments(address: ProviderAddress, version: Version, platform: P
   return [formatPlatform(platform), name]
 }
 
-function signatureSegments(signed: SignedLink | undefined): string[] {
+function signatureSegments(signed: SignedLinkSegment | undefined): string[] {
   return signed === undefined ? [] : [signed.segment]
 }

@@ -1,7 +1,7 @@
 import type { Context } from 'hono'
 import type { CacheResult } from '../../mirror/request-context.ts'
 import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
-import { getHttpExchange, type HonoNodeEnv } from '../requests/exchange.ts'
+import { getRequestLogContext, type HonoNodeEnv } from '../requests/request-log-context.ts'
 import type { HotResponseCache } from './hot-response-cache.ts'
 import { parseNegotiationHeaders, RenderedJsonResponse } from './rendered-json-response.ts'
 
@@ -17,7 +17,7 @@ export function sendMetadataResponse(
 ): Response {
   const { outcome, reason, staleForMs, isCurrent } = result
   const { incoming } = context.env
-  const logContext = getHttpExchange(incoming)
+  const logContext = getRequestLogContext(incoming)
   logContext.outcome = outcome
   if (reason !== undefined) logContext.error = reason
   if (staleForMs !== undefined) logContext.staleForMs = staleForMs

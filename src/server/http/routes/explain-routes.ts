@@ -1,26 +1,29 @@
 import { Hono } from 'hono'
 import { createInvalidInputError, isMirrorError } from '../../../base/errors.ts'
 import { formatItemAddress, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
-import { EXPLAIN_GIT_REF_PATH, EXPLAIN_VERSION_PATH } from '../../../terraform/protocol/missing-version.ts'
+import {
+  EXPLAIN_MISSING_GIT_REF_PATH,
+  EXPLAIN_MISSING_VERSION_PATH,
+} from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform, parsePlatform } from '../../../terraform/protocol/platform.ts'
 import {
   formatRepositoryAddress,
+  parseRepositoryFromGitSource,
   parseRepositoryModuleCall,
-  parseRepositoryName,
 } from '../../../terraform/protocol/repository-address.ts'
-import { findExactVersion } from '../../../terraform/protocol/versions/version-constraint.ts'
+import { findExactVersionInConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import { asWarmListSubdirectory } from '../../../terraform/protocol/warm-source.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
 import {
   assertSealedMirrorHasRef,
-  checkInitRequirement,
+  diagnoseFailedInitRequirement,
   type RequirementCheckParts,
 } from '../../operations/wanted/check-requirement.ts'
-import { queryParentForItem, queryParentForRef } from '../../operations/wanted/query-parent.ts'
+import { assertParentMirrorHasItem, assertParentMirrorHasRef } from '../../operations/wanted/query-parent.ts'
 import { LATEST_STABLE_VERSION, parseRequestedVersion } from '../../operations/warm/requested-version.ts'
 import { getCallerView } from '../requests/caller.ts'
 import { createClientRequestContext } from '../requests/client-request-context.ts'
-import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
 
 /** The ref goes on the wanted list, where it must be a single word. */
@@ -30,9 +33,11 @@ const PLAIN_REF = /^\w[\w./+@-]{0,127}$/
  * Explains to `exec` why an `init` did not get an item. A miss is an ordinary error, so it appears in the log and the
  * history.
  */
-export function createExplainRoutes(parts: RequirementCheckParts & { readonly instanceId: string }): Hono<HonoNodeEnv> {
+export function createExplainMissingItemRoutes(
+  parts: RequirementCheckParts & { readonly instanceId: string },
+): Hono<HonoNodeEnv> {
   const routes = new Hono<HonoNodeEnv>()
-  routes.get(`/${EXPLAIN_VERSION_PATH}:address{.+}`, async (context) => {
+  routes.get(`/${EXPLAIN_MISSING_VERSION_PATH}:address{.+}`, async (context) => {
     const { fields } = recordMatchedRoute(context)
     const view = getCallerView(context)
     const query = context.req.query()
@@ -44,20 +49,27 @@ export function createExplainRoutes(parts: RequirementCheckParts & { readonly in
     if (item.kind === 'module') recordDirectory(fields, query.directory)
     const requirement = { item, constraint, platform, hashes: context.req.queries('hash') ?? [] }
     const requestContext = createClientRequestContext(context, parts.instanceId)
-    await queryParentForItem(view, item, { query: new URL(context.req.url).search, hops: requestContext.hops }, parts)
-    const version = await checkInitRequirement(view, requirement, requestContext, parts).catch((error: unknown) => {
-      // Set the version only on failure, because a successful request with a version would count as a fetch.
-      const isDenied = isMirrorError(error) && error.is('VERSION_NOT_FOUND') && error.cause instanceof HiddenByPolicy
-      const named = isDenied ? error.fields.version : findExactVersion(constraint)
-      if (named !== undefined) fields.version = named
-      throw error
-    })
+    await assertParentMirrorHasItem(
+      view,
+      item,
+      { query: new URL(context.req.url).search, hops: requestContext.hops },
+      parts,
+    )
+    const version = await diagnoseFailedInitRequirement(view, requirement, requestContext, parts).catch(
+      (error: unknown) => {
+        // Set the version only on failure, because a successful request with a version would count as a fetch.
+        const isDenied = isMirrorError(error) && error.is('VERSION_NOT_FOUND') && error.cause instanceof HiddenByPolicy
+        const named = isDenied ? error.fields.version : findExactVersionInConstraint(constraint)
+        if (named !== undefined) fields.version = named
+        throw error
+      },
+    )
     return sendMetadataResponse(context, { value: { version }, outcome: 'hit' })
   })
-  routes.get(`/${EXPLAIN_GIT_REF_PATH}`, async (context) => {
+  routes.get(`/${EXPLAIN_MISSING_GIT_REF_PATH}`, async (context) => {
     const { fields } = recordMatchedRoute(context)
     const { repository = '', ref = '' } = context.req.query()
-    const address = parseRepositoryName(repository)
+    const address = parseRepositoryFromGitSource(repository)
     // `warm` would reject a whole list for one ref that is not valid in a source.
     if (
       !PLAIN_REF.test(ref) ||
@@ -67,7 +79,12 @@ export function createExplainRoutes(parts: RequirementCheckParts & { readonly in
     Object.assign(fields, { repository: `${address.host}/${address.path}`, constraint: ref })
     const directory = recordDirectory(fields, context.req.query('directory'))
     const { hops } = createClientRequestContext(context, parts.instanceId)
-    await queryParentForRef(getCallerView(context), address, { query: new URL(context.req.url).search, hops }, parts)
+    await assertParentMirrorHasRef(
+      getCallerView(context),
+      address,
+      { query: new URL(context.req.url).search, hops },
+      parts,
+    )
     await assertSealedMirrorHasRef(getCallerView(context), { address, ref, directory }, context.req.raw.signal, parts)
     return sendMetadataResponse(context, { value: {}, outcome: 'hit' })
   })

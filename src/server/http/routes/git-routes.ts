@@ -5,13 +5,18 @@ import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../../terraform/protocol/client-profile.ts'
-import { REVALIDATE_HEADER } from '../../../terraform/protocol/git-rules.ts'
+import { REVALIDATE_GIT_REFS_HEADER } from '../../../terraform/protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
 import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
 import { withoutIdleTimeout } from '../requests/client-request-context.ts'
-import { getHttpExchange, type HonoNodeEnv, type HttpExchange, recordMatchedRoute } from '../requests/exchange.ts'
 import { GitRequestBodyReader } from '../requests/git-request-body.ts'
+import {
+  getRequestLogContext,
+  type HonoNodeEnv,
+  type RequestLogContext,
+  recordMatchedRoute,
+} from '../requests/request-log-context.ts'
 import { toErrorResponse } from '../responses/error-response.ts'
 
 export const GIT_BASE_PATH = '/git/'
@@ -49,7 +54,7 @@ export function createGitRoutes(
     const address = await withoutIdleTimeout(incoming, () =>
       repositories.find(getCallerView(context), parseRequestedRepository(context)),
     )
-    const revalidate = context.req.header(REVALIDATE_HEADER) === 'true'
+    const revalidate = context.req.header(REVALIDATE_GIT_REFS_HEADER) === 'true'
     logContext.outcome = await withoutIdleTimeout(incoming, () => repositories.refresh(address, { revalidate }))
     // All clients that waited for one fetch continue at the same moment.
     await waitForOwnTick()
@@ -64,7 +69,7 @@ export function createGitRoutes(
   })
 
   routes.onError((error, context) => {
-    const logContext = getHttpExchange(context.env.incoming)
+    const logContext = getRequestLogContext(context.env.incoming)
     logContext.error = challengeIfAnonymous(error, logContext)
     const { status, reasonPhrase, headers, body } = toErrorResponse(logContext.error, logContext.id, {
       ...logContext,
@@ -88,7 +93,7 @@ export function isGitUploadPackPost({ method, url = '' }: IncomingMessage): bool
 function parseRequestedRepository(context: Context<HonoNodeEnv>): RepositoryAddress {
   const { host = '', path = '' } = context.req.param() as Record<string, string>
   const address = parseRepositoryAddress(host, path)
-  getHttpExchange(context.env.incoming).fields.repository = `${address.host}/${address.path}`
+  getRequestLogContext(context.env.incoming).fields.repository = `${address.host}/${address.path}`
   return address
 }
 
@@ -98,7 +103,7 @@ async function sendUploadPack(
   { address, body, maxStallMs }: { address: RepositoryAddress; body: Buffer | undefined; maxStallMs: number },
 ): Promise<Response> {
   const { incoming, outgoing } = context.env
-  const logContext = getHttpExchange(incoming)
+  const logContext = getRequestLogContext(incoming)
   const stop = new AbortController()
   const { signal } = stop
   // Not `AbortSignal.timeout`, which would keep some memory of each request for the whole time.
@@ -150,7 +155,7 @@ function errorPacket(text: string): Response {
  * Git sends its token only after a 401, so anonymous callers get a 401 for every repository that they may not use,
  * whether or not it exists.
  */
-function challengeIfAnonymous(error: Error, { auth, caller }: HttpExchange): Error {
+function challengeIfAnonymous(error: Error, { auth, caller }: RequestLogContext): Error {
   const isAnonymous = auth !== undefined && caller?.fields.caller === undefined
   if (!isAnonymous || !isMirrorError(error) || !error.is('ORIGIN_NOT_ALLOWED')) return error
   return new MirrorError('CREDENTIALS_MISSING', 'this mirror does not serve that repository without a valid token', {})

@@ -1,7 +1,7 @@
 import { type Context, Hono } from 'hono'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 
 export type ReadinessState = 'starting' | 'ready' | 'program-missing' | 'draining'
 

@@ -2,7 +2,7 @@ import { type Context, Hono } from 'hono'
 import { MirrorError } from '../../../base/errors.ts'
 import type { CliInstallerPackager } from '../../installer/installer.ts'
 import { getMirrorBaseUrl } from '../requests/base-url.ts'
-import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { sendBlobBody } from '../responses/archive-response.ts'
 import type { PageRouteParts } from './page-routes.ts'
 

@@ -1,22 +1,22 @@
 import { type Context, Hono } from 'hono'
-import { assertItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { parseItemVersionOrThrow } from '../../../terraform/protocol/item-address.ts'
 import {
   formatModuleAddress,
   type ModuleAddress,
   parseModuleAddress,
 } from '../../../terraform/protocol/module-address.ts'
 import { buildModuleVersionsResponse } from '../../../terraform/protocol/module-registry.ts'
-import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
-import { toAbsoluteLinkIfPublic } from '../requests/base-url.ts'
+import { toAbsoluteLinkOnPublicUrl } from '../requests/base-url.ts'
 import { getCacheControlHeader, getCallerView, signLinkForCaller } from '../requests/caller.ts'
 import {
   createClientRequestContext,
-  createModuleArchiveContext,
+  createModuleArchiveRequestContext,
   withoutIdleTimeout,
 } from '../requests/client-request-context.ts'
-import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { respondToArchiveHead, sendArchive } from '../responses/archive-response.ts'
 import { formatModuleDownloadLink } from '../responses/links.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
@@ -59,7 +59,7 @@ export function createModuleRegistryRoutes(parts: {
     logContext.outcome = outcome
     if (reason !== undefined) logContext.error = reason
     return context.body(null, 204, {
-      'X-Terraform-Get': toAbsoluteLinkIfPublic(context, publicUrl, formatModuleDownloadLink(value, signed)),
+      'X-Terraform-Get': toAbsoluteLinkOnPublicUrl(context, publicUrl, formatModuleDownloadLink(value, signed)),
       'Cache-Control': getCacheControlHeader(context, 'document'),
       'Terramirror-Cache': outcome,
     })
@@ -68,11 +68,11 @@ export function createModuleRegistryRoutes(parts: {
   routes.get('/:hostname/:namespace/:name/:system/:version/archives/:digest/:filename', async (context) => {
     recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
-    const digest = assertSha256(context.req.param('digest'))
+    const digest = parseSha256OrThrow(context.req.param('digest'))
     const view = getCallerView(context, formatLinkScope(id, digest))
     if (context.req.method === 'HEAD')
       return respondToArchiveHead(context, await modules.describeArchive(view, id, digest), RESPONSE_OPTIONS)
-    const requestContext = createModuleArchiveContext(context, instanceId)
+    const requestContext = createModuleArchiveRequestContext(context, instanceId)
     const open = () => modules.openArchive(view, id, digest, requestContext)
     return sendArchive(context, await withoutIdleTimeout(context.env.incoming, open), RESPONSE_OPTIONS)
   })
@@ -83,7 +83,7 @@ export function createModuleRegistryRoutes(parts: {
     const id = parseRequestedModuleVersion(context)
     const view = getCallerView(context, formatLinkScope(id, undefined))
     if (context.req.method !== 'HEAD') {
-      const requestContext = createModuleArchiveContext(context, instanceId)
+      const requestContext = createModuleArchiveRequestContext(context, instanceId)
       const open = () => modules.openLatestArchive(view, id, requestContext)
       return sendArchive(context, await withoutIdleTimeout(context.env.incoming, open), RESPONSE_OPTIONS)
     }
@@ -97,8 +97,8 @@ export function createModuleRegistryRoutes(parts: {
 }
 
 /** What a link is signed for: one archive, or the one that is being fetched. */
-function formatLinkScope(id: ModuleId, digest: string | undefined): string {
-  return `${formatModuleName(id)} ${digest ?? 'latest'}`
+function formatLinkScope(id: ModuleVersionId, digest: string | undefined): string {
+  return `${formatModuleVersionId(id)} ${digest ?? 'latest'}`
 }
 
 /**
@@ -108,7 +108,7 @@ function formatLinkScope(id: ModuleId, digest: string | undefined): string {
 function parseRequestedModule(context: Context<HonoNodeEnv>): ModuleAddress {
   const { hostname = '', namespace = '', name = '', system = '' } = context.req.param() as Record<string, string>
   const address = parseModuleAddress({ hostname, namespace, name, targetSystem: system })
-  getHttpExchange(context.env.incoming).fields.module = formatModuleAddress(address)
+  getRequestLogContext(context.env.incoming).fields.module = formatModuleAddress(address)
   return address
 }
 
@@ -116,9 +116,9 @@ function parseRequestedModule(context: Context<HonoNodeEnv>): ModuleAddress {
  * Accepts any spelling of the version.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-function parseRequestedModuleVersion(context: Context<HonoNodeEnv>): ModuleId {
+function parseRequestedModuleVersion(context: Context<HonoNodeEnv>): ModuleVersionId {
   const address = parseRequestedModule(context)
-  const version = assertItemVersion('module', context.req.param('version') ?? '')
-  getHttpExchange(context.env.incoming).fields.version = version
+  const version = parseItemVersionOrThrow('module', context.req.param('version') ?? '')
+  getRequestLogContext(context.env.incoming).fields.version = version
   return { address, version }
 }

@@ -4,20 +4,20 @@ import { HOPS_HEADER } from '../../../terraform/protocol/hops.ts'
 import { buildMirrorIndexJson, buildMirrorVersionJson } from '../../../terraform/protocol/network-mirror.ts'
 import type { PackageHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { UncompressedArchiveCache } from '../../mirror/providers/uncompressed-archives.ts'
-import { addValidityCondition, type RequestContext } from '../../mirror/request-context.ts'
+import { addCacheValidityCondition, type RequestContext } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { getCallerView, signLinkForCaller } from '../requests/caller.ts'
 import { createClientRequestContext } from '../requests/client-request-context.ts'
-import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
 import {
   type ProviderRouteParts,
-  parseRequestedPackage,
   parseRequestedProvider,
-  parseRequestedRelease,
+  parseRequestedProviderPackage,
+  parseRequestedProviderRelease,
 } from '../requests/provider-request.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { acceptsOnlyH1Hashes, isOpenTofuUserAgent, prefersOnlyZhHashes } from '../requests/user-agent.ts'
 import { mapsToHttp404 } from '../responses/error-response.ts'
 import type { HotResponseCache } from '../responses/hot-response-cache.ts'
@@ -57,12 +57,12 @@ export function createNetworkMirrorRoutes(
     const logContext = recordMatchedRoute(context)
     const view = getCallerView(context)
     try {
-      const { address, version } = parseRequestedRelease(context, '.json')
+      const { address, version } = parseRequestedProviderRelease(context, '.json')
       const requestContext = createClientRequestContext(context, instanceId)
       const userAgent = context.req.header('user-agent')
       if (acceptsOnlyH1Hashes(userAgent)) await ensureH1(providers, view, { address, version }, requestContext)
       const result = await providers.listPackages(view, { address, version }, requestContext)
-      const signed = signLinkForCaller(context, formatReleaseName({ address, version }))
+      const signed = signLinkForCaller(context, formatReleaseId({ address, version }))
       // Another mirror would cache an uncompressed copy as if it were the publisher's archive.
       const offered = requestContext.hops.length === 0 ? copies : undefined
       const packages = await Array.fromAsync(result.value, async ({ platform, digest, hashes }) => {
@@ -72,7 +72,10 @@ export function createNetworkMirrorRoutes(
         if (copyOf) return { platform, url, hashes: h1 }
         return { platform, url, hashes: prefersOnlyZhHashes(userAgent) ? withoutRedundantH1(hashes) : hashes }
       })
-      const metadata = { ...addValidityCondition(result, signed?.isCurrent), value: buildMirrorVersionJson(packages) }
+      const metadata = {
+        ...addCacheValidityCondition(result, signed?.isCurrent),
+        value: buildMirrorVersionJson(packages),
+      }
       // Copies come and go without a change of the release.
       if (copies) return sendMetadataResponse(context, metadata, undefined, ['User-Agent', HOPS_HEADER])
       return sendMetadataResponse(context, metadata, responseCache, ['User-Agent'])
@@ -87,9 +90,9 @@ export function createNetworkMirrorRoutes(
 
   routes.get('/:hostname/:namespace/:type/:version/:platform/:filename', async (context) => {
     recordMatchedRoute(context)
-    const id = parseRequestedPackage(context)
+    const id = parseRequestedProviderPackage(context)
     const response = await servePackageArchive(context, parts, id)
-    if (copies && context.req.method === 'GET') void copies.prepare(getCallerView(context, formatReleaseName(id)), id)
+    if (copies && context.req.method === 'GET') void copies.prepare(getCallerView(context, formatReleaseId(id)), id)
     return response
   })
 

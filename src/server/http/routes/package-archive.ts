@@ -1,12 +1,12 @@
 import type { Context } from 'hono'
 import { parseSha256 } from '../../../terraform/protocol/package-hash.ts'
-import { formatReleaseName, type PackageId } from '../../cache/item-name.ts'
-import { InProgressArchiveReader } from '../../mirror/providers/archive-progress.ts'
+import { formatReleaseId, type PackageId } from '../../cache/item-name.ts'
+import { InProgressArchiveReader } from '../../mirror/providers/in-progress-archive.ts'
 import type { UncompressedArchiveCache } from '../../mirror/providers/uncompressed-archives.ts'
 import { getCallerView } from '../requests/caller.ts'
 import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-request-context.ts'
-import { getHttpExchange, type HonoNodeEnv } from '../requests/exchange.ts'
-import { type ProviderRouteParts, parseRequestedPackage } from '../requests/provider-request.ts'
+import { type ProviderRouteParts, parseRequestedProviderPackage } from '../requests/provider-request.ts'
+import { getRequestLogContext, type HonoNodeEnv } from '../requests/request-log-context.ts'
 import { isOpenTofuUserAgent } from '../requests/user-agent.ts'
 import {
   requestsWholeArchive,
@@ -22,12 +22,12 @@ import {
 export async function servePackageArchive(
   context: Context<HonoNodeEnv>,
   { providers, instanceId, delivery }: ProviderRouteParts,
-  id: PackageId = parseRequestedPackage(context),
+  id: PackageId = parseRequestedProviderPackage(context),
   mediaType?: string,
 ): Promise<Response> {
   const { incoming } = context.env
-  getHttpExchange(incoming).retriesServerErrors = isOpenTofuUserAgent(context.req.header('user-agent'))
-  const view = getCallerView(context, formatReleaseName(id))
+  getRequestLogContext(incoming).retriesServerErrors = isOpenTofuUserAgent(context.req.header('user-agent'))
+  const view = getCallerView(context, formatReleaseId(id))
   const requestContext = createClientRequestContext(context, instanceId)
   const options = { allowsUnconditionalRanges: delivery === 'verified', ...(mediaType && { mediaType }) }
   if (context.req.method === 'HEAD')
@@ -57,9 +57,9 @@ export async function serveUncompressedArchive(
   instanceId: string,
 ): Promise<Response> {
   const { incoming } = context.env
-  getHttpExchange(incoming).retriesServerErrors = isOpenTofuUserAgent(context.req.header('user-agent'))
-  const id = parseRequestedPackage(context)
-  const view = getCallerView(context, formatReleaseName(id))
+  getRequestLogContext(incoming).retriesServerErrors = isOpenTofuUserAgent(context.req.header('user-agent'))
+  const id = parseRequestedProviderPackage(context)
+  const view = getCallerView(context, formatReleaseId(id))
   const digest = parseSha256(context.req.param('digest') ?? '')
   const requestContext = createClientRequestContext(context, instanceId)
   const { value, outcome } = await withoutIdleTimeout(incoming, () => copies.open(view, id, digest, requestContext))

@@ -3,15 +3,15 @@ import { type Context, Hono } from 'hono'
 import { accepts } from 'hono/accepts'
 import type { ContentfulStatusCode } from 'hono/utils/http-status'
 import { getTokenHolderName } from '../../../base/token-holder.ts'
-import type { BrowserLogin } from '../../access/access-gate.ts'
+import type { BrowserLogin } from '../../access/caller-authenticator.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { getMirrorBaseUrl } from '../requests/base-url.ts'
 import { getCallerView } from '../requests/caller.ts'
-import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { formatReturnToQuery } from '../requests/single-sign-on.ts'
 import { type ErrorResponseBody, toErrorResponse, toErrorResponseBody } from '../responses/error-response.ts'
 import { EXTRA_MANUAL_FILES, type InstalledManual, resolveMovedManualPage } from './manual.ts'
-import { limitConcurrentPageViews } from './page-view-limit.ts'
+import { createPageConcurrencyLimiter } from './page-view-limit.ts'
 
 /** What is wrong with the path that a browser requested, and the right base URL for clients. */
 export interface WrongPathHint {
@@ -95,7 +95,7 @@ export function createPageRoutes(parts: PageRouteParts): Hono<HonoNodeEnv> {
     recordMatchedRoute(context)
     return sendPem(context, 'ca-bundle.pem', await parts.readCaBundle())
   })
-  routes.use('/browse/modules/:host/*', limitConcurrentPageViews())
+  routes.use('/browse/modules/:host/*', createPageConcurrencyLimiter())
   routes.get('/browse/*', async (context) => {
     recordMatchedRoute(context)
     return sendHtml(context, await (await parts.pages()).catalog(toBrowsePageRequest(context, parts)))
@@ -121,7 +121,7 @@ async function sendManual(context: Context<HonoNodeEnv>, parts: PageRouteParts):
   }
   const file = await parts.manual.read(path === 'docs/' ? 'README.md' : path)
   if (file === undefined) return await context.notFound()
-  return sendUncachedBody(context, file, {
+  return sendNoStoreBody(context, file, {
     ...vary,
     'Content-Type': MEDIA_TYPES[path.slice(-3)] ?? 'text/plain; charset=utf-8',
   })
@@ -129,7 +129,7 @@ async function sendManual(context: Context<HonoNodeEnv>, parts: PageRouteParts):
 
 /** `path` is below the base URL. */
 export function redirectBrowser(context: Context<HonoNodeEnv>, { publicUrl }: PageRouteParts, path: string): Response {
-  return sendUncachedBody(
+  return sendNoStoreBody(
     context,
     '',
     { Location: getMirrorBaseUrl(context, publicUrl).href + path, Vary: 'Accept' },
@@ -143,7 +143,7 @@ export async function sendErrorResponse(
   parts: PageRouteParts,
   error: unknown,
 ): Promise<Response> {
-  const logContext = getHttpExchange(context.env.incoming)
+  const logContext = getRequestLogContext(context.env.incoming)
   const { status, reasonPhrase, headers, body } = toErrorResponse(error, logContext.id, logContext)
   context.env.outgoing.statusMessage = reasonPhrase
   const isSignIn = status === 401 || ['/sso', '/callback'].includes(logContext.route)
@@ -169,7 +169,7 @@ export async function sendErrorResponse(
 /** Responds to every request with the error in its log context. It serves browsers that were denied access. */
 export function createAccessDeniedApp(parts: PageRouteParts): Hono<HonoNodeEnv> {
   return new Hono<HonoNodeEnv>().all('*', (context) =>
-    sendErrorResponse(context, parts, getHttpExchange(context.env.incoming).error),
+    sendErrorResponse(context, parts, getRequestLogContext(context.env.incoming).error),
   )
 }
 
@@ -201,19 +201,19 @@ export function sendHtml(
     'Content-Security-Policy': page.contentSecurityPolicy,
     'X-Frame-Options': 'DENY',
   }
-  return sendUncachedBody(context, page.html, { ...own, ...headers }, page.status)
+  return sendNoStoreBody(context, page.html, { ...own, ...headers }, page.status)
 }
 
 /** Logs an error with its request, and returns what a page may show of it. */
 export function recordPageError(incoming: IncomingMessage, error: unknown): ReturnType<BrowsePageRequest['report']> {
-  const logContext = getHttpExchange(incoming)
+  const logContext = getRequestLogContext(incoming)
   logContext.error = error instanceof Error ? error : new Error(String(error))
   const { status, body } = toErrorResponse(error, logContext.id, logContext)
   return { ...(JSON.parse(body) as ErrorResponseBody), status }
 }
 
 function toPageRequest(context: Context<HonoNodeEnv>, { publicUrl }: PageRouteParts): HtmlPageRequest {
-  const { auth, fields, caller } = getHttpExchange(context.env.incoming)
+  const { auth, fields, caller } = getRequestLogContext(context.env.incoming)
   const visitor = {
     caller: fields.caller,
     user: caller?.hasSession ? getTokenHolderName(fields) : undefined,
@@ -229,14 +229,14 @@ function toBrowsePageRequest(context: Context<HonoNodeEnv>, parts: PageRoutePart
 
 function sendPem(context: Context<HonoNodeEnv>, name: string, pem: string | undefined): Response | Promise<Response> {
   if (pem === undefined) return context.notFound()
-  return sendUncachedBody(context, pem, {
+  return sendNoStoreBody(context, pem, {
     'Content-Type': 'application/x-pem-file',
     'Content-Disposition': `attachment; filename="${name}"`,
   })
 }
 
 /** Sends a body that browsers neither cache nor MIME-sniff. */
-export function sendUncachedBody(
+export function sendNoStoreBody(
   context: Pick<Context, 'body'>,
   body: string | Buffer<ArrayBuffer>,
   headers: Record<string, string>,

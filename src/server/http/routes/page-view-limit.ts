@@ -1,6 +1,6 @@
 import type { MiddlewareHandler } from 'hono'
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
-import type { HonoNodeEnv } from '../requests/exchange.ts'
+import type { HonoNodeEnv } from '../requests/request-log-context.ts'
 
 const MAX_VIEWS = 8
 const MAX_WAIT_MS = 20_000
@@ -11,7 +11,7 @@ const MAX_SEND_MS = 60_000
  * Limits the pages that are being rendered or sent, because each can take megabytes.
  * @throws MirrorError `OVERLOADED`
  */
-export function limitConcurrentPageViews(): MiddlewareHandler<HonoNodeEnv> {
+export function createPageConcurrencyLimiter(): MiddlewareHandler<HonoNodeEnv> {
   const views = new ResourceBudget({ name: 'pages of modules', total: MAX_VIEWS, maxWaitMs: MAX_WAIT_MS })
   return async ({ env: { outgoing } }, next) => {
     const closed = new Promise((resolve) => outgoing.once('close', resolve))

@@ -1,17 +1,17 @@
 import { type Context, Hono } from 'hono'
-import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
 import { buildDownloadMetadata, buildProviderVersionsResponse } from '../../../terraform/protocol/provider-registry.ts'
-import { formatReleaseName } from '../../cache/item-name.ts'
-import { toAbsoluteLinkIfPublic } from '../requests/base-url.ts'
+import { formatReleaseId } from '../../cache/item-name.ts'
+import { toAbsoluteLinkOnPublicUrl } from '../requests/base-url.ts'
 import { getCacheControlHeader, getCallerView, signLinkForCaller } from '../requests/caller.ts'
 import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-request-context.ts'
-import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
 import {
   type ProviderRouteParts,
-  parseRequestedPackage,
   parseRequestedProvider,
-  parseRequestedRelease,
+  parseRequestedProviderPackage,
+  parseRequestedProviderRelease,
 } from '../requests/provider-request.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { buildProviderDownloadLinks } from '../responses/links.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
 import { servePackageArchive } from './package-archive.ts'
@@ -48,7 +48,7 @@ export function createProviderRegistryRoutes(
       context,
       await providers.describeVersion(
         getCallerView(context),
-        parseRequestedRelease(context),
+        parseRequestedProviderRelease(context),
         createClientRequestContext(context, instanceId),
       ),
     )
@@ -56,7 +56,7 @@ export function createProviderRegistryRoutes(
 
   routes.get('/:hostname/:namespace/:type/:version/download/:os/:arch', async (context) => {
     recordMatchedRoute(context)
-    const id = parseRequestedPackage(context)
+    const id = parseRequestedProviderPackage(context)
     const result = await providers.getDownload(
       getCallerView(context),
       id,
@@ -66,9 +66,9 @@ export function createProviderRegistryRoutes(
     const { archive, sums, signature } = buildProviderDownloadLinks(
       id,
       checksums,
-      signLinkForCaller(context, formatReleaseName(id)),
+      signLinkForCaller(context, formatReleaseId(id)),
     )
-    const toAbsolute = (link: string): string => toAbsoluteLinkIfPublic(context, publicUrl, link)
+    const toAbsolute = (link: string): string => toAbsoluteLinkOnPublicUrl(context, publicUrl, link)
     const links = { archive: toAbsolute(archive), sums: toAbsolute(sums), signature: toAbsolute(signature) }
     return sendMetadataResponse(context, {
       ...result,
@@ -78,9 +78,9 @@ export function createProviderRegistryRoutes(
 
   routes.get('/:hostname/:namespace/:type/:version/checksums/:digest/:filename', async (context) => {
     const logContext = recordMatchedRoute(context)
-    const digest = assertSha256(context.req.param('digest'))
-    const id = parseRequestedRelease(context)
-    const view = getCallerView(context, formatReleaseName(id))
+    const digest = parseSha256OrThrow(context.req.param('digest'))
+    const id = parseRequestedProviderRelease(context)
+    const view = getCallerView(context, formatReleaseId(id))
     const { value, outcome } = await providers.readChecksums(
       view,
       id,
@@ -101,7 +101,7 @@ export function createProviderRegistryRoutes(
     const find = () =>
       providers.getLockHashes(
         getCallerView(context),
-        parseRequestedPackage(context),
+        parseRequestedProviderPackage(context),
         createClientRequestContext(context, instanceId),
       )
     return sendMetadataResponse(context, await withoutIdleTimeout(context.env.incoming, find))

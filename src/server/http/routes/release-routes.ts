@@ -2,35 +2,35 @@ import { type Context, Hono } from 'hono'
 import { createInvalidInputError, type MirrorError } from '../../../base/errors.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import {
-  findArchivePlatform,
   MIRRORED_PROGRAMS,
   type MirroredProgram,
   PROGRAM_RELEASES_PATH,
+  parseProgramArchivePlatform,
   parseProgramReleasePath,
   programArchiveName,
   programChecksumsName,
   programReleaseDirectory,
 } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { SigningKey } from '../../../terraform/protocol/unverified-release.ts'
+import type { PublicSigningKey } from '../../../terraform/protocol/unverified-release.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CacheResult } from '../../mirror/request-context.ts'
 import { assertProgramDownloadsEnabled, type CallerView } from '../../mirror/view.ts'
 import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
 import { createClientRequestContext } from '../requests/client-request-context.ts'
-import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
 import type { ProviderRouteParts } from '../requests/provider-request.ts'
+import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
 import { servePackageArchive } from './package-archive.ts'
 
-export const RELEASES_BASE_PATH = `/${PROGRAM_RELEASES_PATH}`
+export const PROGRAM_RELEASES_ROUTE_PREFIX = `/${PROGRAM_RELEASES_PATH}`
 
 const BINARY = 'application/octet-stream'
 const HTML = 'text/html; charset=utf-8'
 
 export interface ReleaseSiteRouteParts extends ProviderRouteParts {
   readonly unrestrictedView: CallerView
-  readonly programKeys: (program: MirroredProgram) => SigningKey
+  readonly programKeys: (program: MirroredProgram) => PublicSigningKey
 }
 
 interface ReleaseRequest {
@@ -52,7 +52,7 @@ export function createReleaseSiteRoutes(parts: ReleaseSiteRouteParts): Hono<Hono
   }
   routes.get('/*', async (context) => {
     const logContext = recordMatchedRoute(context)
-    const parsed = parseProgramReleasePath(context.req.path.slice(RELEASES_BASE_PATH.length))
+    const parsed = parseProgramReleasePath(context.req.path.slice(PROGRAM_RELEASES_ROUTE_PREFIX.length))
     if (parsed === undefined) throw notMirrored(context)
     const { program, version, filename } = parsed
     logContext.fields.program = formatProviderAddress(program.address)
@@ -80,10 +80,10 @@ async function serveRelease(
 ): Promise<Response> {
   const { providers, instanceId } = parts
   const id = { address: program.address, version }
-  const platform = findArchivePlatform(program, version, filename ?? '')
+  const platform = parseProgramArchivePlatform(program, version, filename ?? '')
   if (platform !== undefined) {
-    const logContext = getHttpExchange(context.env.incoming)
-    logContext.route = `${RELEASES_BASE_PATH}:program/:version/:filename`
+    const logContext = getRequestLogContext(context.env.incoming)
+    logContext.route = `${PROGRAM_RELEASES_ROUTE_PREFIX}:program/:version/:filename`
     logContext.fields.platform = formatPlatform(platform)
     return await servePackageArchive(context, parts, { ...id, platform }, program.isZipped ? undefined : BINARY)
   }
@@ -138,7 +138,7 @@ function sendLinks(context: Context<HonoNodeEnv>, result: CacheResult<readonly s
 
 function send(context: Context<HonoNodeEnv>, result: CacheResult<string | Uint8Array>, mediaType: string): Response {
   const { value, outcome, reason: error, staleForMs } = result
-  Object.assign(getHttpExchange(context.env.incoming), { outcome, error, staleForMs })
+  Object.assign(getRequestLogContext(context.env.incoming), { outcome, error, staleForMs })
   const body = Buffer.from(value)
   return context.body(body, 200, {
     'Content-Type': mediaType,

@@ -3,31 +3,35 @@ import { type Context, Hono } from 'hono'
 import type { JsonObject } from '../../../base/json.ts'
 import { getTokenHolderName } from '../../../base/token-holder.ts'
 import {
+  type CallerAccessProfile,
   CLIENT_PROFILE_PATH,
-  type ClientProfile,
-  DIRECT_DOWNLOAD_CHECK_PATH,
+  ORIGIN_FALLBACK_CHECK_PATH,
 } from '../../../terraform/protocol/client-profile.ts'
 import { type Hostname, parseHostname } from '../../../terraform/protocol/hostname.ts'
-import { assertItemVersion, type ItemVersion, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
+import {
+  type ItemVersion,
+  parseFullItemAddress,
+  parseItemVersionOrThrow,
+} from '../../../terraform/protocol/item-address.ts'
 import { LOGIN_SETTINGS_PATH } from '../../../terraform/protocol/login.ts'
 import { buildDiscoveryDocument } from '../../../terraform/protocol/provider-registry.ts'
-import type { LoginDiscovery } from '../../access/access-gate.ts'
+import type { LoginServiceAdvertiser } from '../../access/caller-authenticator.ts'
 import { assertOriginAllowed, type CallerView } from '../../mirror/view.ts'
 import { findMatchingPublicUrl } from '../requests/base-url.ts'
 import { getCallerView } from '../requests/caller.ts'
-import { getHttpExchange, type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { isTerraformOrOpenTofu } from '../requests/user-agent.ts'
 import { buildServiceDiscoveryLinks } from '../responses/links.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
 
 export interface ServiceDiscoveryRouteParts {
   /** Undefined without `auth.login`. */
-  readonly login: () => LoginDiscovery | undefined
+  readonly login: () => LoginServiceAdvertiser | undefined
   /** All configured origins: discovery is the same for every caller. */
   readonly unrestrictedView: CallerView
   readonly getImplicitOrigin: (incoming: IncomingMessage) => Hostname
   readonly publicUrl: string | undefined
-  readonly getClientProfile: (view: CallerView) => ClientProfile
+  readonly getClientProfile: (view: CallerView) => CallerAccessProfile
   readonly allowsDirectDownload: (view: CallerView, item: ItemVersion) => Promise<boolean>
 }
 
@@ -59,7 +63,7 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryRouteParts):
   })
   routes.get(`/${CLIENT_PROFILE_PATH}`, (context) => {
     recordMatchedRoute(context)
-    const { fields, identityRank } = getHttpExchange(context.env.incoming).caller ?? {}
+    const { fields, identityRank } = getRequestLogContext(context.env.incoming).caller ?? {}
     const ignoresToken = fields?.ignoredToken ? true : undefined
     const value = {
       ...parts.getClientProfile(getCallerView(context)),
@@ -70,13 +74,13 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryRouteParts):
     }
     return sendMetadataResponse(context, { value, outcome: 'hit' })
   })
-  routes.get(`/${DIRECT_DOWNLOAD_CHECK_PATH}`, async (context) => {
+  routes.get(`/${ORIGIN_FALLBACK_CHECK_PATH}`, async (context) => {
     recordMatchedRoute(context)
     const { address = '', version = '' } = context.req.query()
     const item = parseFullItemAddress(address)
     const allowed = await parts.allowsDirectDownload(getCallerView(context), {
       ...item,
-      version: assertItemVersion(item.kind, version),
+      version: parseItemVersionOrThrow(item.kind, version),
     })
     return sendMetadataResponse(context, { value: { allowed }, outcome: 'hit' })
   })
@@ -103,6 +107,6 @@ function getMirrorRootLink(
 ): string {
   if (isTerraformOrOpenTofu(context.req.header('user-agent'))) return relative
   // Only a relative path keeps the token without repeating it.
-  if (getHttpExchange(context.env.incoming).auth?.hasPathToken) return relative
+  if (getRequestLogContext(context.env.incoming).auth?.hasPathToken) return relative
   return findMatchingPublicUrl(context, publicUrl)?.href ?? '/'
 }

@@ -3,14 +3,14 @@ import { getCookie } from 'hono/cookie'
 import { MirrorError } from '../../../base/errors.ts'
 import { getMirrorBaseUrl } from '../requests/base-url.ts'
 import { SESSION_COOKIE } from '../requests/credentials.ts'
-import { type HonoNodeEnv, recordMatchedRoute } from '../requests/exchange.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { SESSION_LIFETIME_MS, type SessionCookieSigner } from '../requests/sessions.ts'
 import {
   beginSignIn,
   finishSignIn,
   hasPendingSignIn,
   parseReturnToPath,
-  sendUncachedRedirect,
+  sendNoStoreRedirect,
   setHttpOnlyCookie,
 } from '../requests/single-sign-on.ts'
 import { type PageRouteParts, sendSetupPage } from './page-routes.ts'
@@ -29,7 +29,7 @@ export function createSignInRoutes(parts: SignInRouteParts): Hono<HonoNodeEnv> {
     if (auth === undefined) return context.notFound()
     const next = parseReturnToPath(context.req.query('next'))
     if (fields.caller !== undefined)
-      return next ? sendUncachedRedirect(context, `./${next}`) : sendSetupPage(context, parts)
+      return next ? sendNoStoreRedirect(context, `./${next}`) : sendSetupPage(context, parts)
     throw new MirrorError('CREDENTIALS_MISSING', 'sign in with any user name, and your token as the password', {})
   })
   routes.get('/sso', (context) => {
@@ -41,13 +41,13 @@ export function createSignInRoutes(parts: SignInRouteParts): Hono<HonoNodeEnv> {
     const login = browserLogin()
     if (login === undefined) return await context.notFound()
     const session = sessions.find(getCookie(context, SESSION_COOKIE) ?? '', login.accounts)
-    if (session && !hasPendingSignIn(context)) return sendUncachedRedirect(context, './')
+    if (session && !hasPendingSignIn(context)) return sendNoStoreRedirect(context, './')
     const { account, holder, next, isSecure } = await finishSignIn(context, login)
     setHttpOnlyCookie(context, SESSION_COOKIE, sessions.start(account, holder), {
       lifetimeMs: SESSION_LIFETIME_MS,
       isSecure,
     })
-    return sendUncachedRedirect(context, `./${next}`)
+    return sendNoStoreRedirect(context, `./${next}`)
   })
   routes.get('/sign-out', (context) => {
     recordMatchedRoute(context)
@@ -56,7 +56,7 @@ export function createSignInRoutes(parts: SignInRouteParts): Hono<HonoNodeEnv> {
       if (sessions.find(cookie, browserLogin()?.accounts ?? [])) sessions.end(cookie)
       setHttpOnlyCookie(context, SESSION_COOKIE, '', { lifetimeMs: 0, isSecure: false })
     }
-    return sendUncachedRedirect(context, './')
+    return sendNoStoreRedirect(context, './')
   })
   return routes
 }

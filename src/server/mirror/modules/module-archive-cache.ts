@@ -6,13 +6,13 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { BlobStore, OpenBlob } from '../../store/blob-store.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
+import type { BlobStore, OpenBlobHandle } from '../../store/blob-store.ts'
 import type { CacheOutcome, CacheResult, RequestContext } from '../request-context.ts'
 import { notCachedError } from '../upstreams.ts'
-import type { ModuleFetchRequest } from './module-fetch.ts'
-import type { FleetModuleSync, ModuleOriginFetch } from './module-fleet.ts'
-import { listModuleArchiveStates, type ModuleArchiveState, type ModuleRecord } from './module-record.ts'
+import type { ModuleFetchRequest } from './module-fetcher.ts'
+import type { FleetModuleSync, ModuleOriginFetchCallbacks } from './module-fleet.ts'
+import { listModuleContentSnapshots, type ModuleContentSnapshot, type ModuleRecord } from './module-record.ts'
 import { ModuleRefChecker, type ModuleRefCheckerParts } from './module-ref-checker.ts'
 import type { ModuleStore } from './module-store.ts'
 
@@ -38,7 +38,7 @@ export interface ModuleArchiveLocation {
 /** What is known of a module while it is being fetched. */
 interface FetchProgress {
   subfolder?: string
-  /** See `ModuleOriginFetch.requestedAt`. */
+  /** See `ModuleOriginFetchCallbacks.requestedAt`. */
   requestedAt: number
   /** Resolves if the fetch has to wait for the bucket of a fleet. */
   readonly delayed: PromiseWithResolvers<void>
@@ -58,7 +58,7 @@ export interface ModuleArchiveInfo {
 }
 
 /** What is kept in memory of a module version beside its record. Times in milliseconds since 1970. */
-export interface ModuleFetchStatus {
+export interface LastModuleFetchStatus {
   /** When its source was last checked for a move, successfully or not. */
   readonly checkedAt: number | undefined
   readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
@@ -89,14 +89,14 @@ export class ModuleArchiveCache {
    * @throws MirrorError `MODULE_PENDING` at the deadline; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
    *   `UPSTREAM_*`, `STORAGE_*`
    */
-  async get(id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+  async get(id: ModuleVersionId, context: RequestContext): Promise<CacheResult<ModuleContentSnapshot>> {
     const found = await this.#getOrJoin(id, context)
     if ('value' in found) return found
     throw pendingError(id)
   }
 
   /** Like `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
-  async getShared(id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+  async getShared(id: ModuleVersionId, context: RequestContext): Promise<CacheResult<ModuleContentSnapshot>> {
     await awaitUnlessAborted(this.#parts.fleet.publish(id), context.cancelSignal)
     return await this.get(id, context)
   }
@@ -106,7 +106,7 @@ export class ModuleArchiveCache {
    * archive. So if the fetch outlasts the deadline, the result has no digest, and `openLatest` waits instead.
    * @throws MirrorError `MODULE_PENDING` if the origin has not even returned the source in time; any error from `get`
    */
-  async locate(id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
+  async locate(id: ModuleVersionId, context: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
     const found = await this.#getOrJoin(id, context, { untilDelayed: true })
     if ('value' in found) return found
     const { subfolder } = found.progress
@@ -118,7 +118,7 @@ export class ModuleArchiveCache {
    * The record of a version if its archive is cached.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async find(id: ModuleId): Promise<ModuleRecord | undefined> {
+  async find(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
     const record = await this.#parts.moduleStore.find(id)
     const stat = record && (await this.#parts.blobs.stat(record.state.digest))
     return stat?.size === record?.state.size ? record : undefined
@@ -129,7 +129,7 @@ export class ModuleArchiveCache {
    * identical.
    * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; any error from `get`
    */
-  async open(id: ModuleId, digest: Sha256, context: RequestContext): Promise<CacheResult<OpenBlob>> {
+  async open(id: ModuleVersionId, digest: Sha256, context: RequestContext): Promise<CacheResult<OpenBlobHandle>> {
     const { moduleStore, blobs, fleet } = this.#parts
     const openCached = async () => {
       const record = await moduleStore.find(id)
@@ -146,7 +146,7 @@ export class ModuleArchiveCache {
    * Opens the archive of the current state, which is fetched first if necessary. The caller disposes of it.
    * @throws the same errors as `get`
    */
-  async openLatest(id: ModuleId, context: RequestContext): Promise<CacheResult<OpenBlob>> {
+  async openLatest(id: ModuleVersionId, context: RequestContext): Promise<CacheResult<OpenBlobHandle>> {
     return await this.#openLatest(id, context)
   }
 
@@ -154,7 +154,7 @@ export class ModuleArchiveCache {
    * Returns an archive's digest and size without opening or fetching it.
    * @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED`
    */
-  async describe(id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveInfo>> {
+  async describe(id: ModuleVersionId, digest: Sha256): Promise<CacheResult<ModuleArchiveInfo>> {
     const own = await this.#parts.moduleStore.findIncludingRemoved(id)
     const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet.find(id)
     if (record === undefined || !hasArchive(record, digest)) throw unknownArchive(id)
@@ -167,14 +167,14 @@ export class ModuleArchiveCache {
    * @throws MirrorError `ITEM_NOT_FOUND` if the version is not cached; any error from `ModuleFetcher.refetch`
    */
   async refetch(
-    id: ModuleId,
+    id: ModuleVersionId,
     options: { hops: readonly string[]; replace: boolean },
   ): Promise<{ before: ModuleRecord; record: ModuleRecord }> {
-    const name = formatModuleName(id)
+    const name = formatModuleVersionId(id)
     const before = await this.#parts.moduleStore.find(id)
     if (before === undefined) throw nothingToRefresh(name)
     const { done } = this.#fetches.run(`${name} (${options.replace ? 'replace' : 'review'})`, async (_, abandoned) => {
-      const record = await this.#parts.fetches.refetch(id, before, { ...options, abandoned })
+      const record = await this.#parts.fetcher.refetch(id, before, { ...options, abandoned })
       this.#refChecker.confirm(id)
       this.#unreportedFailures.delete(name)
       return record
@@ -183,12 +183,12 @@ export class ModuleArchiveCache {
   }
 
   /** Does not query the origin. */
-  getFetchStatus(id: ModuleId): ModuleFetchStatus {
-    const name = formatModuleName(id)
+  getFetchStatus(id: ModuleVersionId): LastModuleFetchStatus {
+    const name = formatModuleVersionId(id)
     return {
       checkedAt: this.#refChecker.checkedAt(id),
       failure: this.#failures.peek(name),
-      movedTag: this.#parts.fetches.movedTag(id),
+      movedTag: this.#parts.fetcher.movedTag(id),
     }
   }
 
@@ -199,11 +199,11 @@ export class ModuleArchiveCache {
 
   /** The current state, or its fetch if that takes longer than the caller can wait. */
   async #getOrJoin(
-    id: ModuleId,
+    id: ModuleVersionId,
     context: RequestContext,
     { untilDelayed = false } = {},
-  ): Promise<CacheResult<ModuleArchiveState> | PendingFetch> {
-    const name = formatModuleName(id)
+  ): Promise<CacheResult<ModuleContentSnapshot> | PendingFetch> {
+    const name = formatModuleVersionId(id)
     const cached = await this.find(id)
     const { fleet, sources } = this.#parts
     if (cached !== undefined) {
@@ -243,7 +243,11 @@ export class ModuleArchiveCache {
   }
 
   /** With `expected`, only the archive with this digest. */
-  async #openLatest(id: ModuleId, context: RequestContext, expected?: Sha256): Promise<CacheResult<OpenBlob>> {
+  async #openLatest(
+    id: ModuleVersionId,
+    context: RequestContext,
+    expected?: Sha256,
+  ): Promise<CacheResult<OpenBlobHandle>> {
     for (let tries = 0; tries < MAX_OPEN_ATTEMPTS; tries++) {
       const result = await this.get(id, context)
       const { digest } = result.value
@@ -255,13 +259,13 @@ export class ModuleArchiveCache {
   }
 
   async #fetch(
-    id: ModuleId,
-    request: ModuleFetchRequest & Pick<ModuleOriginFetch, 'requestedAt'>,
+    id: ModuleVersionId,
+    request: ModuleFetchRequest & Pick<ModuleOriginFetchCallbacks, 'requestedAt'>,
   ): Promise<ModuleRecord> {
-    const { fetches, now, log } = this.#parts
-    const name = formatModuleName(id)
+    const { fetcher, now, log } = this.#parts
+    const name = formatModuleVersionId(id)
     try {
-      const record = await fetches.fetch(id, request)
+      const record = await fetcher.fetch(id, request)
       this.#refChecker.confirm(id)
       this.#failures.delete(name)
       return record
@@ -275,11 +279,11 @@ export class ModuleArchiveCache {
 }
 
 function hasArchive(record: ModuleRecord, digest: Sha256): boolean {
-  return listModuleArchiveStates(record).some((state) => state.digest === digest)
+  return listModuleContentSnapshots(record).some((state) => state.digest === digest)
 }
 
-function pendingError(id: ModuleId): MirrorError<'MODULE_PENDING'> {
-  const message = `${formatModuleName(id)} is still being fetched, which takes longer than the client's timeout; try again in a few seconds`
+function pendingError(id: ModuleVersionId): MirrorError<'MODULE_PENDING'> {
+  const message = `${formatModuleVersionId(id)} is still being fetched, which takes longer than the client's timeout; try again in a few seconds`
   return new MirrorError('MODULE_PENDING', message, { address: formatModuleAddress(id.address), version: id.version })
 }
 
@@ -288,8 +292,8 @@ function nothingToRefresh(item: string): MirrorError<'ITEM_NOT_FOUND'> {
   return new MirrorError('ITEM_NOT_FOUND', message, { item })
 }
 
-function unknownArchive(id: ModuleId): MirrorError<'VERSION_NOT_FOUND'> {
-  const message = `${formatModuleName(id)} has no such archive here; request its location again`
+function unknownArchive(id: ModuleVersionId): MirrorError<'VERSION_NOT_FOUND'> {
+  const message = `${formatModuleVersionId(id)} has no such archive here; request its location again`
   return new MirrorError('VERSION_NOT_FOUND', message, {
     address: formatModuleAddress(id.address),
     version: id.version,

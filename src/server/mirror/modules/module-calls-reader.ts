@@ -14,7 +14,7 @@ import {
 } from '../../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import { readConfigFilesFromArchive, UnreadableArchive } from './configuration-files.ts'
@@ -87,8 +87,8 @@ export class ModuleCallsReader {
   }
 
   /** Like `read`, for the configuration files of a version that is not cached. Records nothing. */
-  summarize(texts: ReadonlyMap<string, string | undefined>, id: ModuleId): Promise<ModuleDependencySummary> {
-    return this.#summarize(toModuleFiles(texts, formatModuleName(id), ''))
+  summarize(texts: ReadonlyMap<string, string | undefined>, id: ModuleVersionId): Promise<ModuleDependencySummary> {
+    return this.#summarize(toModuleFiles(texts, formatModuleVersionId(id), ''))
   }
 
   /**

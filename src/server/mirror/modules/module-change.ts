@@ -1,30 +1,34 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { ModuleRevision } from '../../upstream/module-upstream.ts'
-import type { ModuleArchiveState } from './module-record.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
+import type { ModuleCommitOrDigest } from '../../upstream/module-upstream.ts'
+import type { ModuleContentSnapshot } from './module-record.ts'
 
 /** Identifies the files that an origin offers for a version, before they are cached. */
-export interface FetchedModuleContent {
+export interface FetchedModuleDigests {
   readonly tarDigest: string
   /** SHA-256 of the archive that clients would get. */
   readonly digest: string
-  readonly revision: ModuleRevision
+  readonly revision: ModuleCommitOrDigest
 }
 
 /** Throws if the offered files must not be cached. */
-export type ModuleContentCheck = (offered: FetchedModuleContent) => void
+export type ModuleContentCheck = (offered: FetchedModuleDigests) => void
 
 /** For a branch, whose files may change. */
 export function acceptAnyModuleContent(): void {}
 
 /** The first copy wins, even after its bytes were lost. Only a branch may bring other files. */
-export function hasFrozenModuleChanged(cached: ModuleArchiveState, offered: FetchedModuleContent): boolean {
+export function hasFrozenModuleChanged(cached: ModuleContentSnapshot, offered: FetchedModuleDigests): boolean {
   return cached.tarDigest !== offered.tarDigest && !(cached.revision.kind === 'commit' && cached.revision.moving)
 }
 
 /** @throws MirrorError `RELEASE_CHANGED` */
-export function assertModuleUnchanged(id: ModuleId, cached: ModuleArchiveState, offered: FetchedModuleContent): void {
+export function assertModuleUnchanged(
+  id: ModuleVersionId,
+  cached: ModuleContentSnapshot,
+  offered: FetchedModuleDigests,
+): void {
   if (!hasFrozenModuleChanged(cached, offered)) return
   throw new MirrorError('RELEASE_CHANGED', `${describeChange(id, cached, offered)}; rejected`, {
     address: formatModuleAddress(id.address),
@@ -37,9 +41,9 @@ export function assertModuleUnchanged(id: ModuleId, cached: ModuleArchiveState, 
 
 /** The error that reports a changed module to an operator, who can accept the change. */
 export function moduleChangeNotAcceptedError(
-  id: ModuleId,
-  cached: ModuleArchiveState,
-  offered: FetchedModuleContent,
+  id: ModuleVersionId,
+  cached: ModuleContentSnapshot,
+  offered: FetchedModuleDigests,
 ): MirrorError<'ACCEPT_REQUIRED'> {
   const message = `${describeChange(id, cached, offered)}; the cached files stay, unless you accept the change`
   return new MirrorError('ACCEPT_REQUIRED', message, {
@@ -49,9 +53,9 @@ export function moduleChangeNotAcceptedError(
   })
 }
 
-function describeChange(id: ModuleId, cached: ModuleArchiveState, offered: FetchedModuleContent): string {
+function describeChange(id: ModuleVersionId, cached: ModuleContentSnapshot, offered: FetchedModuleDigests): string {
   const [was, is] = [cached.revision, offered.revision].map((revision) =>
     revision.kind === 'commit' ? revision.commit : revision.digest,
   )
-  return `${formatModuleName(id)} has changed: it came from ${was}, and its origin now offers ${is}`
+  return `${formatModuleVersionId(id)} has changed: it came from ${was}, and its origin now offers ${is}`
 }

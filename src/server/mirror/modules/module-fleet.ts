@@ -1,9 +1,9 @@
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { ModuleId } from '../../cache/item-name.ts'
+import type { ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleRecord } from './module-record.ts'
 
 /** The steps of fetching a module from its origin, and who waits for it. */
-export interface ModuleOriginFetch {
+export interface ModuleOriginFetchCallbacks {
   readonly abandoned: AbortSignal
   /** When the last caller requested the module, as `performance.now()`. */
   readonly requestedAt: () => number
@@ -31,15 +31,15 @@ export interface FleetModuleSync {
    * Caches a version from the bucket. If it is not there, one replica fetches it from the origin, and errors from that
    * fetch are thrown too.
    */
-  fetch(id: ModuleId, origin: ModuleOriginFetch): Promise<ModuleRecord>
+  fetch(id: ModuleVersionId, origin: ModuleOriginFetchCallbacks): Promise<ModuleRecord>
   /** Records a version in the bucket and here, and returns the record that was first. Undefined without a bucket. */
-  record(id: ModuleId, offer: ProposedModuleRecord): Promise<ModuleRecord | undefined>
+  record(id: ModuleVersionId, offer: ProposedModuleRecord): Promise<ModuleRecord | undefined>
   /** The record in the bucket. */
-  find(id: ModuleId): Promise<ModuleRecord | undefined>
+  find(id: ModuleVersionId): Promise<ModuleRecord | undefined>
   /** Caches an archive to which another replica may have sent a client, if the bucket has it. */
-  obtain(id: ModuleId, digest: Sha256): Promise<void>
+  obtain(id: ModuleVersionId, digest: Sha256): Promise<void>
   /** Makes sure that the bucket has a cached version, or removes it here if the fleet has purged it. */
-  publish(id: ModuleId): Promise<void>
+  publish(id: ModuleVersionId): Promise<void>
   /** A cached version was used. Compares it with the bucket from time to time, in the background. */
-  used(id: ModuleId): void
+  used(id: ModuleVersionId): void
 }

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import { moduleVersionSchema, storedSha256Schema } from '../../cache/stored-record.ts'
+import { moduleVersionStringSchema, storedSha256Schema } from '../../cache/stored-record.ts'
 
 const revisionSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('commit'), commit: z.string(), moving: z.boolean() }),
@@ -25,20 +25,20 @@ const contentSnapshotSchema = z.object({
   fetchedAt: z.string().optional(),
 })
 /** A module version's files at one point in time, and where they came from. Records store it as `state`. */
-export type ModuleArchiveState = z.infer<typeof contentSnapshotSchema>
+export type ModuleContentSnapshot = z.infer<typeof contentSnapshotSchema>
 
 /** A cached module version, written after its blob. Its state never changes unless it follows a branch. */
 export const ModuleRecord = z.object({
   format: z.literal(1),
   address: z.string(),
-  version: moduleVersionSchema,
+  version: moduleVersionStringSchema,
   /** The version as the origin writes it. */
   spelling: z.string(),
   /**
    * The origin's order of all versions with the same precedence as this one, at the time of the fetch. Clients install
    * the first of them, so lists need this order when the origin is unavailable. Missing if there was no tie.
    */
-  tieOrder: z.array(moduleVersionSchema).optional(),
+  tieOrder: z.array(moduleVersionStringSchema).optional(),
   state: contentSnapshotSchema,
   /** Earlier states of a branch, the newest first: clients may still request them. */
   earlier: z.array(contentSnapshotSchema),
@@ -46,7 +46,7 @@ export const ModuleRecord = z.object({
 export type ModuleRecord = z.infer<typeof ModuleRecord>
 
 /** Every snapshot that clients may still request, the newest first. */
-export function listModuleArchiveStates(record: ModuleRecord | undefined): readonly ModuleArchiveState[] {
+export function listModuleContentSnapshots(record: ModuleRecord | undefined): readonly ModuleContentSnapshot[] {
   return record === undefined ? [] : [record.state, ...record.earlier]
 }
 

@@ -2,8 +2,8 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { escapeSubdirectory } from '../../../terraform/protocol/module-source.ts'
-import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleFileTree } from '../../upstream/module-upstream.ts'
@@ -11,7 +11,7 @@ import { purgedDuringFetchError } from '../upstreams.ts'
 import type { ModuleContentCheck } from './module-change.ts'
 import { assertModuleUnchanged } from './module-change.ts'
 import type { FleetModuleSync } from './module-fleet.ts'
-import type { ModuleArchiveState, ModuleRecord } from './module-record.ts'
+import type { ModuleContentSnapshot, ModuleRecord } from './module-record.ts'
 import type { ModuleStore } from './module-store.ts'
 
 const MAX_EARLIER_STATES = 5
@@ -28,13 +28,13 @@ export interface ModuleRecorderParts {
 }
 
 /** The files of a module version, and what its record says about them. */
-export interface ModuleFilesToPack extends Pick<ModuleArchiveState, 'source' | 'subfolder'> {
+export interface ModuleFilesToPack extends Pick<ModuleContentSnapshot, 'source' | 'subfolder'> {
   readonly open: () => Promise<ModuleFileTree>
 }
 
 /** An archive whose blob is held. The caller disposes of it after `record`. */
 export interface PackedModuleArchive extends AsyncDisposable {
-  readonly state: ModuleArchiveState
+  readonly state: ModuleContentSnapshot
   /** @throws MirrorError `ITEM_PURGED` if the version was forgotten or unpublished since its files were opened */
   assertWanted(): void
 }
@@ -47,7 +47,7 @@ export interface ModuleRecordUpdate {
   /** The record at the time when the archive was checked. */
   readonly before: ModuleRecord | undefined
   /** States that clients may still request, the newest first. */
-  readonly earlier: readonly ModuleArchiveState[]
+  readonly earlier: readonly ModuleContentSnapshot[]
 }
 
 /** Stores modules: one archive with all files, then the record. */
@@ -63,7 +63,7 @@ export class ModuleRecorder {
    * @throws MirrorError `MODULE_INVALID`, `STORAGE_*`; any error from `open` or `checkContent`
    */
   async pack(
-    id: ModuleId,
+    id: ModuleVersionId,
     { open, source, subfolder }: ModuleFilesToPack,
     { checkContent, signal }: { checkContent: ModuleContentCheck; signal: AbortSignal },
   ): Promise<PackedModuleArchive> {
@@ -73,7 +73,7 @@ export class ModuleRecorder {
     await using incoming = await blobs.create()
     await using tree = await open()
     if (tree.notes.length > 0)
-      log.warn({ module: formatModuleName(id), notes: tree.notes }, 'skipped an entry in a module')
+      log.warn({ module: formatModuleVersionId(id), notes: tree.notes }, 'skipped an entry in a module')
     assertDirectory(id, tree, subfolder)
     // Loaded when it is first needed.
     const { packModule } = await import('./module-archive.ts')
@@ -85,9 +85,9 @@ export class ModuleRecorder {
     held.use(await holds.hold(incoming.digest(), 'recording'))
     const { digest, size } = await incoming.commit()
     const state = {
-      digest: assertSha256(digest),
+      digest: parseSha256OrThrow(digest),
       size,
-      tarDigest: assertSha256(tarDigest),
+      tarDigest: parseSha256OrThrow(tarDigest),
       unpackedBytes,
       files: files.size,
       source,
@@ -96,7 +96,7 @@ export class ModuleRecorder {
       cachedAt: new Date(now()).toISOString(),
     }
     const assertWanted = (): void => {
-      if (!epoch.isCurrent) throw purgedDuringFetchError(formatModuleName(id))
+      if (!epoch.isCurrent) throw purgedDuringFetchError(formatModuleVersionId(id))
     }
     return Object.assign(held.move(), { state, assertWanted })
   }
@@ -106,7 +106,7 @@ export class ModuleRecorder {
    * @throws MirrorError `ITEM_PURGED`, `RELEASE_CHANGED`, `STORAGE_*`
    */
   async record(
-    id: ModuleId,
+    id: ModuleVersionId,
     { state, assertWanted }: Pick<PackedModuleArchive, 'state' | 'assertWanted'>,
     { spelling, before, earlier, tieOrder = before?.tieOrder }: ModuleRecordUpdate,
   ): Promise<ModuleRecord> {
@@ -135,11 +135,11 @@ export class ModuleRecorder {
 }
 
 /** The first copy wins, so it must be one that clients can use: the registry may still correct its location. */
-function assertDirectory(id: ModuleId, { files }: ModuleFileTree, subfolder: string): void {
+function assertDirectory(id: ModuleVersionId, { files }: ModuleFileTree, subfolder: string): void {
   const paths = [...files.keys()]
   if (subfolder === '' || paths.some((path) => path.startsWith(`${subfolder}/`))) return
   const reason = `its location names the directory ${JSON.stringify(subfolder)}, which is not in it`
-  throw new MirrorError('MODULE_INVALID', `${formatModuleName(id)}: ${reason}`, { reason })
+  throw new MirrorError('MODULE_INVALID', `${formatModuleVersionId(id)}: ${reason}`, { reason })
 }
 
 /**

@@ -2,18 +2,18 @@ import { LRUCache } from 'lru-cache'
 import { Revalidator } from '../../../base/concurrency/revalidator.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
 import type { FreshnessSettings } from '../freshness.ts'
-import { createRefreshRequest } from '../origin-wait.ts'
+import { createRevalidationRequest } from '../origin-wait.ts'
 import type { CacheResult, RequestContext } from '../request-context.ts'
-import type { UpstreamAvailability } from '../upstreams.ts'
-import type { ModuleFetcher, ModuleFetchRequest } from './module-fetch.ts'
-import type { ModuleArchiveState, ModuleRecord } from './module-record.ts'
+import type { AllowedUpstreamSources } from '../upstreams.ts'
+import type { ModuleFetcher, ModuleFetchRequest } from './module-fetcher.ts'
+import type { ModuleContentSnapshot, ModuleRecord } from './module-record.ts'
 
 export interface ModuleRefCheckerParts {
-  readonly fetches: ModuleFetcher
-  readonly sources: UpstreamAvailability
+  readonly fetcher: ModuleFetcher
+  readonly sources: AllowedUpstreamSources
   /** Branches and tags are cached for as long as version lists. */
   readonly freshness: Reloadable<FreshnessSettings>
   /** Counts the fetches and checks that clients wait for. */
@@ -34,16 +34,20 @@ export class ModuleRefChecker {
   }
 
   /** The cached state. A branch is followed first, if its repository responds soon. A moved tag is only reported. */
-  async current(id: ModuleId, cached: ModuleRecord, context: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+  async current(
+    id: ModuleVersionId,
+    cached: ModuleRecord,
+    context: RequestContext,
+  ): Promise<CacheResult<ModuleContentSnapshot>> {
     const { freshness, sources } = this.#parts
     const { hostname } = id.address
     const { revision } = cached.state
     const hit = { value: cached.state, outcome: 'hit' } as const
     if (revision.kind === 'archive' || sources.isSealed(hostname)) return hit
-    const name = formatModuleName(id)
+    const name = formatModuleVersionId(id)
     const earlier = this.#revalidator.getLastFailure(name)?.error
     const known = { value: cached, at: this.#confirmedAt.get(name) ?? 0 }
-    const check = createRefreshRequest(context, { name, hostname }, (abandoned) =>
+    const check = createRevalidationRequest(context, { name, hostname }, (abandoned) =>
       this.#check(id, cached, { hops: context.hops, abandoned }),
     )
     const checking = this.#revalidator.get(name, known, freshness(), check)
@@ -56,13 +60,13 @@ export class ModuleRefChecker {
   }
 
   /** Records that the repository has just been queried. */
-  confirm(id: ModuleId): void {
-    this.#confirmedAt.set(formatModuleName(id), this.#parts.now())
+  confirm(id: ModuleVersionId): void {
+    this.#confirmedAt.set(formatModuleVersionId(id), this.#parts.now())
   }
 
   /** When the repository was last queried, in milliseconds since 1970. */
-  checkedAt(id: ModuleId): number | undefined {
-    const name = formatModuleName(id)
+  checkedAt(id: ModuleVersionId): number | undefined {
+    const name = formatModuleVersionId(id)
     return Math.max(this.#confirmedAt.peek(name) ?? 0, this.#revalidator.getLastFailure(name)?.at ?? 0) || undefined
   }
 
@@ -71,11 +75,11 @@ export class ModuleRefChecker {
     await this.#revalidator.idle()
   }
 
-  async #check(id: ModuleId, cached: ModuleRecord, request: ModuleFetchRequest): Promise<ModuleRecord> {
-    const { fetches, log } = this.#parts
-    const name = formatModuleName(id)
+  async #check(id: ModuleVersionId, cached: ModuleRecord, request: ModuleFetchRequest): Promise<ModuleRecord> {
+    const { fetcher, log } = this.#parts
+    const name = formatModuleVersionId(id)
     try {
-      const record = await fetches.checkForMovedRef(id, cached, request)
+      const record = await fetcher.checkForMovedRef(id, cached, request)
       this.confirm(id)
       return record
     } catch (error) {

@@ -3,28 +3,29 @@ import type { ModuleAddress } from '../../../terraform/protocol/module-address.t
 import type { ModuleVersionsAndSource } from '../../../terraform/protocol/module-registry.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { ItemUsageObserver } from '../../cache/inventory/usage-tracker.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { OpenBlob } from '../../store/blob-store.ts'
+import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
+import type { OpenBlobHandle } from '../../store/blob-store.ts'
 import type { CacheResult, RequestContext } from '../request-context.ts'
-import { createInternalContext } from '../request-context.ts'
-import type { UpstreamAvailability } from '../upstreams.ts'
-import { type CallerView, findIfVisible, listVisibleVersions, runIfVisible } from '../view.ts'
+import { createInternalRequestContext } from '../request-context.ts'
+import type { AllowedUpstreamSources } from '../upstreams.ts'
+import { type CallerView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
 import { runIfListedByParent } from '../visibility/parent-listing.ts'
 import type { ModuleArchiveCache, ModuleArchiveInfo, ModuleArchiveLocation } from './module-archive-cache.ts'
-import type { ModuleVersionLists } from './module-lists.ts'
-import type { ModuleArchiveState, ModuleRecord } from './module-record.ts'
+import type { ModuleContentSnapshot, ModuleRecord } from './module-record.ts'
+import type { ModuleVersionLister } from './module-version-lister.ts'
 
 export interface ModuleServiceParts {
-  readonly lists: ModuleVersionLists
+  readonly lists: ModuleVersionLister
   readonly archives: ModuleArchiveCache
   readonly usage: ItemUsageObserver
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
 }
 
 /**
  * The module operations for clients. This is the only class that knows the caller. Each method first checks that the
- * caller may see the version, and otherwise throws like `runIfVisible`. The underlying classes treat all callers alike.
+ * caller may see the version, and otherwise throws like `runIfVisibleToCaller`. The underlying classes treat all
+ * callers alike.
  */
 export class ModuleService {
   readonly #parts: ModuleServiceParts
@@ -35,7 +36,7 @@ export class ModuleService {
 
   /**
    * The versions that a client may choose.
-   * @throws the same errors as `ModuleVersionLists.list`
+   * @throws the same errors as `ModuleVersionLister.list`
    */
   async listVersions(
     view: CallerView,
@@ -56,7 +57,7 @@ export class ModuleService {
 
   /**
    * The same versions, with the source that the origin names.
-   * @throws the same errors as `ModuleVersionLists.list`
+   * @throws the same errors as `ModuleVersionLister.list`
    */
   async describeVersions(
     view: CallerView,
@@ -74,9 +75,13 @@ export class ModuleService {
    * Caches a module version, also in a fleet's bucket, and returns its state.
    * @throws the same errors as `ModuleArchiveCache.get`
    */
-  async get(view: CallerView, id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveState>> {
+  async get(
+    view: CallerView,
+    id: ModuleVersionId,
+    context: RequestContext,
+  ): Promise<CacheResult<ModuleContentSnapshot>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.getShared(id, context))
-    this.#parts.usage.touch(formatModuleName(id), 0)
+    this.#parts.usage.touch(formatModuleVersionId(id), 0)
     return result
   }
 
@@ -84,10 +89,14 @@ export class ModuleService {
    * Where clients get a module version.
    * @throws the same errors as `ModuleArchiveCache.locate`
    */
-  async locate(view: CallerView, id: ModuleId, context: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
+  async locate(
+    view: CallerView,
+    id: ModuleVersionId,
+    context: RequestContext,
+  ): Promise<CacheResult<ModuleArchiveLocation>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.locate(id, context))
     // The client fetches the archive next, so it counts as used.
-    this.#parts.usage.touch(formatModuleName(id), 0)
+    this.#parts.usage.touch(formatModuleVersionId(id), 0)
     return result
   }
 
@@ -95,8 +104,8 @@ export class ModuleService {
    * The record of a version if it is cached.
    * @throws the same errors as `ModuleArchiveCache.find`
    */
-  async find(view: CallerView, id: ModuleId): Promise<ModuleRecord | undefined> {
-    return await findIfVisible(view, toItemVersion(id), () => this.#parts.archives.find(id))
+  async find(view: CallerView, id: ModuleVersionId): Promise<ModuleRecord | undefined> {
+    return await findIfVisibleToCaller(view, toItemVersion(id), () => this.#parts.archives.find(id))
   }
 
   /**
@@ -105,12 +114,12 @@ export class ModuleService {
    */
   async openArchive(
     view: CallerView,
-    id: ModuleId,
+    id: ModuleVersionId,
     digest: Sha256,
     context: RequestContext,
-  ): Promise<CacheResult<OpenBlob>> {
+  ): Promise<CacheResult<OpenBlobHandle>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.open(id, digest, context))
-    this.#parts.usage.touch(formatModuleName(id))
+    this.#parts.usage.touch(formatModuleVersionId(id))
     return result
   }
 
@@ -118,9 +127,13 @@ export class ModuleService {
    * Opens the current archive, for clients that received a location without a digest. The caller disposes of it.
    * @throws the same errors as `ModuleArchiveCache.openLatest`
    */
-  async openLatestArchive(view: CallerView, id: ModuleId, context: RequestContext): Promise<CacheResult<OpenBlob>> {
+  async openLatestArchive(
+    view: CallerView,
+    id: ModuleVersionId,
+    context: RequestContext,
+  ): Promise<CacheResult<OpenBlobHandle>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.openLatest(id, context))
-    this.#parts.usage.touch(formatModuleName(id))
+    this.#parts.usage.touch(formatModuleVersionId(id))
     return result
   }
 
@@ -128,7 +141,11 @@ export class ModuleService {
    * Returns an archive's digest and size without opening it.
    * @throws the same errors as `ModuleArchiveCache.describe`
    */
-  async describeArchive(view: CallerView, id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveInfo>> {
+  async describeArchive(
+    view: CallerView,
+    id: ModuleVersionId,
+    digest: Sha256,
+  ): Promise<CacheResult<ModuleArchiveInfo>> {
     return await this.#ifVisible(view, id, undefined, () => this.#parts.archives.describe(id, digest))
   }
 
@@ -139,17 +156,17 @@ export class ModuleService {
 
   #ifVisible<T>(
     view: CallerView,
-    id: ModuleId,
+    id: ModuleVersionId,
     context: RequestContext | undefined,
     work: () => Promise<CacheResult<T>>,
   ) {
     const item = toItemVersion(id)
-    return runIfVisible(view, item, context, () =>
-      runIfListedByParent(item, context ?? createInternalContext(), this.#parts, work),
+    return runIfVisibleToCaller(view, item, context, () =>
+      runIfListedByParent(item, context ?? createInternalRequestContext(), this.#parts, work),
     )
   }
 }
 
-function toItemVersion({ address, version }: ModuleId): ItemVersion & { kind: 'module' } {
+function toItemVersion({ address, version }: ModuleVersionId): ItemVersion & { kind: 'module' } {
   return { kind: 'module', address, version }
 }

@@ -8,14 +8,14 @@ import {
 } from '../../../terraform/protocol/module-address.ts'
 import { parseModuleVersion, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import type { LockedVersionItems } from '../../cache/inventory/item-records.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { VersionWriteLock } from '../../cache/inventory/item-records.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { findRecordKeyVariants } from '../../store/record-key-variants.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import { type CacheEpoch, CacheEpochTracker } from '../epochs.ts'
-import { listModuleArchiveStates, ModuleRecord, toCachedModuleItem } from './module-record.ts'
+import { listModuleContentSnapshots, ModuleRecord, toCachedModuleItem } from './module-record.ts'
 
 export interface ModuleStoreParts {
   readonly records: RecordStore
@@ -25,7 +25,7 @@ export interface ModuleStoreParts {
 }
 
 /** The only way to write the records of a module version. Methods throw MirrorError `STORAGE_*`. */
-export interface LockedModuleVersion extends LockedVersionItems {
+export interface ModuleVersionWriteLock extends VersionWriteLock {
   /** The result of `findIncludingRemoved` when the lock was acquired. */
   readonly existing: ModuleRecord | undefined
   /** The caller must hold the archive's blob. Deletes the archives that only the previous record needed. */
@@ -54,8 +54,8 @@ export class ModuleStore {
    * The record of a cached version.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async find(id: ModuleId): Promise<ModuleRecord | undefined> {
-    const name = formatModuleName(id)
+  async find(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
+    const name = formatModuleVersionId(id)
     const known = this.#cache.get(name)
     if (known !== undefined) return known
     return this.#locks.run(caseInsensitiveName(id), async () => {
@@ -69,7 +69,7 @@ export class ModuleStore {
    * Like `find`, but keeps no copy in memory: for code that reads many versions.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  read(id: ModuleId): Promise<ModuleRecord | undefined> {
+  read(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
     return this.#read(getModuleRecordKey(id))
   }
 
@@ -77,7 +77,7 @@ export class ModuleStore {
    * The record of a version that is or was cached. Its files must not change, even if its archive is gone.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async findIncludingRemoved(id: ModuleId): Promise<ModuleRecord | undefined> {
+  async findIncludingRemoved(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
     return (await this.find(id)) ?? (await this.#read(formerKey(id)))
   }
 
@@ -85,7 +85,7 @@ export class ModuleStore {
    * Like `findIncludingRemoved`, but ignores the case of the address, as most registries do.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async findCaseVariant(id: ModuleId): Promise<ModuleRecord | undefined> {
+  async findCaseVariant(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
     for (const variantKey of await this.#findCaseVariantKeys(id.address)) {
       const record = await this.#read([...variantKey, id.version])
       if (record !== undefined) return record
@@ -137,14 +137,14 @@ export class ModuleStore {
   }
 
   /** Ends when the version is forgotten. Files that were fetched before that must not be recorded. */
-  epochOf(id: ModuleId): CacheEpoch {
+  epochOf(id: ModuleVersionId): CacheEpoch {
     return this.#epochs.of(caseInsensitiveName(id))
   }
 
   /** Waits for exclusive write access to a version. `find` also blocks until the caller disposes of the result. */
-  async lock(id: ModuleId): Promise<LockedModuleVersion> {
+  async lock(id: ModuleVersionId): Promise<ModuleVersionWriteLock> {
     const { records, inventory, holds } = this.#parts
-    const name = formatModuleName(id)
+    const name = formatModuleVersionId(id)
     using stack = new DisposableStack()
     stack.use(await this.#locks.lock(caseInsensitiveName(id)))
     let cached = this.#cache.peek(name) ?? (await this.read(id))
@@ -167,7 +167,7 @@ export class ModuleStore {
         return cached ? [toCachedModuleItem(name, cached)] : []
       },
       async save(record) {
-        const replaced = listModuleArchiveStates(cached)
+        const replaced = listModuleContentSnapshots(cached)
         await write(record)
         for (const { digest } of replaced) await holds.deleteIfUnused(digest, { despiteReaders: true })
       },
@@ -194,15 +194,15 @@ export class ModuleStore {
   }
 }
 
-function caseInsensitiveName(id: ModuleId): string {
-  return formatModuleName(id).toLowerCase()
+function caseInsensitiveName(id: ModuleVersionId): string {
+  return formatModuleVersionId(id).toLowerCase()
 }
 
 function toVersions(names: Iterable<string>): Version[] {
   return sortVersions(Array.from(names, parseModuleVersion).filter((version) => version !== undefined))
 }
 
-export function getModuleRecordKey({ address, version }: ModuleId): RecordKey {
+export function getModuleRecordKey({ address, version }: ModuleVersionId): RecordKey {
   return [...moduleKey(address), version]
 }
 
@@ -210,7 +210,7 @@ function moduleKey({ hostname, namespace, name, targetSystem }: ModuleAddress): 
   return ['modules', hostname, namespace, name, targetSystem]
 }
 
-function formerKey({ address, version }: ModuleId): RecordKey {
+function formerKey({ address, version }: ModuleVersionId): RecordKey {
   return [...formerModuleKey(address), version]
 }
 

@@ -1,19 +1,23 @@
 import { LRUCache } from 'lru-cache'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
-import { type InFlightWork, SingleFlight } from '../../../base/concurrency/single-flight.ts'
+import { SingleFlight, type SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
-import { isBlobIntact, type OpenBlob } from '../../store/blob-store.ts'
-import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
+import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
+import { isBlobIntact, type OpenBlobHandle } from '../../store/blob-store.ts'
+import type { ArchiveDownloadStream } from '../../upstream/provider-upstream.ts'
 import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
 import type { CacheOutcome, CacheResult, RequestContext } from '../request-context.ts'
 import { notCachedError } from '../upstreams.ts'
 import { archiveVanishedError } from './archive-download.ts'
-import { type ArchiveFetchParts, fetchArchive, storeArchive } from './archive-fetch.ts'
-import { ArchiveDownloadProgress, type DownloadByteCount, type InProgressArchiveReader } from './archive-progress.ts'
-import { type ArchiveRejectionScope, RejectedArchiveCache } from './rejected-archive-cache.ts'
+import { type ArchiveFetchParts, fetchAndCacheArchive, verifyAndStoreArchive } from './archive-fetch.ts'
+import { ArchiveRejectionCache, type ArchiveRejectionScope } from './archive-rejection-cache.ts'
+import {
+  type DownloadByteCount,
+  InProgressArchiveDownload,
+  type InProgressArchiveReader,
+} from './in-progress-archive.ts'
 import type { ArchiveRecord } from './release-record.ts'
 
 /** How often the progress of a download is reported. */
@@ -47,15 +51,15 @@ export interface ArchiveCacheParts extends ArchiveFetchParts {
 /** The archives of packages: from the cache, or fetched once for all callers and verified before use. */
 export class ArchiveCache {
   readonly #parts: ArchiveCacheParts
-  readonly #flights: SingleFlight<ArchiveRecord, ArchiveDownloadProgress>
-  readonly #rejections: RejectedArchiveCache
+  readonly #flights: SingleFlight<ArchiveRecord, InProgressArchiveDownload>
+  readonly #rejections: ArchiveRejectionCache
   readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
 
   constructor(parts: ArchiveCacheParts) {
     this.#parts = parts
     const { clientWork, now } = parts
-    this.#rejections = new RejectedArchiveCache(now)
-    this.#flights = new SingleFlight({ createProgress: () => new ArchiveDownloadProgress(), clientWork })
+    this.#rejections = new ArchiveRejectionCache(now)
+    this.#flights = new SingleFlight({ createProgress: () => new InProgressArchiveDownload(), clientWork })
   }
 
   /**
@@ -64,7 +68,7 @@ export class ArchiveCache {
    * the same error for some minutes, without another download.
    * @throws MirrorError `*_NOT_FOUND`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, verification codes
    */
-  async open(id: PackageId, context: RequestContext): Promise<CacheResult<OpenBlob>> {
+  async open(id: PackageId, context: RequestContext): Promise<CacheResult<OpenBlobHandle>> {
     return await this.#retryIfEvicted(
       id,
       async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, context)),
@@ -80,8 +84,8 @@ export class ArchiveCache {
     id: PackageId,
     context: RequestContext,
     options: { sized: boolean },
-  ): Promise<CacheResult<OpenBlob | InProgressArchiveReader>> {
-    return await this.#retryIfEvicted<OpenBlob | InProgressArchiveReader>(id, async () => {
+  ): Promise<CacheResult<OpenBlobHandle | InProgressArchiveReader>> {
+    return await this.#retryIfEvicted<OpenBlobHandle | InProgressArchiveReader>(id, async () => {
       const cached = await this.#openCached(id)
       if (cached !== undefined) return cached
       const flight = this.#fetch(id, context)
@@ -129,15 +133,15 @@ export class ArchiveCache {
    * @throws MirrorError `CHECKSUM_MISSING` if its release is not recorded; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`,
    *   `STORAGE_*`; any error from `open`
    */
-  async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<CacheResult<ArchiveRecord>> {
+  async accept(id: PackageId, open: () => Promise<ArchiveDownloadStream>): Promise<CacheResult<ArchiveRecord>> {
     const cached = await this.findShared(id)
     if (cached !== undefined && (await isBlobIntact(this.#parts.blobs, cached.digest)))
       return { value: cached, outcome: 'hit' }
     const { release } = await this.#parts.providerStore.find(id)
     const published = release?.platforms[formatPlatform(id.platform)]
-    const source = { open, progress: new ArchiveDownloadProgress(), signal: this.#parts.shutdown }
-    const record = published && (await storeArchive(id, published, source, this.#parts))
-    const name = formatPackageName(id)
+    const source = { open, progress: new InProgressArchiveDownload(), signal: this.#parts.shutdown }
+    const record = published && (await verifyAndStoreArchive(id, published, source, this.#parts))
+    const name = formatPackageId(id)
     if (record === undefined) {
       const message = `no recorded release has the checksum of ${name}; if it was just purged or replaced, try again`
       throw new MirrorError('CHECKSUM_MISSING', message, { filename: name })
@@ -170,15 +174,15 @@ export class ArchiveCache {
   async getDigest(id: PackageId, context: RequestContext): Promise<Sha256> {
     const { sources, releases } = this.#parts
     const isSealed = sources.isSealed(id.address.hostname)
-    if (!sources.canFetch(id.address.hostname)) throw notCachedError(formatPackageName(id))
+    if (!sources.canFetch(id.address.hostname)) throw notCachedError(formatPackageId(id))
     const { published } = (await releases.getPackage(id, context)).value
-    if (isSealed && !releases.isInBucket(id, formatPlatform(id.platform))) throw notCachedError(formatPackageName(id))
+    if (isSealed && !releases.isInBucket(id, formatPlatform(id.platform))) throw notCachedError(formatPackageId(id))
     return published.digest
   }
 
   /** Why the last download of an archive failed, if none has succeeded since. `at` is in milliseconds since 1970. */
   getLastFailure(id: PackageId): { readonly at: number; readonly error: MirrorError } | undefined {
-    return this.#failures.peek(formatPackageName(id))
+    return this.#failures.peek(formatPackageId(id))
   }
 
   /** Lets the rejected archives of a version, or of a whole provider, be downloaded again. */
@@ -201,7 +205,7 @@ export class ArchiveCache {
     return archives.get(formatPlatform(id.platform))
   }
 
-  async #openCached(id: PackageId): Promise<CacheResult<OpenBlob> | undefined> {
+  async #openCached(id: PackageId): Promise<CacheResult<OpenBlobHandle> | undefined> {
     const record = await this.#findRecord(id)
     const blob = record && (await this.#parts.blobs.open(record.digest))
     return blob && { value: blob, outcome: 'hit' }
@@ -209,20 +213,27 @@ export class ArchiveCache {
 
   /** Undefined if the archive was evicted or removed right after the download. */
   async #openFetched(
-    flight: InFlightWork<ArchiveRecord, ArchiveDownloadProgress>,
-  ): Promise<CacheResult<OpenBlob> | undefined> {
+    flight: SingleFlightHandle<ArchiveRecord, InProgressArchiveDownload>,
+  ): Promise<CacheResult<OpenBlobHandle> | undefined> {
     const { digest } = await flight.done
     const blob = await this.#parts.blobs.open(digest)
     return blob && { value: blob, outcome: toCacheOutcome(flight) }
   }
 
   /** Starts the one download of an archive, or joins it. */
-  #fetch(id: PackageId, { hops, cancelSignal }: RequestContext): InFlightWork<ArchiveRecord, ArchiveDownloadProgress> {
-    const name = formatPackageName(id)
-    const work = async (progress: ArchiveDownloadProgress, abandoned: AbortSignal): Promise<ArchiveRecord> => {
+  #fetch(
+    id: PackageId,
+    { hops, cancelSignal }: RequestContext,
+  ): SingleFlightHandle<ArchiveRecord, InProgressArchiveDownload> {
+    const name = formatPackageId(id)
+    const work = async (progress: InProgressArchiveDownload, abandoned: AbortSignal): Promise<ArchiveRecord> => {
       try {
         const signal = AbortSignal.any([this.#parts.shutdown, abandoned])
-        const record = await fetchArchive(id, { hops, progress, signal, rejections: this.#rejections }, this.#parts)
+        const record = await fetchAndCacheArchive(
+          id,
+          { hops, progress, signal, rejections: this.#rejections },
+          this.#parts,
+        )
         this.#failures.delete(name)
         progress.release(record.digest)
         return record
@@ -243,10 +254,10 @@ export class ArchiveCache {
       const result = await open()
       if (result !== undefined) return result
     }
-    throw archiveVanishedError(formatPackageName(id))
+    throw archiveVanishedError(formatPackageId(id))
   }
 }
 
-function toCacheOutcome({ joined }: InFlightWork<unknown, unknown>): CacheOutcome {
+function toCacheOutcome({ joined }: SingleFlightHandle<unknown, unknown>): CacheOutcome {
   return joined ? 'coalesced' : 'miss'
 }

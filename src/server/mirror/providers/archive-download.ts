@@ -3,8 +3,8 @@ import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import type { FetchObserver } from '../../cache/observer.ts'
 import type { BlobStore, IncomingBlob } from '../../store/blob-store.ts'
-import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
-import type { ArchiveDownloadProgress } from './archive-progress.ts'
+import type { ArchiveDownloadStream } from '../../upstream/provider-upstream.ts'
+import type { InProgressArchiveDownload } from './in-progress-archive.ts'
 import type { ReleasePackage } from './release-record.ts'
 
 /**
@@ -22,9 +22,9 @@ export interface ArchiveDownloadRequest {
    * Where the bytes come from.
    * @throws MirrorError `UPSTREAM_*`
    */
-  readonly open: () => Promise<ArchiveStream>
+  readonly open: () => Promise<ArchiveDownloadStream>
   /** Shows how far the download is, and the bytes themselves if clients may already have them. */
-  readonly progress: ArchiveDownloadProgress
+  readonly progress: InProgressArchiveDownload
   /** Ends the download with its reason. */
   readonly signal: AbortSignal
   /** Called once before the first byte is written, with the size if it is known. */
@@ -32,12 +32,12 @@ export interface ArchiveDownloadRequest {
 }
 
 /** Returns why the zip at `path` must not be unpacked, or undefined if it is safe. Throws file system errors. */
-export type UnsafeEntryFinder = (path: string) => Promise<string | undefined>
+export type UnsafeZipEntryFinder = (path: string) => Promise<string | undefined>
 
 export interface ArchiveDownloadParts {
   readonly blobs: BlobStore
   readonly delivery: ArchiveDeliveryMode
-  readonly findUnsafeEntry: UnsafeEntryFinder
+  readonly findUnsafeEntry: UnsafeZipEntryFinder
   readonly observer: FetchObserver
 }
 

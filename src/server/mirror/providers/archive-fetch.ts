@@ -4,18 +4,18 @@ import { redactUrl } from '../../../base/redaction.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { formatPackageName, formatReleaseName, type PackageId } from '../../cache/item-name.ts'
+import { formatPackageId, formatReleaseId, type PackageId } from '../../cache/item-name.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { retryWhileOriginBusy } from '../origin-wait.ts'
 import type { RequestContext } from '../request-context.ts'
-import { createInternalContext } from '../request-context.ts'
-import { notCachedError, type ProviderUpstreamLookup, type UpstreamAvailability } from '../upstreams.ts'
+import { createInternalRequestContext } from '../request-context.ts'
+import { type AllowedUpstreamSources, notCachedError, type ProviderUpstreamByHost } from '../upstreams.ts'
 import { type ArchiveDownloadParts, type ArchiveDownloadRequest, downloadAndVerifyArchive } from './archive-download.ts'
-import type { ArchiveDownloadProgress } from './archive-progress.ts'
+import type { ArchiveRejectionCache } from './archive-rejection-cache.ts'
+import type { InProgressArchiveDownload } from './in-progress-archive.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
 import type { FleetArchiveSync } from './provider-fleet.ts'
 import type { ProviderStore } from './provider-store.ts'
-import type { RejectedArchiveCache } from './rejected-archive-cache.ts'
 import type { ReleaseCache } from './release-cache.ts'
 import type { ArchiveRecord, ReleasePackage } from './release-record.ts'
 
@@ -27,8 +27,8 @@ export interface ArchiveFetchParts extends ArchiveDownloadParts {
   readonly holds: BlobHoldTracker
   readonly releases: ReleaseCache
   readonly hashes: PackageHashCache
-  readonly sources: UpstreamAvailability
-  readonly upstreamFor: ProviderUpstreamLookup
+  readonly sources: AllowedUpstreamSources
+  readonly upstreamFor: ProviderUpstreamByHost
   readonly fleet: FleetArchiveSync
   readonly shutdown: AbortSignal
   readonly now: () => number
@@ -38,10 +38,10 @@ export interface ArchiveFetchParts extends ArchiveDownloadParts {
 export interface ArchiveFetchRequest {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
-  readonly progress: ArchiveDownloadProgress
+  readonly progress: InProgressArchiveDownload
   /** Fires when no one wants the archive any more, or the mirror stops. */
   readonly signal: AbortSignal
-  readonly rejections: RejectedArchiveCache
+  readonly rejections: ArchiveRejectionCache
 }
 
 /**
@@ -50,13 +50,13 @@ export interface ArchiveFetchRequest {
  * new download.
  * @throws the same errors as `ArchiveCache.open`
  */
-export async function fetchArchive(
+export async function fetchAndCacheArchive(
   id: PackageId,
   fetch: ArchiveFetchRequest,
   parts: ArchiveFetchParts,
 ): Promise<ArchiveRecord> {
   const { sources, releases, holds, fleet, log } = parts
-  if (!sources.canFetch(id.address.hostname)) throw notCachedError(formatPackageName(id))
+  if (!sources.canFetch(id.address.hostname)) throw notCachedError(formatPackageId(id))
   await fleet.prepare(id, fetch.signal)
   const published = await resolvePackage(id, fetch, parts)
   fetch.rejections.assertNotRejected(id, published.digest)
@@ -69,7 +69,7 @@ export async function fetchArchive(
   if (first.error !== undefined) {
     fetch.progress.abandon(first.error)
     log.warn(
-      { archive: formatPackageName(id), err: first.error },
+      { archive: formatPackageId(id), err: first.error },
       'an archive does not match its metadata; fetching both again',
     )
     await releases.refresh(id, createMetadataContext(fetch))
@@ -84,14 +84,14 @@ export async function fetchArchive(
  * first, and the record last. Returns undefined if the release was replaced or forgotten meanwhile.
  * @throws MirrorError `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`; any error from `open`
  */
-export async function storeArchive(
+export async function verifyAndStoreArchive(
   id: PackageId,
   published: ReleasePackage,
   source: Pick<ArchiveDownloadRequest, 'open' | 'progress' | 'signal'>,
   parts: ArchiveFetchParts,
 ): Promise<ArchiveRecord | undefined> {
   const { holds, fleet, hashes } = parts
-  const name = formatPackageName(id)
+  const name = formatPackageId(id)
   await using _hold = await holds.hold(published.digest, 'recording')
   using replication = await fleet.replicate(id, published.digest, source)
   const size = await downloadAndVerifyArchive({ ...source, name, published, onOpen: replication.uploadEarly }, parts)
@@ -115,7 +115,7 @@ async function resolvePackage(
 }
 
 function createMetadataContext({ hops, signal }: ArchiveFetchRequest): RequestContext {
-  return { ...createInternalContext(), hops, cancelSignal: signal }
+  return { ...createInternalRequestContext(), hops, cancelSignal: signal }
 }
 
 /** Returns an error instead of throwing it if a second attempt may help. */
@@ -127,14 +127,14 @@ async function tryDownload(
 ): Promise<{ record?: ArchiveRecord | undefined; error?: unknown }> {
   const upstream = parts.upstreamFor(id.address.hostname)
   const open = () =>
-    upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCachedError(formatPackageName(id)))
+    upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCachedError(formatPackageId(id)))
   try {
-    return { record: await storeArchive(id, published, { open, progress, signal }, parts) }
+    return { record: await verifyAndStoreArchive(id, published, { open, progress, signal }, parts) }
   } catch (error) {
     if (previous === undefined && !signal.aborted && mayBeOutdated(error)) return { error }
     const isRepublished = parts.releases.getLastCheck(id).check?.changed?.adopted === false
     if (isRepublished && isMirrorError(error) && error.is('CHECKSUM_MISMATCH'))
-      error.message += `. The origin has republished this version. If the change is legitimate, the mirror's operator can run "terramirror refresh ${formatReleaseName(id)} --accept"`
+      error.message += `. The origin has republished this version. If the change is legitimate, the mirror's operator can run "terramirror refresh ${formatReleaseId(id)} --accept"`
     if (isMirrorError(error) && isFinal(error, previous?.error)) rejections.add(id, published.digest, error)
     if (isVerificationError(error)) parts.observer.verificationEnded(error.code)
     throw error
@@ -192,7 +192,7 @@ function mayBeOutdated(error: unknown): boolean {
 
 function releaseKeepsChanging(id: PackageId): MirrorError<'UPSTREAM_INVALID'> {
   const { hostname: host } = id.address
-  const message = `${formatPackageName(id)}: the origin keeps changing this release; try again later`
+  const message = `${formatPackageId(id)}: the origin keeps changing this release; try again later`
   const reason = `release ${id.version} changed during the download`
   return new MirrorError('UPSTREAM_INVALID', message, { host, upstreamUrl: '', reason })
 }

@@ -2,15 +2,15 @@ import { LRUCache } from 'lru-cache'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { JsonObject, JsonValue } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
-import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { isNonBlankString } from '../../../terraform/protocol/provider-registry.ts'
 import type { SignedChecksums } from '../../../terraform/protocol/unverified-release.ts'
 import { findPackagesFieldProblem, type KnownArchiveHashes } from '../../../terraform/verify/packages-field.ts'
-import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import { sha256Hex } from '../../store/digest.ts'
 import type { CacheResult, RequestContext } from '../request-context.ts'
-import type { MirrorChecksumSigner, UpstreamAvailability } from '../upstreams.ts'
+import type { AllowedUpstreamSources, MirrorChecksumSigner } from '../upstreams.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
 import type { FleetReleaseSync } from './provider-fleet.ts'
 import type { ProviderStore } from './provider-store.ts'
@@ -33,7 +33,7 @@ export interface DownloadMetadataReaderParts {
   readonly providerStore: ProviderStore
   readonly releases: ReleaseCache
   readonly hashes: PackageHashCache
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   readonly signer?: MirrorChecksumSigner | undefined
   readonly fleet: FleetReleaseSync
   readonly log: Log
@@ -149,7 +149,7 @@ export class DownloadMetadataReader {
   /** Older versions of the mirror did not store an unsigned release's signature, even if the metadata named it. */
   #isComplete(id: PackageId, { document, checksums }: PackageDownloadMetadata): boolean {
     if (checksums.signature !== undefined || !isNonBlankString(document.shasums_signature_url)) return true
-    const name = formatReleaseName(id)
+    const name = formatReleaseId(id)
     const isCompleted = this.#completed.has(name)
     this.#completed.set(name, true)
     return isCompleted
@@ -166,7 +166,7 @@ export class DownloadMetadataReader {
       unproven: this.#parts.sources.isSealed(id.address.hostname) ? 'refuse' : 'pass',
     })
     if (fault === undefined) return packages
-    const name = formatReleaseName(id)
+    const name = formatReleaseId(id)
     if (this.#reported.get(name) !== fault) {
       this.#reported.set(name, fault)
       this.#parts.log.warn(
@@ -185,7 +185,7 @@ export class DownloadMetadataReader {
       const archive = archives.get(name)
       const isCached = archive?.digest === digest
       const h1 = isCached ? await hashes.find(digest) : undefined
-      if (isCached && h1 === undefined) hashes.ensure(digest, statedHashes, `${formatReleaseName(id)} ${name}`)
+      if (isCached && h1 === undefined) hashes.ensure(digest, statedHashes, `${formatReleaseId(id)} ${name}`)
       known.set(name, { digest, size: isCached ? archive.size : undefined, h1 })
     }
     return known
@@ -197,7 +197,7 @@ function withChecksums(document: JsonObject, { keys, sums, signature }: SignedCh
     document: { ...document, shasums_url: 'SHA256SUMS', shasums_signature_url: 'SHA256SUMS.sig' },
     signingKeys: { gpg_public_keys: keys.map((key) => key.document) },
     packages: undefined,
-    checksums: { sums: assertSha256(sha256Hex(sums)), signature: assertSha256(sha256Hex(signature)) },
+    checksums: { sums: parseSha256OrThrow(sha256Hex(sums)), signature: parseSha256OrThrow(sha256Hex(signature)) },
   }
 }
 
@@ -206,13 +206,13 @@ function parseJson(bytes: Uint8Array): JsonValue {
 }
 
 function verificationFilesLostError(id: ReleaseId): MirrorError<'STORAGE_FAILED'> {
-  const name = formatReleaseName(id)
+  const name = formatReleaseId(id)
   const message = `${name}: the checksums or signatures of this release were lost or damaged on disk, and could not be fetched again`
   return new MirrorError('STORAGE_FAILED', message, { operation: 'read' })
 }
 
 function unknownChecksumsError(id: ReleaseId, digest: Sha256): MirrorError<'NOT_CACHED'> {
-  const item = formatReleaseName(id)
+  const item = formatReleaseId(id)
   const message =
     `${item}: no metadata of this release references the checksums ${digest}; ` +
     'if the release has changed since its metadata was read, run the command again'

@@ -6,7 +6,7 @@ import type { ProviderAddress } from '../../../terraform/protocol/provider-addre
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { PlatformFetchResult, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
-import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
+import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
 import type { ProviderReleaseQuery, ProviderUpstream } from '../../upstream/provider-upstream.ts'
 
 /**
@@ -112,7 +112,7 @@ export async function fetchPlatformMetadata(
 
 function createDeferredPlatform(id: PackageId): PlatformFetchResult {
   const { hostname: host } = id.address
-  const message = `${formatPackageName(id)}: its metadata was not fetched yet`
+  const message = `${formatPackageId(id)}: its metadata was not fetched yet`
   const error = new MirrorError('UPSTREAM_TIMEOUT', message, { host })
   return { kind: 'failed', platform: id.platform, error, isDeferred: true }
 }

@@ -2,7 +2,7 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
 import type { CacheResult, RequestContext } from '../request-context.ts'
-import type { ArchiveDownloadProgress } from './archive-progress.ts'
+import type { InProgressArchiveDownload } from './in-progress-archive.ts'
 
 /**
  * What the use cases of providers need from the other replicas. `server/fleet` and `NO_OP_FLEET` implement it. Methods
@@ -38,7 +38,7 @@ export interface FleetArchiveSync {
   replicate(
     id: PackageId,
     digest: Sha256,
-    fetch: { progress: ArchiveDownloadProgress; signal: AbortSignal },
+    fetch: { progress: InProgressArchiveDownload; signal: AbortSignal },
   ): Promise<ArchiveReplication>
   /** Makes sure that the bucket has a cached archive and its release. */
   publish(id: PackageId): Promise<void>

@@ -6,7 +6,7 @@ import { parseVersion, type Version } from '../../../terraform/protocol/versions
 import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import { ArchiveRecord, ProviderTrustRecord, ReleaseRecord, VersionFreezeRecord } from './release-record.ts'
+import { ArchiveRecord, ReleaseRecord, SignedOnlyTrustRecord, VersionFreezeRecord } from './release-record.ts'
 
 /** Everything that is recorded of one version of a provider. */
 export interface ProviderVersionRecords {
@@ -91,9 +91,10 @@ export class ProviderRecordReader {
   }
 
   /** Set once a release of this provider was signed. */
-  async readTrust(address: ProviderAddress): Promise<ProviderTrustRecord | undefined> {
+  async readTrust(address: ProviderAddress): Promise<SignedOnlyTrustRecord | undefined> {
     return (
-      (await this.#read(getTrustRecordKey(address), ProviderTrustRecord)) ?? (await this.#findSignedRelease(address))
+      (await this.#read(getSignedOnlyTrustRecordKey(address), SignedOnlyTrustRecord)) ??
+      (await this.#findSignedRelease(address))
     )
   }
 
@@ -107,7 +108,7 @@ export class ProviderRecordReader {
   }
 
   /** Rebuilds a damaged trust record from a signed release, which is always written after that record. */
-  async #findSignedRelease(address: ProviderAddress): Promise<ProviderTrustRecord | undefined> {
+  async #findSignedRelease(address: ProviderAddress): Promise<SignedOnlyTrustRecord | undefined> {
     for (const version of await this.versions(address)) {
       const release = await this.readRelease({ address, version })
       for (const { authentication } of Object.values(release?.platforms ?? {})) {
@@ -147,7 +148,7 @@ function providerKey({ hostname, namespace, type }: ProviderAddress): RecordKey 
   return ['providers', hostname, namespace, type]
 }
 
-export function getTrustRecordKey(address: ProviderAddress): RecordKey {
+export function getSignedOnlyTrustRecordKey(address: ProviderAddress): RecordKey {
   return [...providerKey(address), 'trust']
 }
 

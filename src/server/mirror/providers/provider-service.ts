@@ -1,26 +1,26 @@
 import type { JsonObject } from '../../../base/json.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import type { LockHashes } from '../../../terraform/protocol/lock-hashes.ts'
+import type { LockFileHashes } from '../../../terraform/protocol/lock-file-hashes.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
 import { type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
 import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
-import type { ItemUsageObserver } from '../../cache/inventory/usage-tracker.ts'
-import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
-import type { OpenBlob } from '../../store/blob-store.ts'
+import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import type { OpenBlobHandle } from '../../store/blob-store.ts'
 import type { CacheEpoch } from '../epochs.ts'
-import { addValidityCondition, type CacheResult, type RequestContext } from '../request-context.ts'
-import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
-import { type CallerView, findIfVisible, listVisibleVersions, runIfVisible } from '../view.ts'
+import { addCacheValidityCondition, type CacheResult, type RequestContext } from '../request-context.ts'
+import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
+import { type CallerView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
 import { runIfListedByParent } from '../visibility/parent-listing.ts'
 import type { ArchiveCache, GetArchiveOptions, ProviderArchiveInfo } from './archive-cache.ts'
-import type { InProgressArchiveReader } from './archive-progress.ts'
 import type { DownloadMetadataReader, PackageDownloadMetadata } from './download-metadata.ts'
+import type { InProgressArchiveReader } from './in-progress-archive.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
-import type { ProviderVersionListing, ProviderVersionLists } from './provider-lists.ts'
 import type { ProviderStore } from './provider-store.ts'
+import type { ProviderVersionLister, ProviderVersionListing } from './provider-version-lister.ts'
 import type { ReleaseCache } from './release-cache.ts'
 import {
   type ArchiveRecord,
@@ -50,20 +50,20 @@ export interface PublishedReleaseFile {
 
 export interface ProviderServiceParts {
   readonly providerStore: ProviderStore
-  readonly lists: ProviderVersionLists
+  readonly lists: ProviderVersionLister
   readonly releases: ReleaseCache
   readonly archives: ArchiveCache
   readonly hashes: PackageHashCache
   readonly downloads: DownloadMetadataReader
   readonly details: VersionDetailsCache
   readonly usage: ItemUsageObserver
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
 }
 
 /**
  * The provider operations for clients, independent of the protocol. This is the only provider class that knows the
- * caller. Each method first checks that the caller may see the version, and otherwise throws like `runIfVisible`. The
- * underlying classes treat all callers alike.
+ * caller. Each method first checks that the caller may see the version, and otherwise throws like
+ * `runIfVisibleToCaller`. The underlying classes treat all callers alike.
  */
 export class ProviderService {
   readonly #parts: ProviderServiceParts
@@ -74,7 +74,7 @@ export class ProviderService {
 
   /**
    * The versions that a client may choose.
-   * @throws the same errors as `ProviderVersionLists.list`
+   * @throws the same errors as `ProviderVersionLister.list`
    */
   async listVersions(
     view: CallerView,
@@ -92,7 +92,7 @@ export class ProviderService {
 
   /**
    * The same versions with protocols, platforms and warnings.
-   * @throws the same errors as `ProviderVersionLists.describe`
+   * @throws the same errors as `ProviderVersionLister.describe`
    */
   async describeVersions(
     view: CallerView,
@@ -152,7 +152,7 @@ export class ProviderService {
       const computed = isCached ? await hashes.find(published.digest) : undefined
       if (isCached && computed === undefined && !findProgramByHost(id.address.hostname)) {
         hasAllHashes = false
-        hashes.ensure(published.digest, published.statedHashes, `${formatReleaseName(id)} ${name}`)
+        hashes.ensure(published.digest, published.statedHashes, `${formatReleaseId(id)} ${name}`)
       }
       const { digest, derived } = published
       packages.push({ platform: parsePlatform(name), digest, derived, hashes: listHashes(published, computed) })
@@ -205,7 +205,7 @@ export class ProviderService {
       // If the release has grown, the platform that was added last has the newest files.
       const published = Object.values(result.value.release.platforms).at(-1)
       const digest = published && getChecksumFileDigests(published)[file]
-      if (digest === undefined) throw notCachedError(formatReleaseName(id))
+      if (digest === undefined) throw notCachedError(formatReleaseId(id))
       return { ...result, value: (await downloads.readChecksums(id, digest, context)).value }
     })
   }
@@ -214,9 +214,9 @@ export class ProviderService {
    * Opens an archive, after downloading it if necessary. The caller disposes of it.
    * @throws the same errors as `ArchiveCache.open`
    */
-  async openArchive(view: CallerView, id: PackageId, context: RequestContext): Promise<CacheResult<OpenBlob>> {
+  async openArchive(view: CallerView, id: PackageId, context: RequestContext): Promise<CacheResult<OpenBlobHandle>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.open(id, context))
-    if (!context.isProbe) this.#parts.usage.touch(formatPackageName(id))
+    if (!context.isProbe) this.#parts.usage.touch(formatPackageId(id))
     return result
   }
 
@@ -229,9 +229,9 @@ export class ProviderService {
     id: PackageId,
     context: RequestContext,
     options: { sized: boolean },
-  ): Promise<CacheResult<OpenBlob | InProgressArchiveReader>> {
+  ): Promise<CacheResult<OpenBlobHandle | InProgressArchiveReader>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.follow(id, context, options))
-    if (!context.isProbe) this.#parts.usage.touch(formatPackageName(id))
+    if (!context.isProbe) this.#parts.usage.touch(formatPackageId(id))
     return result
   }
 
@@ -260,7 +260,7 @@ export class ProviderService {
    * @throws the same errors as `ArchiveCache.find`
    */
   async findArchive(view: CallerView, id: PackageId): Promise<ArchiveRecord | undefined> {
-    return await findIfVisible(view, toItemVersion(id), () => this.#parts.archives.find(id))
+    return await findIfVisibleToCaller(view, toItemVersion(id), () => this.#parts.archives.find(id))
   }
 
   /**
@@ -305,7 +305,7 @@ export class ProviderService {
    * The lock file hashes of a package. Downloads the archive if necessary.
    * @throws the same errors as `getDownload` and `getArchive`
    */
-  async getLockHashes(view: CallerView, id: PackageId, context: RequestContext): Promise<CacheResult<LockHashes>> {
+  async getLockHashes(view: CallerView, id: PackageId, context: RequestContext): Promise<CacheResult<LockFileHashes>> {
     const { sums } = (await this.getDownload(view, id, context)).value.checksums
     const files = sums && parseSha256Sums((await this.readChecksums(view, id, sums, context)).value).entries
     const { value: archive, outcome } = await this.getArchive(view, id, { context })
@@ -332,7 +332,7 @@ export class ProviderService {
     work: () => Promise<CacheResult<T>>,
   ) {
     const item = toItemVersion(id)
-    return runIfVisible(view, item, context, () => runIfListedByParent(item, context, this.#parts, work))
+    return runIfVisibleToCaller(view, item, context, () => runIfListedByParent(item, context, this.#parts, work))
   }
 }
 
@@ -347,5 +347,5 @@ function listHashes({ digest, statedHashes }: ReleasePackage, computed: readonly
 
 /** A result that is current at most until its epoch ends. */
 function limitToEpoch<T>(epoch: CacheEpoch, result: CacheResult<T>): CacheResult<T> {
-  return addValidityCondition(result, () => epoch.isCurrent)
+  return addCacheValidityCondition(result, () => epoch.isCurrent)
 }

@@ -4,17 +4,17 @@ import type { Log } from '../../../base/log.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import { CacheEpochTracker } from '../epochs.ts'
-import { LockedProviderVersion } from './locked-version.ts'
 import {
   EMPTY_VERSION_RECORDS,
-  getTrustRecordKey,
+  getSignedOnlyTrustRecordKey,
   ProviderRecordReader,
   type ProviderVersionRecords,
 } from './provider-records.ts'
-import type { ProviderTrustRecord } from './release-record.ts'
+import type { SignedOnlyTrustRecord } from './release-record.ts'
+import { ProviderVersionWriteLock } from './version-write-lock.ts'
 
 export const MAX_VERSIONS_IN_MEMORY = 500
 
@@ -34,7 +34,7 @@ export class ProviderStore {
   readonly #locks = new KeyedMutex()
   readonly #versions = new LRUCache<string, Promise<ProviderVersionRecords>>({ max: MAX_VERSIONS_IN_MEMORY })
   readonly #installable = new LRUCache<string, Promise<Set<Version>>>({ max: 5_000 })
-  readonly #trust = new LRUCache<string, Promise<ProviderTrustRecord | undefined>>({ max: 5_000 })
+  readonly #trust = new LRUCache<string, Promise<SignedOnlyTrustRecord | undefined>>({ max: 5_000 })
 
   /** Reports changes of items to `inventory`. */
   constructor(records: RecordStore, inventory: CacheInventory, log: Log) {
@@ -48,7 +48,7 @@ export class ProviderStore {
    * @throws MirrorError `STORAGE_FAILED`
    */
   find(id: ReleaseId): Promise<ProviderVersionRecords> {
-    return loadOnce(this.#versions, formatReleaseName(id), () => this.records.readVersion(id))
+    return loadOnce(this.#versions, formatReleaseId(id), () => this.records.readVersion(id))
   }
 
   /**
@@ -56,7 +56,7 @@ export class ProviderStore {
    * @throws MirrorError `STORAGE_FAILED`
    */
   read(id: ReleaseId): Promise<ProviderVersionRecords> {
-    return this.#versions.peek(formatReleaseName(id)) ?? this.records.readVersion(id)
+    return this.#versions.peek(formatReleaseId(id)) ?? this.records.readVersion(id)
   }
 
   /**
@@ -71,13 +71,13 @@ export class ProviderStore {
    * Set once a release of this provider was signed.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  findTrust(address: ProviderAddress): Promise<ProviderTrustRecord | undefined> {
+  findTrust(address: ProviderAddress): Promise<SignedOnlyTrustRecord | undefined> {
     return loadOnce(this.#trust, formatProviderAddress(address), () => this.records.readTrust(address))
   }
 
   /** @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
-  async saveTrust(address: ProviderAddress, record: ProviderTrustRecord): Promise<void> {
-    await this.#store.put(getTrustRecordKey(address), record)
+  async saveTrust(address: ProviderAddress, record: SignedOnlyTrustRecord): Promise<void> {
+    await this.#store.put(getSignedOnlyTrustRecordKey(address), record)
     this.#trust.set(formatProviderAddress(address), Promise.resolve(record))
   }
 
@@ -86,15 +86,15 @@ export class ProviderStore {
    * @throws MirrorError `STORAGE_FAILED`
    */
   async deleteTrust(address: ProviderAddress): Promise<void> {
-    await this.#store.delete(getTrustRecordKey(address))
+    await this.#store.delete(getSignedOnlyTrustRecordKey(address))
     this.#trust.delete(formatProviderAddress(address))
   }
 
   /** Waits for exclusive write access to a version. The caller disposes of the result. */
-  async lock(id: ReleaseId): Promise<LockedProviderVersion> {
+  async lock(id: ReleaseId): Promise<ProviderVersionWriteLock> {
     using lock = new DisposableStack()
-    lock.use(await this.#locks.lock(formatReleaseName(id)))
-    return new LockedProviderVersion(id, await this.find(id), {
+    lock.use(await this.#locks.lock(formatReleaseId(id)))
+    return new ProviderVersionWriteLock(id, await this.find(id), {
       lock: lock.move(),
       store: this.#store,
       records: this.records,
@@ -106,7 +106,7 @@ export class ProviderStore {
   async #updateCaches(id: ReleaseId, cached: ProviderVersionRecords | undefined): Promise<void> {
     const provider = formatProviderAddress(id.address)
     const installable = await this.#installable.peek(provider)?.catch(() => undefined)
-    this.#versions.set(formatReleaseName(id), cached && Promise.resolve(cached))
+    this.#versions.set(formatReleaseId(id), cached && Promise.resolve(cached))
     if (cached === undefined) this.#installable.delete(provider)
     else if (cached.archives.size > 0) installable?.add(id.version)
     else installable?.delete(id.version)

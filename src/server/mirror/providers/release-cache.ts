@@ -1,6 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import type { InFlightWork } from '../../../base/concurrency/single-flight.ts'
+import type { SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
 import { isNotFoundError } from '../../../base/errors.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
@@ -9,22 +9,27 @@ import type { ProviderAddress } from '../../../terraform/protocol/provider-addre
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
-import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
 import { createFreshnessCheck } from '../freshness.ts'
 import { awaitOriginOrTimeout, originTimeoutError } from '../origin-wait.ts'
 import type { CacheResult, RequestContext } from '../request-context.ts'
-import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
+import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
 import { createReleaseFromLockFile } from './lock-file-release.ts'
-import type { LockedProviderVersion } from './locked-version.ts'
 import type { FleetReleaseSync } from './provider-fleet.ts'
 import { type ReleaseFetchParts, verifyReleaseByOriginRules } from './release-fetch.ts'
+import {
+  hasNoPackages,
+  platformNotFoundError,
+  type ReleaseWithPlatformStatus,
+  toReleaseWithPlatformStatus,
+} from './release-platform-status.ts'
 import { type ReleasePackage, type ReleaseRecord, referencesVerificationFile } from './release-record.ts'
 import {
-  type AcceptedRelease,
   ReleaseRecorder,
   type ReleaseRecorderParts,
-  type ReleaseToAdopt,
+  type ReleaseRecordingResult,
+  type ReleaseToRecord,
 } from './release-recorder.ts'
 import {
   type LastReleaseCheck,
@@ -32,10 +37,10 @@ import {
   ReleaseRevalidator,
   toOriginFetchTarget,
 } from './release-revalidator.ts'
-import { hasNoPackages, platformNotFoundError, type ReleaseState, toReleaseState } from './release-state.ts'
+import type { ProviderVersionWriteLock } from './version-write-lock.ts'
 
 export interface ReleaseCacheParts extends ReleaseFetchParts, ReleaseRecorderParts {
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   /** Counts the checks that clients wait for. */
   readonly clientWork?: ClientFetchTracker
   readonly fleet: FleetReleaseSync
@@ -69,17 +74,18 @@ export class ReleaseCache {
    * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`; a
    *   verification code if no platform could be authenticated
    */
-  get(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseState>> {
+  get(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseWithPlatformStatus>> {
     return this.#parts.fleet.syncAndLookUp(id, context, () => this.#get(id, context))
   }
 
-  async #get(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseState>> {
+  async #get(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseWithPlatformStatus>> {
     const { providerStore, sources, now } = this.#parts
     const cached = await providerStore.find(id)
     const check = this.#revalidator.find(id)
-    const known = cached.release === undefined ? check?.known : toReleaseState(cached.release, check?.known)
+    const known =
+      cached.release === undefined ? check?.known : toReleaseWithPlatformStatus(cached.release, check?.known)
     if (sources.isSealed(id.address.hostname)) {
-      if (known === undefined) throw notCachedError(formatReleaseName(id))
+      if (known === undefined) throw notCachedError(formatReleaseId(id))
       return { value: known, outcome: 'hit', isCurrent: always }
     }
     if (known !== undefined && check !== undefined) {
@@ -94,8 +100,8 @@ export class ReleaseCache {
   async #revalidate(
     id: ReleaseId,
     context: RequestContext,
-    { known, isFrozen }: { known: ReleaseState | undefined; isFrozen: boolean },
-  ): Promise<CacheResult<ReleaseState>> {
+    { known, isFrozen }: { known: ReleaseWithPlatformStatus | undefined; isFrozen: boolean },
+  ): Promise<CacheResult<ReleaseWithPlatformStatus>> {
     const { graceMs } = this.#parts.freshness()
     const check = this.#revalidator.find(id)
     const flight = this.#revalidator.startCheck(id, { context, platformMetadata: 'needed' })
@@ -127,7 +133,7 @@ export class ReleaseCache {
     const isOutdated = isNotFoundError(lastProblem) || lastProblem?.is('UPSTREAM_TIMEOUT') === true
     const problem = isOutdated ? (outage ?? lastProblem) : (lastProblem ?? outage)
     if (problem !== undefined) throw problem
-    if (this.#parts.sources.isSealed(id.address.hostname)) throw notCachedError(formatPackageName(id))
+    if (this.#parts.sources.isSealed(id.address.hostname)) throw notCachedError(formatPackageId(id))
     throw platformNotFoundError(id, name)
   }
 
@@ -136,9 +142,9 @@ export class ReleaseCache {
    */
   async #ensurePackageMetadata(
     id: PackageId,
-    { value, reason }: CacheResult<ReleaseState>,
+    { value, reason }: CacheResult<ReleaseWithPlatformStatus>,
     context: RequestContext,
-  ): Promise<ReleaseState> {
+  ): Promise<ReleaseWithPlatformStatus> {
     const { sources, providerStore, freshness, now } = this.#parts
     const name = formatPlatform(id.platform)
     if (value.inferred.has(name)) return await this.#revalidator.fetchPackageMetadata(id, context)
@@ -146,7 +152,7 @@ export class ReleaseCache {
     const { release, archives } = await providerStore.find(id)
     if (release === undefined || archives.has(name) || this.#revalidator.find(id)?.changed?.adopted === false)
       return value
-    const key = formatReleaseName(id)
+    const key = formatReleaseId(id)
     if (isFresh(now() - (this.#unconfirmedAt.get(key) ?? 0), freshness().backOffMs)) return value
     const known = (await this.#revalidator.confirm(id, context)) ?? value
     if (known.release.platforms[name]?.derived) this.#unconfirmedAt.set(key, now())
@@ -157,7 +163,7 @@ export class ReleaseCache {
    * Like `get`, but fetches the metadata of every platform, however fresh the release is.
    * @throws the same errors as `get`
    */
-  refresh(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseState>> {
+  refresh(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseWithPlatformStatus>> {
     return this.#waitForResponse(id, this.#revalidator.startCheck(id, { context, platformMetadata: 'all' }), context)
   }
 
@@ -170,7 +176,7 @@ export class ReleaseCache {
   async refetch(
     id: ReleaseId,
     { hops, replace }: { hops: readonly string[]; replace: boolean },
-  ): Promise<AcceptedRelease> {
+  ): Promise<ReleaseRecordingResult> {
     return await this.#revalidator.refetch(id, { hops, replace })
   }
 
@@ -184,7 +190,7 @@ export class ReleaseCache {
     address: ProviderAddress,
     listed: ListedProviderVersion,
     unverified: UnverifiedRelease,
-  ): Promise<ReleaseState> {
+  ): Promise<ReleaseWithPlatformStatus> {
     const id = { address, version: listed.version }
     return await this.#record(address, listed, await verifyReleaseByOriginRules(id, unverified, this.#parts))
   }
@@ -203,7 +209,7 @@ export class ReleaseCache {
    * Takes a release from another replica.
    * @throws the same errors as `ReleaseRecorder.adopt`
    */
-  async adopt(version: LockedProviderVersion, next: ReleaseToAdopt): Promise<void> {
+  async adopt(version: ProviderVersionWriteLock, next: ReleaseToRecord): Promise<void> {
     await this.#recorder.adopt(version, next)
     if (next.replaces) this.#revalidator.forget(version.id)
   }
@@ -241,7 +247,7 @@ export class ReleaseCache {
     address: ProviderAddress,
     listed: ListedProviderVersion,
     offered: AuthenticatedRelease,
-  ): Promise<ReleaseState> {
+  ): Promise<ReleaseWithPlatformStatus> {
     const { known, changed, unsaved } = await this.#recorder.accept(address, listed, offered)
     if (changed?.adopted === false) throw changed.error
     if (unsaved !== undefined) throw unsaved.error
@@ -250,9 +256,9 @@ export class ReleaseCache {
 
   async #waitForResponse(
     id: ReleaseId,
-    { done, joined }: InFlightWork<ReleaseCheckResult>,
+    { done, joined }: SingleFlightHandle<ReleaseCheckResult>,
     { deadline }: RequestContext,
-  ): Promise<CacheResult<ReleaseState>> {
+  ): Promise<CacheResult<ReleaseWithPlatformStatus>> {
     return this.#toResult(
       await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id)),
       joined ? 'coalesced' : 'miss',
@@ -262,7 +268,7 @@ export class ReleaseCache {
   #toResult(
     { known, failure, confirmedAt }: Pick<ReleaseCheckResult, 'known' | 'failure' | 'confirmedAt'>,
     outcome: 'hit' | 'miss' | 'coalesced',
-  ): CacheResult<ReleaseState> {
+  ): CacheResult<ReleaseWithPlatformStatus> {
     if (failure === undefined) return { value: known, outcome }
     const staleForMs = Math.max(0, this.#parts.now() - confirmedAt)
     return { value: known, outcome: 'stale', reason: failure, staleForMs }

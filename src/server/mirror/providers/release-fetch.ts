@@ -4,26 +4,26 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
 import { findProgramByHost, type MirroredProgram } from '../../../terraform/protocol/programs.ts'
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
-import type { SigningKey, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
+import type { PublicSigningKey, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import {
   type AuthenticatedRelease,
   authenticateRelease,
   type VerificationRules,
 } from '../../../terraform/verify/authenticate-release.ts'
-import { enforceProgramKeysAndNames } from '../../../terraform/verify/program-keys.ts'
-import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { overrideProgramKeysAndFilenames } from '../../../terraform/verify/program-keys.ts'
+import { formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { FreshnessLookup } from '../freshness.ts'
-import { notCachedError, type ProviderUpstreamLookup } from '../upstreams.ts'
+import type { FreshnessSettingsLookup } from '../freshness.ts'
+import { notCachedError, type ProviderUpstreamByHost } from '../upstreams.ts'
 import {
   fetchPlatformMetadata,
   fetchReleaseViaOnePlatform,
   isSamePlatform,
   type PlatformMetadataRequest,
 } from './platform-metadata-fetch.ts'
-import type { ProviderVersionLists } from './provider-lists.ts'
 import type { ProviderVersionRecords } from './provider-records.ts'
 import type { ProviderStore } from './provider-store.ts'
+import type { ProviderVersionLister } from './provider-version-lister.ts'
 import { deriveOtherPlatformMetadata } from './release-derivation.ts'
 import { matchesRecordedPackage } from './release-merge.ts'
 import { getChecksumFileDigests, type ReleaseRecord } from './release-record.ts'
@@ -35,12 +35,12 @@ const MAX_EAGER_PLATFORMS = 4
 
 export interface ReleaseFetchParts {
   readonly providerStore: ProviderStore
-  readonly lists: Pick<ProviderVersionLists, 'getVersion' | 'peek'>
+  readonly lists: Pick<ProviderVersionLister, 'getVersion' | 'peek'>
   readonly blobs: BlobStore
-  readonly upstreamFor: ProviderUpstreamLookup
+  readonly upstreamFor: ProviderUpstreamByHost
   readonly rulesFor: (hostname: Hostname) => Omit<VerificationRules, 'everSigned'>
-  readonly programKeys: (program: MirroredProgram) => SigningKey
-  readonly freshness: FreshnessLookup
+  readonly programKeys: (program: MirroredProgram) => PublicSigningKey
+  readonly freshness: FreshnessSettingsLookup
   readonly shutdown: AbortSignal
   readonly now: () => number
 }
@@ -138,7 +138,7 @@ async function createMetadataRequest(
 ): Promise<PlatformMetadataRequest> {
   const { address, version } = id
   const upstream = parts.upstreamFor(address.hostname)
-  if (upstream === undefined) throw notCachedError(formatReleaseName(id))
+  if (upstream === undefined) throw notCachedError(formatReleaseId(id))
   const deadline = createDeadline(parts.freshness().refreshForMs)
   const softDeadline = AbortSignal.timeout(maxWaitMs)
   const signal = AbortSignal.any([deadline.signal, parts.shutdown, abandoned])
@@ -158,7 +158,9 @@ export async function verifyReleaseByOriginRules(
 ): Promise<AuthenticatedRelease> {
   const rules = { ...rulesFor(address.hostname), everSigned: (await providerStore.findTrust(address)) !== undefined }
   const program = findProgramByHost(address.hostname)
-  const bound = program ? enforceProgramKeysAndNames(unverified, program, version, programKeys(program)) : unverified
+  const bound = program
+    ? overrideProgramKeysAndFilenames(unverified, program, version, programKeys(program))
+    : unverified
   return authenticateRelease(bound, rules, new Date(now()))
 }
 

@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../base/errors.ts'
 import type { JsonValue } from '../../../base/json.ts'
-import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { AuthenticatedPackage, AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
-import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
 import type { ProviderVersionRecords } from './provider-records.ts'
 import {
   getAllChecksumFileDigests,
@@ -68,7 +68,7 @@ export function findChangedReleaseFiles({ cached, offered }: ProposedRelease): C
 /** The error for a changed file. It names both digests. */
 export function releaseChangedError(id: ReleaseId, changed: ChangedReleaseFile): MirrorError<'RELEASE_CHANGED'> {
   const { filename, cached, offered = 'not listed' } = changed
-  const message = `${formatReleaseName(id)} was republished with different content: ${filename} was ${cached}, and is now ${offered}`
+  const message = `${formatReleaseId(id)} was republished with different content: ${filename} was ${cached}, and is now ${offered}`
   const { version } = id
   const address = formatProviderAddress(id.address)
   return new MirrorError('RELEASE_CHANGED', message, { address, version, filename, held: cached, offered })
@@ -160,7 +160,7 @@ function createPackage(offered: AuthenticatedPackage, verificationFiles: Map<Sha
   const addBlob = (value: JsonValue | undefined): Sha256 | undefined => {
     if (value === undefined) return undefined
     const bytes = Buffer.from(JSON.stringify(value))
-    const digest = assertSha256(createHash('sha256').update(bytes).digest('hex'))
+    const digest = parseSha256OrThrow(createHash('sha256').update(bytes).digest('hex'))
     verificationFiles.set(digest, bytes)
     return digest
   }

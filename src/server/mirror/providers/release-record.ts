@@ -3,7 +3,7 @@ import type { JsonObject } from '../../../base/json.ts'
 import type { PackageAuthentication } from '../../../terraform/protocol/authentication.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import { packageHashSchema, providerVersionSchema, storedSha256Schema } from '../../cache/stored-record.ts'
+import { packageHashSchema, providerVersionStringSchema, storedSha256Schema } from '../../cache/stored-record.ts'
 
 /**
  * The JSON records of a release and its archives on disk. A record is always written as a whole. `format` lets a later
@@ -74,7 +74,7 @@ export type ReleasePackage = z.infer<typeof releasePackageSchema>
 export const ReleaseRecord = z.object({
   format: z.literal(1),
   address: z.string(),
-  version: providerVersionSchema,
+  version: providerVersionStringSchema,
   /** The version as the origin writes it. */
   spelling: z.string(),
   /** Counts the replacements of this release, from 1. */
@@ -133,7 +133,7 @@ export function getAllChecksumFileDigests(release: ReleaseRecord): Set<Sha256> {
 export const ArchiveRecord = z.object({
   format: z.literal(1),
   address: z.string(),
-  version: providerVersionSchema,
+  version: providerVersionStringSchema,
   platform: z.string(),
   filename: z.string(),
   digest: storedSha256Schema,
@@ -151,14 +151,14 @@ export const VersionFreezeRecord = z.object({ format: z.literal(1), generation: 
 export type VersionFreezeRecord = z.infer<typeof VersionFreezeRecord>
 
 /** Written before the first signed release of a provider is recorded; from then on unsigned ones are rejected. */
-export const ProviderTrustRecord = z.object({
+export const SignedOnlyTrustRecord = z.object({
   format: z.literal(1),
   signedSince: z.string(),
-  version: providerVersionSchema,
+  version: providerVersionStringSchema,
   keyId: z.string(),
   fingerprint: z.string(),
 })
-export type ProviderTrustRecord = z.infer<typeof ProviderTrustRecord>
+export type SignedOnlyTrustRecord = z.infer<typeof SignedOnlyTrustRecord>
 
 /** The `h1:` hashes of an archive, computed from its bytes; empty with a reason where there is none. */
 export const PackageHashRecord = z.object({

@@ -5,11 +5,10 @@ import { formatPlatform, type Platform } from '../../../terraform/protocol/platf
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
-import { formatReleaseName } from '../../cache/item-name.ts'
+import { formatReleaseId } from '../../cache/item-name.ts'
 import type { FetchObserver } from '../../cache/observer.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { LockedProviderVersion } from './locked-version.ts'
 import type { ProviderStore } from './provider-store.ts'
 import {
   buildReleaseRecord,
@@ -21,28 +20,29 @@ import {
   releaseChangedError,
   type VerificationFiles,
 } from './release-merge.ts'
-import type { ReleaseReplacer } from './release-replacement.ts'
 import {
   getErrorsByPlatform,
   listMissingPlatforms,
-  type ReleaseState,
-  toPartialReleaseState,
-  toStateAfterRejectedChange,
-} from './release-state.ts'
+  type ReleaseWithPlatformStatus,
+  withNewPlatformsRejected,
+  withUnresolvedPlatforms,
+} from './release-platform-status.ts'
+import type { ReleaseReplacer } from './release-replacer.ts'
+import type { ProviderVersionWriteLock } from './version-write-lock.ts'
 
 /** A release that could not be written. Until it can be, responses use the verification files in memory. */
-export interface UnsavedRelease {
+export interface ReleaseSaveFailure {
   readonly error: MirrorError
   readonly verificationFiles: VerificationFiles
 }
 
 /** The state of a release after new metadata for it was accepted. */
-export interface AcceptedRelease {
-  readonly known: ReleaseState
+export interface ReleaseRecordingResult {
+  readonly known: ReleaseWithPlatformStatus
   /** Milliseconds since 1970. */
   readonly at: number
   /** Set if the release could not be written; the next request tries again. */
-  readonly unsaved?: UnsavedRelease | undefined
+  readonly unsaved?: ReleaseSaveFailure | undefined
   /** Known files that the new metadata changes, and whether the change was adopted. `error` names the first file. */
   readonly changed?: {
     readonly files: readonly ChangedReleaseFile[]
@@ -52,7 +52,7 @@ export interface AcceptedRelease {
 }
 
 /** A release that this mirror or another replica has authenticated. */
-export interface ReleaseToAdopt extends ReleaseWithVerificationFiles {
+export interface ReleaseToRecord extends ReleaseWithVerificationFiles {
   /** True if it is a new generation, which takes the place of the recorded one. */
   readonly replaces: boolean
 }
@@ -90,9 +90,9 @@ export class ReleaseRecorder {
     listed: ListedProviderVersion,
     offered: AuthenticatedRelease,
     { replace = false } = {},
-  ): Promise<AcceptedRelease> {
+  ): Promise<ReleaseRecordingResult> {
     const id = { address, version: listed.version }
-    reportVerification(formatReleaseName(id), offered, this.#parts)
+    reportVerification(formatReleaseId(id), offered, this.#parts)
     using version = await this.#parts.providerStore.lock(id)
     const { cached } = version
     const at = this.#parts.now()
@@ -106,7 +106,7 @@ export class ReleaseRecorder {
     if (changed && !adopted) {
       if (cached.release === undefined) throw changed.error
       return {
-        known: toStateAfterRejectedChange(cached.release, offered, { changed: changed.error, problems }),
+        known: withNewPlatformsRejected(cached.release, offered, { changed: changed.error, problems }),
         at,
         changed,
       }
@@ -115,14 +115,14 @@ export class ReleaseRecorder {
     if (offered.packages.length === 0 && unusable !== undefined) throw unusable
     const next = { ...buildReleaseRecord(candidate), replaces: replace && files.length > 0 }
     const unsaved = await this.#record(version, next, offered)
-    return { known: toPartialReleaseState(next.release, offered, problems), at, unsaved, ...(changed && { changed }) }
+    return { known: withUnresolvedPlatforms(next.release, offered, problems), at, unsaved, ...(changed && { changed }) }
   }
 
   /**
    * Records and freezes a release.
    * @throws MirrorError `STORAGE_*`
    */
-  async adopt(version: LockedProviderVersion, next: ReleaseToAdopt): Promise<void> {
+  async adopt(version: ProviderVersionWriteLock, next: ReleaseToRecord): Promise<void> {
     const { replacement, now } = this.#parts
     const { cached } = version
     const { release, verificationFiles, replaces } = next
@@ -133,10 +133,10 @@ export class ReleaseRecorder {
   }
 
   async #record(
-    version: LockedProviderVersion,
-    next: ReleaseToAdopt,
+    version: ProviderVersionWriteLock,
+    next: ReleaseToRecord,
     offered: AuthenticatedRelease,
-  ): Promise<UnsavedRelease | undefined> {
+  ): Promise<ReleaseSaveFailure | undefined> {
     const { replacement, log } = this.#parts
     const { release, verificationFiles } = next
     if (next.replaces) {
@@ -151,20 +151,20 @@ export class ReleaseRecorder {
       return undefined
     } catch (error) {
       if (!isMirrorError(error) || !error.is('STORAGE_FULL', 'STORAGE_FAILED')) throw error
-      log.error({ release: formatReleaseName(version.id), err: error }, 'could not record a release')
+      log.error({ release: formatReleaseId(version.id), err: error }, 'could not record a release')
       return { error, verificationFiles }
     }
   }
 
   #reportChange({ id, cached }: ProposedRelease, err: MirrorError): void {
     const adopted = cached.frozen === undefined
-    this.#parts.log.warn({ release: formatReleaseName(id), err, adopted }, 'an origin changed a release')
-    this.#parts.observer.releaseChanged(adopted ? undefined : formatReleaseName(id))
+    this.#parts.log.warn({ release: formatReleaseId(id), err, adopted }, 'an origin changed a release')
+    this.#parts.observer.releaseChanged(adopted ? undefined : formatReleaseId(id))
   }
 
   /** Writes the verification files, the trust record and the release in that order, so that a crash is harmless. */
   async #save(
-    locked: LockedProviderVersion,
+    locked: ProviderVersionWriteLock,
     { release, verificationFiles }: ReleaseWithVerificationFiles,
   ): Promise<void> {
     const { providerStore, holds, blobs } = this.#parts

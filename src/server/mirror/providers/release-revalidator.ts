@@ -2,13 +2,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { type InFlightWork, SingleFlight } from '../../../base/concurrency/single-flight.ts'
+import { SingleFlight, type SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, isNotFoundError, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
 import type { OriginFetchTarget } from '../origin-wait.ts'
 import { awaitOriginOrTimeout } from '../origin-wait.ts'
@@ -21,14 +21,19 @@ import {
   type ReleaseFetchParts,
   type ReleaseFetchRequest,
 } from './release-fetch.ts'
-import type { AcceptedRelease, ReleaseRecorder } from './release-recorder.ts'
-import { getErrorsByPlatform, hasNoPackages, type ReleaseState, toReleaseState } from './release-state.ts'
+import {
+  getErrorsByPlatform,
+  hasNoPackages,
+  type ReleaseWithPlatformStatus,
+  toReleaseWithPlatformStatus,
+} from './release-platform-status.ts'
+import type { ReleaseRecorder, ReleaseRecordingResult } from './release-recorder.ts'
 
 /** The delay before fetching metadata that no client is waiting for. */
 const DEFERRED_FETCH_DELAY_MS = 1_000
 
 /** What is known of a release since the origin was last queried for it. */
-export interface ReleaseCheckResult extends AcceptedRelease {
+export interface ReleaseCheckResult extends ReleaseRecordingResult {
   /** Why the origin could not confirm the release; `known` is then what was known before. */
   readonly failure?: MirrorError
   /** When the origin last confirmed what is known. Milliseconds since 1970. */
@@ -46,7 +51,7 @@ export interface LastReleaseCheck {
 }
 
 /** Undefined if the origin did not respond. */
-type Confirmation = ReleaseState | 'contradicted' | undefined
+type Confirmation = ReleaseWithPlatformStatus | 'contradicted' | undefined
 
 export interface ReleaseRevalidatorParts extends ReleaseFetchParts {
   /** Counts the checks that clients wait for. */
@@ -80,19 +85,19 @@ export class ReleaseRevalidator {
 
   /** The last check since the start. Does not query the origin. */
   find(id: ReleaseId): ReleaseCheckResult | undefined {
-    return this.#checks.get(formatReleaseName(id))
+    return this.#checks.get(formatReleaseId(id))
   }
 
   /** Like `find`, also with the last failure. */
   getLastCheck(id: ReleaseId): LastReleaseCheck {
-    const name = formatReleaseName(id)
+    const name = formatReleaseId(id)
     return { check: this.#checks.peek(name), failure: this.#failures.peek(name) }
   }
 
   /** Drops the cached check and failure of a release. */
   forget(id: ReleaseId): void {
-    this.#checks.delete(formatReleaseName(id))
-    this.#failures.delete(formatReleaseName(id))
+    this.#checks.delete(formatReleaseId(id))
+    this.#failures.delete(formatReleaseId(id))
     this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
   }
 
@@ -108,7 +113,7 @@ export class ReleaseRevalidator {
     id: ReleaseId,
     { hops, replace }: { hops: readonly string[]; replace: boolean },
   ): Promise<ReleaseCheckResult> {
-    const key = `${formatReleaseName(id)} (${replace ? 'replace' : 'review'})`
+    const key = `${formatReleaseId(id)} (${replace ? 'replace' : 'review'})`
     const { done } = this.#flights.run(key, (_, abandoned) =>
       this.#fetch(id, { hops, platformMetadata: 'all', abandoned }, { replace }),
     )
@@ -119,8 +124,8 @@ export class ReleaseRevalidator {
   startCheck(
     id: ReleaseId,
     { context, platformMetadata }: { context: RequestContext; platformMetadata: 'needed' | 'all' },
-  ): InFlightWork<ReleaseCheckResult> {
-    const name = formatReleaseName(id)
+  ): SingleFlightHandle<ReleaseCheckResult> {
+    const name = formatReleaseId(id)
     return this.#flights.run(
       platformMetadata === 'all' ? `${name} (all)` : name,
       (_, abandoned) => this.#check(id, { hops: context.hops, platformMetadata, abandoned }),
@@ -129,12 +134,12 @@ export class ReleaseRevalidator {
   }
 
   /** Fetches and records the metadata of a package that is known only by its digest, or joins a running fetch. */
-  async fetchPackageMetadata(id: PackageId, context: RequestContext): Promise<ReleaseState> {
+  async fetchPackageMetadata(id: PackageId, context: RequestContext): Promise<ReleaseWithPlatformStatus> {
     const { hops, deadline, cancelSignal } = context
-    const running = this.#running.get(formatReleaseName(id))
+    const running = this.#running.get(formatReleaseId(id))
     if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
     const { release } = await this.#parts.providerStore.find(id)
-    if (release?.platforms[formatPlatform(id.platform)] !== undefined) return toReleaseState(release)
+    if (release?.platforms[formatPlatform(id.platform)] !== undefined) return toReleaseWithPlatformStatus(release)
     const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheckResult> => {
       const request = { cached: await this.#parts.providerStore.find(id), hops, abandoned }
       const first = await fetchAndVerifyPackageMetadata(id, { ...request, checksums: 'stored' }, this.#parts)
@@ -148,7 +153,7 @@ export class ReleaseRevalidator {
       const accepted = await this.#recorder.accept(id.address, listed, offered)
       return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at })
     }
-    const { done, ageMs } = this.#flights.run(formatPackageName(id), work, cancelSignal)
+    const { done, ageMs } = this.#flights.run(formatPackageId(id), work, cancelSignal)
     // A request that others have given up waiting for may hang, while a new one would get a response.
     if (ageMs > PLATFORM_METADATA_MAX_WAIT_MS) {
       const again = this.startCheck(id, { context, platformMetadata: 'all' })
@@ -161,9 +166,9 @@ export class ReleaseRevalidator {
    * Replaces a package's derived metadata with the origin's own, unless the origin is slow or down.
    * @throws MirrorError `UPSTREAM_TIMEOUT` if the origin contradicts it, and the full check then times out
    */
-  async confirm(id: PackageId, context: RequestContext): Promise<ReleaseState | undefined> {
+  async confirm(id: PackageId, context: RequestContext): Promise<ReleaseWithPlatformStatus | undefined> {
     const { done, ageMs } = this.#confirmations.run(
-      formatPackageName(id),
+      formatPackageId(id),
       (_, abandoned) => this.#confirm(id, { hops: context.hops, abandoned }),
       context.cancelSignal,
     )
@@ -193,14 +198,15 @@ export class ReleaseRevalidator {
     // Replacing derived metadata is not a check of the release.
     const last = accepted.changed || accepted.unsaved ? undefined : this.find(id)
     if (last === undefined) return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at }).known
-    return this.#cacheResult(id, { ...last, known: toReleaseState(accepted.known.release, last.known) }).known
+    return this.#cacheResult(id, { ...last, known: toReleaseWithPlatformStatus(accepted.known.release, last.known) })
+      .known
   }
 
   /** Fetches, in the background, the metadata that the first response did not need and that cannot be derived. */
   #fetchDeferred(id: ReleaseId, hops: readonly string[]): void {
     const { shutdown, log } = this.#parts
     const { hostname } = id.address
-    const release = formatReleaseName(id)
+    const release = formatReleaseId(id)
     const limit = this.#originLimits.get(hostname) ?? new ConcurrencyLimit(1)
     this.#originLimits.set(hostname, limit)
     const work = async (abandoned: AbortSignal): Promise<void> => {
@@ -218,7 +224,7 @@ export class ReleaseRevalidator {
 
   /** Queries the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
   async #check(id: ReleaseId, request: ReleaseFetchRequest): Promise<ReleaseCheckResult> {
-    const name = formatReleaseName(id)
+    const name = formatReleaseId(id)
     const { now, log, providerStore } = this.#parts
     try {
       return await this.#fetch(id, request)
@@ -227,7 +233,8 @@ export class ReleaseRevalidator {
       this.#failures.set(name, { at: now(), error })
       const cached = await providerStore.find(id)
       const before = this.#checks.get(name)
-      const known = cached.release === undefined ? before?.known : toReleaseState(cached.release, before?.known)
+      const known =
+        cached.release === undefined ? before?.known : toReleaseWithPlatformStatus(cached.release, before?.known)
       if (known === undefined || hasNoPackages(known)) throw error
       // A version that was withdrawn before anyone installed it is not kept alive by its release record.
       if (isNotFoundError(error) && cached.frozen === undefined) throw error
@@ -249,7 +256,7 @@ export class ReleaseRevalidator {
       if ((await this.#parts.providerStore.find(id)).release === undefined) return await this.#fetch(id, request)
       const at = this.#parts.now()
       return this.#cacheResult(id, {
-        known: toReleaseState(fetched.unchanged),
+        known: toReleaseWithPlatformStatus(fetched.unchanged),
         at,
         confirmedAt: at,
         comparedAt: fetched.comparedAt,
@@ -263,8 +270,8 @@ export class ReleaseRevalidator {
   }
 
   #cacheResult(id: ReleaseId, check: ReleaseCheckResult): ReleaseCheckResult {
-    this.#checks.set(formatReleaseName(id), check)
-    if (check.failure === undefined) this.#failures.delete(formatReleaseName(id))
+    this.#checks.set(formatReleaseId(id), check)
+    if (check.failure === undefined) this.#failures.delete(formatReleaseId(id))
     this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
     this.#parts.fleet.checked(id)
     return check
@@ -272,5 +279,5 @@ export class ReleaseRevalidator {
 }
 
 export function toOriginFetchTarget(id: ReleaseId): OriginFetchTarget {
-  return { name: formatReleaseName(id), hostname: id.address.hostname }
+  return { name: formatReleaseId(id), hostname: id.address.hostname }
 }

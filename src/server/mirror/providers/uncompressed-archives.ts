@@ -5,9 +5,15 @@ import type { Log } from '../../../base/log.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { planUncompressedZip } from '../../../terraform/verify/uncompressed-zip.ts'
-import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
+import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
 import type { DerivedBlobCache } from '../../cache/space/derived-blob-cache.ts'
-import { type BlobReader, type BlobStore, isBlobIntact, type OpenBlob, readBlobChunks } from '../../store/blob-store.ts'
+import {
+  type BlobReader,
+  type BlobStore,
+  isBlobIntact,
+  type OpenBlobHandle,
+  readBlobChunks,
+} from '../../store/blob-store.ts'
 import type { CacheResult, RequestContext } from '../request-context.ts'
 import type { CallerView } from '../view.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
@@ -53,7 +59,7 @@ export class UncompressedArchiveCache {
   /** Stores the copy of a cached archive, if it can have one and there is room. Never rejects. */
   async prepare(view: CallerView, id: PackageId): Promise<void> {
     const { providers, shutdown, log } = this.#parts
-    const name = formatPackageName(id)
+    const name = formatPackageId(id)
     try {
       const { digest } = (await providers.findArchive(view, id)) ?? {}
       if (digest === undefined) return
@@ -74,11 +80,11 @@ export class UncompressedArchiveCache {
     id: PackageId,
     digest: Sha256 | undefined,
     context: RequestContext,
-  ): Promise<CacheResult<OpenBlob | StreamedCopy>> {
-    if (digest === undefined) throw noCopyError(formatPackageName(id))
+  ): Promise<CacheResult<OpenBlobHandle | StreamedCopy>> {
+    if (digest === undefined) throw noCopyError(formatPackageId(id))
     // A purge may remove the original while its copy is rebuilt. The second attempt fetches it again.
     const copy = (await this.#open(view, id, digest, context)) ?? (await this.#open(view, id, digest, context))
-    if (copy === undefined) throw noCopyError(formatPackageName(id))
+    if (copy === undefined) throw noCopyError(formatPackageId(id))
     return copy
   }
 
@@ -92,8 +98,8 @@ export class UncompressedArchiveCache {
     id: PackageId,
     digest: Sha256,
     context: RequestContext,
-  ): Promise<CacheResult<OpenBlob | StreamedCopy> | undefined> {
-    const name = formatPackageName(id)
+  ): Promise<CacheResult<OpenBlobHandle | StreamedCopy> | undefined> {
+    const name = formatPackageId(id)
     await using stack = new AsyncDisposableStack()
     const original = stack.use((await this.#parts.providers.openArchive(view, id, context)).value)
     if (original.digest !== digest) throw noCopyError(name)
@@ -114,7 +120,7 @@ export class UncompressedArchiveCache {
     return { value: Object.assign(stack.move(), reader), outcome: 'miss' }
   }
 
-  async #openStored(digest: Sha256): Promise<OpenBlob | undefined> {
+  async #openStored(digest: Sha256): Promise<OpenBlobHandle | undefined> {
     const { derived, blobs } = this.#parts
     derived.touch(digest)
     const copy = await derived.find(digest)

@@ -2,17 +2,17 @@ import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { Revalidator } from '../../../base/concurrency/revalidator.ts'
 import { isNotFoundError } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
-import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
-import { createRefreshRequest } from '../origin-wait.ts'
+import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
+import { createRevalidationRequest } from '../origin-wait.ts'
 import type { CacheResult, RequestContext } from '../request-context.ts'
-import { notCachedError, type ProviderUpstreamLookup, type UpstreamAvailability } from '../upstreams.ts'
+import { type AllowedUpstreamSources, notCachedError, type ProviderUpstreamByHost } from '../upstreams.ts'
 import type { VersionListCacheParts } from '../version-list-cache.ts'
-import type { ProviderVersionLists } from './provider-lists.ts'
+import type { ProviderVersionLister } from './provider-version-lister.ts'
 
 export interface VersionDetailsCacheParts extends VersionListCacheParts {
-  readonly lists: Pick<ProviderVersionLists, 'getVersion'>
-  readonly sources: UpstreamAvailability
-  readonly upstreamFor: ProviderUpstreamLookup
+  readonly lists: Pick<ProviderVersionLister, 'getVersion'>
+  readonly sources: AllowedUpstreamSources
+  readonly upstreamFor: ProviderUpstreamByHost
 }
 
 interface Cached {
@@ -40,10 +40,10 @@ export class VersionDetailsCache {
   async get(id: ReleaseId, context: RequestContext): Promise<CacheResult<JsonObject>> {
     const { sources, freshness } = this.#parts
     const { hostname } = id.address
-    const name = formatReleaseName(id)
+    const name = formatReleaseId(id)
     const cached = await this.#find(id)
     if (cached !== undefined && sources.isSealed(hostname)) return { value: cached.value, outcome: 'hit' }
-    const refresh = createRefreshRequest(context, { name, hostname }, (abandoned) =>
+    const refresh = createRevalidationRequest(context, { name, hostname }, (abandoned) =>
       this.#fetch(id, context.hops, abandoned),
     )
     const result = await this.#revalidator.get(name, cached, freshness(), refresh)
@@ -59,7 +59,7 @@ export class VersionDetailsCache {
   async #fetch(id: ReleaseId, hops: readonly string[], abandoned: AbortSignal): Promise<JsonObject> {
     const { upstreamFor, lists, freshness, shutdown, cache, now } = this.#parts
     const upstream = upstreamFor(id.address.hostname)
-    if (upstream === undefined) throw notCachedError(`the description of ${formatReleaseName(id)}`)
+    if (upstream === undefined) throw notCachedError(`the description of ${formatReleaseId(id)}`)
     const deadline = createDeadline(freshness().refreshForMs)
     const { spelling } = await lists.getVersion(id, { deadline, hops, cancelSignal: abandoned })
     const signal = AbortSignal.any([deadline.signal, shutdown, abandoned])
@@ -77,5 +77,5 @@ export class VersionDetailsCache {
 }
 
 function toCacheKey(id: ReleaseId): string {
-  return `details ${formatReleaseName(id)}`
+  return `details ${formatReleaseId(id)}`
 }

@@ -5,7 +5,7 @@ import {
   normalizeRepositoryPath,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { RepositoryUpdaterParts } from './repository-updates.ts'
+import type { RepositoryUpdaterParts } from './repository-updater.ts'
 
 /** Long enough for the requests of one clone. */
 const CACHE_TTL_MS = 10_000

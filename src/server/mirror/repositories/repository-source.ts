@@ -6,10 +6,10 @@ import type {
   RepositoryUpdateOptions,
   RepositoryUpdateResult,
 } from '../../upstream/git-repository-store.ts'
-import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
+import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
 import type { FrozenTagStore } from './frozen-tags.ts'
 import type { RepositoryRenameStore } from './renames.ts'
-import type { RepositorySpaceTracker } from './repository-space.ts'
+import type { RepositoryDiskSpaceTracker } from './repository-space.ts'
 
 /** Why a repository is fetched. */
 export interface RepositoryFetchRequest {
@@ -54,10 +54,10 @@ export interface RepositorySource {
 
 export interface RepositorySourceParts {
   readonly gitStore: GitRepositoryStore
-  readonly space: RepositorySpaceTracker
+  readonly space: RepositoryDiskSpaceTracker
   readonly tags: FrozenTagStore
   readonly renames: RepositoryRenameStore
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
 }
 
 /** The source of a single mirror. */

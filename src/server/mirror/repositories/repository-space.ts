@@ -1,14 +1,14 @@
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { UsageTracker } from '../../cache/inventory/usage-tracker.ts'
+import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import type { DiskSpaceObserver } from '../../cache/observer.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { GitRepositoryStore, StoredGitRepository } from '../../upstream/git-repository-store.ts'
 
-export interface RepositorySpaceTrackerParts {
+export interface RepositoryDiskSpaceTrackerParts {
   readonly gitStore: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
-  readonly usage: Pick<UsageTracker, 'forget'>
+  readonly usage: Pick<ItemUsageTracker, 'forget'>
   readonly observer: Pick<DiskSpaceObserver, 'evicted'>
   /** Called with the disk space of all copies, in bytes, after every change. */
   readonly onChange: (bytes: number) => void
@@ -21,8 +21,8 @@ export interface NamedRepositoryCopy extends StoredGitRepository {
 }
 
 /** The disk space of git repositories. Each is evicted as a whole, the least recently used one first. */
-export class RepositorySpaceTracker {
-  readonly #parts: RepositorySpaceTrackerParts
+export class RepositoryDiskSpaceTracker {
+  readonly #parts: RepositoryDiskSpaceTrackerParts
   readonly #known = new Map<string, NamedRepositoryCopy>()
   /** How many requests and fetches use a copy now. */
   readonly #uses = new Map<string, number>()
@@ -30,7 +30,7 @@ export class RepositorySpaceTracker {
   #loading: Promise<void> | undefined
   #evicting: Promise<number> | undefined
 
-  constructor(parts: RepositorySpaceTrackerParts) {
+  constructor(parts: RepositoryDiskSpaceTrackerParts) {
     this.#parts = parts
   }
 

@@ -1,7 +1,7 @@
 import { MirrorError } from '../../../base/errors.ts'
-import { formatItemAddress, formatItemName, type ItemScope } from '../../../terraform/protocol/item-address.ts'
+import { formatItemAddress, formatItemName, type ItemSelector } from '../../../terraform/protocol/item-address.ts'
 import { formatPolicyViolation, type PolicyViolation } from '../../policy/policy.ts'
-import { notCachedError, type UpstreamAvailability } from '../upstreams.ts'
+import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
 
 /** The errors and notices for items that are hidden or missing. */
 
@@ -19,15 +19,15 @@ export class HiddenByPolicy extends Error {
 }
 
 /** The full address, with the version if there is one. */
-export function formatAddressAndVersion(item: ItemScope): string {
+export function formatAddressAndVersion(item: ItemSelector): string {
   return item.version === undefined ? formatItemAddress(item) : `${formatItemAddress(item)} ${item.version}`
 }
 
 /** Hidden and nonexistent items get the same error. Only the log shows the cause. */
 export function hiddenOrMissingError(
-  item: ItemScope,
+  item: ItemSelector,
   cause: Error,
-  { sources }: { sources: UpstreamAvailability },
+  { sources }: { sources: AllowedUpstreamSources },
 ): MirrorError {
   if (sources.isSealed(item.address.hostname)) return Object.assign(notCachedError(formatItemName(item)), { cause })
   const message = `${formatAddressAndVersion(item)} is not available at this mirror: it does not exist, or is not allowed for you; check its name, or give the operator the request id`
@@ -35,7 +35,7 @@ export function hiddenOrMissingError(
 }
 
 /** The error with the code that fits an item. */
-export function addressOrVersionNotFoundError(item: ItemScope, message: string, cause?: Error): MirrorError {
+export function addressOrVersionNotFoundError(item: ItemSelector, message: string, cause?: Error): MirrorError {
   const address = formatItemAddress(item)
   const { kind, version } = item
   if (version !== undefined) return new MirrorError('VERSION_NOT_FOUND', message, { address, version }, cause)
@@ -43,7 +43,7 @@ export function addressOrVersionNotFoundError(item: ItemScope, message: string, 
 }
 
 /** Says when a version appears. `until` is in milliseconds since 1970. */
-export function formatTooNewNotice(item: ItemScope, until: number): string {
+export function formatTooNewNotice(item: ItemSelector, until: number): string {
   const time = new Date(until).toISOString()
   const when = `on ${time.slice(0, 10)} at ${time.slice(11, 16)} UTC`
   return `${formatAddressAndVersion(item)} ${TOO_NEW}. It becomes available ${when}.`

@@ -1,10 +1,10 @@
 import { isMirrorError } from '../../../base/errors.ts'
 import { formatItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { EXPLAIN_VERSION_PATH } from '../../../terraform/protocol/missing-version.ts'
+import { EXPLAIN_MISSING_VERSION_PATH } from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { addValidityCondition, type CacheResult, type RequestContext } from '../request-context.ts'
-import type { UpstreamAvailability } from '../upstreams.ts'
+import { addCacheValidityCondition, type CacheResult, type RequestContext } from '../request-context.ts'
+import type { AllowedUpstreamSources } from '../upstreams.ts'
 
 /** The version lists of one kind. */
 interface Lists<Address> {
@@ -19,7 +19,7 @@ interface Lists<Address> {
 export async function runIfListedByParent<Item extends ItemVersion, T>(
   item: Item,
   context: RequestContext,
-  { lists, sources }: { lists: Lists<Item['address']>; sources: UpstreamAvailability },
+  { lists, sources }: { lists: Lists<Item['address']>; sources: AllowedUpstreamSources },
   work: () => Promise<CacheResult<T>>,
 ): Promise<CacheResult<T>> {
   const parent = sources.parentOf?.(item.address.hostname)
@@ -27,13 +27,13 @@ export async function runIfListedByParent<Item extends ItemVersion, T>(
   try {
     const listed = await lists.list(item.address, context)
     if (!listed.value.includes(item.version)) await lists.getVersion(item, context)
-    return addValidityCondition(await work(), listed.isCurrent ?? never)
+    return addCacheValidityCondition(await work(), listed.isCurrent ?? never)
   } catch (error) {
     if (!isUnexplainedMiss(error)) throw error
     // Only the parent knows whether it is banned or not cached. The request also puts it on the parent's wanted list.
     const query = new URLSearchParams({ version: item.version })
     if (item.platform !== undefined) query.set('platform', formatPlatform(item.platform))
-    const path = `${EXPLAIN_VERSION_PATH}${encodeURI(formatItemAddress(item))}?${query}`
+    const path = `${EXPLAIN_MISSING_VERSION_PATH}${encodeURI(formatItemAddress(item))}?${query}`
     await parent.assertHas(path, { signal: context.deadline.signal, hops: context.hops })
     throw error
   }

@@ -4,32 +4,32 @@ import { matchesAddressPattern } from '../../../terraform/protocol/address-patte
 import {
   formatItemAddress,
   type ItemAddress,
-  type ItemScope,
+  type ItemSelector,
   type ItemVersion,
 } from '../../../terraform/protocol/item-address.ts'
 import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import {
-  findExactVersion,
+  findExactVersionInConstraint,
   intersectConstraints,
   lowestPossibleVersion,
   type VersionConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import {
-  findAddressViolations,
-  findRepositoryViolations,
+  findAddressPolicyViolations,
+  findRepositoryPolicyViolations,
   findUnknownAgeViolations,
-  findVersionViolations,
+  findVersionPolicyViolations,
   getMatchingSignerRules,
   getMinimumVersionAge,
   isViolationEnforced,
   type Policy,
   type PolicyViolation,
-  type VersionProvenance,
+  type VersionDateAndSigners,
 } from '../../policy/policy.ts'
 import type { CacheResult, RequestContext } from '../request-context.ts'
-import type { UpstreamAvailability } from '../upstreams.ts'
+import type { AllowedUpstreamSources } from '../upstreams.ts'
 import type { FilterableVersionList, VisibilityFilter } from '../view.ts'
 import { checkLikelyChosenVersions } from './likely-versions.ts'
 import {
@@ -39,13 +39,13 @@ import {
   HiddenByPolicy,
   hiddenOrMissingError,
 } from './not-found-errors.ts'
-import type { RequiredVersionFacts, VersionProvenanceLookup } from './version-provenance.ts'
+import type { VersionDateAndSignerLookup, VersionFactsNeededByPolicy } from './version-date-and-signer-lookup.ts'
 import type { PolicyViolationReporter } from './violation-reporter.ts'
 
 export interface PolicyFilterParts {
-  readonly provenance: VersionProvenanceLookup
+  readonly provenance: VersionDateAndSignerLookup
   readonly report: PolicyViolationReporter
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   readonly now: () => number
 }
 
@@ -155,7 +155,7 @@ export class PolicyFilter implements VisibilityFilter {
     const rules = this.#enforced.flatMap(({ versions }) =>
       versions.filter((rule) => matchesAddressPattern(rule.pattern, address)),
     )
-    const narrowed = findExactVersion(wanted)
+    const narrowed = findExactVersionInConstraint(wanted)
       ? wanted
       : rules.map((rule) => rule.constraint).reduce(intersectConstraints, wanted)
     const version = lowestPossibleVersion(narrowed)
@@ -172,12 +172,12 @@ export class PolicyFilter implements VisibilityFilter {
 
   /** The violations of a provider or module as a whole. Reports nothing. */
   evaluateAddress(item: ItemAddress): PolicyViolation[] {
-    return this.#policies.flatMap((policy) => findAddressViolations(policy, item))
+    return this.#policies.flatMap((policy) => findAddressPolicyViolations(policy, item))
   }
 
   /** The violations of a git repository. Reports nothing. */
   evaluateRepository(address: RepositoryAddress): PolicyViolation[] {
-    return this.#policies.flatMap((policy) => findRepositoryViolations(policy, address))
+    return this.#policies.flatMap((policy) => findRepositoryPolicyViolations(policy, address))
   }
 
   /**
@@ -202,9 +202,9 @@ export class PolicyFilter implements VisibilityFilter {
     return known.filter(({ releasedAt }) => !releasedAt).map(({ version }) => version)
   }
 
-  #evaluate(item: ItemAddress, facts: VersionProvenance): PolicyViolation[] {
+  #evaluate(item: ItemAddress, facts: VersionDateAndSigners): PolicyViolation[] {
     const address = formatItemAddress(item)
-    return this.#policies.flatMap((policy) => findVersionViolations(policy, address, facts, this.#parts.now()))
+    return this.#policies.flatMap((policy) => findVersionPolicyViolations(policy, address, facts, this.#parts.now()))
   }
 
   /** False if the origin failed or time ran out. Adds the versions that fail verification to `unverified`. */
@@ -230,7 +230,7 @@ export class PolicyFilter implements VisibilityFilter {
     })
   }
 
-  #enforce(item: ItemScope, violations: readonly PolicyViolation[]): void {
+  #enforce(item: ItemSelector, violations: readonly PolicyViolation[]): void {
     const violation = violations.find(isViolationEnforced)
     if (violation === undefined) return
     this.#parts.report.requested(formatAddressAndVersion(item), violations)
@@ -242,7 +242,7 @@ export class PolicyFilter implements VisibilityFilter {
   }
 
   /** Replaces the origin's "not found" message, which would let callers distinguish missing from hidden items. */
-  async #maskNotFound<T>(item: ItemScope, work: Promise<T>): Promise<T> {
+  async #maskNotFound<T>(item: ItemSelector, work: Promise<T>): Promise<T> {
     try {
       return await work
     } catch (error) {
@@ -255,7 +255,7 @@ export class PolicyFilter implements VisibilityFilter {
 }
 
 /** Undefined if the number of a version is enough to decide. */
-function getRequiredFacts(policies: readonly Policy[], item: ItemScope): RequiredVersionFacts | undefined {
+function getRequiredFacts(policies: readonly Policy[], item: ItemSelector): VersionFactsNeededByPolicy | undefined {
   const address = formatItemAddress(item)
   const age = policies.some((policy) => getMinimumVersionAge(policy, address, item.version) > 0)
   const signers = policies.some((policy) => getMatchingSignerRules(policy, address).length > 0)
@@ -263,7 +263,7 @@ function getRequiredFacts(policies: readonly Policy[], item: ItemScope): Require
 }
 
 /** Callers may pass an item with a version, and check other versions. */
-function withoutVersion(item: ItemAddress): ItemScope {
+function withoutVersion(item: ItemAddress): ItemSelector {
   return { ...item, version: undefined }
 }
 

@@ -2,7 +2,7 @@ import type { AddressPattern } from '../../../terraform/protocol/address-pattern
 import type { Policy } from '../../policy/policy.ts'
 
 /** The access rules in effect, as operators may see them: without secrets and hashes. */
-export interface AccessRules {
+export interface RedactedAccessRules {
   readonly global: Policy | undefined
   /** The named policies, each without the rules of the global one. */
   readonly named: ReadonlyMap<string, Policy>

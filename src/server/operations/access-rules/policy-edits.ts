@@ -8,7 +8,7 @@ import {
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import { getMinimumVersionAge, type Policy } from '../../policy/policy.ts'
 import type { PolicyExplainer } from '../policy-explainer.ts'
-import type { AccessRules } from './access-rules.ts'
+import type { RedactedAccessRules } from './access-rules.ts'
 
 const PUBLIC_REGISTRIES: readonly string[] = Object.values(DEFAULT_REGISTRIES)
 
@@ -34,8 +34,8 @@ export interface ProposedPolicyEdits {
 }
 
 export interface PolicyEditParts {
-  readonly rules: AccessRules
-  readonly review: Pick<PolicyExplainer, 'mayHoldBack'>
+  readonly rules: RedactedAccessRules
+  readonly policyExplainer: Pick<PolicyExplainer, 'mayHoldBack'>
   readonly isServed: (host: string) => boolean
 }
 
@@ -47,14 +47,14 @@ export interface PolicyEditParts {
 export async function proposePolicyEdits(
   address: string,
   version: Version,
-  { rules: { global, named }, review, isServed }: PolicyEditParts,
+  { rules: { global, named }, policyExplainer, isServed }: PolicyEditParts,
 ): Promise<ProposedPolicyEdits | undefined> {
   const keys = getPolicyKeys(address, isServed)
   if (keys === undefined) return undefined
   const releases: PolicyEdit[] = []
   for (const [name, policy] of [[undefined, global] as const, ...named]) {
     if (!policy?.enforce || getMinimumVersionAge(policy, address, version) === 0) continue
-    if (!(await review.mayHoldBack(address, version, name))) continue
+    if (!(await policyExplainer.mayHoldBack(address, version, name))) continue
     const path = [...(name === undefined ? ['policy'] : ['policies', name]), 'minimumAgeFor']
     releases.push({
       path,

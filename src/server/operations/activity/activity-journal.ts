@@ -1,12 +1,12 @@
 import type { Log } from '../../../base/log.ts'
 import type { InstanceStateStore } from '../../store/state-store.ts'
-import { ActivityLog } from './activity-log.ts'
 import {
-  type ActivityRecord,
+  type ActivityHistory,
   anonymizeActivity,
   storedActivitySchema,
   upgradeStoredActivity,
-} from './activity-record.ts'
+} from './activity-history.ts'
+import { ActivityLog } from './activity-log.ts'
 import type { ActivityStore } from './activity-recorder.ts'
 
 const JOURNAL = 'activity'
@@ -35,7 +35,7 @@ export class ActivityJournal implements ActivityStore {
     this.#parts = parts
   }
 
-  async add(batch: ActivityRecord): Promise<void> {
+  async add(batch: ActivityHistory): Promise<void> {
     const all = (await this.#load()).add(batch)
     this.#lines += 1
     this.#appended += countEntries(batch)
@@ -43,7 +43,7 @@ export class ActivityJournal implements ActivityStore {
       await using journal = await this.#parts.state.journal(JOURNAL)
       if (!this.#hasFailed && this.#lines < MAX_LINES && this.#appended < MAX_APPENDED)
         return await journal.append(batch, 'written')
-      await journal.replace([all.toRecord()])
+      await journal.replace([all.toHistory()])
       this.#lines = this.#appended = 0
       this.#hasFailed = false
     } catch (error) {
@@ -52,8 +52,8 @@ export class ActivityJournal implements ActivityStore {
     }
   }
 
-  async read(): Promise<ActivityRecord> {
-    return (await this.#load()).toRecord()
+  async read(): Promise<ActivityHistory> {
+    return (await this.#load()).toHistory()
   }
 
   async #load(): Promise<ActivityLog> {
@@ -81,6 +81,6 @@ export class ActivityJournal implements ActivityStore {
   }
 }
 
-function countEntries({ fetches, lists, rejections }: ActivityRecord): number {
+function countEntries({ fetches, lists, rejections }: ActivityHistory): number {
   return fetches.length + lists.length + rejections.length
 }

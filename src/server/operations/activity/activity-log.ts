@@ -1,12 +1,12 @@
 import { isIP } from 'node:net'
 import {
-  type ActivityRecord,
+  type ActivityHistory,
   type CallerRequestSummary,
   type HistoryCoverage,
   HOUR_MS,
   HourlyTraffic,
   type RejectedRequestSummary,
-} from './activity-record.ts'
+} from './activity-history.ts'
 
 const MAX_HOURS = 31 * 24 + 100
 const MAX_REJECTIONS = 500
@@ -36,7 +36,7 @@ export class ActivityLog {
     return this.#hours.size + this.#rejections.size + this.#fetches.size + this.#lists.size === 0
   }
 
-  add({ hours = [], rejections = [], fetches = [], lists = [], coverage }: Partial<ActivityRecord>): this {
+  add({ hours = [], rejections = [], fetches = [], lists = [], coverage }: Partial<ActivityHistory>): this {
     for (const hour of hours) {
       const sum = { ...hour }
       const before = this.#hours.get(hour.at)
@@ -54,7 +54,7 @@ export class ActivityLog {
     return this
   }
 
-  toRecord(): ActivityRecord {
+  toHistory(): ActivityHistory {
     return {
       hours: [...this.#hours.values()],
       rejections: [...this.#rejections.values()],

@@ -1,15 +1,15 @@
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import type { Log } from '../../../base/log.ts'
 import type { TrafficTotals } from '../statistics.ts'
-import { ActivityLog } from './activity-log.ts'
 import {
-  type ActivityRecord,
+  type ActivityHistory,
   anonymizeActivity,
   type CallerRequestSummary,
   HOUR_MS,
   type HourlyTraffic,
   type RejectedRequestSummary,
-} from './activity-record.ts'
+} from './activity-history.ts'
+import { ActivityLog } from './activity-log.ts'
 import { type FetchHistoryPage, type FetchHistoryQuery, queryFetchHistory } from './fetch-query.ts'
 
 const SAVE_EVERY_MS = 60_000
@@ -25,8 +25,8 @@ export interface ActivityStore {
   /** True if `add` writes only the batch. */
   readonly appends: boolean
   /** After a failure, it is called again with the same batch, which must then count only once. */
-  add(batch: ActivityRecord): Promise<void>
-  read(): Promise<ActivityRecord>
+  add(batch: ActivityHistory): Promise<void>
+  read(): Promise<ActivityHistory>
 }
 
 export interface ActivityRecorderParts {
@@ -57,7 +57,7 @@ export class ActivityRecorder {
   #pendingSince: number
   #earlySaveTimer: NodeJS.Timeout | undefined
   #isClosed = false
-  #unsaved: ActivityRecord | undefined
+  #unsaved: ActivityHistory | undefined
   #counted: Omit<HourlyTraffic, 'at'> = {
     responses: 0,
     hits: 0,
@@ -109,7 +109,7 @@ export class ActivityRecorder {
    * Returns the whole history. In a fleet, other replicas count up to their last save.
    * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
    */
-  read(): Promise<ActivityRecord> {
+  read(): Promise<ActivityHistory> {
     return this.#serial.run('', async () => {
       await this.#save()
       const record = await this.#parts.store.read()
@@ -156,7 +156,7 @@ export class ActivityRecorder {
     this.#unsaved = undefined
     if (this.#pending.isEmpty) return
     if (this.recordsCallers) this.#pending.add({ coverage: { startedAt: this.#pendingSince } })
-    this.#unsaved = this.#pending.toRecord()
+    this.#unsaved = this.#pending.toHistory()
     this.#pending = new ActivityLog()
     this.#pendingSince = this.#parts.now()
     await store.add(this.#unsaved)

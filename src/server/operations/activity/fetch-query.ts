@@ -1,10 +1,10 @@
-import type { FetchHistoryEntry, UsageCoverage } from '../../../admin-api/usage.ts'
-import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import type { FetchHistoryCoverage, FetchHistoryEntry } from '../../../admin-api/usage.ts'
+import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import { parseVersionConstraint, satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
-import type { ListPage } from '../../cache/list-page.ts'
+import type { CursorPage } from '../../cache/cursor-page.ts'
+import type { ActivityHistory, CallerRequestSummary } from './activity-history.ts'
 import { sortByLatestRequest } from './activity-log.ts'
-import type { ActivityRecord, CallerRequestSummary } from './activity-record.ts'
 import { getAddressFromItemName, normalizeAddressForSearch, parseItemNameQuery } from './name-query.ts'
 
 const MAX_SIMILAR = 5
@@ -21,14 +21,14 @@ export interface FetchHistoryQuery {
   readonly limit: number
 }
 
-export type FetchHistoryPage = ListPage<FetchHistoryEntry> & { readonly coverage: UsageCoverage }
+export type FetchHistoryPage = CursorPage<FetchHistoryEntry> & { readonly coverage: FetchHistoryCoverage }
 
 /**
  * Returns one page of fetches, most recent first, with the history's coverage.
  * @throws MirrorError `CONSTRAINT_INVALID`
  */
 export function queryFetchHistory(
-  { fetches, lists, coverage }: ActivityRecord,
+  { fetches, lists, coverage }: ActivityHistory,
   query: FetchHistoryQuery,
 ): FetchHistoryPage {
   const { after, limit } = query
@@ -43,7 +43,7 @@ export function queryFetchHistory(
   const isSelected = (each: CallerRequestSummary) => named.has(getAddressFromItemName(each.item)) && isByCaller(each)
   // The ref of a repository is unknown, so it may be any version.
   const hasVersion = ({ item }: CallerRequestSummary) =>
-    isRepositoryName(item) || matchesVersion(item.slice(getAddressFromItemName(item).length + 1))
+    hasGitSourcePrefix(item) || matchesVersion(item.slice(getAddressFromItemName(item).length + 1))
   const found = fetches
     .filter((each) => isSelected(each) && hasVersion(each))
     .map((each) => ({
@@ -52,9 +52,9 @@ export function queryFetchHistory(
     }))
     .filter(({ key }) => after === undefined || key < after)
     .sort((a, b) => (a.key < b.key ? 1 : -1))
-  const fetchers = new Set(fetches.map(toCallerAddressKey))
+  const fetchers = new Set(fetches.map(toCallerAndItemKey))
   const [listed] = sortByLatestRequest(
-    lists.filter((each) => isSelected(each) && !fetchers.has(toCallerAddressKey(each))),
+    lists.filter((each) => isSelected(each) && !fetchers.has(toCallerAndItemKey(each))),
   )
   // Git repositories are named `terraform-provider-NAME` and `terraform-SYSTEM-NAME`, but registries drop that prefix.
   const part = path.replace(/(?<=^|\/)terraform-[a-z]+-/, '')
@@ -78,7 +78,7 @@ function toFetch({ item, caller, project, firstAt, lastAt }: CallerRequestSummar
 }
 
 /** A caller's requests for the version list and for the versions of one address all have the same key. */
-export function toCallerAddressKey({ item, caller, project }: CallerRequestSummary): string {
+export function toCallerAndItemKey({ item, caller, project }: CallerRequestSummary): string {
   return `${getAddressFromItemName(item)}\n${caller}\n${project}`
 }
 

@@ -1,20 +1,20 @@
 import {
+  ADDRESS_SYNTAX_BY_ITEM_KIND,
   dispatchByItemKind,
-  ITEM_ADDRESS_SYNTAX,
   type ItemKind,
   parseFullItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import { parseRepositoryName, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { parseRepositoryFromGitSource, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
-import type { ModuleId } from '../../cache/item-name.ts'
-import type { ListPage } from '../../cache/list-page.ts'
-import { summarizeAuthentication } from '../../mirror/providers/authentication-summary.ts'
-import { createInternalContext } from '../../mirror/request-context.ts'
-import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { CursorPage } from '../../cache/cursor-page.ts'
+import type { ModuleVersionId } from '../../cache/item-name.ts'
+import { summarizePackageVerification } from '../../mirror/providers/verification-summary.ts'
+import { createInternalRequestContext } from '../../mirror/request-context.ts'
+import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { isViolationEnforced } from '../../policy/policy.ts'
-import type { CacheListingQuery } from '../cache-listing.ts'
+import type { CacheListingQuery } from '../cached-item-lister.ts'
 import type { ListingRowByKind, OperationsByKind } from '../kinds/kind.ts'
 import {
   type CatalogEntry,
@@ -43,11 +43,11 @@ export interface CatalogDetailsReaderParts {
     kind: K,
     query: CacheListingQuery,
     signal: AbortSignal,
-  ) => Promise<ListPage<ListingRowByKind[K]>>
+  ) => Promise<CursorPage<ListingRowByKind[K]>>
   readonly releaseTags: (address: RepositoryAddress) => Promise<ReadonlyMap<string, string>>
-  readonly moduleDocs: (id: ModuleId, publishedAt?: number) => Promise<ModuleDocs | undefined>
+  readonly moduleDocs: (id: ModuleVersionId, publishedAt?: number) => Promise<ModuleDocs | undefined>
   readonly kinds: OperationsByKind
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
 }
 
 /** Reads the data for the catalog page of one address. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`. */
@@ -93,7 +93,9 @@ export class CatalogDetailsReader {
     limit = 100,
   ): Promise<readonly ListingRowByKind[K][]> {
     const segments = address.split('/')
-    const query = Object.fromEntries(ITEM_ADDRESS_SYNTAX[kind].segments.map((name, index) => [name, segments[index]]))
+    const query = Object.fromEntries(
+      ADDRESS_SYNTAX_BY_ITEM_KIND[kind].segments.map((name, index) => [name, segments[index]]),
+    )
     return (await this.#parts.list(kind, { ...query, version, limit }, AbortSignal.timeout(WAIT_MS))).items
   }
 
@@ -104,7 +106,7 @@ export class CatalogDetailsReader {
     ]
     const uncached = items.filter((item) => !isCatalogItemCached(item) && getCatalogItemVersion(item) === version)
     if (uncached.length === 0) return rows
-    const context = createInternalContext(WAIT_MS)
+    const context = createInternalRequestContext(WAIT_MS)
     const release = await dispatchByItemKind(this.#parts.kinds, parseFullItemAddress(address)).getRelease?.(
       version,
       context,
@@ -117,7 +119,7 @@ export class CatalogDetailsReader {
         platform,
         digest: found.digest,
         size: item.size,
-        authentication: summarizeAuthentication(found.authentication),
+        authentication: summarizePackageVerification(found.authentication),
       })
     }
     return rows.sort((a, b) => (a.platform < b.platform ? -1 : 1))
@@ -125,13 +127,16 @@ export class CatalogDetailsReader {
 
   /** The commit of each release tag of a repository. */
   releaseTags(address: string): Promise<ReadonlyMap<string, string>> {
-    return this.#parts.releaseTags(parseRepositoryName(address))
+    return this.#parts.releaseTags(parseRepositoryFromGitSource(address))
   }
 
   /** The README, inputs and outputs of a module version. Undefined if it was removed meanwhile. */
   async moduleDocs({ address, items }: CatalogEntry, version: Version): Promise<ModuleDocs | undefined> {
     const item = items.find((each) => getCatalogItemVersion(each) === version)
     const publishedAt = item === undefined || isCatalogItemCached(item) ? undefined : item.publishedAt
-    return await this.#parts.moduleDocs({ address: ITEM_ADDRESS_SYNTAX.module.parse(address), version }, publishedAt)
+    return await this.#parts.moduleDocs(
+      { address: ADDRESS_SYNTAX_BY_ITEM_KIND.module.parse(address), version },
+      publishedAt,
+    )
   }
 }

@@ -4,14 +4,14 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { type ItemKind, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import {
-  isRepositoryName,
-  parseRepositoryName,
+  hasGitSourcePrefix,
+  parseRepositoryFromGitSource,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { ItemUsage } from '../../cache/inventory/usage-tracker.ts'
+import type { ItemUsage } from '../../cache/inventory/item-usage-tracker.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { isViolationEnforced } from '../../policy/policy.ts'
-import { type ListInHouseItems, mergeInHouseItems } from '../published.ts'
+import { type ListInHouseItems, mergeInHouseItems } from '../in-house-inventory.ts'
 import type { FleetBucketContents } from '../transfer/export.ts'
 import { CatalogDetailsReader, type CatalogDetailsReaderParts } from './catalog-details.ts'
 import {
@@ -35,14 +35,17 @@ const REUSE_MS = 5_000
 const MAX_TYPOS = 2
 
 /** What the person who is browsing may see. Everything else is treated as not cached. */
-export interface CatalogViewer {
+export interface CatalogPermissions {
   readonly allowsOrigin: (hostname: Hostname) => boolean
   readonly allowsRepository: (address: RepositoryAddress) => boolean
   readonly filter?: PolicyFilter | undefined
 }
 
 /** Operators see everything that is cached, even if its origin is no longer configured. */
-export const OPERATOR_CATALOG_VIEWER: CatalogViewer = { allowsOrigin: () => true, allowsRepository: () => true }
+export const OPERATOR_CATALOG_PERMISSIONS: CatalogPermissions = {
+  allowsOrigin: () => true,
+  allowsRepository: () => true,
+}
 
 /** Sort keys, ascending. */
 const ORDERS = {
@@ -62,7 +65,7 @@ export interface CatalogQuery {
   readonly cursor: string
 }
 
-export interface CatalogPage {
+export interface CatalogSearchResults {
   readonly rows: readonly CatalogEntry[]
   readonly next: string | undefined
   readonly previous: string | undefined
@@ -106,7 +109,7 @@ export class Catalog {
    * Returns one page of addresses. Returns `counting` shortly after startup, and while a policy is first applied to a
    * large cache.
    */
-  async list(viewer: CatalogViewer, query: CatalogQuery): Promise<CatalogPage | 'counting'> {
+  async list(viewer: CatalogPermissions, query: CatalogQuery): Promise<CatalogSearchResults | 'counting'> {
     const groups = await this.#groups()
     if (groups === undefined) return 'counting'
     const words = query.q.toLowerCase().split(/\s+/).filter(Boolean)
@@ -145,7 +148,7 @@ export class Catalog {
 
   /** Returns the items of a full address that the viewer may see, or undefined if there are none. */
   async find(
-    viewer: CatalogViewer,
+    viewer: CatalogPermissions,
     kind: CatalogKind,
     address: string,
   ): Promise<CatalogEntry | 'counting' | undefined> {
@@ -215,13 +218,15 @@ export class Catalog {
 
   /** Leaves out the versions that policies hide. Without `isCurrent`, a cached result may be used. */
   async #filterVisible(
-    { filter }: CatalogViewer,
+    { filter }: CatalogPermissions,
     group: CatalogEntry,
     { isCurrent = false } = {},
   ): Promise<CatalogEntry | undefined> {
     if (!filter?.isEnforced) return group
-    if (isRepositoryName(group.address))
-      return filter.evaluateRepository(parseRepositoryName(group.address)).some(isViolationEnforced) ? undefined : group
+    if (hasGitSourcePrefix(group.address))
+      return filter.evaluateRepository(parseRepositoryFromGitSource(group.address)).some(isViolationEnforced)
+        ? undefined
+        : group
     const item = parseFullItemAddress(group.address)
     if (!filter.allowsAddress(item)) return undefined
     const known = isCurrent ? undefined : this.#hiddenVersions.find(filter, group)
@@ -232,7 +237,7 @@ export class Catalog {
   }
 
   async #suggest(
-    viewer: CatalogViewer,
+    viewer: CatalogPermissions,
     groups: readonly CatalogEntry[],
     text: string,
   ): Promise<CatalogEntry | undefined> {
@@ -246,8 +251,8 @@ export class Catalog {
   }
 }
 
-function isServed(viewer: CatalogViewer, { address, origin, path }: CatalogEntry): boolean {
-  return isRepositoryName(address)
+function isServed(viewer: CatalogPermissions, { address, origin, path }: CatalogEntry): boolean {
+  return hasGitSourcePrefix(address)
     ? viewer.allowsRepository({ host: origin, path })
     : viewer.allowsOrigin(origin as Hostname)
 }

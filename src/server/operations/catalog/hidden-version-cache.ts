@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { createInternalContext } from '../../mirror/request-context.ts'
+import { createInternalRequestContext } from '../../mirror/request-context.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { type CatalogEntry, getCatalogItemVersion, isCatalogItemCached } from './catalog-entry.ts'
 
@@ -44,7 +44,7 @@ export class HiddenVersionCache {
    */
   async evaluate(filter: PolicyFilter, group: CatalogEntry): Promise<ReadonlySet<Version>> {
     const item = parseFullItemAddress(group.address)
-    const context = createInternalContext(LOOKUP_TIMEOUT_MS)
+    const context = createInternalRequestContext(LOOKUP_TIMEOUT_MS)
     const hidden = new Set<Version>()
     // No client has requested these, so nothing is known about them yet, and a policy would allow them.
     const unknown = [...new Set(group.items.filter((each) => !isCatalogItemCached(each)).map(getCatalogItemVersion))]

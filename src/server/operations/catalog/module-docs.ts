@@ -6,7 +6,7 @@ import { decodeWithGuessedEncoding } from '../../../base/files/guess-encoding.ts
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { type ModuleInterface, readModuleInterface } from '../../../terraform/hcl/module-interface.ts'
 import { getParentPath, joinSourcePath } from '../../../terraform/hcl/source-tree.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import {
   MAX_CONFIG_FILE_BYTES,
   MAX_CONFIG_FILE_COUNT,
@@ -16,7 +16,7 @@ import {
 } from '../../mirror/modules/configuration-files.ts'
 import type { ModuleDependencySummary } from '../../mirror/modules/module-calls.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
-import type { ModuleArchiveState } from '../../mirror/modules/module-record.ts'
+import type { ModuleContentSnapshot } from '../../mirror/modules/module-record.ts'
 import type { ModuleStore } from '../../mirror/modules/module-store.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
@@ -39,9 +39,9 @@ export interface ModuleDocsParts {
   readonly moduleStore: Pick<ModuleStore, 'read'>
   readonly blobs: BlobStore
   readonly calls: Pick<ModuleCallsReader, 'summarize'>
-  readonly upstreamFor: (id: ModuleId) => ModuleUpstream | undefined
+  readonly upstreamFor: (id: ModuleVersionId) => ModuleUpstream | undefined
   /** In a fleet: copies a module from the bucket to this replica. */
-  readonly obtain: ((id: ModuleId, signal: AbortSignal) => Promise<void>) | undefined
+  readonly obtain: ((id: ModuleVersionId, signal: AbortSignal) => Promise<void>) | undefined
 }
 
 type Texts = Map<string, string | undefined>
@@ -71,21 +71,21 @@ export function createModuleDocsReader({ moduleStore, blobs, calls, upstreamFor,
     }
     return docsCache.get(key) ?? (await limit.run(async () => docsCache.get(key) ?? (await load())))
   }
-  const readCached = async ({ digest, subfolder }: ModuleArchiveState, signal: AbortSignal): Promise<ModuleDocs> => {
+  const readCached = async ({ digest, subfolder }: ModuleContentSnapshot, signal: AbortSignal): Promise<ModuleDocs> => {
     await using blob = await blobs.open(digest)
     if (blob === undefined) throw new UnreadableArchive('its archive is no longer cached')
     const root = joinSourcePath('', subfolder)
     const isWanted = (path: string) => getParentPath(path) === root && (isReadme(path) || isConfiguration(path))
     return await buildDocs(await readConfigFilesFromArchive(blob, signal, isWanted, decode), root)
   }
-  const readPublished = async (id: ModuleId, signal: AbortSignal): Promise<ModuleDocs> => {
+  const readPublished = async (id: ModuleVersionId, signal: AbortSignal): Promise<ModuleDocs> => {
     const texts = await readAtOrigin(id, upstreamFor(id), signal)
     return { ...(await buildDocs(texts, '')), calls: await calls.summarize(texts, id) }
   }
-  return async (id: ModuleId, publishedAt?: number): Promise<ModuleDocs | undefined> => {
+  return async (id: ModuleVersionId, publishedAt?: number): Promise<ModuleDocs | undefined> => {
     const signal = AbortSignal.timeout(READ_LIMIT_MS)
     if (publishedAt !== undefined)
-      return await getOrLoad(`${formatModuleName(id)} ${publishedAt}`, () => readPublished(id, signal))
+      return await getOrLoad(`${formatModuleVersionId(id)} ${publishedAt}`, () => readPublished(id, signal))
     if ((await moduleStore.read(id)) === undefined) await obtain?.(id, signal)
     const state = (await moduleStore.read(id))?.state
     return (
@@ -95,7 +95,11 @@ export function createModuleDocsReader({ moduleStore, blobs, calls, upstreamFor,
   }
 }
 
-async function readAtOrigin(id: ModuleId, upstream: ModuleUpstream | undefined, signal: AbortSignal): Promise<Texts> {
+async function readAtOrigin(
+  id: ModuleVersionId,
+  upstream: ModuleUpstream | undefined,
+  signal: AbortSignal,
+): Promise<Texts> {
   if (upstream === undefined) throw new UnreadableArchive('its origin is no longer configured')
   const request = { signal, hops: [] }
   await using tree = await upstream.open(await upstream.locate(id.address, id.version, request), request)

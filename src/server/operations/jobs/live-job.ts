@@ -8,7 +8,7 @@ import {
   type ReadonlyJobItem,
 } from './job.ts'
 import { JobItemList } from './job-items.ts'
-import { JobWatcher } from './job-watch.ts'
+import { JobWatcher } from './job-watcher.ts'
 
 export type JobWithoutTotals = Omit<ReadonlyJob, 'progress' | 'outcomes'>
 

@@ -8,7 +8,7 @@ import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { RequestContext } from '../../mirror/request-context.ts'
 import type { OriginVersionList } from '../../mirror/version-list-cache.ts'
 import type { CallerView } from '../../mirror/view.ts'
-import type { VersionMetadataSource } from '../../mirror/visibility/version-provenance.ts'
+import type { VersionMetadataSource } from '../../mirror/visibility/version-date-and-signer-lookup.ts'
 import type { VersionExplanation } from '../maintenance/explanation-summary.ts'
 import type { PrefetchResult } from '../prefetch/prefetch.ts'
 import type { ImportRecordReader, ItemToExport } from '../transfer/exported-item.ts'
@@ -17,7 +17,7 @@ import type { ImportRecordReader, ItemToExport } from '../transfer/exported-item
 export type VersionAndPlatform = Pick<ItemVersion, 'version' | 'platform'>
 
 /** Everything that differs by kind when operators and jobs work on one address. Policies do not apply here. */
-export interface AddressOperations extends VersionMetadataSource {
+export interface ProviderOrModuleOperations extends VersionMetadataSource {
   /** See `VersionListCache.fetch`. */
   fetchList(context: RequestContext): Promise<OriginVersionList>
   /** The versions that clients can install from the cache, ascending. */
@@ -58,10 +58,10 @@ export type ItemUsageLookup = (name: string) => Pick<ListingRowByKind[ItemKind],
 
 /** The operations for one kind of item. Shared operations implement the common rules, and delegate the rest here. */
 export interface ItemKindOperations<K extends ItemKind> {
-  at(address: AddressByItemKind[K]): AddressOperations
+  at(address: AddressByItemKind[K]): ProviderOrModuleOperations
   /** The rows of these items, in their order, without items that were removed meanwhile. */
   describe(items: readonly CachedItem[], usageOf: ItemUsageLookup): Promise<ListingRowByKind[K][]>
-  startImport(view: CallerView, signal: AbortSignal): ImportRecordReader
+  createImportReader(view: CallerView, signal: AbortSignal): ImportRecordReader
 }
 
 /** The table of kinds; `server/startup/use-cases.ts` fills it. */

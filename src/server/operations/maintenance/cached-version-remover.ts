@@ -3,8 +3,8 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { dispatchByItemKind, ITEM_KINDS, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import type { ItemRemover } from '../../cache/inventory/item-removal.ts'
-import { createInternalContext } from '../../mirror/request-context.ts'
+import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
+import { createInternalRequestContext } from '../../mirror/request-context.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
@@ -78,7 +78,7 @@ export class CachedVersionRemover {
   async refreshList(item: ItemVersion): Promise<void> {
     // It fails if this was the last version. Whatever the reason, the old list expires within seconds.
     await dispatchByItemKind(this.#parts.kinds, item)
-      .fetchList(createInternalContext())
+      .fetchList(createInternalRequestContext())
       .catch(() => undefined)
   }
 }

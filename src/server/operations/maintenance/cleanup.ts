@@ -1,13 +1,13 @@
-import type { CleanupRequest, CleanupResult, PurgeResult } from '../../../admin-api/changes.ts'
+import type { PurgeResult, PurgeUnpinnedRequest, PurgeUnpinnedResult } from '../../../admin-api/changes.ts'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactInput } from '../../../base/redaction.ts'
-import type { ItemScope } from '../../../terraform/protocol/item-address.ts'
+import type { ItemSelector } from '../../../terraform/protocol/item-address.ts'
 import { findProgramByName } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import { stripPlatformFromName, toImportUsageKey } from '../../cache/inventory/import-times.ts'
+import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
+import { stripPlatformFromName, toLastImportTimeKey } from '../../cache/inventory/import-times.ts'
 import { parseItemName } from '../../cache/item-name.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { ActivityRecorder } from '../activity/activity-recorder.ts'
@@ -23,12 +23,12 @@ export interface CleanupCandidate {
   readonly digest?: string
 }
 
-type PurgeItem = (scope: ItemScope) => Promise<PurgeResult>
+type PurgeItem = (scope: ItemSelector) => Promise<PurgeResult>
 
 export interface UnpinnedItemCleanupParts {
   /** Everything that is cached; in a fleet, also in the bucket. Afterward, `pins` and `lastUseOf` are up to date. */
   readonly listStored: (signal: AbortSignal) => Promise<readonly CleanupCandidate[]>
-  /** Takes a name as `UsageTracker` has it. Returns zero if the item was never used. */
+  /** Takes a name as `ItemUsageTracker` has it. Returns zero if the item was never used. */
   readonly lastUseOf: (name: string) => number
   readonly activity: Pick<ActivityRecorder, 'read'>
   readonly pins: Pick<PinSetStore, 'isPinned' | 'list' | 'unreadable'>
@@ -56,7 +56,11 @@ export class UnpinnedItemCleanup {
    * @throws MirrorError `REQUEST_INVALID`; `ITEM_NOT_FOUND` if nothing has the prefix; `OVERLOADED` during an import;
    *   `STORAGE_*`, `BUCKET_*`
    */
-  async run(request: CleanupRequest, signal: AbortSignal, onRemoved: (name: string) => void): Promise<CleanupResult> {
+  async run(
+    request: PurgeUnpinnedRequest,
+    signal: AbortSignal,
+    onRemoved: (name: string) => void,
+  ): Promise<PurgeUnpinnedResult> {
     const { listStored, pins, now } = this.#parts
     const { dryRun, unusedFor } = request
     const usedBefore = unusedFor === undefined ? Number.POSITIVE_INFINITY : now() - parseAge(unusedFor, this.#parts)
@@ -97,7 +101,7 @@ export class UnpinnedItemCleanup {
   }
 
   /** Exports carry no pins, so on a new sealed mirror everything is unpinned. */
-  #assertSafeToRun({ prefix, unusedFor }: CleanupRequest, stored: readonly CleanupCandidate[]): void {
+  #assertSafeToRun({ prefix, unusedFor }: PurgeUnpinnedRequest, stored: readonly CleanupCandidate[]): void {
     const { pins } = this.#parts
     const [unreadable] = pins.unreadable
     if (unreadable !== undefined)
@@ -122,7 +126,7 @@ export class UnpinnedItemCleanup {
       lastActive({ name }: CleanupCandidate): number {
         const version = stripPlatformFromName(name)
         const times = (versions.get(version) ?? []).flatMap((each) => [each.cachedAt, lastUseOf(each.name)])
-        return Math.max(...times, lastUseOf(toImportUsageKey(version)), requestedAt.get(version) ?? 0)
+        return Math.max(...times, lastUseOf(toLastImportTimeKey(version)), requestedAt.get(version) ?? 0)
       },
     }
   }
@@ -142,7 +146,7 @@ export class UnpinnedItemCleanup {
         this.#assertNoImport()
         if (!isOld(item)) continue
         const id = parseItemName(item.name)
-        const purging = id ? purge(id) : repositories.purge(parseRepositoryName(item.name), { forget: false })
+        const purging = id ? purge(id) : repositories.purge(parseRepositoryFromGitSource(item.name), { forget: false })
         const result = await purging.catch((error: unknown) => {
           if (!isMirrorError(error) || !error.is('ITEM_NOT_FOUND')) throw error
         })
@@ -156,7 +160,7 @@ export class UnpinnedItemCleanup {
   }
 }
 
-function selectNamed({ prefix, only }: CleanupRequest, stored: readonly CleanupCandidate[]): CleanupCandidate[] {
+function selectNamed({ prefix, only }: PurgeUnpinnedRequest, stored: readonly CleanupCandidate[]): CleanupCandidate[] {
   const names = stored.map(({ name }) => name)
   const found = prefix === '' ? { prefix } : resolveNamePrefix(prefix, names)
   if ('problem' in found) {

@@ -4,7 +4,7 @@ import type { MirrorError } from '../../../base/errors.ts'
 type FindingLabel = Pick<ExplainFinding, 'about' | 'part'>
 
 /** The label of a finding about one of several parts, such as the archive for `linux_amd64`. */
-export function createFindingTopic(kind: 'platform' | 'archive' | 'tag', name: string): FindingLabel {
+export function createExplainFindingLabel(kind: 'platform' | 'archive' | 'tag', name: string): FindingLabel {
   return { about: `${kind} ${name}`, part: { kind, name } }
 }
 
@@ -51,7 +51,7 @@ export function createNotCachedFinding(topic: FindingLabel, isSealed: boolean): 
 }
 
 /** Says how a damaged or lost file is replaced. */
-export function describeFileRepair(isSealed: boolean): string {
+export function getDamagedFileRemedy(isSealed: boolean): string {
   return isSealed
     ? 'import it again, because a sealed mirror fetches nothing'
     : 'it is fetched again on the next request'

@@ -12,7 +12,7 @@ export interface VersionListExplanation {
   readonly listing: Listing
   /** The next request queries the origin for a new list. */
   readonly isStale: boolean
-  readonly facts: readonly ExplainFinding[]
+  readonly findings: readonly ExplainFinding[]
 }
 
 /** Explains a cached version list, and whether `version` is in it. Times are in milliseconds. */
@@ -24,7 +24,7 @@ export function explainVersionList(
   const failed = failure === undefined ? [] : [errorToFinding({ about: 'origin' }, failure.error, failure.at)]
   if (found === undefined) {
     const text = 'No list of versions is cached: the next request fetches it from the origin.'
-    return { listing: 'unknown', isStale: true, facts: [{ about: 'list', verdict: 'missing', text }, ...failed] }
+    return { listing: 'unknown', isStale: true, findings: [{ about: 'list', verdict: 'missing', text }, ...failed] }
   }
   const at = new Date(found.at).toISOString()
   const isStale = now - found.at >= freshForMs || failure !== undefined
@@ -32,7 +32,7 @@ export function explainVersionList(
     return {
       listing: 'notListed',
       isStale,
-      facts: [errorToFinding({ about: 'list' }, found.absent, found.at), ...failed],
+      findings: [errorToFinding({ about: 'list' }, found.absent, found.at), ...failed],
     }
   }
   const { versions, problems } = found.list
@@ -43,5 +43,5 @@ export function explainVersionList(
   const text = `The origin lists ${pluralize(versions.length, 'version')}${has}. ${age}`
   const verdict = listing === 'notListed' ? 'missing' : isStale ? 'stale' : 'ok'
   const rejected = problems.map((problem): ExplainFinding => ({ about: 'list', verdict: 'refused', text: problem }))
-  return { listing, isStale, facts: [{ about: 'list', verdict, text, at }, ...rejected.slice(0, 10), ...failed] }
+  return { listing, isStale, findings: [{ about: 'list', verdict, text, at }, ...rejected.slice(0, 10), ...failed] }
 }

@@ -3,15 +3,15 @@ import { redactUrl } from '../../../base/redaction.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
-  assertItemVersion,
   dispatchByItemKind,
   formatItemAddress,
   type ItemAddress,
   parseItemAddress,
+  parseItemVersionOrThrow,
 } from '../../../terraform/protocol/item-address.ts'
 import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
 import { formatNewestVersions } from './explain-findings.ts'
@@ -25,7 +25,7 @@ import { summarizeAddressFindings, summarizeVersionFindings } from './explanatio
 const SEALED: VersionListExplanation = {
   listing: 'unknown',
   isStale: false,
-  facts: [
+  findings: [
     {
       about: 'policy',
       verdict: 'ok',
@@ -39,7 +39,7 @@ type OriginSettings = Partial<Record<'filesystem' | 'keys' | 'networkMirror', st
 export interface ItemExplainerParts {
   readonly settingsOf?: (hostname: Hostname) => OriginSettings | undefined
   readonly kinds: OperationsByKind
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   readonly defaultHost: Hostname
   readonly now: () => number
   /** How long a list is used without querying the origin. Milliseconds. */
@@ -60,7 +60,7 @@ export class ItemExplainer {
    */
   async explain(view: CallerView, addressText: string, versionText?: string): Promise<ExplainResult> {
     const item = parseItemAddress(addressText, this.#parts.defaultHost)
-    const version = versionText === undefined ? undefined : assertItemVersion(item.kind, versionText)
+    const version = versionText === undefined ? undefined : parseItemVersionOrThrow(item.kind, versionText)
     const address = formatItemAddress(item)
     const subject = { address, version: version ?? null }
     const { hostname } = item.address
@@ -100,14 +100,14 @@ export class ItemExplainer {
     if (version === undefined) {
       const cached = await operations.cachedVersions()
       const summary = summarizeAddressFindings(list, cached.length, isSealed)
-      return { summary, facts: [...list.facts, ...general, explainVersions(cached)] }
+      return { summary, facts: [...list.findings, ...general, explainVersions(cached)] }
     }
     const explained = await operations.explainVersion(version)
     const isWithheld = list.listing !== 'listed' && sources.parentOf?.(item.address.hostname)
     const summary = isWithheld
       ? 'is not served until the parent lists it'
       : summarizeVersionFindings({ list, ...explained }, isSealed)
-    return { summary, facts: [...list.facts, ...explained.facts, ...general] }
+    return { summary, facts: [...list.findings, ...explained.findings, ...general] }
   }
 }
 

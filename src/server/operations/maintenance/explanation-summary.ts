@@ -1,6 +1,6 @@
 import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import { pluralize } from '../../../base/plural.ts'
-import { describeFileRepair } from './explain-findings.ts'
+import { getDamagedFileRemedy } from './explain-findings.ts'
 import type { VersionListExplanation } from './explain-list.ts'
 
 /** What the summary of one version is made from. */
@@ -10,12 +10,12 @@ export interface VersionExplanation {
   readonly cached: number
   /** How many platforms have verified metadata. For a module, 1 if it is cached. */
   readonly known: number
-  readonly facts: readonly ExplainFinding[]
+  readonly findings: readonly ExplainFinding[]
 }
 
 /** Summarizes a provider or module with `cached` cached versions. Continues a sentence that starts with its name. */
 export function summarizeAddressFindings(
-  { listing, isStale, facts }: VersionListExplanation,
+  { listing, isStale, findings }: VersionListExplanation,
   cached: number,
   isSealed: boolean,
 ): string {
@@ -25,7 +25,7 @@ export function summarizeAddressFindings(
   }
   if (listing === 'notListed') return `does not exist at its origin; ${has}`
   if (listing === 'unknown') return `was not requested recently, or its origin did not respond; ${has}`
-  const outage = facts.find(({ about }) => about === 'origin')
+  const outage = findings.find(({ about }) => about === 'origin')
   if (outage !== undefined)
     return `is listed from a stale version list, because its origin cannot be reached (${outage.code}); ${has}`
   return `is listed${isStale ? ', and the next request fetches a new list' : ''}; ${has}`
@@ -33,37 +33,37 @@ export function summarizeAddressFindings(
 
 /** Summarizes one version, the most serious problem first. Continues a sentence that begins with its name. */
 export function summarizeVersionFindings(
-  { list, cached, known, facts }: VersionExplanation,
+  { list, cached, known, findings }: VersionExplanation,
   isSealed: boolean,
 ): string {
   const isRejected = ({ verdict }: ExplainFinding): boolean => verdict === 'refused'
-  const rejected = facts.find(isRejected)
-  if (facts.some(({ verdict }) => verdict === 'damaged')) {
-    return `is recorded, but one of its files is missing or damaged; ${describeFileRepair(isSealed)}`
+  const rejected = findings.find(isRejected)
+  if (findings.some(({ verdict }) => verdict === 'damaged')) {
+    return `is recorded, but one of its files is missing or damaged; ${getDamagedFileRemedy(isSealed)}`
   }
   if (isSealed) {
     return cached === 0
       ? 'is not available: it is not cached, and this mirror is sealed'
       : `is served from the cache: ${pluralize(cached, 'archive')}`
   }
-  if (facts.some(({ verdict }) => verdict === 'changed')) {
+  if (findings.some(({ verdict }) => verdict === 'changed')) {
     return 'is served as it was first installed; its origin now offers different content, which is rejected until an operator accepts it'
   }
   if (rejected !== undefined) {
     return known === 0
       ? `is rejected (${rejected.code ?? 'policy'}): ${rejected.text.replace(/\.$/, '')}`
-      : `is served, but ${facts.filter(isRejected).length} of its platforms or archives are rejected (${rejected.code})`
+      : `is served, but ${findings.filter(isRejected).length} of its platforms or archives are rejected (${rejected.code})`
   }
   if (list.listing === 'notListed') {
     return cached === 0
       ? 'is not available: its origin does not list it'
       : 'is served from the cache, although its origin does not list it anymore'
   }
-  return summarizeAvailable({ list, cached, known, facts })
+  return summarizeAvailable({ list, cached, known, findings })
 }
 
-function summarizeAvailable({ list, cached, known, facts }: VersionExplanation): string {
-  const outage = findOutage([...list.facts, ...facts], cached)
+function summarizeAvailable({ list, cached, known, findings }: VersionExplanation): string {
+  const outage = findOutage([...list.findings, ...findings], cached)
   if (outage !== undefined) {
     return cached === 0
       ? `may not be available: it is not cached, and its origin cannot be reached (${outage.code})`

@@ -1,14 +1,14 @@
 import { isMirrorError, isNotFoundError, type MirrorError } from '../../../base/errors.ts'
 import { dispatchByItemKind, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { CachedFile } from '../../cache/inventory/item-records.ts'
-import type { ItemRemover } from '../../cache/inventory/item-removal.ts'
-import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
+import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
 
 export interface LostFileRestorerParts {
   readonly kinds: OperationsByKind
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   readonly blobs: Pick<BlobStore, 'stat'>
   readonly removal: Pick<ItemRemover, 'remove'>
 }

@@ -1,7 +1,7 @@
 import type { PurgeResult } from '../../../admin-api/changes.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { dispatchByItemKind, formatItemName, type ItemScope } from '../../../terraform/protocol/item-address.ts'
-import type { ItemRemover } from '../../cache/inventory/item-removal.ts'
+import { dispatchByItemKind, formatItemName, type ItemSelector } from '../../../terraform/protocol/item-address.ts'
+import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
 
 export interface CachePurgerParts {
@@ -24,7 +24,7 @@ export class CachePurger {
    * @throws MirrorError `ITEM_NOT_FOUND` if nothing in the scope is cached or could be forgotten, `REQUEST_INVALID` for
    *   `forget` with a platform, or `STORAGE_*`, which does not undo earlier removals
    */
-  async purge(scope: ItemScope, { forget }: { forget: boolean }): Promise<PurgeResult> {
+  async purge(scope: ItemSelector, { forget }: { forget: boolean }): Promise<PurgeResult> {
     const { kinds, removal } = this.#parts
     if (forget && scope.platform !== undefined) throw cannotForgetPlatformError()
     const result: PurgeResult = { removed: [], pinned: [], bytes: 0 }

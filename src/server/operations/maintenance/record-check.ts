@@ -1,7 +1,7 @@
 import type { z } from 'zod'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { parseSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { RecordSchemas } from '../../cache/inventory/item-records.ts'
+import type { ItemRecordSchemas } from '../../cache/inventory/item-records.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 
 export interface UnusableRecord {
@@ -16,7 +16,7 @@ export interface UnusableRecord {
  * @throws MirrorError `STORAGE_FAILED`
  */
 export async function* findUnusableRecords(
-  { records, itemRecords }: { records: RecordStore; itemRecords: readonly RecordSchemas[] },
+  { records, itemRecords }: { records: RecordStore; itemRecords: readonly ItemRecordSchemas[] },
   isCached: (digest: Sha256) => boolean,
 ): AsyncIterable<UnusableRecord> {
   const isReadable = async (key: RecordKey, schema: z.ZodType) => schema.safeParse(await records.get(key)).success

@@ -2,30 +2,30 @@ import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.t
 import { MirrorError } from '../../../base/errors.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
-  assertItemVersion,
   dispatchByItemKind,
   formatItemAddress,
   parseItemAddress,
+  parseItemVersionOrThrow,
 } from '../../../terraform/protocol/item-address.ts'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
-import { createInternalContext } from '../../mirror/request-context.ts'
-import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import { createInternalRequestContext } from '../../mirror/request-context.ts'
+import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import { getVersionsFromCachedList } from '../../mirror/version-list-cache.ts'
 import { assertItemOriginServed, type CallerView } from '../../mirror/view.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
 
-export interface OriginRefresherParts {
+export interface CachedItemRefresherParts {
   readonly kinds: OperationsByKind
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   readonly view: CallerView
   readonly defaultHost: Hostname
 }
 
 /** Queries origins again, however fresh the cache is. This is the only way to replace republished files. */
-export class OriginRefresher {
-  readonly #parts: OriginRefresherParts
+export class CachedItemRefresher {
+  readonly #parts: CachedItemRefresherParts
 
-  constructor(parts: OriginRefresherParts) {
+  constructor(parts: CachedItemRefresherParts) {
     this.#parts = parts
   }
 
@@ -40,12 +40,12 @@ export class OriginRefresher {
   async refresh(request: Omit<RefreshRequest, 'accept'>, { accept }: { accept: boolean }): Promise<RefreshResult> {
     const { kinds, sources, view, defaultHost } = this.#parts
     const item = parseItemAddress(request.address, defaultHost)
-    const version = request.version === undefined ? undefined : assertItemVersion(item.kind, request.version)
+    const version = request.version === undefined ? undefined : parseItemVersionOrThrow(item.kind, request.version)
     assertItemOriginServed(view, item)
     if (sources.isSealed(item.address.hostname)) throw sealedMirrorError()
     const address = formatItemAddress(item)
     const operations = dispatchByItemKind(kinds, item)
-    const fetchList = () => operations.fetchList(createInternalContext())
+    const fetchList = () => operations.fetchList(createInternalRequestContext())
     operations.clearRejections?.(version)
     if (version !== undefined) {
       await fetchList()

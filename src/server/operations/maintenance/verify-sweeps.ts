@@ -1,20 +1,20 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import type { ItemRecordStore, RecordSchemas } from '../../cache/inventory/item-records.ts'
+import type { ItemRecordSchemas, ItemRecordStore } from '../../cache/inventory/item-records.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import type { JobContext } from '../jobs/job-handler.ts'
+import { type CacheIntegrityDefect, defectsToItemResult } from './cache-integrity-defect.ts'
 import type { LostFileRestorer } from './lost-file-restorer.ts'
 import { findUnusableRecords, type UnusableRecord } from './record-check.ts'
-import { defectsToItemResult, type VerifyDefect } from './verify-defect.ts'
 
 /** The extra items of a full verification. Scripts and job journals use these names, so they must not change. */
-export const ORPHANS_JOB_ITEM = 'files that no record names'
-export const RECORDS_JOB_ITEM = 'records'
+export const ORPHAN_SWEEP_JOB_ITEM_NAME = 'files that no record names'
+export const RECORD_CHECK_JOB_ITEM_NAME = 'records'
 /** A newer file without a record may be about to get one, or an operator may be copying files. */
 const ORPHAN_AGE_MS = 3_600_000
 /** After this many files or records, other work may use the disk. */
@@ -23,7 +23,7 @@ const BATCH_PAUSE_MS = 20
 
 export interface VerifySweepParts {
   /** One for each kind of item. */
-  readonly itemRecords: readonly (ItemRecordStore & RecordSchemas)[]
+  readonly itemRecords: readonly (ItemRecordStore & ItemRecordSchemas)[]
   readonly inventory: CacheInventory
   readonly records: RecordStore
   readonly blobs: Pick<BlobStore, 'list'>
@@ -41,7 +41,7 @@ interface SweepOptions {
 /** Finds unreadable and unneeded records, and refetches or deletes them with `repair`. */
 export async function verifyRecords(parts: VerifySweepParts, { repair, job }: SweepOptions): Promise<void> {
   const { inventory, holds } = parts
-  const defects: VerifyDefect[] = []
+  const defects: CacheIntegrityDefect[] = []
   const isCached = (digest: Sha256): boolean => inventory.isReferenced(digest) || holds.isHeld(digest)
   let checks = 0
   for await (const defect of findUnusableRecords(parts, isCached)) {
@@ -51,7 +51,7 @@ export async function verifyRecords(parts: VerifySweepParts, { repair, job }: Sw
   }
   for (const defect of defects.filter(({ isRepaired }) => !isRepaired))
     job.settle(defect.item, defectsToItemResult([defect]))
-  job.settle(RECORDS_JOB_ITEM, defectsToItemResult(defects))
+  job.settle(RECORD_CHECK_JOB_ITEM_NAME, defectsToItemResult(defects))
 }
 
 async function handleUnusableRecord(
@@ -59,7 +59,7 @@ async function handleUnusableRecord(
   { key, problem, use }: UnusableRecord,
   repair: boolean,
   signal: AbortSignal,
-): Promise<VerifyDefect> {
+): Promise<CacheIntegrityDefect> {
   const { records, restorer, log } = parts
   const item = `record ${key.join('/')}`
   if (problem === 'needless') {
@@ -88,7 +88,7 @@ export async function sweepOrphanBlobs(parts: VerifySweepParts, { repair, job }:
   for await (const { digest: name, size, modifiedAt } of blobs.list()) {
     if (++checks % CHECKS_PER_BATCH === 0) await delay(BATCH_PAUSE_MS, undefined, { signal: job.signal })
     job.signal.throwIfAborted()
-    const digest = assertSha256(name)
+    const digest = parseSha256OrThrow(name)
     if (holds.isUsed(digest)) continue
     if (now() - modifiedAt < ORPHAN_AGE_MS) continue
     if (repair) await holds.deleteIfUnused(digest)
@@ -96,6 +96,6 @@ export async function sweepOrphanBlobs(parts: VerifySweepParts, { repair, job }:
     bytes += size
   }
   const reason = `${files} files (${bytes} bytes) had no record${repair ? ' and were removed' : ''}`
-  job.settle(ORPHANS_JOB_ITEM, { outcome: 'done', bytes, ...(files === 0 ? {} : { reason }) })
+  job.settle(ORPHAN_SWEEP_JOB_ITEM_NAME, { outcome: 'done', bytes, ...(files === 0 ? {} : { reason }) })
   return files
 }

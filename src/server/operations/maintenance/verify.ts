@@ -10,11 +10,11 @@ import type { ScrubObserver } from '../../cache/observer.ts'
 import type { VerifyingBlobStore } from '../../store/verifying-blob-store.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import { type CacheIntegrityDefect, defectsToItemResult } from './cache-integrity-defect.ts'
 import { HashingRateLimiter } from './hashing-rate-limiter.ts'
-import { defectsToItemResult, type VerifyDefect } from './verify-defect.ts'
 import {
-  ORPHANS_JOB_ITEM,
-  RECORDS_JOB_ITEM,
+  ORPHAN_SWEEP_JOB_ITEM_NAME,
+  RECORD_CHECK_JOB_ITEM_NAME,
   sweepOrphanBlobs,
   type VerifySweepParts,
   verifyRecords,
@@ -91,14 +91,14 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
     const groups = await this.#groups(prefix)
     const sizes = this.#sizes()
     job.add([...groups].map(([item, versions]) => ({ item, totalBytes: sum(versions, ({ name }) => sizes.get(name)) })))
-    if (prefix === '') job.add([{ item: RECORDS_JOB_ITEM }, { item: ORPHANS_JOB_ITEM }])
+    if (prefix === '') job.add([{ item: RECORD_CHECK_JOB_ITEM_NAME }, { item: ORPHAN_SWEEP_JOB_ITEM_NAME }])
     const pending = [...groups].filter(([item]) => !job.settled.has(item))
     await job.each(pending, ([item, versions]) => this.#verifyVersions(item, versions, run))
     await this.#verifyRepositories(prefix, run)
     if (prefix !== '') return
-    if (!job.settled.has(RECORDS_JOB_ITEM)) await verifyRecords(this.#parts, run)
+    if (!job.settled.has(RECORD_CHECK_JOB_ITEM_NAME)) await verifyRecords(this.#parts, run)
     if (repair) await this.#parts.fleet?.maintain(job.signal)
-    const orphans = job.settled.has(ORPHANS_JOB_ITEM) ? 0 : await sweepOrphanBlobs(this.#parts, run)
+    const orphans = job.settled.has(ORPHAN_SWEEP_JOB_ITEM_NAME) ? 0 : await sweepOrphanBlobs(this.#parts, run)
     observer?.scrubEnded({ at: now(), orphans, dangling: run.dangling })
   }
 
@@ -122,7 +122,7 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
   }
 
   async #verifyVersions(item: string, versions: readonly VersionFileGroup[], run: Run): Promise<void> {
-    const defects: VerifyDefect[] = []
+    const defects: CacheIntegrityDefect[] = []
     let bytes = 0
     for (const group of versions) {
       for (const file of await group.files()) {
@@ -140,7 +140,7 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
     run.job.settle(item, { ...defectsToItemResult(defects), bytes })
   }
 
-  async #publish({ use, isRequired }: CachedFile, { job }: Run): Promise<VerifyDefect[]> {
+  async #publish({ use, isRequired }: CachedFile, { job }: Run): Promise<CacheIntegrityDefect[]> {
     const { fleet } = this.#parts
     if (fleet === undefined || use.kind !== 'item' || !isRequired) return []
     try {
@@ -158,7 +158,7 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
     group: VersionFileGroup,
     run: Run,
     onBytes: (count: number) => void,
-  ): Promise<VerifyDefect | undefined> {
+  ): Promise<CacheIntegrityDefect | undefined> {
     const { checked, observer, log } = this.#parts
     const { digest, use, isRequired } = file
     const { rateLimiter, intact, job, repair } = run

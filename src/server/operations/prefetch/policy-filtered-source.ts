@@ -1,6 +1,6 @@
 import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { createCancelableContext } from '../../mirror/request-context.ts'
+import { createCancelableRequestContext } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import type { PolicyViolation } from '../../policy/policy.ts'
@@ -34,7 +34,7 @@ export class PolicyFilteredPrefetchSource implements PrefetchSource {
     const { kinds, shutdown } = this.#parts
     if (this.#viewsOf(item).length === 0) return []
     const { versions } = await dispatchByItemKind(kinds, item).fetchList(
-      createCancelableContext(shutdown, METADATA_TIMEOUT_MS),
+      createCancelableRequestContext(shutdown, METADATA_TIMEOUT_MS),
     )
     return await this.#allowed(item, versions)
   }
@@ -42,7 +42,10 @@ export class PolicyFilteredPrefetchSource implements PrefetchSource {
   async approve(id: ItemVersion): Promise<boolean> {
     const { kinds, fleet, shutdown } = this.#parts
     if (await fleet?.isPurged(id)) return false
-    await dispatchByItemKind(kinds, id).preparePrefetch?.(id, createCancelableContext(shutdown, METADATA_TIMEOUT_MS))
+    await dispatchByItemKind(kinds, id).preparePrefetch?.(
+      id,
+      createCancelableRequestContext(shutdown, METADATA_TIMEOUT_MS),
+    )
     return (await this.#allowed(id, [id])).length > 0
   }
 

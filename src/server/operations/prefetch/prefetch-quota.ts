@@ -1,8 +1,8 @@
 import type { Log } from '../../../base/log.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
-import type { ItemRemover } from '../../cache/inventory/item-removal.ts'
-import type { UsageTracker } from '../../cache/inventory/usage-tracker.ts'
+import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
+import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import { parseItemName } from '../../cache/item-name.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { PrefetchTracker } from './prefetch-tracker.ts'
@@ -13,7 +13,7 @@ export interface PrefetchQuotaParts {
   readonly maxBytes: number
   readonly usedWithinMs: number
   readonly prefetched: PrefetchTracker
-  readonly usage: UsageTracker
+  readonly usage: ItemUsageTracker
   readonly removal: ItemRemover
   readonly pins: PinSetStore
   readonly now: () => number

@@ -2,7 +2,7 @@ import { z } from 'zod'
 import type { PrefetchStatistics } from '../../../admin-api/inventory.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import type { UsageTracker } from '../../cache/inventory/usage-tracker.ts'
+import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 
 const RECORD = ['prefetch']
@@ -21,7 +21,7 @@ export interface PrefetchTrackerParts {
   /** The state of this instance. */
   readonly records: RecordStore
   readonly inventory: Pick<CacheInventory, 'get'>
-  readonly usage: Pick<UsageTracker, 'of' | 'forgetListeners'>
+  readonly usage: Pick<ItemUsageTracker, 'of' | 'forgetListeners'>
   readonly now: () => number
 }
 

@@ -11,7 +11,7 @@ import {
 } from '../../../terraform/protocol/item-address.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import type { UsageTracker } from '../../cache/inventory/usage-tracker.ts'
+import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import type { ClientFetchTracker } from '../../mirror/client-fetch-tracker.ts'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
 import type { PrefetchQuota } from './prefetch-quota.ts'
@@ -51,7 +51,7 @@ export interface PrefetcherParts {
   readonly source: PrefetchSource
   readonly prefetched: PrefetchTracker
   readonly inventory: CacheInventory
-  readonly usage: UsageTracker
+  readonly usage: ItemUsageTracker
   readonly clientWork: ClientFetchTracker
   readonly shutdown: AbortSignal
   readonly now: () => number

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { storedSha256Schema } from '../../cache/stored-record.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
 import { repositoryNotServedError } from '../../mirror/view.ts'
@@ -37,14 +37,14 @@ export function createGitBundleRecord(
 }
 
 /** Without `repositories`, every bundle is reported as not served. */
-export function startGitBundleImport(
+export function createGitBundleImportReader(
   repositories: Pick<RepositoryOperations, 'import'> | undefined,
 ): ImportRecordReader {
   return (entry) => {
     if (entry.key[0] !== BUNDLES) return undefined
     const { address: name, digest, head, seenAt, refDates } = parseExportRecord(entry, BundleRecord)
-    const importArchive: ItemToImport['take'] = async ({ size, bytes }) => {
-      const address = parseRepositoryName(name)
+    const importArchive: ItemToImport['importArchive'] = async ({ size, bytes }) => {
+      const address = parseRepositoryFromGitSource(name)
       if (repositories === undefined) throw repositoryNotServedError(address)
       return await repositories.import(address, {
         digest,
@@ -55,6 +55,6 @@ export function startGitBundleImport(
         receive: (save) => save(bytes),
       })
     }
-    return { address: name, digest, take: importArchive }
+    return { address: name, digest, importArchive }
   }
 }

@@ -5,7 +5,7 @@ import type { RepositoryParts } from '../../mirror/repositories/repository-parts
 import { repositoryNotServedError } from '../../mirror/view.ts'
 import type { MovedTag } from '../../upstream/git-repository-store.ts'
 import {
-  createFindingTopic,
+  createExplainFindingLabel,
   createNotCachedFinding,
   describeTimeAgo,
   errorToFinding,
@@ -109,7 +109,7 @@ function explainMove({ tag, cached, offered }: MovedTag, isSealed: boolean): Exp
     : 'refresh the repository with `accept`'
   const advice = offered === undefined ? '' : ` To accept the move, ${way}.`
   return {
-    ...createFindingTopic('tag', tag),
+    ...createExplainFindingLabel('tag', tag),
     verdict: 'changed',
     text: `${there} ${here}${advice}`,
     code: 'RELEASE_CHANGED',

@@ -2,10 +2,10 @@ import type { CachedRepository } from '../../../admin-api/inventory.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import {
   formatRepositoryAddress,
-  parseRepositoryName,
+  parseRepositoryFromGitSource,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { ListPage } from '../../cache/list-page.ts'
+import type { CursorPage } from '../../cache/cursor-page.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
 
@@ -26,10 +26,12 @@ export interface RepositoryListingFilter {
 export async function listRepositories(
   parts: RepositoryParts,
   query: RepositoryListingFilter,
-): Promise<ListPage<CachedRepository>> {
+): Promise<CursorPage<CachedRepository>> {
   const address =
     query.address &&
-    formatRepositoryAddress(await parts.caseResolver.resolve(parseRepositoryName(query.address), { isLookup: true }))
+    formatRepositoryAddress(
+      await parts.caseResolver.resolve(parseRepositoryFromGitSource(query.address), { isLookup: true }),
+    )
   const page = paginateRepositories(await parts.space.list(), { ...query, address })
   const items: CachedRepository[] = []
   for (const copy of page.items) items.push(await toRow(parts, copy))
@@ -43,8 +45,8 @@ export async function listRepositories(
 export function paginateRepositories<Copy extends NamedRepositoryCopy>(
   copies: readonly Copy[],
   { address, origin, q = '', after = '', limit }: RepositoryListingFilter,
-): ListPage<Copy> {
-  const wanted = address === undefined ? undefined : formatRepositoryAddress(parseRepositoryName(address))
+): CursorPage<Copy> {
+  const wanted = address === undefined ? undefined : formatRepositoryAddress(parseRepositoryFromGitSource(address))
   const matching = copies
     .filter(({ name }) => name > after && name.toLowerCase().includes(q.toLowerCase()))
     .filter(({ name, address: { host } }) => name === (wanted ?? name) && host === (origin?.toLowerCase() ?? host))

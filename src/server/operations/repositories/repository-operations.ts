@@ -4,17 +4,17 @@ import type { MirroredGitHosts } from '../../../terraform/protocol/git-rules.ts'
 import {
   formatRepositoryAddress,
   isFullCommitId,
-  parseRepositoryName,
+  parseRepositoryFromGitSource,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
 import { openCommitConfigFiles, resolveRefToCommit } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
-import type { JobOutcome } from '../jobs/job.ts'
+import type { ItemOutcome } from '../jobs/job.ts'
 import { readCachedRefs, readIfRepositoryCached } from './cached-refs.ts'
 import { explainRepository, explainUnservedRepository } from './repository-explanation.ts'
 import { listRepositories, repositoryNotFoundError } from './repository-listing.ts'
 import { refreshRepository } from './repository-refresh.ts'
-import { exportRepository, findExportedRefs, importRepository } from './repository-transfer.ts'
+import { exportRepository, findPinnedRefsToExport, importRepository } from './repository-transfer.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 /** What operators and jobs do with repositories. */
@@ -24,7 +24,7 @@ export type RepositoryOperations = ReturnType<typeof createRepositoryOperations>
 export const DISABLED_REPOSITORY_OPERATIONS: Pick<RepositoryOperations, 'list' | 'explain' | 'refresh' | 'purge'> = {
   list: async () => ({ items: [] }),
   explain: async (address, ref) => explainUnservedRepository(address, ref),
-  refresh: async ({ address }) => Promise.reject(repositoryNotFoundError(parseRepositoryName(address))),
+  refresh: async ({ address }) => Promise.reject(repositoryNotFoundError(parseRepositoryFromGitSource(address))),
   purge: (address) => Promise.reject(repositoryNotFoundError(address)),
 }
 
@@ -54,7 +54,7 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     import: withResolvedAddress(importRepository),
     warm: withResolvedAddress(warmRepository),
     findOutage: withResolvedAddress(findOutage, { isLookup: true }),
-    findExportedRefs: findExportedRefs.bind(undefined, parts),
+    findExportedRefs: findPinnedRefsToExport.bind(undefined, parts),
     readRefs: withResolvedAddress(readCachedRefs),
     findCachedCommit: withResolvedAddress(({ gitStore }, address, ref: string | undefined, signal: AbortSignal) =>
       readIfRepositoryCached(parts, address, () => gitStore.resolve(address, ref, signal)),
@@ -98,7 +98,10 @@ async function findOutage(
 }
 
 /** Caches or updates a repository. If the origin cannot be queried, the cached copy counts, as it does for clients. */
-async function warmRepository({ gitStore, updates }: RepositoryParts, address: RepositoryAddress): Promise<JobOutcome> {
+async function warmRepository(
+  { gitStore, updates }: RepositoryParts,
+  address: RepositoryAddress,
+): Promise<ItemOutcome> {
   try {
     return (await updates.fetch(address, { by: 'operator' })).isChanged ? 'done' : 'held'
   } catch (error) {

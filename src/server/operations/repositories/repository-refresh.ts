@@ -1,6 +1,9 @@
 import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { formatRepositoryAddress, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import {
+  formatRepositoryAddress,
+  parseRepositoryFromGitSource,
+} from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import { repositoryNotFoundError } from './repository-listing.ts'
 
@@ -14,7 +17,7 @@ export async function refreshRepository(
   { address: text, version: tag }: Omit<RefreshRequest, 'accept'>,
   { accept }: { accept: boolean },
 ): Promise<RefreshResult> {
-  const address = await caseResolver.resolve(parseRepositoryName(text))
+  const address = await caseResolver.resolve(parseRepositoryFromGitSource(text))
   const name = formatRepositoryAddress(address)
   const before = await tags.read(address)
   const isKnown = before.size > 0 || (await gitStore.has(address)) || (await source.isShared?.(address))

@@ -20,7 +20,7 @@ export interface RepositoryToExport extends NamedRepositoryCopy {
  * missing.
  * @throws the same errors as `exportRepository`
  */
-export async function findExportedRefs(
+export async function findPinnedRefsToExport(
   parts: RepositoryParts,
   copy: RepositoryToExport,
   signal: AbortSignal,
@@ -72,7 +72,7 @@ export async function exportRepository(
   return await parts.space.use(copy.address, async () => {
     await restoreCopy(parts, copy, signal)
     // A repair can lose pinned commits.
-    return await parts.gitStore.export(copy.address, signal, await findExportedRefs(parts, copy, signal))
+    return await parts.gitStore.export(copy.address, signal, await findPinnedRefsToExport(parts, copy, signal))
   })
 }
 

@@ -16,12 +16,12 @@ import {
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
 import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
-import type { ModuleId } from '../../cache/item-name.ts'
+import type { ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleConfigFiles } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
-import { createCancelableContext } from '../../mirror/request-context.ts'
+import { createCancelableRequestContext } from '../../mirror/request-context.ts'
 import { notCachedError } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { repositoryNotServedError } from '../../mirror/view.ts'
@@ -33,7 +33,7 @@ import { ModuleCallWalker, type ModuleCallWalkerParts } from '../warm/module-wal
 import type { JobItemFailure } from '../warm/outcomes.ts'
 import type { ModuleToWarm, RepositoryToWarm } from '../warm/parsed-warm-request.ts'
 import { intersectRequestedVersions, type RequestedVersion } from '../warm/requested-version.ts'
-import type { WarmStrategy } from '../warm/warm-strategy.ts'
+import type { WarmItemProcessor } from '../warm/warm-item-processor.ts'
 import { WarmedGitRefTracker } from '../warm/warmed-refs.ts'
 import type { AvailableVersionIndex } from './available-versions.ts'
 
@@ -94,7 +94,7 @@ export class CachedRequirementsReader {
    * Lists a module's directories that have configuration files.
    * @throws the same errors as `ModuleService.get`
    */
-  async listDirectories(id: ModuleId, digest: string): Promise<readonly string[]> {
+  async listDirectories(id: ModuleVersionId, digest: string): Promise<readonly string[]> {
     const record = await this.#findRecord(id, digest)
     return (record && (await this.#open(record)))?.directories ?? []
   }
@@ -127,7 +127,7 @@ export class CachedRequirementsReader {
     const signal = this.#signal
     const missing: MissingDependency[] = []
     const failures = new Map<string, JobItemFailure>()
-    const work: WarmStrategy = {
+    const work: WarmItemProcessor = {
       signal,
       log,
       coverage: new WarmCoverageTracker({ trees: [], notCovered: [] }),
@@ -191,9 +191,10 @@ export class CachedRequirementsReader {
   }
 
   /** The module may be only in a fleet's bucket, or in an in-house directory. */
-  async #findRecord(id: ModuleId, digest: string | undefined): Promise<ModuleRecord | undefined> {
+  async #findRecord(id: ModuleVersionId, digest: string | undefined): Promise<ModuleRecord | undefined> {
     const { modules, view } = this.#parts
-    if ((await modules.find(view, id)) === undefined) await modules.get(view, id, createCancelableContext(this.#signal))
+    if ((await modules.find(view, id)) === undefined)
+      await modules.get(view, id, createCancelableRequestContext(this.#signal))
     const record = await modules.find(view, id)
     return record && { ...record, state: record.earlier.find((state) => state.digest === digest) ?? record.state }
   }

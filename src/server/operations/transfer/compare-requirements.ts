@@ -5,7 +5,7 @@ import type { AvailableVersionIndex } from './available-versions.ts'
 import type { MissingDependency, ModuleCallRequirements } from './cached-requirements.ts'
 
 /** What a change means for roots that worked before it. */
-export interface TransferFinding {
+export interface ExportImpactFinding {
   readonly reason: string
   /** `notice`: nothing is missing. `unchecked`: the effect is unknown. */
   readonly kind: 'gap' | 'notice' | 'unchecked'
@@ -33,7 +33,7 @@ export function* compareModuleRequirements(
   { before, after }: { readonly before: ModuleCallRequirements; readonly after: ModuleCallRequirements },
   platforms: readonly string[],
   available: AvailableVersionIndex,
-): Generator<TransferFinding> {
+): Generator<ExportImpactFinding> {
   yield* compareCalls(before, after)
   for (const [address, wanted] of after.providers) {
     const earlier = before.providers.get(address)
@@ -63,7 +63,7 @@ function checkProvider(
   { address, wanted }: { address: string; wanted: RequestedVersion },
   platforms: readonly string[],
   available: AvailableVersionIndex,
-): TransferFinding[] {
+): ExportImpactFinding[] {
   const chosen = available.versionsOf(address, wanted.constraint).slice(-1)
   const cached = available.platformsOf(address, chosen)
   return platforms.flatMap((platform) =>
@@ -74,17 +74,17 @@ function checkProvider(
 function compareCalls(
   before: ModuleCallRequirements,
   { missing, failures, problems }: ModuleCallRequirements,
-): TransferFinding[] {
+): ExportImpactFinding[] {
   const failed = [...failures].flatMap(([item, { reason }]) =>
     before.failures.has(item) ? [] : `${item} fails: ${reason}`,
   )
   const unknown =
     problems.length > before.problems.length ? problems.filter((each) => !before.problems.includes(each)) : []
   const others = [...failed, ...unknown.map((reason) => `is not covered: ${reason}`)]
-  return [...missing.map(toGapFinding), ...others.map((reason): TransferFinding => ({ kind: 'gap', reason }))]
+  return [...missing.map(toGapFinding), ...others.map((reason): ExportImpactFinding => ({ kind: 'gap', reason }))]
 }
 
-function toGapFinding(missing: MissingDependency): TransferFinding {
+function toGapFinding(missing: MissingDependency): ExportImpactFinding {
   const { address, version, platform } = missing
   return {
     kind: 'gap',

@@ -17,7 +17,7 @@ export interface ExportContentParts extends Pick<ExportImpactParts, 'repositorie
 }
 
 /** Opens each archive and git bundle in turn. An item's bytes are readable until the next item is requested. */
-export async function* readExportContent(
+export async function* streamItemsForExport(
   parts: ExportContentParts,
   items: readonly { readonly id: ItemVersion; readonly name: string }[],
   copies: readonly RepositoryToExport[],

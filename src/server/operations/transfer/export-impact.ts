@@ -2,26 +2,26 @@ import { withEventLoopYields, yieldToEventLoop } from '../../../base/concurrency
 import { compareVersions, getVersionNumbers } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
-import type { InHouseItem } from '../published.ts'
+import type { InHouseItem } from '../in-house-inventory.ts'
 import { shortRefName } from '../repositories/cached-refs.ts'
 import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
 import { AvailableVersionIndex } from './available-versions.ts'
-import type { TransferFinding } from './compare-requirements.ts'
+import type { ExportImpactFinding } from './compare-requirements.ts'
 import {
   abbreviateCommit,
-  formatGapCheckFailure,
-  GAP_CHECK_TIMEOUT_MESSAGE,
+  DEPENDENCY_CHECK_TIMEOUT_MESSAGE,
+  DependencyGapChecker,
+  formatDependencyCheckFailure,
   type ResolvedVersionChange,
-  TransferGapChecker,
-} from './gap-check.ts'
+} from './dependency-gap-checker.ts'
 import {
-  mergeTransferReports,
-  reportTransferFindings,
-  type TransferReport,
-  type TransferReportParts,
-} from './transfer-report.ts'
+  type ExportImpactReport,
+  type ExportImpactReportParts,
+  mergeExportImpactReports,
+  reportExportImpactFindings,
+} from './export-impact-report.ts'
 
-export interface ExportImpactParts extends TransferReportParts {
+export interface ExportImpactParts extends ExportImpactReportParts {
   readonly pins: Pick<PinSetStore, 'refsOf' | 'setsOf'>
 }
 
@@ -43,11 +43,11 @@ export async function predictExportImpact(
   exported: ExportImpactInput,
   parts: ExportImpactParts,
   limit: AbortSignal,
-): Promise<TransferReport> {
+): Promise<ExportImpactReport> {
   const index = (names: readonly string[]) =>
     yieldToEventLoop().then(() => new AvailableVersionIndex(names, parts.clientView()))
-  const checker = new TransferGapChecker(parts, await index(exported.available), limit)
-  const findings: TransferFinding[] = []
+  const checker = new DependencyGapChecker(parts, await index(exported.available), limit)
+  const findings: ExportImpactFinding[] = []
   for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, checker, parts, limit)))
   const changes = listChanges(await index(exported.items.map(({ name }) => name)), await index(exported.earlier))
   const newest = await Array.fromAsync(withEventLoopYields(changes))
@@ -55,7 +55,7 @@ export async function predictExportImpact(
     // Every export repeats these findings, so it has only those that the operator can fix.
     findings.push(...(await checker.check(change)).filter(({ kind, missing }) => missing || kind === 'unchecked'))
   }
-  return mergeTransferReports([reportTransferFindings(findings, 'export', parts)])
+  return mergeExportImpactReports([reportExportImpactFindings(findings, 'export', parts)])
 }
 
 /** A module version that follows a branch is always exported in its newest state. */
@@ -81,20 +81,21 @@ function* listChanges(
 /** Compares the exported commit of each pinned ref with the current commit, and with those that sets have warmed. */
 async function reviewRefs(
   { name, address, pinned }: RepositoryToExport,
-  checker: TransferGapChecker,
+  checker: DependencyGapChecker,
   { pins, repositories }: ExportImpactParts,
   limit: AbortSignal,
-): Promise<TransferFinding[]> {
+): Promise<ExportImpactFinding[]> {
   const warmed = pins
     .setsOf(name)
     .flatMap((set) => pins.refsOf(name, [set]).flatMap((each) => (each.ref === each.commit ? [] : { ...each, set })))
   if (warmed.length === 0 || repositories === undefined) return []
   // The export itself repairs or reports a damaged copy.
   const current = limit.aborted ? undefined : await repositories.readRefs(address, limit).catch(() => undefined)
-  if (limit.aborted) return [{ kind: 'unchecked', reason: formatGapCheckFailure(name, GAP_CHECK_TIMEOUT_MESSAGE) }]
+  if (limit.aborted)
+    return [{ kind: 'unchecked', reason: formatDependencyCheckFailure(name, DEPENDENCY_CHECK_TIMEOUT_MESSAGE) }]
   const releases = await repositories.releaseTags(address)
   const exported = new Map([...(pinned?.all ?? []), ...(pinned?.own ?? [])].map((each) => [each.ref, each]))
-  const findings: TransferFinding[] = []
+  const findings: ExportImpactFinding[] = []
   for (const { ref: fullName, commit, seenAt = '', set } of warmed) {
     const ref = shortRefName(fullName)
     const pinnedRef = releases.has(ref) ? undefined : exported.get(fullName)

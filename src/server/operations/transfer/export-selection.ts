@@ -31,7 +31,7 @@ export function matchesNamePrefix(name: string, prefix: string): boolean {
 }
 
 /** A pin set can be incomplete, or name items that were never fetched, such as those of a lock file. */
-export function explainMissingPins(
+export function listUncachedPinWarnings(
   { name: set, items, incomplete }: PinnedSet,
   prefix: string,
   cached: readonly { readonly name: string }[],

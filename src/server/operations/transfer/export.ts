@@ -11,16 +11,16 @@ import { parseItemName, toPackageId } from '../../cache/item-name.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { PackageHashCache } from '../../mirror/providers/package-hash-cache.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
-import type { ProviderUpstreamLookup } from '../../mirror/upstreams.ts'
+import type { ProviderUpstreamByHost } from '../../mirror/upstreams.ts'
 import type { ExportEntry } from '../../store/export-entry.ts'
+import { type InHouseItem, type ListInHouseItems, mergeInHouseItems } from '../in-house-inventory.ts'
 import { resolvePrefixLiteralFirst } from '../name-prefix.ts'
-import { type InHouseItem, type ListInHouseItems, mergeInHouseItems } from '../published.ts'
 import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
-import { type ExportContentParts, readExportContent } from './export-content.ts'
+import { startDependencyCheckTimeout } from './dependency-gap-checker.ts'
+import { type ExportContentParts, streamItemsForExport } from './export-content.ts'
 import { type ExportImpactInput, type ExportImpactParts, predictExportImpact } from './export-impact.ts'
-import { type ExportSelection, explainMissingPins, matchesNamePrefix } from './export-selection.ts'
+import { type ExportSelection, listUncachedPinWarnings, matchesNamePrefix } from './export-selection.ts'
 import { toExportEntries } from './exported-item.ts'
-import { startGapCheckTimeout } from './gap-check.ts'
 import { toMirrorDirectoryFiles } from './mirror-directory-export.ts'
 
 /** An unreadable record must not prevent the export of all others. */
@@ -54,7 +54,7 @@ export interface CacheExporterParts extends ExportImpactParts, ExportContentPart
   readonly fleet?: { contents(signal: AbortSignal): Promise<FleetBucketContents> } | undefined
   readonly sharedPins?: { changedAll(): Promise<void> } | undefined
   readonly listPublished: ListInHouseItems
-  readonly sources: { readonly providers: ProviderUpstreamLookup }
+  readonly sources: { readonly providers: ProviderUpstreamByHost }
   readonly inventory: CacheInventory
   readonly pins: Pick<PinSetStore, 'get' | 'setsOf' | 'isPinned' | 'refsOf'>
   /** Packs the entries into one file. */
@@ -79,7 +79,7 @@ export class CacheExporter {
    */
   async prepare(requested: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
     const { inventory, fleet, listPublished, pack, hashes, log } = this.#parts
-    const limit = startGapCheckTimeout(signal)
+    const limit = startDependencyCheckTimeout(signal)
     const isMirror = requested.layout === 'mirror'
     // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
     if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
@@ -103,7 +103,7 @@ export class CacheExporter {
     const selected = (await this.#select(selection, all)).filter((each) => !isMirror || isProvider(each))
     const items = await this.#fetchLost(selected, warnings, signal)
     const set = selection.pins === undefined ? undefined : this.#parts.pins.get(selection.pins)
-    if (set !== undefined) warnings.push(...explainMissingPins(set, selection.prefix, cached))
+    if (set !== undefined) warnings.push(...listUncachedPinWarnings(set, selection.prefix, cached))
     warnings.push(...(await this.#explainEarlierPins(selection, all, shared?.copies)))
     const copies: RepositoryToExport[] = []
     for (const copy of isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)) {
@@ -129,7 +129,7 @@ export class CacheExporter {
       warnings,
       gaps,
       archive: () => {
-        const exported = readExportContent(this.#parts, items, copies, signal)
+        const exported = streamItemsForExport(this.#parts, items, copies, signal)
         return isMirror ? packTar(toMirrorDirectoryFiles(exported, hashes)) : pack(toExportEntries(exported))
       },
     }

@@ -1,11 +1,11 @@
 import { z } from 'zod'
-import { type ErrorFields, MirrorError } from '../../../base/errors.ts'
+import { type ErrorFieldsByCode, MirrorError } from '../../../base/errors.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import type { JobItemResult, JobOutcome } from '../jobs/job.ts'
+import type { ItemOutcome, JobItemResult } from '../jobs/job.ts'
 
 /**
  * In an export, each record precedes its blobs, and a release precedes its first archive. A record's key gives its
@@ -42,7 +42,7 @@ export interface ItemToImport {
    * Verifies and caches the archive.
    * @throws MirrorError if the item is rejected
    */
-  take(archive: ExportBlobEntry): Promise<JobOutcome | JobItemResult>
+  importArchive(archive: ExportBlobEntry): Promise<ItemOutcome | JobItemResult>
 }
 
 /** A record followed by verification files instead of an archive. `collect` returns false for an unrelated blob. */
@@ -110,7 +110,7 @@ export function parseExportRecord<T>({ key, document }: ExportRecordEntry, schem
 }
 
 export function damagedExportArchiveError(
-  fields: ErrorFields['CHECKSUM_MISMATCH'],
+  fields: ErrorFieldsByCode['CHECKSUM_MISMATCH'],
   cause?: unknown,
 ): MirrorError<'CHECKSUM_MISMATCH'> {
   const { filename, expected, actual } = fields

@@ -7,8 +7,8 @@ import {
 } from '../../../terraform/protocol/versions/version.ts'
 import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { AvailableVersionIndex } from './available-versions.ts'
-import type { TransferFinding } from './compare-requirements.ts'
-import { abbreviateCommit, type TransferGapChecker } from './gap-check.ts'
+import type { ExportImpactFinding } from './compare-requirements.ts'
+import { abbreviateCommit, type DependencyGapChecker } from './dependency-gap-checker.ts'
 
 /** What clients get for one address. The maps have each ref with its commit, or each version. */
 interface States<After> {
@@ -19,12 +19,12 @@ interface States<After> {
 }
 
 /** A constraint that allows a new version chose the next lower one before, if it chose any. `after` is sorted. */
-export async function checkImportedVersions(
+export async function assessImportedVersionImpact(
   address: string,
   { before, beforeGaps, after }: States<readonly Version[]>,
-  checker: TransferGapChecker,
-): Promise<TransferFinding[]> {
-  const findings: TransferFinding[] = []
+  checker: DependencyGapChecker,
+): Promise<ExportImpactFinding[]> {
+  const findings: ExportImpactFinding[] = []
   for await (const [index, to] of withEventLoopYields(after.entries())) {
     if (before.size === 0 || before.has(to)) continue
     const lower = after.slice(0, index)
@@ -38,14 +38,14 @@ export async function checkImportedVersions(
   return findings
 }
 
-export async function checkImportedRefs(
+export async function assessImportedRefImpact(
   address: string,
   { before, beforeGaps, after }: States<ReadonlyMap<string, string>>,
-  checker: TransferGapChecker,
-): Promise<TransferFinding[]> {
+  checker: DependencyGapChecker,
+): Promise<ExportImpactFinding[]> {
   // Without any refs, it was purged.
   const changed = [...before].filter(([ref, commit]) => after.size > 0 && after.get(ref) !== commit)
-  const findings: TransferFinding[] = []
+  const findings: ExportImpactFinding[] = []
   const checked = new Set<string>()
   for (const [ref, commit] of changed) {
     const to = after.get(ref)
@@ -73,7 +73,7 @@ export async function checkImportedRefs(
  * Reports a newer version that shadows a new package. That is not a gap: it breaks no root, and the package was usually
  * requested for a lock file.
  */
-export function explainShadowedPackage(
+export function explainNewerVersionLacksPlatform(
   name: string,
   before: AvailableVersionIndex,
   after: AvailableVersionIndex,

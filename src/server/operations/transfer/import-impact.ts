@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { type ImportedItem, TransferGap } from '../../../admin-api/transfer.ts'
+import { ExportDependencyGap, type ImportItemResult } from '../../../admin-api/transfer.ts'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { formatItemAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { isRepositoryName, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../../cache/item-name.ts'
 import { sha256Hex } from '../../store/digest.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
@@ -10,14 +10,22 @@ import { getAddressFromItemName } from '../activity/name-query.ts'
 import { isJobItemSuccessful } from '../jobs/job-items.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
 import { AvailableVersionIndex } from './available-versions.ts'
-import { formatGapCheckFailure, startGapCheckTimeout, TransferGapChecker } from './gap-check.ts'
-import { checkImportedRefs, checkImportedVersions, explainShadowedPackage } from './import-changes.ts'
 import {
-  mergeTransferReports,
-  reportTransferFindings,
-  type TransferReport,
-  type TransferReportParts,
-} from './transfer-report.ts'
+  DependencyGapChecker,
+  formatDependencyCheckFailure,
+  startDependencyCheckTimeout,
+} from './dependency-gap-checker.ts'
+import {
+  type ExportImpactReport,
+  type ExportImpactReportParts,
+  mergeExportImpactReports,
+  reportExportImpactFindings,
+} from './export-impact-report.ts'
+import {
+  assessImportedRefImpact,
+  assessImportedVersionImpact,
+  explainNewerVersionLacksPlatform,
+} from './import-changes.ts'
 
 const REVIEWS = 'import-reviews'
 
@@ -33,11 +41,11 @@ const Review = z.object({
   /** What clients got before the oldest of `gaps`. */
   beforeGaps: Choices.optional(),
   /** These are repeated for as long as they are on the wanted list. */
-  gaps: z.array(TransferGap),
+  gaps: z.array(ExportDependencyGap),
 })
 type Review = z.infer<typeof Review>
 
-export interface ImportImpactReporterParts extends TransferReportParts {
+export interface ImportImpactReporterParts extends ExportImpactReportParts {
   /** The records of this instance. Everything below `import-reviews` belongs to this class. */
   readonly records: RecordStore
   /** The names of all items that clients can get without an origin. */
@@ -84,23 +92,28 @@ export class ImportImpactReporter {
   }
 
   /** Compares, and adds the gaps to the wanted list. Never rejects, because the import itself has succeeded. */
-  async finish(items: readonly ImportedItem[]): Promise<TransferReport> {
-    const limit = startGapCheckTimeout(this.#signal)
+  async finish(items: readonly ImportItemResult[]): Promise<ExportImpactReport> {
+    const limit = startDependencyCheckTimeout(this.#signal)
     try {
       const { names, available: before } = await this.#listBefore()
       const imported = items.filter(isJobItemSuccessful).map(({ item }) => item)
       const available = new AvailableVersionIndex([...names, ...imported], this.#parts.clientView())
       const changes = (
-        await Array.fromAsync(withEventLoopYields(imported), (name) => explainShadowedPackage(name, before, available))
+        await Array.fromAsync(withEventLoopYields(imported), (name) =>
+          explainNewerVersionLacksPlatform(name, before, available),
+        )
       ).flat()
-      return mergeTransferReports([...(await this.#compareAll(available, limit)), { changes, gaps: [] }])
+      return mergeExportImpactReports([...(await this.#compareAll(available, limit)), { changes, gaps: [] }])
     } catch (err) {
       this.#parts.log.warn({ err }, 'could not check what an import changes')
-      return { changes: [], gaps: [{ reason: formatGapCheckFailure('the changes', toJobItemFailure(err).reason) }] }
+      return {
+        changes: [],
+        gaps: [{ reason: formatDependencyCheckFailure('the changes', toJobItemFailure(err).reason) }],
+      }
     }
   }
 
-  async #compareAll(available: AvailableVersionIndex, limit: AbortSignal): Promise<TransferReport[]> {
+  async #compareAll(available: AvailableVersionIndex, limit: AbortSignal): Promise<ExportImpactReport[]> {
     const { records, wanted } = this.#parts
     for (const name of await records.children([REVIEWS])) {
       const stored = Review.safeParse(await records.get([REVIEWS, name])).data
@@ -109,24 +122,24 @@ export class ImportImpactReporter {
     const reviews = [...this.#reviews.values()].filter(({ before, gaps }) => before?.length || gaps.length > 0)
     const listed = reviews.some(({ gaps }) => gaps.length > 0) ? await wanted.list(this.#signal) : []
     const earlier = new Map(reviews.map(({ address, before }) => [address, new Map(before)]))
-    const checker = new TransferGapChecker(this.#parts, available, limit, earlier)
-    const reports: TransferReport[] = []
+    const checker = new DependencyGapChecker(this.#parts, available, limit, earlier)
+    const reports: ExportImpactReport[] = []
     const remaining: Review[] = []
     for (const review of reviews) {
       const { address, before = [] } = review
       const open = review.gaps.filter((gap) => listed.some(({ line }) => line === gap.wanted))
       const beforeGaps = (open.length > 0 && review.beforeGaps) || before
       const states = { before: new Map(before), beforeGaps: new Map(beforeGaps) }
-      const findings = await (isRepositoryName(address) || address.includes(' ')
-        ? checkImportedRefs(
+      const findings = await (hasGitSourcePrefix(address) || address.includes(' ')
+        ? assessImportedRefImpact(
             getAddressFromItemName(address),
             { ...states, after: await this.#readRefs(review) },
             checker,
           )
-        : checkImportedVersions(address, { ...states, after: available.versionsOf(address) }, checker))
-      const report = mergeTransferReports([
+        : assessImportedVersionImpact(address, { ...states, after: available.versionsOf(address) }, checker))
+      const report = mergeExportImpactReports([
         { changes: [], gaps: open },
-        reportTransferFindings(findings, 'import', this.#parts),
+        reportExportImpactFindings(findings, 'import', this.#parts),
       ])
       reports.push(report)
       remaining.push({ address, beforeGaps, gaps: report.gaps.filter((gap) => gap.wanted) })
@@ -169,8 +182,8 @@ export class ImportImpactReporter {
 
   async #readRefs({ address }: Review): Promise<ReadonlyMap<string, string>> {
     const { repositories, modules, view } = this.#parts
-    if (isRepositoryName(address))
-      return (await repositories?.readRefs(parseRepositoryName(address), this.#signal)) ?? new Map()
+    if (hasGitSourcePrefix(address))
+      return (await repositories?.readRefs(parseRepositoryFromGitSource(address), this.#signal)) ?? new Map()
     const id = parseItemName(address)
     const record = id?.kind === 'module' ? await modules.find(view, id) : undefined
     const isBranch = record?.state.revision.kind === 'commit' && record.state.revision.moving

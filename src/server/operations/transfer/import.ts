@@ -1,11 +1,11 @@
-import type { ImportedItem } from '../../../admin-api/transfer.ts'
+import type { ImportItemResult } from '../../../admin-api/transfer.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import { type ItemVersion, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
-import { startGitBundleImport } from '../repositories/bundle-record.ts'
+import { createGitBundleImportReader } from '../repositories/bundle-record.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
 import { parseExportEntries } from './exported-item.ts'
@@ -57,12 +57,12 @@ export class CacheImporter {
     view: CallerView,
     archive: AsyncIterable<Uint8Array>,
     signal: AbortSignal,
-  ): Promise<ImportedItem[]> {
-    const imported: ImportedItem[] = []
+  ): Promise<ImportItemResult[]> {
+    const imported: ImportItemResult[] = []
     const { kinds, repositories, unpack } = this.#parts
     const readers = [
-      ...Object.values(kinds).map((kind) => kind.startImport(view, signal)),
-      startGitBundleImport(repositories),
+      ...Object.values(kinds).map((kind) => kind.createImportReader(view, signal)),
+      createGitBundleImportReader(repositories),
     ]
     for await (const item of parseExportEntries(unpack(archive), readers)) {
       signal.throwIfAborted()
@@ -76,7 +76,7 @@ export class CacheImporter {
           await this.#parts.beforeVersion?.(id)
           await this.#parts.fleet?.exchange(id)
         }
-        const result = await item.take(item.archive)
+        const result = await item.importArchive(item.archive)
         if (item.version !== undefined && item.releasedAt !== undefined) {
           await this.#parts.recordReleaseDate?.(item.address, item.version, item.releasedAt)
         }

@@ -5,7 +5,7 @@ import { type PackageHash, toZhHash } from '../../../terraform/protocol/package-
 import type { Platform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { formatPackageName, toPackageId } from '../../cache/item-name.ts'
+import { formatPackageId, toPackageId } from '../../cache/item-name.ts'
 import type { PackageHashCache } from '../../mirror/providers/package-hash-cache.ts'
 import type { ExportedItem } from './exported-item.ts'
 
@@ -29,7 +29,7 @@ export async function* toMirrorDirectoryFiles(
     const { version } = archive
     const name = formatProviderAddress(archive.address)
     yield { name: formatMirrorDirectoryPath(archive), size, mode: MODE, content }
-    const h1 = await hashes.get(digest, formatPackageName(archive))
+    const h1 = await hashes.get(digest, formatPackageId(archive))
     const versions = providers.get(name) ?? new Map<Version, Archive[]>()
     const listed = {
       platform: archive.platform,

@@ -1,16 +1,21 @@
 import { basename } from 'node:path/posix'
-import type { ImportedItem } from '../../../admin-api/transfer.ts'
+import type { ImportItemResult } from '../../../admin-api/transfer.ts'
 import { isMirrorError, isNotFoundError, MirrorError } from '../../../base/errors.ts'
 import type { TarEntry } from '../../../base/files/tar.ts'
-import type { LockedProvider, readLockFile } from '../../../terraform/hcl/lock-file.ts'
+import type { LockedProvider, parseLockFile } from '../../../terraform/hcl/lock-file.ts'
 import { formatProviderZipName, parseMirrorDirectoryPath } from '../../../terraform/protocol/mirror-directory.ts'
-import { assertSha256, type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
+import {
+  type PackageHash,
+  parseSha256OrThrow,
+  type Sha256,
+  toZhHash,
+} from '../../../terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
+import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
 import type { ArchiveCache } from '../../mirror/providers/archive-cache.ts'
 import type { PackageHashCache } from '../../mirror/providers/package-hash-cache.ts'
 import type { ReleaseCache } from '../../mirror/providers/release-cache.ts'
-import { createCancelableContext } from '../../mirror/request-context.ts'
+import { createCancelableRequestContext } from '../../mirror/request-context.ts'
 import { assertOriginAllowed, type CallerView } from '../../mirror/view.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { type BlobStore, isBlobIntact } from '../../store/blob-store.ts'
@@ -27,7 +32,7 @@ export interface MirrorDirectoryImporterParts {
   readonly hashes: Pick<PackageHashCache, 'get'>
   readonly blobs: BlobStore
   readonly holds: BlobHoldTracker
-  readonly readLockFile: typeof readLockFile
+  readonly readLockFile: typeof parseLockFile
   readonly beforeVersion?: CacheImporterParts['beforeVersion']
   /** Larger archives are rejected. */
   readonly maxArchiveBytes: number
@@ -48,8 +53,12 @@ export class MirrorDirectoryImporter {
    * Imports the archives one by one. A lock file applies to the archives after it. All other files are ignored.
    * @throws MirrorError `CONFIGURATION_FILE_INVALID` for a lock file, any error from `files`, or the reason of `signal`
    */
-  async importFiles(view: CallerView, files: AsyncIterable<TarEntry>, signal: AbortSignal): Promise<ImportedItem[]> {
-    const imported: ImportedItem[] = []
+  async importFiles(
+    view: CallerView,
+    files: AsyncIterable<TarEntry>,
+    signal: AbortSignal,
+  ): Promise<ImportItemResult[]> {
+    const imported: ImportItemResult[] = []
     const locked: LockedProvider[] = []
     for await (const file of files) {
       signal.throwIfAborted()
@@ -58,7 +67,7 @@ export class MirrorDirectoryImporter {
       }
       const archive = file.isFile ? parseMirrorDirectoryPath(file.name) : undefined
       if (archive === undefined) continue
-      const item = formatPackageName(archive)
+      const item = formatPackageId(archive)
       try {
         assertOriginAllowed(view, archive.address.hostname)
         imported.push({ item, outcome: await this.#importArchive(archive, { file, locked, signal }) })
@@ -84,7 +93,7 @@ export class MirrorDirectoryImporter {
     for (let next = await file.content.next(); next.done !== true; next = await file.content.next()) {
       await incoming.append(next.value)
     }
-    const digest = assertSha256(incoming.digest())
+    const digest = parseSha256OrThrow(incoming.digest())
     await using _hold = await holds.hold(digest, 'recording')
     await incoming.commit()
     await this.#authenticate(id, digest, { locked, signal })
@@ -101,7 +110,7 @@ export class MirrorDirectoryImporter {
   ): Promise<void> {
     const { releases, beforeVersion } = this.#parts
     await beforeVersion?.({ kind: 'provider', ...id })
-    const published = await releases.getPackage(id, createCancelableContext(signal)).catch((error: unknown) => {
+    const published = await releases.getPackage(id, createCancelableRequestContext(signal)).catch((error: unknown) => {
       signal.throwIfAborted()
       if (!isMirrorError(error) || !isChecksumUnavailable(error)) throw error
       return error
@@ -124,7 +133,7 @@ export class MirrorDirectoryImporter {
     const locks = locked
       .filter((each) => each.version === id.version && formatProviderAddress(each.address) === address)
       .filter(({ hashes }) => hashes.some((hash) => /^(?:zh|h1):/.test(hash)))
-    const name = formatPackageName(id)
+    const name = formatPackageId(id)
     if (locks.length === 0) throw unverifiableError(id, cause)
     const hashAll = async (): Promise<PackageHash[]> => [
       toZhHash(digest),
@@ -181,6 +190,6 @@ function unverifiableError(id: PackageId, cause: MirrorError): MirrorError<'CHEC
 }
 
 function tooLarge(id: PackageId, maxBytes: number): MirrorError<'UPSTREAM_TOO_LARGE'> {
-  const message = `the archive of ${formatPackageName(id)} is larger than the limit of ${maxBytes} bytes`
+  const message = `the archive of ${formatPackageId(id)} is larger than the limit of ${maxBytes} bytes`
   return new MirrorError('UPSTREAM_TOO_LARGE', message, { host: id.address.hostname, upstreamUrl: '', maxBytes })
 }

@@ -25,7 +25,7 @@ import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
 import type { CacheResult, RequestContext } from '../../mirror/request-context.ts'
-import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import {
   addressOrVersionNotFoundError,
@@ -65,7 +65,7 @@ export interface RequirementCheckParts {
   readonly modules: ModuleService
   readonly repositories?: GitRepositoryService | undefined
   readonly repositoryFiles?: RepositoryFileReader | undefined
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
 }
 
 /**
@@ -74,7 +74,7 @@ export interface RequirementCheckParts {
  * @throws MirrorError that explains why there is no such version. An item that a policy hides completely gets the same
  *   error as a nonexistent item, just as its version list does.
  */
-export async function checkInitRequirement(
+export async function diagnoseFailedInitRequirement(
   view: CallerView,
   requirement: FailedInitRequirement,
   context: RequestContext,

@@ -1,5 +1,8 @@
 import { formatItemAddress, type ItemAddress } from '../../../terraform/protocol/item-address.ts'
-import { EXPLAIN_GIT_REF_PATH, EXPLAIN_VERSION_PATH } from '../../../terraform/protocol/missing-version.ts'
+import {
+  EXPLAIN_MISSING_GIT_REF_PATH,
+  EXPLAIN_MISSING_VERSION_PATH,
+} from '../../../terraform/protocol/missing-version.ts'
 import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { assertItemOriginServed, type CallerView } from '../../mirror/view.ts'
 import type { ParentMirror } from '../../upstream/parent-upstream.ts'
@@ -20,7 +23,7 @@ interface ParentRequest {
  * Does nothing without a parent.
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`; the parent's error
  */
-export async function queryParentForItem(
+export async function assertParentMirrorHasItem(
   view: CallerView,
   item: ItemAddress,
   request: ParentRequest,
@@ -29,11 +32,11 @@ export async function queryParentForItem(
   const parent = parts.sources.parentOf?.(item.address.hostname)
   if (parent === undefined || view.filter?.allowsAddress(item) === false) return
   assertItemOriginServed(view, item)
-  await queryParent(parent, EXPLAIN_VERSION_PATH + encodeURI(formatItemAddress(item)), request, view)
+  await queryParent(parent, EXPLAIN_MISSING_VERSION_PATH + encodeURI(formatItemAddress(item)), request, view)
 }
 
 /** Like `assertParentMirrorHasItem`, for a ref of a git repository. */
-export async function queryParentForRef(
+export async function assertParentMirrorHasRef(
   view: CallerView,
   address: RepositoryAddress,
   request: ParentRequest,
@@ -41,7 +44,7 @@ export async function queryParentForRef(
 ): Promise<void> {
   const parent = parts.sources.parentOf?.(address.host)
   if (parent && (await parts.repositories?.find(view, address)))
-    await queryParent(parent, EXPLAIN_GIT_REF_PATH, request, view)
+    await queryParent(parent, EXPLAIN_MISSING_GIT_REF_PATH, request, view)
 }
 
 async function queryParent(

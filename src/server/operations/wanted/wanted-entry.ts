@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { detectItemKind } from '../../../terraform/protocol/item-address.ts'
 import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
-import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import { formatWarmListModuleLine } from '../../../terraform/protocol/warm-source.ts'
 
 const RETENTION_MS = 90 * 86_400_000
@@ -35,7 +35,7 @@ export type StoredWantedList = z.infer<typeof StoredWantedList>
 
 /** The line for `warm --from-file`. */
 export function formatWantedListLine({ address, version, isVague, platform, directory }: WantedListEntry): string {
-  if (isRepositoryName(address)) return formatWarmListModuleLine(address, directory, isVague ? undefined : version)
+  if (hasGitSourcePrefix(address)) return formatWarmListModuleLine(address, directory, isVague ? undefined : version)
   if (detectItemKind(address) === 'module') return formatWarmListModuleLine(address, directory, version)
   return [findProgramByAddress(address)?.name ?? address, version, platform].filter(Boolean).join(' ')
 }

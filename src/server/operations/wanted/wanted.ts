@@ -3,8 +3,8 @@ import type { WantedItem } from '../../../admin-api/wanted.ts'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { parseOrUndefined } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import { ITEM_ADDRESS_SYNTAX, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
-import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { ADDRESS_SYNTAX_BY_ITEM_KIND, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
+import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import {
   formatVersionConstraint,
   lowestPossibleVersion,
@@ -78,7 +78,7 @@ export class WantedListTracker {
     const { address } = request
     const directory = asWarmListSubdirectory(request.directory)
     const named =
-      request.version ?? (directory && (isRepositoryName(address) ? DEFAULT_GIT_REF : LATEST_STABLE_VERSION.text))
+      request.version ?? (directory && (hasGitSourcePrefix(address) ? DEFAULT_GIT_REF : LATEST_STABLE_VERSION.text))
     const version = findAllowedVersion(view, address, named ?? LATEST_STABLE_VERSION.text)
     if (version === undefined || isInHouse(address)) return undefined
     const entry = { ...request, version, directory, isVague: named === undefined, lastAt: now() }
@@ -168,7 +168,7 @@ export class WantedListTracker {
       const { address } = entry
       const names = cached.get(addressKey(address))
       if (names === undefined) continue
-      const isThere = isRepositoryName(address)
+      const isThere = hasGitSourcePrefix(address)
         ? entry.isVague || (await hasCall(names[0] ?? address, entry, signal))
         : hasVersion(entry, names)
       if (isThere) for (const each of same) arrived.add(getWantedEntryKey(each))
@@ -209,7 +209,7 @@ function isName(text: string): boolean {
 
 /** The part of a constraint that a view allows, in canonical form. Undefined if it is empty or invalid. */
 function findAllowedVersion(view: CallerView | undefined, address: string, version: string): string | undefined {
-  if (isRepositoryName(address)) return version
+  if (hasGitSourcePrefix(address)) return version
   return parseOrUndefined(() => {
     const item = parseFullItemAddress(address)
     const { constraint } = parseRequestedVersion(version, item.kind)
@@ -221,7 +221,7 @@ function findAllowedVersion(view: CallerView | undefined, address: string, versi
 
 /** Most git hosts ignore case, so a repository may arrive in another spelling. Module addresses are case-sensitive. */
 function addressKey(address: string): string {
-  return isRepositoryName(address) ? address.toLowerCase() : address
+  return hasGitSourcePrefix(address) ? address.toLowerCase() : address
 }
 
 /** `names` are the cached items of the same address. */
@@ -230,7 +230,7 @@ function hasVersion({ address, version, platform }: WantedListEntry, names: read
   const { constraint } = parseRequestedVersion(version, kind)
   return names.some((name) => {
     const [, text = '', cachedPlatform] = name.split(' ')
-    const cached = ITEM_ADDRESS_SYNTAX[kind].parseVersion(text)
+    const cached = ADDRESS_SYNTAX_BY_ITEM_KIND[kind].parseVersion(text)
     return (
       cached !== undefined && satisfiesConstraint(cached, constraint) && (platform ?? cachedPlatform) === cachedPlatform
     )

@@ -1,15 +1,15 @@
 import { posix } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import { getTerraformFileKind, selectFilesForClient } from '../../../terraform/hcl/file-names.ts'
-import { addLockedProviders } from '../../../terraform/hcl/module-requirements.ts'
+import { addLockedProvidersToScan } from '../../../terraform/hcl/module-requirements.ts'
 import { type RequirementScan, startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
-import { findIncludeOnlyDirectories, scanRootRequirements } from '../../../terraform/hcl/root-requirements.ts'
+import { findTerragruntIncludeOnlyDirs, scanRootRequirements } from '../../../terraform/hcl/root-requirements.ts'
 import { createInMemoryFiles, getParentPath, joinSourcePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { LocatedLockEntry, ModuleCallTree } from './parsed-warm-request.ts'
-import { getRequestedClients, type WarmJobRequest } from './warm-request.ts'
+import type { LockFileEntryWithLocation, ModuleCallTree } from './parsed-warm-request.ts'
+import { getRequestedTerraformClients, type WarmJobRequest } from './warm-request.ts'
 
 /** The preferred one first: a `.tofu` file decides for OpenTofu, even beside a `.tf` file. */
 const BOTH_CLIENTS: readonly TerraformOrTofu[] = ['tofu', 'terraform']
@@ -20,15 +20,18 @@ const BOTH_CLIENTS: readonly TerraformOrTofu[] = ['tofu', 'terraform']
  * @throws MirrorError `REQUEST_INVALID` for an invalid path, or `CONFIGURATION_FILE_INVALID` if the only root has a
  *   syntax error
  */
-export async function readWarmConfigurations(
+export async function scanRootModulesToWarm(
   request: WarmJobRequest,
-  { locked, defaultOrigin }: { readonly locked: readonly LocatedLockEntry[]; readonly defaultOrigin: Hostname },
+  {
+    locked,
+    defaultOrigin,
+  }: { readonly locked: readonly LockFileEntryWithLocation[]; readonly defaultOrigin: Hostname },
   signal: AbortSignal,
 ): Promise<ModuleCallTree[]> {
   if (Object.keys(request.configuration).length === 0) return []
   const tree = buildSourceTree(request)
   const roots = (request.configurationRoots ?? ['']).map((path) => (path === '' ? '' : cleanPath(path)))
-  const named = getRequestedClients(request)
+  const named = getRequestedTerraformClients(request)
   const defaultClient = named[0] ?? findClientByDefaultRegistry(defaultOrigin) ?? 'terraform'
   const read = async (
     path: string,
@@ -39,7 +42,7 @@ export async function readWarmConfigurations(
     const optional = isGuess || tree.files.isOptional?.(path) === true
     const reading = startRequirementScan({ client, defaultOrigin, optional, isExtra, signal })
     const { requirements } = reading
-    if (roots.length === 1 || path === '') addLockedProviders(locked, tree, reading)
+    if (roots.length === 1 || path === '') addLockedProvidersToScan(locked, tree, reading)
     if ((await tree.files.list(path)) !== undefined) await scanRootRequirements({ tree, path }, reading)
     else
       requirements.problems.push({
@@ -56,7 +59,7 @@ export async function readWarmConfigurations(
   const first = new Map<string, RequirementScan>()
   for (const root of roots) first.set(root, await read(root, defaultClient, false))
   const elsewhere = new Set([...first.values()].flatMap(({ requirements }) => [...requirements.clients]))
-  const parents = await findIncludeOnlyDirectories(tree, [...first.values()])
+  const parents = await findTerragruntIncludeOnlyDirs(tree, [...first.values()])
   const trees: ModuleCallTree[] = []
   for (const [root, reading] of first) {
     const isTerragrunt = (await tree.files.list(root))?.some((name) =>

@@ -3,16 +3,16 @@ import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/prot
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import type { PublishedReleaseFile } from '../../mirror/providers/provider-service.ts'
 import type { JobItemFailure } from './outcomes.ts'
-import type { LocatedLockEntry } from './parsed-warm-request.ts'
-import type { PackageToWarm, WarmStrategy } from './warm-strategy.ts'
+import type { LockFileEntryWithLocation } from './parsed-warm-request.ts'
+import type { PackageToWarm, WarmItemProcessor } from './warm-item-processor.ts'
 
 /** How many hashes a message shows. A lock file may have dozens for one provider. */
 const MAX_SHOWN = 3
 
-type Hashed = Pick<LocatedLockEntry, 'hashes'>
+type Hashed = Pick<LockFileEntryWithLocation, 'hashes'>
 
 /** The lock files that do not accept an archive, and the hashes of that archive. */
-export interface LockFileMismatch<T extends Hashed = LocatedLockEntry> {
+export interface LockFileMismatch<T extends Hashed = LockFileEntryWithLocation> {
   readonly locks: readonly T[]
   readonly hashes: readonly PackageHash[]
 }
@@ -48,7 +48,7 @@ export function reportLockFileMismatch(
   {
     published,
     work,
-  }: { readonly published: readonly PublishedReleaseFile[]; readonly work: Pick<WarmStrategy, 'coverage'> },
+  }: { readonly published: readonly PublishedReleaseFile[]; readonly work: Pick<WarmItemProcessor, 'coverage'> },
 ): JobItemFailure | undefined {
   const platform = formatPlatform(id.platform)
   const client = id.address.hostname === DEFAULT_REGISTRIES.tofu ? 'tofu' : 'terraform'
@@ -78,7 +78,7 @@ export function describeLockFileMismatch({ locks, hashes }: LockFileMismatch<Has
  * True if every hash of a lock can belong to a published file. A `zh:` hash must be in the checksums of the origin. An
  * `h1:` hash is only known for archives that are cached, so each archive that is not can explain one.
  */
-function mayBeOfOtherPlatforms(lock: LocatedLockEntry, published: readonly PublishedReleaseFile[]): boolean {
+function mayBeOfOtherPlatforms(lock: LockFileEntryWithLocation, published: readonly PublishedReleaseFile[]): boolean {
   const known = new Set<string>(published.flatMap(({ hashes }) => hashes))
   const unhashed = published.filter(({ isPackage, hashes }) => isPackage && hashes.length === 1).length
   const unexplained = (scheme: string) => hashesOf(lock, scheme).filter((hash) => !known.has(hash)).length

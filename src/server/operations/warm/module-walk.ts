@@ -17,7 +17,7 @@ import { findMirroredRepository } from '../../../terraform/protocol/git-rules.ts
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { formatModuleName } from '../../cache/item-name.ts'
+import { formatModuleVersionId } from '../../cache/item-name.ts'
 import { redactModuleSource } from '../../mirror/modules/module-calls.ts'
 import type { ModuleCallsReader, ModuleConfigFiles } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
@@ -29,7 +29,7 @@ import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
 import type { ModuleCallTree, ModuleToWarm, RepositoryToWarm } from './parsed-warm-request.ts'
 import { CallTreeProviders } from './tree-providers.ts'
 import type { WarmVersionResolver } from './version-resolver.ts'
-import { runOrRecordFailure, type WarmStrategy } from './warm-strategy.ts'
+import { runOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 import { explainUnusableRef } from './warmed-refs.ts'
 
 /** Limit for nested remote calls; real configurations stay far below it. */
@@ -66,7 +66,7 @@ type Caller = Pick<Step, 'reading' | 'providers' | 'chain'>
 /** Fetches modules, reads their files, and follows their calls level by level. */
 export class ModuleCallWalker {
   readonly #parts: ModuleCallWalkerParts
-  readonly #work: WarmStrategy
+  readonly #work: WarmItemProcessor
   readonly #follows: boolean
   readonly #needsLfs: boolean
   readonly #separate: CallTreeProviders[] = []
@@ -80,7 +80,7 @@ export class ModuleCallWalker {
   /** `follows`: whether to fetch what modules call, too. */
   constructor(
     parts: ModuleCallWalkerParts,
-    { work, follows, needsLfs }: { work: WarmStrategy; follows: boolean; needsLfs: boolean },
+    { work, follows, needsLfs }: { work: WarmItemProcessor; follows: boolean; needsLfs: boolean },
   ) {
     this.#parts = parts
     this.#work = work
@@ -149,7 +149,7 @@ export class ModuleCallWalker {
     const choose = () => runOrRecordFailure(work, request, () => versionResolver.module(module, work))
     const version = await getOrCompute(this.#chosen, request, choose)
     if (version === undefined) return []
-    const name = work.coverage.addRequirement(formatModuleName({ address, version }), step.origin)
+    const name = work.coverage.addRequirement(formatModuleVersionId({ address, version }), step.origin)
     const record = await getOrCompute(this.#fetched, name, () => work.module({ address, version }))
     if (record === undefined || !this.#follows) return []
     const location = work.coverage.addRequirement(`${name} //${subfolder ?? ''}`, step.origin)

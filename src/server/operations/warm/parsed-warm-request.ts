@@ -20,7 +20,7 @@ export interface ProviderToWarm {
 }
 
 /** A provider version in a lock file. */
-export type LocatedLockEntry = LockedProvider & RequirementLocation
+export type LockFileEntryWithLocation = LockedProvider & RequirementLocation
 
 export interface ModuleToWarm {
   readonly address: ModuleAddress
@@ -51,7 +51,7 @@ export type ModuleCallTree =
 export interface ParsedWarmRequest {
   readonly providers: readonly ProviderToWarm[]
   /** From the lock files that were given on their own. */
-  readonly locked: readonly LocatedLockEntry[]
+  readonly locked: readonly LockFileEntryWithLocation[]
   readonly trees: readonly ModuleCallTree[]
   /** True if the request names its clients, so that no other needs to be served. */
   readonly namesClients: boolean

@@ -1,6 +1,6 @@
 import { tryOrUndefined } from '../../../base/errors.ts'
 import { parseProgramConstraint } from '../../../terraform/protocol/programs.ts'
-import { describeInvalidVersionPin, parseVersionFile } from '../../../terraform/protocol/version-files.ts'
+import { describeInvalidVersionPin, parseVersionPinFile } from '../../../terraform/protocol/version-files.ts'
 import type { ParsedWarmRequest, ProviderToWarm } from './parsed-warm-request.ts'
 import { intersectRequestedVersions } from './requested-version.ts'
 
@@ -13,7 +13,7 @@ export function addProgramsFromVersionFiles(
   const providers: ProviderToWarm[] = [...request.providers]
   const notCovered = [...request.notCovered]
   for (const [file, content] of Object.entries(files)) {
-    for (const { program, line, text } of parseVersionFile(file, content)) {
+    for (const { program, line, text } of parseVersionPinFile(file, content)) {
       const constraint = tryOrUndefined(() => parseProgramConstraint(text))
       if (constraint === undefined) {
         const remedy = `Pin one version, or name it: terramirror warm ${program.name}@VERSION.`

@@ -8,7 +8,7 @@ import {
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 
 /** Terraform parses the constraints of providers and of modules differently. */
-export type VersionConstraintKind = 'provider' | 'module'
+export type VersionConstraintSyntax = 'provider' | 'module'
 
 /** Stands for the newest version that satisfies the constraint. */
 export interface RequestedVersion {
@@ -24,7 +24,7 @@ export const LATEST_STABLE_VERSION: RequestedVersion = { text: 'latest', constra
  * Parses `latest`, an exact version or a constraint.
  * @throws MirrorError `CONSTRAINT_INVALID`
  */
-export function parseRequestedVersion(text: string, kind: VersionConstraintKind): RequestedVersion {
+export function parseRequestedVersion(text: string, kind: VersionConstraintSyntax): RequestedVersion {
   if (text.trim() === LATEST_STABLE_VERSION.text) return LATEST_STABLE_VERSION
   const constraint = kind === 'provider' ? parseVersionConstraint(text) : parseModuleVersionConstraint(text)
   return { text: formatVersionConstraint(constraint), constraint }

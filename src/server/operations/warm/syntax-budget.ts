@@ -1,6 +1,6 @@
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { collectGarbage } from '../../../base/runtime/collect-garbage.ts'
-import { retainedSyntaxListener } from '../../../terraform/hcl/retained-syntax.ts'
+import { syntaxMemoryUsageListener } from '../../../terraform/hcl/syntax-memory-usage.ts'
 import type { WarmJobRequest } from './warm-request.ts'
 
 /** About 110 MB. */
@@ -41,7 +41,7 @@ export class ParsedHclMemoryBudget {
       share.resize(findAmount())
     }
     try {
-      return await retainedSyntaxListener.run(onKept, work, onParsed)
+      return await syntaxMemoryUsageListener.run(onKept, work, onParsed)
     } finally {
       isRunning = false
       if (kept > LARGE_NODES) await collectGarbage()

@@ -5,7 +5,7 @@ import { formatProviderAddress, type ProviderAddress } from '../../../terraform/
 import { satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import { pickLocationToReport } from './coverage.ts'
 import { deriveOpenTofuLockEntries } from './opentofu-locks.ts'
-import type { LocatedLockEntry } from './parsed-warm-request.ts'
+import type { LockFileEntryWithLocation } from './parsed-warm-request.ts'
 import { intersectRequestedVersions, parseRequestedVersion, type RequestedVersion } from './requested-version.ts'
 
 /** The constraints of all modules of a tree for one provider. */
@@ -21,7 +21,7 @@ export class CallTreeProviders {
   /** False for a single module: different configurations may call it, each with its own provider versions. */
   readonly isRoot: boolean
   readonly #client: TerraformOrTofu
-  readonly #written: LocatedLockEntry[] = []
+  readonly #written: LockFileEntryWithLocation[] = []
   readonly #required = new Map<
     string,
     { address: ProviderAddress; constraints: Set<string>; origin: RequirementLocation }
@@ -54,7 +54,7 @@ export class CallTreeProviders {
    * The lock file entries that the client may install. Entries that no module requires count too, because the state may
    * need them. With `isClientCertain`, such entries are left out if they are from the other client's registry.
    */
-  locked({ isClientCertain = false } = {}): LocatedLockEntry[] {
+  locked({ isClientCertain = false } = {}): LockFileEntryWithLocation[] {
     const isRequired = (address: ProviderAddress) => this.#required.has(formatProviderAddress(address))
     const isOwn = ({ hostname }: ProviderAddress) =>
       (findClientByDefaultRegistry(hostname) ?? this.#client) === this.#client
@@ -66,7 +66,7 @@ export class CallTreeProviders {
   }
 
   /** The entries of the lock file for required providers, and whether each satisfies the constraints. */
-  checkLocks(): { lock: LocatedLockEntry; wanted: RequestedVersion; isSatisfied: boolean }[] {
+  checkLocks(): { lock: LockFileEntryWithLocation; wanted: RequestedVersion; isSatisfied: boolean }[] {
     return this.locked().flatMap((lock) => {
       const required = this.#required.get(formatProviderAddress(lock.address))
       if (required === undefined) return []

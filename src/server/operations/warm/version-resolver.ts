@@ -6,26 +6,26 @@ import { formatProviderAddress, type ProviderAddress } from '../../../terraform/
 import { findEquivalentVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   ANY_VERSION,
-  findExactVersion,
+  findExactVersionInConstraint,
   newestMatchingModuleVersion,
   newestMatchingVersion,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import { retryWhileOriginBusy } from '../../mirror/origin-wait.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import { type CacheResult, createCancelableContext } from '../../mirror/request-context.ts'
-import { notCachedError, type UpstreamAvailability } from '../../mirror/upstreams.ts'
+import { type CacheResult, createCancelableRequestContext } from '../../mirror/request-context.ts'
+import { type AllowedUpstreamSources, notCachedError } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { ModuleToWarm } from './parsed-warm-request.ts'
 import { LATEST_STABLE_VERSION, type RequestedVersion } from './requested-version.ts'
-import type { WarmStrategy } from './warm-strategy.ts'
+import type { WarmItemProcessor } from './warm-item-processor.ts'
 
 /** How long a slow origin gets before its last list is used. */
 const SLOW_MS = 5_000
 /** How long a job reuses a list. After that, it notices a changed policy or the end of an outage. */
 const REUSE_MS = 30_000
 
-type Work = Pick<WarmStrategy, 'signal' | 'coverage'>
+type Work = Pick<WarmItemProcessor, 'signal' | 'coverage'>
 type Listed = CacheResult<readonly Version[]>
 
 export interface WarmVersionResolverParts {
@@ -34,7 +34,7 @@ export interface WarmVersionResolverParts {
   readonly view: CallerView
   /** What clients see under the current global policy. */
   readonly clientView?: () => CallerView | undefined
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   readonly now: () => number
 }
 
@@ -62,14 +62,14 @@ export class WarmVersionResolver {
    */
   async provider(address: ProviderAddress, wanted: RequestedVersion, work: Work): Promise<Version> {
     const list: ListVersions = (view, listedSince = 0) =>
-      this.#parts.providers.listVersions(view, address, { ...createCancelableContext(work.signal), listedSince })
+      this.#parts.providers.listVersions(view, address, { ...createCancelableRequestContext(work.signal), listedSince })
     return await this.#choose(formatProviderAddress(address), list, wanted, newestMatchingVersion, work)
   }
 
   /** Like `provider`, for a module, and with the same errors. */
   async module({ address, wanted }: ModuleToWarm, work: Work): Promise<Version> {
     const list: ListVersions = (view, listedSince = 0) =>
-      this.#parts.modules.listVersions(view, address, { ...createCancelableContext(work.signal), listedSince })
+      this.#parts.modules.listVersions(view, address, { ...createCancelableRequestContext(work.signal), listedSince })
     return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModuleVersion, work)
   }
 
@@ -80,7 +80,7 @@ export class WarmVersionResolver {
     choose: typeof newestMatchingVersion,
     { signal, coverage }: Work,
   ): Promise<Version> {
-    const exact = findExactVersion(wanted.constraint)
+    const exact = findExactVersionInConstraint(wanted.constraint)
     const candidatesIn = ({ value }: Listed) => (exact === undefined ? value : findEquivalentVersions(value, exact))
     let listed = await this.#reuse(name, () => list(this.#parts.view))
     let candidates = candidatesIn(listed)

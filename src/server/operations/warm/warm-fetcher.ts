@@ -3,12 +3,12 @@ import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import { toPinKey } from '../../cache/pins/pinned-item.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import { createCancelableContext } from '../../mirror/request-context.ts'
+import { createCancelableRequestContext } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { JobItemResult } from '../jobs/job.ts'
 import type { JobContext } from '../jobs/job-handler.ts'
@@ -17,7 +17,7 @@ import type { RepositoryOperations } from '../repositories/repository-operations
 import type { WarmCoverageTracker } from './coverage.ts'
 import { findLockFileMismatch, reportLockFileMismatch } from './lock-comparison.ts'
 import type { JobItemFailure } from './outcomes.ts'
-import { type PackageToWarm, runOrRecordFailure, type WarmStrategy } from './warm-strategy.ts'
+import { type PackageToWarm, runOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 import { WarmedGitRefTracker } from './warmed-refs.ts'
 
 /** Time limit for the inventory to become complete. */
@@ -40,7 +40,7 @@ export interface WarmFetcherParts {
 }
 
 /** Fetches the requested items as a client would, and records the outcomes in a job. */
-export class WarmFetcher implements WarmStrategy {
+export class WarmFetcher implements WarmItemProcessor {
   readonly coverage: WarmCoverageTracker
   readonly refs = new WarmedGitRefTracker()
   readonly #job: JobContext
@@ -98,15 +98,15 @@ export class WarmFetcher implements WarmStrategy {
     return copy !== undefined
   }
 
-  async module(id: ModuleId): Promise<ModuleRecord | undefined> {
+  async module(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
     const { modules, view } = this.#parts
-    const name = formatModuleName(id)
+    const name = formatModuleVersionId(id)
     this.#job.add([{ item: name }])
     return await runOrRecordFailure(this, name, async () => {
       const settled = this.#job.settled.get(name)
       // Another replica may have fetched it, and its calls can only be read from a copy here.
       if (settled === undefined || (isJobItemSuccessful(settled) && (await modules.find(view, id)) === undefined)) {
-        const { value, outcome } = await modules.get(view, id, createCancelableContext(this.signal, MODULE_MS))
+        const { value, outcome } = await modules.get(view, id, createCancelableRequestContext(this.signal, MODULE_MS))
         const cached = outcome === 'hit' || outcome === 'stale'
         await this.#settle(name, cached ? { outcome: 'held' } : { outcome: 'done', bytes: value.size })
       }
@@ -150,7 +150,7 @@ export class WarmFetcher implements WarmStrategy {
     const { providers, view } = this.#parts
     await runOrRecordFailure(this, name, async () => {
       const { value, outcome } = await providers.getArchive(view, id, {
-        context: createCancelableContext(this.signal),
+        context: createCancelableRequestContext(this.signal),
         publish: true,
         onProgress: ({ bytes, size }) => this.#job.progress(name, bytes, size),
       })
@@ -160,7 +160,7 @@ export class WarmFetcher implements WarmStrategy {
       if (mismatch === undefined) return await this.#settle(name, result)
       deferred.push(() =>
         runOrRecordFailure(this, name, async () => {
-          const published = await providers.listPublishedFiles(view, id, createCancelableContext(this.signal))
+          const published = await providers.listPublishedFiles(view, id, createCancelableRequestContext(this.signal))
           const conflict = reportLockFileMismatch(wanted, mismatch, { published, work: this })
           if (conflict === undefined) await this.#settle(name, result)
           else this.recordFailure(name, conflict)

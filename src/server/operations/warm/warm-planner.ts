@@ -4,19 +4,19 @@ import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import { createCancelableContext } from '../../mirror/request-context.ts'
-import { notCachedError, type UpstreamAvailability } from '../../mirror/upstreams.ts'
+import { createCancelableRequestContext } from '../../mirror/request-context.ts'
+import { type AllowedUpstreamSources, notCachedError } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { ReadonlyWarmCoverage } from '../jobs/job.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import type { WarmCoverageTracker } from './coverage.ts'
 import { findLockFileMismatch, reportLockFileMismatch } from './lock-comparison.ts'
 import type { JobItemFailure } from './outcomes.ts'
-import { type PackageToWarm, runOrRecordFailure, type WarmStrategy } from './warm-strategy.ts'
+import { type PackageToWarm, runOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 import { WarmedGitRefTracker } from './warmed-refs.ts'
 
 /** Items that are looked up in parallel. */
@@ -36,7 +36,7 @@ export interface WarmPlannerParts {
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'find'> | undefined
   readonly view: CallerView
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   /** Whether a job would also fetch what modules call. For modules that are not cached, that is not known yet. */
   readonly follows: boolean
   readonly log: Log
@@ -45,7 +45,7 @@ export interface WarmPlannerParts {
 }
 
 /** Runs a dry run: looks up the requested items without downloading archives. */
-export class WarmPlanner implements WarmStrategy {
+export class WarmPlanner implements WarmItemProcessor {
   readonly signal: AbortSignal
   readonly log: Log
   readonly coverage: WarmCoverageTracker
@@ -98,9 +98,9 @@ export class WarmPlanner implements WarmStrategy {
     return copy !== undefined
   }
 
-  async module(id: ModuleId): Promise<ModuleRecord | undefined> {
+  async module(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
     const { modules, view } = this.#parts
-    const item = formatModuleName(id)
+    const item = formatModuleVersionId(id)
     return await runOrRecordFailure(this, item, async () => {
       const record = await modules.find(view, id)
       this.#putModule(id.address.hostname, item, record?.state.size)
@@ -118,11 +118,12 @@ export class WarmPlanner implements WarmStrategy {
     const { name, id, locks } = wanted
     const { providers, view } = this.#parts
     const cached = await providers.findArchive(view, id)
-    const digest = cached?.digest ?? (await providers.getArchiveDigest(view, id, createCancelableContext(this.signal)))
+    const digest =
+      cached?.digest ?? (await providers.getArchiveDigest(view, id, createCancelableRequestContext(this.signal)))
     const hashAll = cached && (() => awaitUnlessAborted(providers.hashArchive(cached), this.signal))
     const mismatch = await findLockFileMismatch(locks, digest, hashAll)
     if (mismatch !== undefined) {
-      const published = await providers.listPublishedFiles(view, id, createCancelableContext(this.signal))
+      const published = await providers.listPublishedFiles(view, id, createCancelableRequestContext(this.signal))
       const conflict = reportLockFileMismatch(wanted, mismatch, { published, work: this })
       if (conflict !== undefined) return this.recordFailure(name, conflict)
     }

@@ -1,7 +1,7 @@
 import { withEventLoopYields, yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { redactInput } from '../../../base/redaction.ts'
-import { LOCK_FILE_NAME, readLockFile } from '../../../terraform/hcl/lock-file.ts'
+import { LOCK_FILE_NAME, parseLockFile } from '../../../terraform/hcl/lock-file.ts'
 import { startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import { skipsLfsFiles } from '../../../terraform/protocol/git-lfs.ts'
@@ -10,13 +10,13 @@ import { parseItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { parsePlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import type { ReadonlyUncoveredDependency } from '../jobs/job.ts'
 import { parseRepositoryToWarm } from './call-target.ts'
-import { readWarmConfigurations } from './configuration-tree.ts'
+import { scanRootModulesToWarm } from './configuration-tree.ts'
 import { deriveOpenTofuLockEntries } from './opentofu-locks.ts'
 import type {
-  LocatedLockEntry,
+  LockFileEntryWithLocation,
   ModuleCallTree,
   ModuleToWarm,
   ParsedWarmRequest,
@@ -25,7 +25,7 @@ import type {
   RepositoryToWarm,
 } from './parsed-warm-request.ts'
 import { parseRequestedVersion } from './requested-version.ts'
-import { getRequestedClients, type WarmJobRequest } from './warm-request.ts'
+import { getRequestedTerraformClients, type WarmJobRequest } from './warm-request.ts'
 
 /** Used when the request names no platform. */
 const DEFAULT_PLATFORMS: PlatformSelection = [{ os: 'linux', arch: 'amd64' }]
@@ -52,7 +52,7 @@ export async function parseWarmRequest(
     }
   }
   const all = attempt('platforms', () => parsePlatforms(request.platforms))[0] ?? DEFAULT_PLATFORMS
-  const clients = getRequestedClients(request)
+  const clients = getRequestedTerraformClients(request)
   const attemptAll = async <T, U>(field: string, items: readonly T[], parse: (item: T) => U): Promise<U[]> =>
     (await Array.fromAsync(withEventLoopYields(items), (each, n) => attempt(`${field}.${n}`, () => parse(each)))).flat()
   const named = await Array.fromAsync(clients.length === 0 ? [undefined] : clients, async (client) => {
@@ -67,10 +67,10 @@ export async function parseWarmRequest(
     })
     return { providers, trees }
   })
-  const byFile: LocatedLockEntry[][] = []
+  const byFile: LockFileEntryWithLocation[][] = []
   for (const [n, text] of request.lockFiles.entries()) {
     const file = request.lockFiles.length === 1 ? LOCK_FILE_NAME : `lock file ${n + 1}`
-    byFile.push((await readLockFile(text, file)).map((each) => ({ ...each, file, optional: false })))
+    byFile.push((await parseLockFile(text, file)).map((each) => ({ ...each, file, optional: false })))
     await yieldToEventLoop({ signal })
   }
   const locked = byFile.flat()
@@ -80,7 +80,7 @@ export async function parseWarmRequest(
     locked: clients.includes('tofu') ? [...locked, ...byFile.flatMap(deriveOpenTofuLockEntries)] : locked,
     namesClients: clients.length > 0,
     trees: [
-      ...(await readWarmConfigurations(request, { locked, defaultOrigin }, signal)),
+      ...(await scanRootModulesToWarm(request, { locked, defaultOrigin }, signal)),
       ...named.flatMap(({ trees }) => trees),
     ],
     notCovered: [
@@ -94,7 +94,7 @@ export async function parseWarmRequest(
 }
 
 /** The entries of a lock file of Terraform for which OpenTofu chooses a new version. */
-function reportDroppedLocks(locks: readonly LocatedLockEntry[]): ReadonlyUncoveredDependency[] {
+function reportDroppedLocks(locks: readonly LockFileEntryWithLocation[]): ReadonlyUncoveredDependency[] {
   if (locks.some(({ address }) => address.hostname === DEFAULT_REGISTRIES.tofu)) return []
   return locks
     .filter(({ address }) => address.hostname === DEFAULT_REGISTRIES.terraform && address.namespace !== 'hashicorp')
@@ -124,7 +124,7 @@ function parseModule(
   { source, version }: WarmJobRequest['modules'][number],
   defaultOrigin: Hostname,
 ): ModuleToWarm | RepositoryToWarm {
-  if (isRepositoryName(source)) {
+  if (hasGitSourcePrefix(source)) {
     const call = parseRepositoryToWarm(source)
     if (call === undefined) throw wrongAddressKindError('git repository', source)
     return version === 'latest' ? call : { ...call, ref: version }

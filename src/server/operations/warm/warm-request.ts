@@ -30,6 +30,6 @@ export const WarmJobRequest = z.object({
 export type WarmJobRequest = z.infer<typeof WarmJobRequest>
 
 /** The clients that a request names; empty if it leaves that to the files. */
-export function getRequestedClients({ client, clients = [] }: WarmJobRequest): TerraformOrTofu[] {
+export function getRequestedTerraformClients({ client, clients = [] }: WarmJobRequest): TerraformOrTofu[] {
   return [...new Set(client === undefined ? clients : [client, ...clients])]
 }

@@ -2,17 +2,17 @@ import type { RequirementLocation } from '../../../terraform/hcl/requirement-sca
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import { createCancelableContext } from '../../mirror/request-context.ts'
+import { createCancelableRequestContext } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { NO_SOURCE_LOCATION, pickLocationToReport } from './coverage.ts'
 import { ModuleCallWalker, type ModuleCallWalkerParts } from './module-walk.ts'
-import type { LocatedLockEntry, ParsedWarmRequest, PlatformSelection } from './parsed-warm-request.ts'
+import type { LockFileEntryWithLocation, ParsedWarmRequest, PlatformSelection } from './parsed-warm-request.ts'
 import { intersectRequestedVersions } from './requested-version.ts'
 import type { CallTreeProviders, RequiredProvider } from './tree-providers.ts'
 import type { WarmVersionResolver } from './version-resolver.ts'
-import { runOrRecordFailure, type WarmStrategy } from './warm-strategy.ts'
+import { runOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 
 export interface WarmWalkParts extends ModuleCallWalkerParts {
   readonly versionResolver: WarmVersionResolver
@@ -30,7 +30,7 @@ interface Choice extends RequiredProvider {
 /** Applies `work` to every requested item: first modules and their dependencies, then provider packages. */
 export async function walkWarmRequest(
   request: ParsedWarmRequest,
-  work: WarmStrategy,
+  work: WarmItemProcessor,
   parts: WarmWalkParts,
 ): Promise<void> {
   await new WarmWalk(request, work, parts).run()
@@ -38,11 +38,11 @@ export async function walkWarmRequest(
 
 class WarmWalk {
   readonly #request: ParsedWarmRequest
-  readonly #work: WarmStrategy
+  readonly #work: WarmItemProcessor
   readonly #parts: WarmWalkParts
-  readonly #packages = new Map<string, { id: PackageId; locks: LocatedLockEntry[] }>()
+  readonly #packages = new Map<string, { id: PackageId; locks: LockFileEntryWithLocation[] }>()
 
-  constructor(request: ParsedWarmRequest, work: WarmStrategy, parts: WarmWalkParts) {
+  constructor(request: ParsedWarmRequest, work: WarmItemProcessor, parts: WarmWalkParts) {
     this.#request = request
     this.#work = work
     this.#parts = parts
@@ -68,7 +68,7 @@ class WarmWalk {
     for (const group of Map.groupBy(checks, ({ lock }) => `${lock.file}:${lock.line}`).values()) {
       if (group.some(({ isSatisfied }) => isSatisfied)) continue
       for (const { lock, wanted } of group.slice(0, 1)) {
-        const reason = `init fails without -upgrade: ${formatReleaseName(lock)} is locked, but the configuration requires ${wanted.text}`
+        const reason = `init fails without -upgrade: ${formatReleaseId(lock)} is locked, but the configuration requires ${wanted.text}`
         const remedy =
           'Run init -upgrade to update the lock file, or pass --env TF_CLI_ARGS_init=-upgrade if init always gets that option.'
         this.#work.coverage.add({
@@ -126,10 +126,10 @@ class WarmWalk {
       platforms,
       origin,
     }: { address: ProviderAddress; version: Version; platforms: PlatformSelection; origin: RequirementLocation },
-    lock?: LocatedLockEntry,
+    lock?: LockFileEntryWithLocation,
   ): Promise<void> {
     const { coverage } = this.#work
-    const name = coverage.addRequirement(formatReleaseName({ address, version }), origin)
+    const name = coverage.addRequirement(formatReleaseId({ address, version }), origin)
     const chosen =
       platforms === 'all'
         ? await runOrRecordFailure(this.#work, name, () => this.#listPublishedPlatforms({ address, version }))
@@ -144,7 +144,7 @@ class WarmWalk {
 
   async #listPublishedPlatforms(id: ReleaseId): Promise<Platform[]> {
     const { providers, view } = this.#parts
-    const createContext = () => createCancelableContext(this.#work.signal)
+    const createContext = () => createCancelableRequestContext(this.#work.signal)
     let listed = await providers.listPackages(view, id, createContext())
     const derived = listed.outcome === 'hit' ? listed.value.filter((each) => each.derived) : []
     // A platform that its origin does not confirm leaves the list. Any other error shows when the archive is fetched.

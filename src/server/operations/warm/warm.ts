@@ -6,7 +6,7 @@ import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import type { UpstreamAvailability } from '../../mirror/upstreams.ts'
+import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
 import type { PinSetOperations } from '../pins.ts'
@@ -17,10 +17,10 @@ import { addProgramsFromVersionFiles } from './pinned-programs.ts'
 import { ParsedHclMemoryBudget } from './syntax-budget.ts'
 import { WarmVersionResolver } from './version-resolver.ts'
 import { WarmFetcher } from './warm-fetcher.ts'
+import type { WarmItemProcessor } from './warm-item-processor.ts'
 import { type WarmDryRunResult, WarmPlanner } from './warm-planner.ts'
 import { WarmJobRequest } from './warm-request.ts'
 import { parseWarmRequest } from './warm-request-parser.ts'
-import type { WarmStrategy } from './warm-strategy.ts'
 import { walkWarmRequest } from './warm-walk.ts'
 
 /** Time limit for parsing one request. */
@@ -49,7 +49,7 @@ export interface CacheWarmerParts {
   /** As in `ServerOptions`. */
   readonly impliesPrograms?: boolean | undefined
   readonly pinSets?: Pick<PinSetOperations, 'putResult'>
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   readonly now: () => number
   readonly log: Log
   /** The time limit of a dry run, in milliseconds; 60,000 by default. */
@@ -64,11 +64,11 @@ export class CacheWarmer {
   readonly #parts: CacheWarmerParts
   readonly #memoryBudget = new ParsedHclMemoryBudget()
   /** Runs jobs of the kind `warm`. */
-  readonly kind: JobHandler<WarmJobRequest>
+  readonly jobHandler: JobHandler<WarmJobRequest>
 
   constructor(parts: CacheWarmerParts) {
     this.#parts = parts
-    this.kind = {
+    this.jobHandler = {
       kind: 'warm',
       request: WarmJobRequest,
       check: (request) => this.#check(request),
@@ -141,7 +141,7 @@ export class CacheWarmer {
       : parsed
   }
 
-  #walk(parsed: ParsedWarmRequest, work: WarmStrategy): Promise<void> {
+  #walk(parsed: ParsedWarmRequest, work: WarmItemProcessor): Promise<void> {
     return walkWarmRequest(parsed, work, { ...this.#parts, versionResolver: new WarmVersionResolver(this.#parts) })
   }
 }

@@ -2,7 +2,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { type BlobStore, type IncomingBlob, readBlobChunks } from '../blob-store.ts'
-import type { Bucket, BucketObjectBody, BucketObjectStat, BucketObserver, BucketUploadSource } from './bucket.ts'
+import type { Bucket, BucketMetricsObserver, BucketObjectBody, BucketObjectStat, BucketUploadSource } from './bucket.ts'
 import type { BucketRetryPolicy } from './bucket-retry-policy.ts'
 import type { BucketDeletionCoordinator } from './deletion-coordinator.ts'
 import { streamBucketObject } from './read-object.ts'
@@ -40,7 +40,7 @@ export interface BucketBlobStoreParts {
   readonly blobs: BlobStore
   /** A larger object counts as absent. */
   readonly maxBlobBytes: Reloadable<number>
-  readonly observer: BucketObserver
+  readonly observer: BucketMetricsObserver
   readonly log: Log
 }
 

@@ -91,7 +91,7 @@ export function catchBucketFailure(error: unknown): MirrorError {
 }
 
 /** Receives events for the metrics. Methods never throw. */
-export interface BucketObserver {
+export interface BucketMetricsObserver {
   requested(operation: string, result: 'answered' | 'unavailable' | 'refused'): void
   /** An object failed verification. */
   rejected(kind: 'record' | 'blob'): void

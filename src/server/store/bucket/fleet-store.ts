@@ -23,7 +23,7 @@ const JOIN_MS = 3_000
 const INTERVALS_PER_SCAN = 120
 
 /** The intervals of a fleet, in milliseconds, as the configuration names them. */
-export interface FleetTiming {
+export interface FleetTimingSettings {
   readonly syncEvery: number
   readonly takeoverAfter: number
   readonly outageTimeout: number
@@ -32,7 +32,7 @@ export interface FleetTiming {
 /** The store disposes of the bucket. */
 export interface FleetStoreParts extends Omit<BucketBlobStoreParts, 'deletions' | 'retryPolicy'> {
   readonly keys: FleetKeyring
-  readonly timing: FleetTiming
+  readonly timing: FleetTimingSettings
   /** The records of this replica alone. */
   readonly state: RecordStore
   readonly shutdown: AbortSignal
@@ -45,7 +45,7 @@ export interface FleetStoreParts extends Omit<BucketBlobStoreParts, 'deletions' 
 export class FleetStore implements AsyncDisposable {
   readonly bucket: Bucket
   readonly keys: FleetKeyring
-  readonly timing: FleetTiming
+  readonly timing: FleetTimingSettings
   /** The pause between runs of work that lists the bucket. */
   readonly scanEveryMs: number
   readonly records: SignedRecordStore
@@ -69,7 +69,7 @@ export class FleetStore implements AsyncDisposable {
     this.records = new SignedRecordStore({
       bucket,
       keys,
-      known: generations,
+      generations,
       assertUsable: () => this.#assertUsable(),
       observer,
       log,

@@ -19,13 +19,13 @@ import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-abort
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type {
   Bucket,
+  BucketMetricsObserver,
   BucketObjectBody,
   BucketObjectStat,
-  BucketObserver,
   BucketUploadSource,
   MultipartUpload,
 } from './bucket.ts'
-import { createS3Client, type S3Location } from './s3-client.ts'
+import { createS3Client, type S3ConnectionSettings } from './s3-client.ts'
 import { S3Dialect } from './s3-dialect.ts'
 import {
   type AwsSdkError,
@@ -57,13 +57,13 @@ interface Request {
 }
 
 interface S3Options {
-  readonly observer?: BucketObserver
+  readonly observer?: BucketMetricsObserver
   /** Shortens the time that a request waits for an unresponsive server. */
   readonly maxIdleMs?: number
 }
 
 /** Makes no request yet. The caller disposes of the bucket. */
-export function openS3Bucket(connection: S3Location, options: S3Options = {}): Bucket {
+export function openS3Bucket(connection: S3ConnectionSettings, options: S3Options = {}): Bucket {
   return new S3Bucket(connection, options)
 }
 
@@ -72,7 +72,7 @@ class S3Bucket implements Bucket {
   readonly #client: S3Client
   readonly #bucket: string
   readonly #prefix: string
-  readonly #observer: BucketObserver | undefined
+  readonly #observer: BucketMetricsObserver | undefined
   readonly #maxIdleMs: number
   readonly #encryption: Pick<PutObjectCommandInput, 'ServerSideEncryption' | 'SSEKMSKeyId'>
   readonly #dialect = new S3Dialect()
@@ -82,7 +82,7 @@ class S3Bucket implements Bucket {
   /** When the first request since the last sign of life started. */
   #unresponsiveSince: number | undefined
 
-  constructor(connection: S3Location, { observer, maxIdleMs = Infinity }: S3Options) {
+  constructor(connection: S3ConnectionSettings, { observer, maxIdleMs = Infinity }: S3Options) {
     const { bucket, endpoint, kmsKeyId, encryption = kmsKeyId === undefined ? undefined : 'aws:kms' } = connection
     const client = createS3Client(connection)
     const [name = '', ...directories] = bucket.split('/').filter((part) => part !== '')

@@ -23,7 +23,7 @@ export interface S3NetworkOptions {
  * The SDK finds the credentials itself: in the environment, a profile, a web identity, or the role of the pod or
  * machine.
  */
-export interface S3Location {
+export interface S3ConnectionSettings {
   /** `BUCKET` or `BUCKET/PREFIX`. */
   readonly bucket: string
   readonly endpoint?: string
@@ -36,7 +36,7 @@ export interface S3Location {
 }
 
 /** The caller sets a time limit for each request, and destroys the client. */
-export function createS3Client({ endpoint, region, addressingStyle, network = {} }: S3Location): S3Client {
+export function createS3Client({ endpoint, region, addressingStyle, network = {} }: S3ConnectionSettings): S3Client {
   return new S3Client({
     ...(endpoint !== undefined && { endpoint }),
     forcePathStyle: addressingStyle === undefined ? endpoint !== undefined : addressingStyle === 'path',

@@ -4,7 +4,7 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { parseRecordFilePath, recordDirectoryPath, recordFilePath } from '../disk/record-path.ts'
 import type { RecordKey } from '../record-store.ts'
-import type { Bucket, BucketObserver } from './bucket.ts'
+import type { Bucket, BucketMetricsObserver } from './bucket.ts'
 import type { FleetKeyring } from './fleet-keys.ts'
 import type { RecordGenerationTracker } from './record-generation-tracker.ts'
 
@@ -14,10 +14,10 @@ const MAX_CONFLICTS = 20
 export interface SignedRecordStoreParts {
   readonly bucket: Bucket
   readonly keys: FleetKeyring
-  readonly known: RecordGenerationTracker
+  readonly generations: RecordGenerationTracker
   /** Awaited before each write. Throws if the bucket must not be written. */
   readonly assertUsable: () => Promise<void>
-  readonly observer: BucketObserver
+  readonly observer: BucketMetricsObserver
   readonly log: Log
 }
 
@@ -29,7 +29,7 @@ export interface ListedBucketRecord {
 }
 
 /** One state of a record. */
-export interface BucketRecordState {
+export interface BucketRecordSnapshot {
   readonly etag: string
   /** At least the time of the write on the clock of the bucket, in milliseconds since 1970. */
   readonly generation: number
@@ -53,7 +53,7 @@ interface Found<T> {
  */
 export class SignedRecordStore {
   /** Called after each write of `update`. */
-  readonly writeListeners = new Set<(key: RecordKey, state: BucketRecordState) => void>()
+  readonly writeListeners = new Set<(key: RecordKey, state: BucketRecordSnapshot) => void>()
   readonly #parts: SignedRecordStoreParts
 
   constructor(parts: SignedRecordStoreParts) {
@@ -71,7 +71,7 @@ export class SignedRecordStore {
   }
 
   /** For reading many records: unlike `read`, it does not save the generation. Undefined if there is none. */
-  async inspect(key: RecordKey): Promise<BucketRecordState | undefined> {
+  async inspect(key: RecordKey): Promise<BucketRecordSnapshot | undefined> {
     const { etag, generation, content } = await this.#find(key, z.unknown(), { remember: false })
     return etag === undefined ? undefined : { etag, generation, content }
   }
@@ -88,7 +88,7 @@ export class SignedRecordStore {
     change: (current: T | undefined) => NoInfer<T> | undefined | Promise<NoInfer<T> | undefined>,
     { repair = false } = {},
   ): Promise<T | undefined> {
-    const { bucket, keys, known, assertUsable } = this.#parts
+    const { bucket, keys, generations, assertUsable } = this.#parts
     const name = recordFilePath(key)
     for (let conflicts = 1; conflicts <= MAX_CONFLICTS; conflicts++) {
       const found = await this.#find(key, schema)
@@ -101,7 +101,7 @@ export class SignedRecordStore {
       const etag = await bucket.write(name, keys.sign(name, { generation, content }), { replaces: found.etag })
       if (etag !== undefined) {
         for (const listener of this.writeListeners) listener(key, { etag, generation, content })
-        await known.raise(key, generation)
+        await generations.raise(key, generation)
         return content
       }
       await sleep(Math.random() * 25 * conflicts)
@@ -155,10 +155,10 @@ export class SignedRecordStore {
   }
 
   async #find<T>(key: RecordKey, schema: z.ZodType<T>, { remember = true } = {}): Promise<Found<T>> {
-    const { bucket, keys, known } = this.#parts
+    const { bucket, keys, generations } = this.#parts
     const name = recordFilePath(key)
     // Get this first, so that a write that finishes during the request does not make the response look outdated.
-    const generation = await known.get(key)
+    const generation = await generations.get(key)
     const found = await bucket.read(name)
     if (found === undefined) return { generation }
     const { etag } = found
@@ -168,7 +168,7 @@ export class SignedRecordStore {
     if (signed.generation < generation) return reject('it is older than one that this replica has seen')
     const parsed = schema.safeParse(signed.content)
     if (!parsed.success) return reject('this version of Terramirror cannot read it')
-    if (remember) await known.raise(key, signed.generation)
+    if (remember) await generations.raise(key, signed.generation)
     return { etag, generation: signed.generation, content: parsed.data }
   }
 

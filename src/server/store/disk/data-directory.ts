@@ -1,8 +1,8 @@
 import { readdir, readFile, rm, stat, statfs } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { DirectoryLock } from '../../../base/files/directory-lock.ts'
-import { fallbackIfMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { DataDirectoryLock } from '../../../base/files/data-directory-lock.ts'
+import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 import type { BlobStore } from '../blob-store.ts'
 import type { Journal } from '../journal.ts'
@@ -13,14 +13,14 @@ import { writeFileDurably } from './atomic-write.ts'
 import { DiskBlobStore } from './disk-blob-store.ts'
 import { DiskJournalStore } from './disk-journals.ts'
 import { DiskRecordStore } from './disk-record-store.ts'
-import { DATA_DIRECTORY_MODE, DurableDirectoryTree } from './durable-directories.ts'
+import { DATA_DIRECTORY_PERMISSIONS, DurableDirectoryTree } from './durable-directories.ts'
 import { KeyvFileAdapter } from './keyv-file-adapter.ts'
 import { createStorageRoot, explainStorageRootError } from './root-directory.ts'
 import { StartupDiskReserve } from './start-reserve.ts'
 import { DiskTempWorkspaceFactory, isTempWorkspaceName } from './workspaces.ts'
 
 /** The format that this version reads and writes. */
-export const DATA_DIRECTORY_FORMAT = 1
+export const DATA_FORMAT_VERSION = 1
 
 export interface DataDirectoryOptions {
   /** Created if it does not exist, with its parents. */
@@ -81,17 +81,17 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
   const dataDir = resolve(options.dataDir)
   const { log } = options
   const directories = new DurableDirectoryTree(dataDir)
-  const root = { name: 'data directory', key: 'dataDir', path: dataDir, mode: DATA_DIRECTORY_MODE } as const
+  const root = { name: 'data directory', key: 'dataDir', path: dataDir, mode: DATA_DIRECTORY_PERMISSIONS } as const
   const reserve = new StartupDiskReserve(dataDir, ['inventory.ndjson'])
   try {
     await createStorageRoot(root)
     const isNew = (await readFormat(dataDir)) === undefined
     await directories.ensure(directories.tmp)
     const lock = await reserve.use(() =>
-      DirectoryLock.acquire({ directory: dataDir, key: 'dataDir', log, onLost: options.onLost }),
+      DataDirectoryLock.acquire({ directory: dataDir, key: 'dataDir', log, onLost: options.onLost }),
     )
     try {
-      if (isNew) await writeFileDurably(directories, join(dataDir, 'format'), `${DATA_DIRECTORY_FORMAT}\n`)
+      if (isNew) await writeFileDurably(directories, join(dataDir, 'format'), `${DATA_FORMAT_VERSION}\n`)
       for (const name of ['blobs/sha256', 'records', 'metadata', 'quarantine'])
         await directories.ensure(join(dataDir, name))
       await removeLeftovers(directories.tmp, log)
@@ -111,7 +111,7 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
       measureQuarantine: () => withStorageErrors('read', directories.quarantine, () => measure(directories.quarantine)),
       deleteQuarantined(digest) {
         const path = join(directories.quarantine, digest)
-        return withStorageErrors('delete', path, async () => (await fallbackIfMissing(rm(path), false)) !== false)
+        return withStorageErrors('delete', path, async () => (await fallbackIfFileMissing(rm(path), false)) !== false)
       },
       async [Symbol.asyncDispose]() {
         await journals.close()
@@ -125,10 +125,10 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
 }
 
 /** The data directory, of any mirror, at or above an absolute path; undefined if there is none. */
-export async function findDataDirectory(path: string): Promise<string | undefined> {
+export async function findEnclosingDataDirectory(path: string): Promise<string | undefined> {
   const format = await readFile(join(path, 'format'), 'utf8').catch(() => '')
   if (/^\d+\s*$/.test(format)) return path
-  return dirname(path) === path ? undefined : findDataDirectory(dirname(path))
+  return dirname(path) === path ? undefined : findEnclosingDataDirectory(dirname(path))
 }
 
 /**
@@ -137,14 +137,14 @@ export async function findDataDirectory(path: string): Promise<string | undefine
  */
 async function readFormat(dataDir: string): Promise<number | undefined> {
   const file = join(dataDir, 'format')
-  const text = await fallbackIfMissing(readFile(file, 'utf8'), undefined)
+  const text = await fallbackIfFileMissing(readFile(file, 'utf8'), undefined)
   if (text === undefined) return undefined
   const format = /^\d{1,9}\s*$/.test(text) ? Number(text) : undefined
-  if (format === DATA_DIRECTORY_FORMAT) return format
+  if (format === DATA_FORMAT_VERSION) return format
   const found = format === undefined ? `${file} is not a number` : `it has format ${format}`
   const advice =
-    format !== undefined && format > DATA_DIRECTORY_FORMAT ? 'Use the newer version that wrote it' : 'Restore it'
-  const message = `Cannot use data directory ${dataDir}: ${found}, and this version reads format ${DATA_DIRECTORY_FORMAT}. ${advice}, or choose another dataDir.`
+    format !== undefined && format > DATA_FORMAT_VERSION ? 'Use the newer version that wrote it' : 'Restore it'
+  const message = `Cannot use data directory ${dataDir}: ${found}, and this version reads format ${DATA_FORMAT_VERSION}. ${advice}, or choose another dataDir.`
   throw new MirrorError('CONFIGURATION', message, { key: 'dataDir' })
 }
 
@@ -165,9 +165,9 @@ async function freeBytes(dataDir: string): Promise<number> {
 
 async function measure(directory: string): Promise<{ files: number; bytes: number }> {
   const sum = { files: 0, bytes: 0 }
-  for (const entry of await fallbackIfMissing(readdir(directory, { withFileTypes: true, recursive: true }), [])) {
+  for (const entry of await fallbackIfFileMissing(readdir(directory, { withFileTypes: true, recursive: true }), [])) {
     if (!entry.isFile()) continue
-    const stats = await fallbackIfMissing(stat(join(entry.parentPath, entry.name)), undefined)
+    const stats = await fallbackIfFileMissing(stat(join(entry.parentPath, entry.name)), undefined)
     sum.files += 1
     sum.bytes += stats?.size ?? 0
   }

@@ -4,13 +4,13 @@ import { dirname, join } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../../base/errors.ts'
 import {
-  fallbackIfMissing,
+  fallbackIfFileMissing,
   getErrnoCode,
   toStorageError,
   withStorageErrors,
 } from '../../../base/files/storage-error.ts'
 import { STAT_BLOCK_BYTES } from '../../../base/runtime/disk-usage.ts'
-import type { BlobStat, BlobStore, IncomingBlob, OpenBlob } from '../blob-store.ts'
+import type { BlobStat, BlobStore, IncomingBlob, OpenBlobHandle } from '../blob-store.ts'
 import { isSha256Hex, sha256Hex } from '../digest.ts'
 import { moveFileDurably } from './atomic-write.ts'
 import { DiskIncomingBlob } from './disk-incoming-blob.ts'
@@ -59,16 +59,16 @@ export class DiskBlobStore implements BlobStore {
     if (!isSha256Hex(digest)) return undefined
     const path = this.#path(digest)
     const stats = await withStorageErrors('read', path, () =>
-      fallbackIfMissing(stat(path, { bigint: true }), undefined),
+      fallbackIfFileMissing(stat(path, { bigint: true }), undefined),
     )
     return stats?.isFile() ? blobStat(digest, stats) : undefined
   }
 
-  async open(digest: string): Promise<OpenBlob | undefined> {
+  async open(digest: string): Promise<OpenBlobHandle | undefined> {
     if (!isSha256Hex(digest)) return undefined
     const path = this.#path(digest)
     return withStorageErrors('open', path, async () => {
-      const handle = await fallbackIfMissing(open(path, 'r'), undefined)
+      const handle = await fallbackIfFileMissing(open(path, 'r'), undefined)
       if (handle === undefined) return undefined
       try {
         const stats = await handle.stat({ bigint: true })
@@ -104,7 +104,7 @@ export class DiskBlobStore implements BlobStore {
     if (!isSha256Hex(digest)) return
     const path = this.#path(digest)
     await withStorageErrors('set aside', path, () =>
-      fallbackIfMissing(
+      fallbackIfFileMissing(
         moveFileDurably(this.#directories, path, join(this.#directories.quarantine, digest)),
         undefined,
       ),
@@ -116,7 +116,7 @@ export class DiskBlobStore implements BlobStore {
   async delete(digest: string): Promise<void> {
     if (!isSha256Hex(digest)) return
     const path = this.#path(digest)
-    await withStorageErrors('delete', path, () => fallbackIfMissing(rm(path), undefined))
+    await withStorageErrors('delete', path, () => fallbackIfFileMissing(rm(path), undefined))
   }
 
   async *list(prefix = ''): AsyncIterable<BlobStat> {
@@ -133,7 +133,7 @@ export class DiskBlobStore implements BlobStore {
   }
 
   async #names(directory: string): Promise<string[]> {
-    return withStorageErrors('list', directory, () => fallbackIfMissing(readdir(directory), []))
+    return withStorageErrors('list', directory, () => fallbackIfFileMissing(readdir(directory), []))
   }
 
   async #commitFile(file: GrowingFile, digest: string, size: number): Promise<BlobStat> {
@@ -172,7 +172,7 @@ function blobStat(digest: string, stats: BigIntStats): BlobStat {
   }
 }
 
-class DiskOpenBlob implements OpenBlob {
+class DiskOpenBlob implements OpenBlobHandle {
   readonly digest: string
   readonly size: number
   readonly fileId: string

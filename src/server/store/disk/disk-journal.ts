@@ -1,7 +1,7 @@
 import { type FileHandle, open } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { fallbackIfMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Journal, JournalDurability } from '../journal.ts'
@@ -53,7 +53,7 @@ export class DiskJournal implements Journal {
    * @throws MirrorError `STORAGE_FAILED`
    */
   static async open(options: DiskJournalOptions): Promise<DiskJournal> {
-    const size = await withStorageErrors('read', options.path, () => fallbackIfMissing(findEnd(options.path), 0))
+    const size = await withStorageErrors('read', options.path, () => fallbackIfFileMissing(findEnd(options.path), 0))
     return new DiskJournal(options, size)
   }
 
@@ -69,7 +69,9 @@ export class DiskJournal implements Journal {
 
   async *read(onDamage?: () => void): AsyncIterable<unknown> {
     const { handle, size } = await this.#run(async () => ({
-      handle: await withStorageErrors('read', this.#path, () => fallbackIfMissing(open(this.#path, 'r'), undefined)),
+      handle: await withStorageErrors('read', this.#path, () =>
+        fallbackIfFileMissing(open(this.#path, 'r'), undefined),
+      ),
       size: this.#size,
     }))
     if (handle === undefined) return
@@ -161,7 +163,7 @@ export class DiskJournal implements Journal {
       throw new MirrorError('STORAGE_FAILED', `Cannot write ${this.#path}: it is closed.`, { operation: 'write' })
     }
     if (this.#handle !== undefined) return this.#handle
-    const handle = (await fallbackIfMissing(open(this.#path, 'r+'), undefined)) ?? (await this.#create())
+    const handle = (await fallbackIfFileMissing(open(this.#path, 'r+'), undefined)) ?? (await this.#create())
     try {
       await handle.truncate(this.#size)
     } catch (error) {

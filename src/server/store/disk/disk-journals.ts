@@ -1,7 +1,7 @@
 import { readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { fallbackIfMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Journal, JournalDurability } from '../journal.ts'
 import { assertJournalName, isJournalName } from '../state-store.ts'
@@ -51,14 +51,14 @@ export class DiskJournalStore {
    */
   async list(): Promise<string[]> {
     const entries = await withStorageErrors('list', this.#directory, () =>
-      fallbackIfMissing(readdir(this.#directory, { withFileTypes: true }), []),
+      fallbackIfFileMissing(readdir(this.#directory, { withFileTypes: true }), []),
     )
     const names: string[] = []
     for (const entry of entries) {
       const name = entry.name.slice(0, -EXTENSION.length)
       if (!entry.isFile() || !entry.name.endsWith(EXTENSION) || !isJournalName(name)) continue
       const stats = await withStorageErrors('read', this.#path(name), () =>
-        fallbackIfMissing(stat(this.#path(name)), undefined),
+        fallbackIfFileMissing(stat(this.#path(name)), undefined),
       )
       if (stats !== undefined && stats.size > 0) names.push(name)
     }
@@ -72,7 +72,9 @@ export class DiskJournalStore {
   async delete(name: string): Promise<void> {
     assertJournalName(name)
     if (this.#open.has(name)) throw new Error(`the journal ${name} is open`)
-    await withStorageErrors('delete', this.#path(name), () => fallbackIfMissing(this.#removeDurably(name), undefined))
+    await withStorageErrors('delete', this.#path(name), () =>
+      fallbackIfFileMissing(this.#removeDurably(name), undefined),
+    )
   }
 
   /** Closes all journals. Callers that still have one open can no longer append. */

@@ -3,7 +3,7 @@ import { readdir, rm } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { promisify } from 'node:util'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
-import { fallbackIfMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordKey, RecordStore } from '../record-store.ts'
@@ -56,7 +56,7 @@ export class DiskRecordStore implements RecordStore {
       await fsyncDirectory(dirname(path))
     }
     await this.#serial.run(path, () =>
-      withStorageErrors('delete', path, () => fallbackIfMissing(removeDurably(), undefined)),
+      withStorageErrors('delete', path, () => fallbackIfFileMissing(removeDurably(), undefined)),
     )
   }
 
@@ -72,7 +72,7 @@ export class DiskRecordStore implements RecordStore {
   }
 
   async #read(path: string): Promise<string | undefined> {
-    return withStorageErrors('read', path, () => fallbackIfMissing(readFile(path, 'utf8'), undefined))
+    return withStorageErrors('read', path, () => fallbackIfFileMissing(readFile(path, 'utf8'), undefined))
   }
 
   /** Reads again, because a `put` may have replaced the record since. */
@@ -99,7 +99,7 @@ export class DiskRecordStore implements RecordStore {
  */
 async function listNames(directory: string, head: string): Promise<string[]> {
   const names: string[] = []
-  for (const entry of await fallbackIfMissing(readdir(directory, { withFileTypes: true }), [])) {
+  for (const entry of await fallbackIfFileMissing(readdir(directory, { withFileTypes: true }), [])) {
     const path = join(directory, entry.name)
     if (entry.isFile()) {
       if (entry.name.endsWith('.json')) names.push(head + entry.name.slice(0, -'.json'.length))
@@ -115,7 +115,7 @@ async function listNames(directory: string, head: string): Promise<string[]> {
 
 /** False for empty directories, which remain after deletions and crashes. */
 async function leadsToRecord(directory: string): Promise<boolean> {
-  const entries = await fallbackIfMissing(readdir(directory, { withFileTypes: true }), [])
+  const entries = await fallbackIfFileMissing(readdir(directory, { withFileTypes: true }), [])
   if (entries.some((entry) => entry.isFile() && entry.name.endsWith('.json'))) return true
   for (const entry of entries) {
     if (entry.isDirectory() && (await leadsToRecord(join(directory, entry.name)))) return true

@@ -12,7 +12,7 @@ export interface PermissionModes {
 /** For cached content: the user and group of this process. */
 export const GROUP_READABLE_MODES: PermissionModes = { directory: 0o750, file: 0o640 }
 /** Other users can traverse the data directory to reach a public subdirectory, but cannot list it. */
-export const DATA_DIRECTORY_MODE = 0o751
+export const DATA_DIRECTORY_PERMISSIONS = 0o751
 /** For secret or personal data: only the user of this process. */
 export const OWNER_ONLY_MODES: PermissionModes = { directory: 0o700, file: 0o600 }
 

@@ -1,6 +1,6 @@
 import { packTar, readTarEntries, type TarEntry, type TarInputFile } from '../../../base/files/tar.ts'
 import { type ExportEntry, invalidExportError, unsupportedImportFileError } from '../export-entry.ts'
-import { DATA_DIRECTORY_FORMAT } from './data-directory.ts'
+import { DATA_FORMAT_VERSION } from './data-directory.ts'
 import { decompressExport } from './export-wrappers.ts'
 import { parseRecordFilePath, recordFilePath } from './record-path.ts'
 
@@ -37,7 +37,7 @@ async function* toFiles(entries: AsyncIterable<ExportEntry>): AsyncGenerator<Tar
       yield { name: `blobs/sha256/${digest.slice(0, 2)}/${digest}`, size, mode: BLOB_MODE, content }
     }
   }
-  yield textFile(FORMAT_FILE, String(DATA_DIRECTORY_FORMAT))
+  yield textFile(FORMAT_FILE, String(DATA_FORMAT_VERSION))
 }
 
 function textFile(name: string, line: string): TarInputFile {
@@ -103,8 +103,8 @@ async function readText(name: string, size: number, content: Content): Promise<s
 }
 
 function assertOurFormat(text: string): void {
-  if (text.trim() === String(DATA_DIRECTORY_FORMAT)) return
+  if (text.trim() === String(DATA_FORMAT_VERSION)) return
   throw invalidExportError(
-    `it has format ${JSON.stringify(text.trim().slice(0, 20))}, and this version reads format ${DATA_DIRECTORY_FORMAT}`,
+    `it has format ${JSON.stringify(text.trim().slice(0, 20))}, and this version reads format ${DATA_FORMAT_VERSION}`,
   )
 }

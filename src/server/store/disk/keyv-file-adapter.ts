@@ -10,7 +10,7 @@ import {
 } from 'keyv'
 import { z } from 'zod'
 import { replaceFile } from '../../../base/files/replace-file.ts'
-import { fallbackIfMissing, getErrnoCode } from '../../../base/files/storage-error.ts'
+import { fallbackIfFileMissing, getErrnoCode } from '../../../base/files/storage-error.ts'
 import type { MetadataStorageAdapter } from '../keyv-metadata-cache.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
 
@@ -63,14 +63,14 @@ export class KeyvFileAdapter extends EventEmitter implements MetadataStorageAdap
   }
 
   async delete(key: string): Promise<boolean> {
-    return fallbackIfMissing(
+    return fallbackIfFileMissing(
       rm(this.#path(key)).then(() => true),
       false,
     )
   }
 
   async clear(): Promise<void> {
-    for (const shard of await fallbackIfMissing(readdir(this.#root), [])) {
+    for (const shard of await fallbackIfFileMissing(readdir(this.#root), [])) {
       await rm(join(this.#root, shard), { recursive: true, force: true })
     }
   }

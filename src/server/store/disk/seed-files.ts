@@ -4,7 +4,7 @@ import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { MirrorError } from '../../../base/errors.ts'
-import { describeErrno, getErrnoCode } from '../../../base/files/storage-error.ts'
+import { getErrnoCode, getErrnoCodeOrUnknown } from '../../../base/files/storage-error.ts'
 import { unpackExportArchive } from './export-archive.ts'
 
 /** A file with such a name must be importable. Unsupported compression is included, so that it is reported. */
@@ -55,7 +55,7 @@ export async function listSeedFiles(seed: string): Promise<{ paths: string[]; ig
   }
   if (paths.length > 0) return { paths, ignored }
   const found = ignored.length === 0 ? '' : ` (found: ${ignored.slice(0, 5).join(', ')})`
-  throw seedError(
+  throw seedImportError(
     `the directory has no export${found}. Check the mount, or put a file from "terramirror export" directly into it`,
   )
 }
@@ -68,7 +68,8 @@ async function startsAsExport(path: string): Promise<boolean> {
 /** @throws MirrorError `CONFIGURATION` */
 export async function statSeedFile(path: string): Promise<SeedFile> {
   const stats = await stat(path, { bigint: true }).catch(failToRead)
-  if (!stats.isFile()) throw seedError('it is not a regular file. Replace it with a file from "terramirror export"')
+  if (!stats.isFile())
+    throw seedImportError('it is not a regular file. Replace it with a file from "terramirror export"')
   // Image builders use a fixed mtime. In formats such as SquashFS, they also fix the ctime, at a whole second.
   const stamp = stats.ctimeNs % 1_000_000_000n === 0n ? undefined : `${stats.ino}:${stats.mtimeNs}:${stats.ctimeNs}`
   return { path, size: Number(stats.size), stamp }
@@ -102,11 +103,14 @@ export async function findImportedSeedFile(
   return candidates.find(({ sha256 }) => sha256 === digest)
 }
 
-export function seedError(message: string, cause?: unknown): MirrorError {
+export function seedImportError(message: string, cause?: unknown): MirrorError {
   return new MirrorError('CONFIGURATION', message, { key: 'seed' }, cause)
 }
 
 function failToRead(error: unknown): never {
-  if (getErrnoCode(error) === 'ENOENT') throw seedError('it does not exist. Check the path and the mount', error)
-  throw seedError(`it cannot be read (${describeErrno(error)}). Check that the mirror's user can read it`, error)
+  if (getErrnoCode(error) === 'ENOENT') throw seedImportError('it does not exist. Check the path and the mount', error)
+  throw seedImportError(
+    `it cannot be read (${getErrnoCodeOrUnknown(error)}). Check that the mirror's user can read it`,
+    error,
+  )
 }

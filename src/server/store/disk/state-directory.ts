@@ -1,6 +1,6 @@
 import { chmod, readdir, rm, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { DirectoryLock } from '../../../base/files/directory-lock.ts'
+import { DataDirectoryLock } from '../../../base/files/data-directory-lock.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 import { ignoreUnsupportedChmod } from '../../../base/runtime/file-mode.ts'
@@ -49,7 +49,9 @@ export async function openStateDirectory(
     if (lockDir !== false) {
       const reserve = new StartupDiskReserve(lockDir)
       opened.defer(() => reserve.allocate())
-      const lock = await reserve.use(() => DirectoryLock.acquire({ directory: lockDir, key: 'stateDir', log, onLost }))
+      const lock = await reserve.use(() =>
+        DataDirectoryLock.acquire({ directory: lockDir, key: 'stateDir', log, onLost }),
+      )
       opened.defer(() => withStorageErrors('release', stateDir, () => lock[Symbol.asyncDispose]()))
     }
     let isPrivate = true

@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { ItemAuthentication } from '../../../admin-api/common.ts'
+import type { ItemVerificationMethod } from '../../../admin-api/common.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { isPrerelease, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CatalogVersion } from '../../operations/catalog/catalog-details.ts'
@@ -16,7 +16,7 @@ import { formatSizeForPage } from '../status-line.ts'
 import { buildCatalogUrl, CATALOG_SECTIONS, type CatalogPageContext } from './catalog-page-context.ts'
 
 /** The top of the page of an address: its name and facts beside the snippet to paste. */
-export function renderAddressHeader(
+export function renderCatalogEntryHeader(
   context: CatalogPageContext,
   cached: CatalogEntry,
   parts: { kind: CatalogKind; facts: Readonly<Record<string, HtmlContent>>; snippet: CodeBlock; note: string },
@@ -56,7 +56,7 @@ export function toTerraformIdentifier(name: string): string {
 
 /** Who signed a package, without the email address. */
 export function renderSigner(
-  authentication: ItemAuthentication | undefined,
+  authentication: ItemVerificationMethod | undefined,
   { withKey }: { withKey: boolean },
 ): HtmlContent {
   if (authentication === undefined) return undefined
@@ -100,7 +100,7 @@ export function formatFirstCachedDate({ items }: CatalogVersion): string | false
   return times.length > 0 && formatDate(Math.min(...times))
 }
 
-export function formatWaitingPeriodNotice(availableAt: number): string {
+export function formatMinimumAgeNotice(availableAt: number): string {
   return `Available on ${formatDate(availableAt)} at ${formatTimeOfDay(availableAt)}. New releases have a waiting period here.`
 }
 

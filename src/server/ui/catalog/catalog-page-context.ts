@@ -1,5 +1,5 @@
 import type { BrowsePageRequest } from '../../http/routes/page-routes.ts'
-import type { Catalog, CatalogViewer } from '../../operations/catalog/catalog.ts'
+import type { Catalog, CatalogPermissions } from '../../operations/catalog/catalog.ts'
 import type { CatalogKind } from '../../operations/catalog/catalog-entry.ts'
 import type { PublicSiteInfo } from '../public-layout.ts'
 
@@ -7,7 +7,7 @@ import type { PublicSiteInfo } from '../public-layout.ts'
 export interface CatalogPageContext extends Pick<BrowsePageRequest, 'url' | 'report'> {
   readonly site: PublicSiteInfo
   readonly catalog: Catalog
-  readonly viewer: CatalogViewer
+  readonly viewer: CatalogPermissions
   /** False if only the public registries are listed. */
   readonly listsAll: boolean
   readonly now: number

@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
-import type { ItemAuthentication } from '../../../admin-api/common.ts'
-import type { CatalogPage, CatalogQuery } from '../../operations/catalog/catalog.ts'
+import type { ItemVerificationMethod } from '../../../admin-api/common.ts'
+import type { CatalogQuery, CatalogSearchResults } from '../../operations/catalog/catalog.ts'
 import {
   type CatalogEntry,
   type CatalogKind,
@@ -51,7 +51,7 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
   const query = readCatalogQuery(url)
   const page = await catalog.list(viewer, { ...query, kind, order: 'used' })
   if (page === 'counting') return html`${renderPageHeading(title)}${CACHE_LOADING_NOTICE}`
-  const signers = new Map<CatalogEntry, ItemAuthentication | undefined>()
+  const signers = new Map<CatalogEntry, ItemVerificationMethod | undefined>()
   const findSigner = async (row: CatalogEntry) =>
     signers.set(
       row,
@@ -99,7 +99,7 @@ export const NEWEST_VERSION_COLUMN: HtmlTableColumn<CatalogEntry> = {
 }
 
 /** A filter for the origins of a list. */
-export function renderOriginSelect({ origins }: CatalogPage, selected: string): HtmlMarkup {
+export function renderOriginSelect({ origins }: CatalogSearchResults, selected: string): HtmlMarkup {
   const options = [...new Set([...origins, selected])].filter(Boolean)
   return html`<select name="origin" aria-label="Origin"><option value="">All origins</option>${options.map(
     (origin) => html`<option${origin === selected && html` selected`}>${origin}</option>`,
@@ -112,7 +112,11 @@ function platforms({ items }: CatalogEntry): HtmlMarkup {
   return html`<span class="platforms">${all.slice(0, MAX_SHOWN_PLATFORMS).map((name) => html`<code>${name}</code> `)}</span>${more > 0 && html`<small>and ${more} more</small>`}`
 }
 
-function nothingFound(context: CatalogPageContext, kind: CatalogKind, { suggestion }: CatalogPage): HtmlMarkup {
+function nothingFound(
+  context: CatalogPageContext,
+  kind: CatalogKind,
+  { suggestion }: CatalogSearchResults,
+): HtmlMarkup {
   const { q, origin, cursor } = readCatalogQuery(context.url)
   const advice =
     context.site.mode === 'sealed'

@@ -15,10 +15,10 @@ import {
 import { formatSizeForPage } from '../status-line.ts'
 import {
   formatFirstCachedDate,
-  formatWaitingPeriodNotice,
+  formatMinimumAgeNotice,
   paginateCatalogVersions,
-  renderAddressHeader,
   renderCachedVersionCount,
+  renderCatalogEntryHeader,
   renderShortDigest,
   renderVersionLink,
   selectVersionFromUrl,
@@ -59,12 +59,12 @@ export async function renderModulePage(context: CatalogPageContext, cached: Cata
       title: 'Cached since',
       cell: (row) =>
         row.availableAt
-          ? formatWaitingPeriodNotice(row.availableAt)
+          ? formatMinimumAgeNotice(row.availableAt)
           : formatFirstCachedDate(row) || renderStatusBadge('open', 'Available'),
     },
     { title: 'Size', style: 'number', cell: ({ items: [item] }) => item && formatSizeForPage(item.size) },
   ])
-  return html`${renderAddressHeader(context, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
+  return html`${renderCatalogEntryHeader(context, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
 ${calls && renderSection('Dependencies', `Version ${version}`, await dependencies(context, calls))}
 ${renderSection('Versions', '', html`${versionTable}${footer}`)}
 ${docs && documentation(docs, version)}

@@ -12,10 +12,10 @@ import { formatDate } from '../format.ts'
 import { formatSizeForPage } from '../status-line.ts'
 import {
   formatFirstCachedDate,
-  formatWaitingPeriodNotice,
+  formatMinimumAgeNotice,
   paginateCatalogVersions,
-  renderAddressHeader,
   renderCachedVersionCount,
+  renderCatalogEntryHeader,
   renderSigner,
   renderVersionLink,
   selectVersionFromUrl,
@@ -58,7 +58,7 @@ export async function renderProviderPage(context: CatalogPageContext, cached: Ca
     { title: 'SHA-256', cell: ({ digest }) => html`<code>${digest}</code>` },
     { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },
   ])
-  return html`${renderAddressHeader(context, cached, { kind: program ? 'program' : 'provider', facts, snippet, note: '' })}
+  return html`${renderCatalogEntryHeader(context, cached, { kind: program ? 'program' : 'provider', facts, snippet, note: '' })}
 ${renderSection('Packages', `Version ${version}`, failure ?? packageTable)}
 ${renderSection('Versions', legend, matrix(context, cached, versions))}`
 }
@@ -80,7 +80,7 @@ function matrix(context: CatalogPageContext, cached: CatalogEntry, versions: rea
   }
   const cells = (row: CatalogVersion): HtmlMarkup => {
     if (row.availableAt !== undefined)
-      return html`<td colspan="${platforms.length + 2}">${formatWaitingPeriodNotice(row.availableAt)}</td>`
+      return html`<td colspan="${platforms.length + 2}">${formatMinimumAgeNotice(row.availableAt)}</td>`
     const size = row.items.reduce((sum, item) => sum + item.size, 0)
     return html`<td data-label="Cached">${formatFirstCachedDate(row) || '–'}</td><td class="number" data-label="Size">${size === 0 ? '–' : formatSizeForPage(size)}</td>
 ${platforms.map((platform) => html`<td class="cell" data-label="${platform}">${cell(row, platform)}</td>`)}`

@@ -4,7 +4,7 @@ import type { HtmlMarkup } from '../code-block.ts'
 import { paginateRows, renderHtmlTable, renderPager, renderSection, updateQueryString } from '../elements.ts'
 import { formatCountWithNoun, formatDate } from '../format.ts'
 import { formatSizeForPage } from '../status-line.ts'
-import { renderAddressHeader, toTerraformIdentifier } from './address-facts.ts'
+import { renderCatalogEntryHeader, toTerraformIdentifier } from './address-facts.ts'
 import type { CatalogPageContext } from './catalog-page-context.ts'
 
 /** A git repository: its snippet, and its release tags. */
@@ -31,6 +31,6 @@ export async function renderRepositoryPage(context: CatalogPageContext, cached: 
     tags.length === 0
       ? html`<p class="soft">No release tag is known. Use a branch or a commit as <code>ref</code>.</p>`
       : html`${list}${renderPager(url, formatCountWithNoun(tags.length, 'tag'), page)}`
-  return html`${renderAddressHeader(context, cached, { kind: 'repository', facts, snippet: { caption: 'main.tf', code }, note: ' for git' })}
+  return html`${renderCatalogEntryHeader(context, cached, { kind: 'repository', facts, snippet: { caption: 'main.tf', code }, note: ' for git' })}
 ${renderSection('Release tags', 'Each tag stays at the commit where the mirror first saw it.', content)}`
 }

@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatVersionConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
-import type { AccessRules } from '../../operations/access-rules/access-rules.ts'
+import type { RedactedAccessRules } from '../../operations/access-rules/access-rules.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
   type HtmlContent,
@@ -20,7 +20,7 @@ const PAGES = { Policies: 'policies', Identities: 'identities', Tokens: 'tokens'
 const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: 60_000, second: 1_000 }
 const EXPIRES_SOON_MS = 30 * UNITS_MS.day
 
-type Policy = NonNullable<AccessRules['global']>
+type Policy = NonNullable<RedactedAccessRules['global']>
 
 /** The rules of the global policy and of each named one, and whom they apply to. */
 export async function renderPoliciesPage(context: ConsolePageContext): Promise<ConsolePage> {
@@ -153,7 +153,7 @@ function formatWait(ms: number): string {
   return ms === 0 ? 'no wait' : formatCountWithNoun(ms / size, unit)
 }
 
-function listHolders(auth: AccessRules['auth'], name: string): string {
+function listHolders(auth: RedactedAccessRules['auth'], name: string): string {
   const { anonymous, tokens = [], identities = [] } = auth ?? {}
   const holders = [
     ...(anonymous === name ? ['clients without credentials'] : []),

@@ -3,7 +3,7 @@ import {
   AUDIT_RESULTS,
   type AuditLogLine,
   AuditQuery,
-  describeAuditCoverage,
+  listAuditLogCaveats,
   truncateAuditVersions,
 } from '../../../admin-api/audit.ts'
 import { searchAuditLog } from '../../admin/audit-search.ts'
@@ -40,7 +40,7 @@ export async function renderAuditPage(context: ConsolePageContext): Promise<Cons
     if (!filters.success) throw zodIssuesToRequestError('query', filters.error.issues)
     const query = { ...filters.data, ...readPageCursor(url), limit: CATALOG_PAGE_SIZE }
     const { items, next, coverage } = await searchAuditLog({ audit, replica: operations.replica }, query)
-    const lines = describeAuditCoverage(coverage, (time) => `${formatDate(time)} ${formatTimeOfDay(time)}`)
+    const lines = listAuditLogCaveats(coverage, (time) => `${formatDate(time)} ${formatTimeOfDay(time)}`)
     return html`<p class="note">${lines.map(formatAsSentence).join(' ')}</p>
 ${items.length === 0 ? renderEmptyState('No entry matches', false) : entryTable(items)}${renderForwardOnlyPager(url, next)}`
   })

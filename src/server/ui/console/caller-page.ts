@@ -1,8 +1,8 @@
 import { html } from 'hono/html'
-import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
+import type { ActivityHistory, CallerRequestSummary } from '../../operations/activity/activity-history.ts'
 import { sortByLatestRequest } from '../../operations/activity/activity-log.ts'
-import type { ActivityRecord, CallerRequestSummary } from '../../operations/activity/activity-record.ts'
-import { toCallerAddressKey } from '../../operations/activity/fetch-query.ts'
+import { toCallerAndItemKey } from '../../operations/activity/fetch-query.ts'
 import { type HtmlContent, renderEmptyState, renderHtmlTable, renderPageHeading, renderSection } from '../elements.ts'
 import { formatDayAndTime } from '../format.ts'
 import {
@@ -36,13 +36,13 @@ ${requests || (rejections.length === 0 && renderEmptyState('No request is record
 }
 
 /** A section with the version lists and versions that a caller got. False if there are none. */
-export function renderRecentRequests(context: ConsolePageContext, history: ActivityRecord, name: string): HtmlContent {
+export function renderRecentRequests(context: ConsolePageContext, history: ActivityHistory, name: string): HtmlContent {
   const [fetches, lists] = [history.fetches.filter(isBy(name)), new Set(history.lists.filter(isBy(name)))]
   const rows = sortByLatestRequest([...fetches, ...lists])
   if (rows.length === 0) return false
-  const fetchesOf = Map.groupBy(fetches, toCallerAddressKey)
+  const fetchesOf = Map.groupBy(fetches, toCallerAndItemKey)
   const isUnused = (row: CallerRequestSummary) =>
-    lists.has(row) && !fetchesOf.get(toCallerAddressKey(row))?.some(({ lastAt }) => lastAt >= row.lastAt - PRECISION_MS)
+    lists.has(row) && !fetchesOf.get(toCallerAndItemKey(row))?.some(({ lastAt }) => lastAt >= row.lastAt - PRECISION_MS)
   const shown = rows.slice(0, MAX_ROWS)
   const list = renderHtmlTable('Served requests, the most recent first', shown, [
     { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },
@@ -50,7 +50,7 @@ export function renderRecentRequests(context: ConsolePageContext, history: Activ
       title: 'Request',
       cell: (row) =>
         lists.has(row)
-          ? html`${isRepositoryName(row.item) ? 'List of refs' : 'Version list'} ${isUnused(row) && html`<small>No fetch followed.</small>`}`
+          ? html`${hasGitSourcePrefix(row.item) ? 'List of refs' : 'Version list'} ${isUnused(row) && html`<small>No fetch followed.</small>`}`
           : 'Fetch',
     },
     { title: 'Caller', cell: ({ caller, project }) => renderCallerLink(project === name ? caller : project || caller) },

@@ -5,13 +5,13 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { AdminHonoEnv } from '../../admin/admin-env.ts'
 import { createAuditMiddleware } from '../../admin/audit-middleware.ts'
 import type { AdminOperations } from '../../admin/operations.ts'
-import { describeRoleSetting, setRequestOperator } from '../../admin/operators.ts'
+import { describeOperatorRoleSource, setRequestOperator } from '../../admin/operators.ts'
 import { limitRequestBodies } from '../../admin/request-limits.ts'
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
-import { getHttpExchange, recordMatchedRoute } from '../../http/requests/exchange.ts'
+import { getRequestLogContext, recordMatchedRoute } from '../../http/requests/request-log-context.ts'
 import { equalsInConstantTime } from '../../http/requests/sessions.ts'
-import { parseReturnToPath, sendUncachedRedirect } from '../../http/requests/single-sign-on.ts'
-import { type HtmlPage, recordPageError, sendHtml, sendUncachedBody } from '../../http/routes/page-routes.ts'
+import { parseReturnToPath, sendNoStoreRedirect } from '../../http/requests/single-sign-on.ts'
+import { type HtmlPage, recordPageError, sendHtml, sendNoStoreBody } from '../../http/routes/page-routes.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import { renderErrorNotice, renderPageHeading } from '../elements.ts'
 import { renderIdentitiesPage, renderPoliciesPage, renderTokensPage } from './access-pages.ts'
@@ -77,10 +77,10 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
   const signIn = new ConsoleSignIn<ConsoleEnv>(parts)
   const hasSso = () => parts.browserLogin() !== undefined
   const app = new Hono<ConsoleEnv>({ strict: true })
-  for (const path of ['/', '/console']) app.get(path, (context) => sendUncachedRedirect(context, 'console/'))
+  for (const path of ['/', '/console']) app.get(path, (context) => sendNoStoreRedirect(context, 'console/'))
   // Pages link to each other with relative URLs, which would break after a trailing slash.
   app.all('/console/:page/', (context) =>
-    sendUncachedRedirect(context, `../${context.req.param('page')}${new URL(context.req.url).search}`, 308),
+    sendNoStoreRedirect(context, `../${context.req.param('page')}${new URL(context.req.url).search}`, 308),
   )
   app.post('/console/sign-in', (context) => signInWithToken(context, signIn))
   app.get('/console/sso', (context) => signIn.beginAtProvider(context))
@@ -90,13 +90,13 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     const url = new URL(context.req.url)
     const session = signIn.find(context)
     if (session === undefined) {
-      getHttpExchange(incoming).route = 'refused'
+      getRequestLogContext(incoming).route = 'refused'
       // Do not return to a POST target after sign-in, because the form's fields would be lost.
       const returnTo = context.req.method === 'POST' ? '' : url.pathname.slice('/console/'.length) + url.search
       return send(context, { ...renderConsoleSignIn({ next: returnTo, hasSso: hasSso() }), status: 401 })
     }
     setRequestOperator(incoming, session.operator)
-    getHttpExchange(incoming).fields.operator = session.operator.name
+    getRequestLogContext(incoming).fields.operator = session.operator.name
     const request = {
       url,
       signal: context.req.raw.signal,
@@ -109,7 +109,7 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
   for (const [name, render] of Object.entries(PAGES))
     app.get(`/console/${name}`, async (context) => show(context, await render(getPageContext(context))))
   app.get('/console/usage-csv', async (context) =>
-    sendUncachedBody(context, await buildUsageCsv(getPageContext(context)), {
+    sendNoStoreBody(context, await buildUsageCsv(getPageContext(context)), {
       'Content-Type': 'text/csv; charset=utf-8; header=present',
       'Content-Disposition': 'attachment; filename="terramirror-usage.csv"',
     }),
@@ -145,7 +145,7 @@ function addAction(
   const requireWriteRole = (context: Context<ConsoleEnv>): ConsolePageContext => {
     const pageContext = getPageContext(context)
     if (hasWriteRole(pageContext)) return pageContext
-    const message = `${pageContext.operator.name} has the role ${pageContext.operator.role}, and this needs the role write (${describeRoleSetting(pageContext.operator)})`
+    const message = `${pageContext.operator.name} has the role ${pageContext.operator.role}, and this needs the role write (${describeOperatorRoleSource(pageContext.operator)})`
     throw new MirrorError('ROLE_INSUFFICIENT', message, {})
   }
   if (preview !== undefined) {
@@ -161,7 +161,7 @@ function addAction(
     const change = { target: '', isChange: true }
     context.set('change', change)
     const result = await run(requireWriteRole(context), await readForm(context), change)
-    return typeof result === 'string' ? sendUncachedRedirect(context, result) : show(context, result)
+    return typeof result === 'string' ? sendNoStoreRedirect(context, result) : show(context, result)
   })
 }
 

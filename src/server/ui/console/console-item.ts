@@ -1,14 +1,18 @@
 import { MirrorError, parseOrUndefined } from '../../../base/errors.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import { assertItemVersion, formatItemAddress, parseItemAddress } from '../../../terraform/protocol/item-address.ts'
+import {
+  formatItemAddress,
+  parseItemAddress,
+  parseItemVersionOrThrow,
+} from '../../../terraform/protocol/item-address.ts'
 import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import {
   formatRepositoryAddress,
-  isRepositoryName,
-  parseRepositoryName,
+  hasGitSourcePrefix,
+  parseRepositoryFromGitSource,
 } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { OPERATOR_CATALOG_VIEWER } from '../../operations/catalog/catalog.ts'
+import { OPERATOR_CATALOG_PERMISSIONS } from '../../operations/catalog/catalog.ts'
 import {
   type CatalogEntry,
   type CatalogKind,
@@ -44,7 +48,7 @@ export async function readConsoleItemFromForm(
   form: URLSearchParams,
 ): Promise<ConsoleItem> {
   const { kind, address, version } = parse((form.get('q') ?? '').trim(), defaultOrigin as Hostname)
-  const found = await catalog.find(OPERATOR_CATALOG_VIEWER, kind, address)
+  const found = await catalog.find(OPERATOR_CATALOG_PERMISSIONS, kind, address)
   if (found === 'counting')
     throw new MirrorError('OVERLOADED', 'the mirror is still reading its cache; try again in a moment', {
       limit: 'inventory',
@@ -62,8 +66,8 @@ export async function readConsoleItemFromForm(
 }
 
 function parse(text: string, defaultOrigin: Hostname): ConsoleItemId {
-  if (isRepositoryName(text)) {
-    const address = formatRepositoryAddress(parseRepositoryName(text.replace(/\s.*/s, '')))
+  if (hasGitSourcePrefix(text)) {
+    const address = formatRepositoryAddress(parseRepositoryFromGitSource(text.replace(/\s.*/s, '')))
     return { kind: 'repository', address, version: undefined }
   }
   const [name = '', version] = text.split(/[@\s]+/)
@@ -72,6 +76,6 @@ function parse(text: string, defaultOrigin: Hostname): ConsoleItemId {
   return {
     kind: findProgramByAddress(address) ? 'program' : item.kind,
     address,
-    version: version ? assertItemVersion(item.kind, version) : undefined,
+    version: version ? parseItemVersionOrThrow(item.kind, version) : undefined,
   }
 }

@@ -3,7 +3,7 @@ import type { AuditLog } from '../../admin/audit-log.ts'
 import type { AdminOperations } from '../../admin/operations.ts'
 import type { AdminOperator, OperatorAuthenticator } from '../../admin/operators.ts'
 import type { BrowsePageRequest, HtmlPage } from '../../http/routes/page-routes.ts'
-import type { ActivityRecord } from '../../operations/activity/activity-record.ts'
+import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { CONTENT_PAGE_CSS } from '../content-style.ts'
@@ -49,7 +49,7 @@ const TABS = {
   Audit: 'audit',
 }
 const MAX_NAMED_CALLERS = 3
-const NO_HISTORY: ActivityRecord = { hours: [], rejections: [], fetches: [], lists: [], coverage: {} }
+const NO_HISTORY: ActivityHistory = { hours: [], rejections: [], fetches: [], lists: [], coverage: {} }
 const STYLE = `${CONTENT_PAGE_CSS}:root{--width:80rem}
 @supports selector(:has(*)){body:has(#range-day:checked) [data-range=month],body:has(#range-month:checked) [data-range=day]{display:none}}`
 
@@ -146,7 +146,7 @@ export async function renderOrErrorNotice(
 export async function readActivityHistory({
   operations,
   report,
-}: ConsolePageContext): Promise<{ history: ActivityRecord; failure?: HtmlMarkup }> {
+}: ConsolePageContext): Promise<{ history: ActivityHistory; failure?: HtmlMarkup }> {
   try {
     return { history: await operations.activity.read() }
   } catch (error) {

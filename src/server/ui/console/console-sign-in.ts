@@ -5,7 +5,7 @@ import type { Context } from 'hono'
 import { getCookie } from 'hono/cookie'
 import { MirrorError } from '../../../base/errors.ts'
 import { getTokenHolderName } from '../../../base/token-holder.ts'
-import type { BrowserLogin } from '../../access/access-gate.ts'
+import type { BrowserLogin } from '../../access/caller-authenticator.ts'
 import type { AuditLog } from '../../admin/audit-log.ts'
 import { getAuditClientAddress } from '../../admin/audit-middleware.ts'
 import {
@@ -16,13 +16,13 @@ import {
 } from '../../admin/operators.ts'
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
 import { getMirrorBaseUrl } from '../../http/requests/base-url.ts'
-import { type HonoNodeEnv, recordMatchedRoute } from '../../http/requests/exchange.ts'
+import { type HonoNodeEnv, recordMatchedRoute } from '../../http/requests/request-log-context.ts'
 import { SESSION_LIFETIME_MS, SessionCookieSigner } from '../../http/requests/sessions.ts'
 import {
   beginSignIn,
   finishSignIn,
   hasPendingSignIn,
-  sendUncachedRedirect,
+  sendNoStoreRedirect,
   setHttpOnlyCookie,
 } from '../../http/requests/single-sign-on.ts'
 import type { AdminApiObserver } from '../../metrics/admin-metrics.ts'
@@ -84,7 +84,7 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
       lifetimeMs: SESSION_LIFETIME_MS,
       isSecure: usesHttps(incoming),
     })
-    return sendUncachedRedirect(context, `./${next}`)
+    return sendNoStoreRedirect(context, `./${next}`)
   }
 
   /** @throws the same errors as `beginSignIn` */
@@ -95,7 +95,7 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
 
   /** @throws MirrorError `ROLE_INSUFFICIENT`, or the same errors as `finishSignIn` */
   async finishAtProvider(context: Context<Env>): Promise<Response> {
-    if (this.find(context) && !hasPendingSignIn(context)) return sendUncachedRedirect(context, './')
+    if (this.find(context) && !hasPendingSignIn(context)) return sendNoStoreRedirect(context, './')
     const { account, holder, next, isSecure } = await finishSignIn(context, this.#login())
     const operator = identityToOperator({ identity: account.identity, holder })
     if (operator === undefined || !mayUseConsole(operator)) {
@@ -108,7 +108,7 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
       lifetimeMs: SESSION_LIFETIME_MS,
       isSecure,
     })
-    return sendUncachedRedirect(context, `./${next}`)
+    return sendNoStoreRedirect(context, `./${next}`)
   }
 
   end(context: Context<Env>): Response {
@@ -117,7 +117,7 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
       lifetimeMs: 0,
       isSecure: usesHttps((context.env as Env['Bindings']).incoming),
     })
-    return sendUncachedRedirect(context, './')
+    return sendNoStoreRedirect(context, './')
   }
 
   #login(): BrowserLogin {

@@ -2,7 +2,7 @@ import { html } from 'hono/html'
 import { type PinSet, PinSetName } from '../../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
-import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
 import { formatSizeForPage } from '../status-line.ts'
@@ -173,7 +173,7 @@ const purge: ItemAction = {
     const { repositories, purge } = context.operations
     const options = { forget: form.has('forget') }
     const { removed, pinned, bytes } = await (kind === 'repository'
-      ? repositories.purge(parseRepositoryName(address), options)
+      ? repositories.purge(parseRepositoryFromGitSource(address), options)
       : purge.purge({ ...parseFullItemAddress(address), version }, options))
     const effects = [
       `Deleted ${formatArchiveCount(removed.length)} and freed ${formatSizeForPage(bytes)}.`,

@@ -2,8 +2,8 @@ import { html } from 'hono/html'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import type { ExplainResult } from '../../../admin-api/explain.ts'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
+import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
 import { sortByLatestRequest } from '../../operations/activity/activity-log.ts'
-import type { ActivityRecord } from '../../operations/activity/activity-record.ts'
 import { queryFetchHistory } from '../../operations/activity/fetch-query.ts'
 import {
   type CatalogItem,
@@ -67,7 +67,7 @@ ${hasWriteRole(context) && renderSection('Actions', 'Each action shows a preview
 function addRecordedVerificationFailure(
   explanation: DeepReadonly<ExplainResult>,
   subject: ConsoleItem,
-  { rejections, fetches }: ActivityRecord,
+  { rejections, fetches }: ActivityHistory,
 ): DeepReadonly<ExplainResult> {
   const { findings } = explanation
   if (subject.cached.items.length > 0 || getHighestSeverity(findings) === 'bad') return explanation
@@ -84,7 +84,7 @@ function isAbout({ name }: ConsoleItem, { item }: { item: string }): boolean {
   return `${item} `.toLowerCase().startsWith(`${name} `.toLowerCase())
 }
 
-function callers(context: ConsolePageContext, subject: ConsoleItem, history: ActivityRecord): HtmlMarkup {
+function callers(context: ConsolePageContext, subject: ConsoleItem, history: ActivityHistory): HtmlMarkup {
   const { activity } = context.operations
   const { address, version } = subject
   const rejections = history.rejections.filter((each) => isAbout(subject, each))

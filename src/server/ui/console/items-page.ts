@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import { type CatalogQuery, OPERATOR_CATALOG_VIEWER } from '../../operations/catalog/catalog.ts'
+import { type CatalogQuery, OPERATOR_CATALOG_PERMISSIONS } from '../../operations/catalog/catalog.ts'
 import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-page-context.ts'
 import {
   CACHE_LOADING_NOTICE,
@@ -31,7 +31,7 @@ export async function renderItemListPage({ catalog, url, now }: ConsolePageConte
   const kind = CATALOG_KINDS.find((each) => each === url.searchParams.get('kind')) ?? 'provider'
   const order = (['used', 'unused'] as const).find((each) => each === url.searchParams.get('order')) ?? 'size'
   const query = readCatalogQuery(url)
-  const page = await catalog.list(OPERATOR_CATALOG_VIEWER, { ...query, kind, order })
+  const page = await catalog.list(OPERATOR_CATALOG_PERMISSIONS, { ...query, kind, order })
   if (page === 'counting')
     return { title: 'Items', tab: 'Items', main: html`${renderPageHeading('Items')}${CACHE_LOADING_NOTICE}` }
   const list = renderHtmlTable(`${CATALOG_SECTIONS[kind].title}: ${ORDERS[order]}`, page.rows, [

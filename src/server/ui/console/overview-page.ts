@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { HOUR_MS, type HourlyTraffic } from '../../operations/activity/activity-record.ts'
+import { HOUR_MS, type HourlyTraffic } from '../../operations/activity/activity-history.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { renderErrorNotice, renderHtmlTable, renderSection, renderStatusBadge } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime, formatRelativeTime } from '../format.ts'

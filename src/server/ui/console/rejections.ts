@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
-import { ACCESS_DENIED_CODES } from '../../../base/errors.ts'
-import type { RejectedRequestSummary } from '../../operations/activity/activity-record.ts'
+import { AUTHENTICATION_ERROR_CODES } from '../../../base/errors.ts'
+import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { paginateRows, renderHtmlTable, renderPager } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime } from '../format.ts'
@@ -26,7 +26,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^UPSTREAM_/, 'Check the origin with “terramirror doctor”. Cached items are still served.'],
   [/^LINK_/, 'Have the caller run the command again.'],
   [
-    new RegExp(`^(?:${ACCESS_DENIED_CODES.join('|')})`),
+    new RegExp(`^(?:${AUTHENTICATION_ERROR_CODES.join('|')})`),
     'Check the caller’s token with “terramirror doctor”, or create one with “terramirror token”.',
   ],
   [/^STORAGE_/, 'Check the disk. Free some space, unpin items, or raise “archives.maxSize”.'],

@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
+import type { ActivityHistory, CallerRequestSummary } from '../../operations/activity/activity-history.ts'
 import { sortByLatestRequest } from '../../operations/activity/activity-log.ts'
-import type { ActivityRecord, CallerRequestSummary } from '../../operations/activity/activity-record.ts'
 import {
   getAddressFromItemName,
   normalizeAddressForSearch,
@@ -118,7 +118,7 @@ function isUnambiguous(
   return isKnown && callers.length === 0 && !others.some(alsoMatches)
 }
 
-function requestPage(context: ConsolePageContext, id: string, failed: ActivityRecord['rejections']): ConsolePage {
+function requestPage(context: ConsolePageContext, id: string, failed: ActivityHistory['rejections']): ConsolePage {
   const isLatest = failed.every(({ requestId }) => requestId === id)
   const lead = html`<code>${id}</code> ${!isLatest && 'The same request failed again with the same code. Its latest time and message are shown.'}`
   const main = html`${renderPageHeading('A rejected request', lead)}${renderRejectedRequestsTable(context, failed, { isDetailed: true })}`

@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import { HOUR_MS, type HourlyTraffic } from '../../operations/activity/activity-record.ts'
+import { HOUR_MS, type HourlyTraffic } from '../../operations/activity/activity-history.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatMonthAndDay, formatTimeOfDay } from '../format.ts'
 import type { RadioGroup } from '../radio-group.ts'

@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
-import type { FetchHistoryEntry, UsageCoverage } from '../../../admin-api/usage.ts'
-import { describeUsageCoverage } from '../../../admin-api/usage-caveats.ts'
+import type { FetchHistoryCoverage, FetchHistoryEntry } from '../../../admin-api/usage.ts'
+import { listFetchHistoryCaveats } from '../../../admin-api/usage-caveats.ts'
 import { compareVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
 import { getAddressFromItemName } from '../../operations/activity/name-query.ts'
@@ -87,9 +87,9 @@ export async function buildUsageCsv({ url, operations: { activity } }: ConsolePa
 }
 
 /** What a list of fetches may lack. */
-export function renderUsageCaveats({ operations }: ConsolePageContext, coverage: UsageCoverage): HtmlMarkup {
+export function renderUsageCaveats({ operations }: ConsolePageContext, coverage: FetchHistoryCoverage): HtmlMarkup {
   const isFleet = operations.replica !== undefined
-  const lines = describeUsageCoverage(
+  const lines = listFetchHistoryCaveats(
     { ...coverage, isFleet },
     (time) => `${formatDate(time)} ${formatTimeOfDay(time)}`,
   )

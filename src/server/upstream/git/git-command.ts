@@ -1,5 +1,5 @@
 import { startGitProcess } from './git-process.ts'
-import type { GitEnvironment, GitProcessContext } from './launcher/messages.ts'
+import type { GitCwdAndEnv, GitEnvironment } from './launcher/messages.ts'
 
 export type { GitEnvironment } from './launcher/messages.ts'
 
@@ -16,7 +16,7 @@ export class GitFailed extends Error {
 const MAX_OUTPUT = 64 * 1024 * 1024
 
 /** Where and how a command runs. */
-export interface GitCommandOptions extends GitProcessContext {
+export interface GitCommandOptions extends GitCwdAndEnv {
   /** Kills git and the processes that it started. */
   readonly signal: AbortSignal
   /** Standard input. */
@@ -29,7 +29,7 @@ export interface GitCommandOptions extends GitProcessContext {
  * The context for a command in a bare repository. Git 3 uses a bare repository only if `GIT_DIR` names it, and then
  * searches no parent directory.
  */
-export function bareRepositoryContext(gitDir: string, env: GitEnvironment): GitProcessContext {
+export function getBareRepositoryCwdAndEnv(gitDir: string, env: GitEnvironment): GitCwdAndEnv {
   return { cwd: gitDir, env: { ...env, GIT_DIR: '.' } }
 }
 

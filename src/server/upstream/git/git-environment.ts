@@ -67,7 +67,7 @@ export const GIT_OBJECT_CONFIG: readonly (readonly [key: string, value: string])
  * filter, helper or prompt, uses only https and ssh, and connects only through our proxy. Secrets are in files in the
  * directory (mode 0600) and in the environment, never in arguments.
  */
-export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<GitEnvironment> {
+export async function prepareGitFetchEnvironment(parts: GitEnvironmentParts): Promise<GitEnvironment> {
   const { directory, proxy } = parts
   const files = {
     ca: join(directory, 'ca.pem'),

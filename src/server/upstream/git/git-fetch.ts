@@ -1,6 +1,6 @@
 import { dirname } from 'node:path'
 import type { GitModuleSource } from '../../../terraform/protocol/module-source.ts'
-import { bareRepositoryContext, type GitEnvironment, GitFailed, runGit } from './git-command.ts'
+import { type GitEnvironment, GitFailed, getBareRepositoryCwdAndEnv, runGit } from './git-command.ts'
 import { resolveRemoteRef, unknownGitRefError } from './git-refs.ts'
 
 /** A commit and the local repository that has its objects. */
@@ -29,12 +29,12 @@ const ALL_REFS = ['+refs/heads/*:refs/heads/*', '+refs/tags/*:refs/tags/*']
  * whole history otherwise.
  * @throws GitFailed, the reason of the signal, or MirrorError `UPSTREAM_INVALID` if the commit does not exist
  */
-export async function fetchCommit(
+export async function fetchCommitIntoNewRepository(
   source: GitModuleSource,
   { gitDir, env, signal }: CommitFetchParts,
 ): Promise<FetchedCommit> {
   const git = async (...args: string[]): Promise<string> =>
-    (await runGit(args, { ...bareRepositoryContext(gitDir, env), signal })).toString('utf8').trim()
+    (await runGit(args, { ...getBareRepositoryCwdAndEnv(gitDir, env), signal })).toString('utf8').trim()
   const { name, commit, moving, format } = await resolveRemoteRef(source, { cwd: dirname(gitDir), env, signal })
   await git('init', '--quiet', '--bare', '--template=', `--object-format=${format}`)
   const fetch = (...args: string[]) => git('fetch', '--quiet', '--no-tags', '--no-write-fetch-head', ...args)

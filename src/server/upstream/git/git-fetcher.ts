@@ -1,6 +1,6 @@
 import type { Log } from '../../../base/log.ts'
 import type { ModuleFile, ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
-import { type FlattenedModuleTree, flattenModuleTree } from '../../../terraform/module-archive/tree-layout.ts'
+import { type LinkFreeModuleTree, resolveModuleTreeLinks } from '../../../terraform/module-archive/tree-links.ts'
 import { type GitModuleSource, rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
 import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
@@ -11,7 +11,7 @@ import { RequestRetrier } from '../retry.ts'
 import type { TcpDialer } from './dial.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import { GitEgressProxy } from './git-egress-proxy.ts'
-import { formatSshHost, makeGitEnvironment } from './git-environment.ts'
+import { formatSshHost, prepareGitFetchEnvironment } from './git-environment.ts'
 import type { GitBlobLocation } from './git-object-reader.ts'
 import { type GitCommandRunner, GitFetchSession } from './git-session.ts'
 
@@ -55,7 +55,7 @@ export class GitFetcher {
   async open(source: GitModuleSource, signal: AbortSignal): Promise<ModuleFileTree> {
     return await this.#attempt(source, signal, async (session, opened) => {
       const { entries, commit, moving } = await session.fetch(source, { prefix: '', depth: 0 })
-      const layout = flattenModuleTree(entries, { limits: this.#options.limits, stripTopDirectory: false })
+      const layout = resolveModuleTreeLinks(entries, { limits: this.#options.limits, stripTopDirectory: false })
       return new GitTree({ kind: 'commit', commit, moving }, layout, opened.move())
     })
   }
@@ -115,7 +115,7 @@ export class GitFetcher {
     const proxy = opened.use(await GitEgressProxy.start({ assertUrlAllowed, dial, maxBytes, idleTimeoutMs, received }))
     const directory = workspace.path
     const env = await workspace.run(() =>
-      makeGitEnvironment({ credentials, ca, userAgent, directory, proxy, allowFile }),
+      prepareGitFetchEnvironment({ credentials, ca, userAgent, directory, proxy, allowFile }),
     )
     return new GitFetchSession({
       workspace,
@@ -158,7 +158,7 @@ class GitTree implements ModuleFileTree {
 
   constructor(
     revision: ModuleFileTree['revision'],
-    layout: FlattenedModuleTree<GitBlobLocation>,
+    layout: LinkFreeModuleTree<GitBlobLocation>,
     resources: AsyncDisposableStack,
   ) {
     this.revision = revision

@@ -1,5 +1,11 @@
-import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-layout.ts'
-import { bareRepositoryContext, type GitCommandOptions, type GitEnvironment, GitFailed, runGit } from './git-command.ts'
+import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
+import {
+  type GitCommandOptions,
+  type GitEnvironment,
+  GitFailed,
+  getBareRepositoryCwdAndEnv,
+  runGit,
+} from './git-command.ts'
 import { type GitProcess, startGitProcess } from './git-process.ts'
 
 /** Where the bytes of a file are: an object in one of the fetched repositories. */
@@ -26,7 +32,7 @@ export class GitObjectReader implements AsyncDisposable {
   #reader: Promise<BlobReader> | undefined
 
   constructor({ gitDir, env, signal }: { gitDir: string; env: GitEnvironment; signal: AbortSignal }) {
-    this.#options = { ...bareRepositoryContext(gitDir, env), signal }
+    this.#options = { ...getBareRepositoryCwdAndEnv(gitDir, env), signal }
   }
 
   /**

@@ -3,8 +3,8 @@ import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-abort
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { findGitVersionProblem } from '../../../terraform/protocol/git-version.ts'
 import { rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
-import { GitProcessLauncher, gitUnavailableError } from './launcher/launcher.ts'
-import type { GitExitStatus, GitProcessContext } from './launcher/messages.ts'
+import { cannotRunGitError, GitProcessLauncher } from './launcher/launcher.ts'
+import type { GitCwdAndEnv, GitExitStatus } from './launcher/messages.ts'
 
 /** What a shell exits with if it cannot execute a program, or does not find it. */
 const NOT_EXECUTABLE = 126
@@ -17,7 +17,7 @@ const VERSION_CHECK_TIMEOUT_MS = 30_000
 /** Keyed by `PATH`, which selects the git binary. Failures are not cached, so installing git needs no restart. */
 const versionChecks = new Map<string | undefined, Promise<void>>()
 
-type GitOptions = GitProcessContext & { readonly signal: AbortSignal }
+type GitOptions = GitCwdAndEnv & { readonly signal: AbortSignal }
 
 /** A running `git`. Disposing kills it and the processes that it started, and waits for its end. */
 export interface GitProcess extends AsyncDisposable {
@@ -95,7 +95,7 @@ async function launch(args: readonly string[], { signal, ...context }: GitOption
 /** Callers treat a git failure as a sign of a damaged or empty repository. These exits mean neither, so they throw. */
 function assertRan(exit: GitExitStatus): GitExitStatus {
   if (exit.code === NOT_FOUND) throw rejectedSourceError('git', "`git` is not installed on the mirror's machine")
-  if (exit.code === NOT_EXECUTABLE) throw gitUnavailableError('the program cannot be executed')
-  if (exit.signal !== null) throw gitUnavailableError(`it was killed (${exit.signal})`)
+  if (exit.code === NOT_EXECUTABLE) throw cannotRunGitError('the program cannot be executed')
+  if (exit.signal !== null) throw cannotRunGitError(`it was killed (${exit.signal})`)
   return exit
 }

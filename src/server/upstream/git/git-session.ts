@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import { formatBasicAuthHeader } from '../../../base/net/basic-auth.ts'
 import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
-import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-layout.ts'
+import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
 import {
   type GitModuleSource,
   parseRemoteModuleSource,
@@ -12,11 +12,11 @@ import {
 import type { TempWorkspace } from '../module-source/workspace.ts'
 import type { HostRateLimitTracker } from '../rate-limit-tracker.ts'
 import { AttemptFailed } from '../upstream-errors.ts'
-import { bareRepositoryContext, type GitCommandOptions, type GitEnvironment, runGit } from './git-command.ts'
+import { type GitCommandOptions, type GitEnvironment, getBareRepositoryCwdAndEnv, runGit } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import type { GitEgressProxy } from './git-egress-proxy.ts'
 import { findGitRateLimitStatus, isGitAccessDenied, translateGitError } from './git-failure.ts'
-import { fetchCommit } from './git-fetch.ts'
+import { fetchCommitIntoNewRepository } from './git-fetch.ts'
 import { listGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
 import { type GitBlobLocation, GitObjectReader } from './git-object-reader.ts'
 import { resolveRemoteRef } from './git-refs.ts'
@@ -59,7 +59,7 @@ export interface GitCommandRunner {
 /** The runner can reach whatever `env` allows. */
 export function createGitCommandRunner(directory: string, env: GitEnvironment, signal: AbortSignal): GitCommandRunner {
   const run: GitCommandRunner['run'] = async (args, { cwd, ...options } = {}) => {
-    const context = cwd === undefined ? { cwd: directory, env } : bareRepositoryContext(cwd, env)
+    const context = cwd === undefined ? { cwd: directory, env } : getBareRepositoryCwdAndEnv(cwd, env)
     return String(await runGit(args, { ...context, signal, ...options }))
   }
   return { directory, run }
@@ -115,7 +115,7 @@ export class GitFetchSession {
     const gitDir = join(workspace.path, `repository-${this.#count++}`)
     await mkdir(gitDir)
     const { commit, moving } = await this.#withAccess(source, (access) =>
-      fetchCommit(source, { gitDir, env: access, signal }),
+      fetchCommitIntoNewRepository(source, { gitDir, env: access, signal }),
     )
     const objects = opened.use(new GitObjectReader({ gitDir, env, signal }))
     const { entries: own, gitlinks } = await objects.list(commit, limits.files)

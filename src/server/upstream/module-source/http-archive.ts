@@ -3,12 +3,16 @@ import { open } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import type { ModuleFileTree, ModuleRevision, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import type {
+  ModuleCommitOrDigest,
+  ModuleFileTree,
+  ModuleSizeLimits,
+} from '../../../terraform/module-archive/module-tree.ts'
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
-import { type ArchiveDigest, findDigestInChecksumFile } from '../../../terraform/protocol/module-checksum.ts'
+import { findDigestInChecksumFile, type ModuleArchiveChecksum } from '../../../terraform/protocol/module-checksum.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
 import type { OriginClient } from '../http-client.ts'
-import type { UpstreamRequest } from '../provider-upstream.ts'
+import type { UpstreamRequestContext } from '../provider-upstream.ts'
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
 import { unpackModuleTree } from './unpacked-tree.ts'
 import type { TempWorkspaceFactory } from './workspace.ts'
@@ -26,13 +30,13 @@ const MAX_CHECKSUM_FILE_BYTES = 1_000_000
  * disposes of the tree.
  * @throws MirrorError `UPSTREAM_*`, `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function openHttpModuleArchive(
+export async function downloadAndUnpackModule(
   source: HttpArchiveSource,
   { client, workspaces, limits }: HttpModuleArchiveParts,
-  request: UpstreamRequest & { readonly trusted: boolean },
+  request: UpstreamRequestContext & { readonly trusted: boolean },
 ): Promise<ModuleFileTree> {
   const stripTopDirectory = source.subfolder.split('/', 1)[0] === '*'
-  const fetchTo = async (path: string): Promise<ModuleRevision> => {
+  const fetchTo = async (path: string): Promise<ModuleCommitOrDigest> => {
     const digest = await download(source, path, { client, maxBytes: limits.downloadBytes, request })
     return { kind: 'archive', digest }
   }
@@ -51,7 +55,7 @@ async function download(
     client,
     maxBytes,
     request,
-  }: { client: OriginClient; maxBytes: number; request: UpstreamRequest & { trusted: boolean } },
+  }: { client: OriginClient; maxBytes: number; request: UpstreamRequestContext & { trusted: boolean } },
 ): Promise<string> {
   const expected = await findExpectedDigest(source, client, request)
   await using file = await open(path, 'wx', 0o600)
@@ -78,8 +82,8 @@ async function download(
 async function findExpectedDigest(
   { url: archive, checksum, login }: HttpArchiveSource,
   client: OriginClient,
-  { signal, hops }: UpstreamRequest,
-): Promise<ArchiveDigest | undefined> {
+  { signal, hops }: UpstreamRequestContext,
+): Promise<ModuleArchiveChecksum | undefined> {
   if (checksum === undefined || 'hex' in checksum) return checksum
   const { listedIn } = checksum
   const { status, body } = await client.fetchMetadata({
@@ -101,11 +105,15 @@ async function findExpectedDigest(
   return digest
 }
 
-function startHashes(expected: ArchiveDigest | undefined): Hash[] {
+function startHashes(expected: ModuleArchiveChecksum | undefined): Hash[] {
   return ['sha256', ...(expected === undefined ? [] : [expected.algorithm])].map((algorithm) => createHash(algorithm))
 }
 
-function checksumMismatchError(url: URL, { algorithm, hex: expected }: ArchiveDigest, actual: string): MirrorError {
+function checksumMismatchError(
+  url: URL,
+  { algorithm, hex: expected }: ModuleArchiveChecksum,
+  actual: string,
+): MirrorError {
   const upstreamUrl = redactUrl(url)
   const message = `the archive at ${upstreamUrl} has ${algorithm} ${actual}, but its registry states ${expected}`
   return new MirrorError('CHECKSUM_MISMATCH', message, {

@@ -3,8 +3,8 @@ import type { ModuleDownloadLocation } from '../../../terraform/protocol/module-
 import type { RemoteModuleSource } from '../../../terraform/protocol/module-source.ts'
 import type { GitFetcher } from '../git/git-fetcher.ts'
 import type { OriginClient } from '../http-client.ts'
-import type { UpstreamRequest } from '../provider-upstream.ts'
-import { openHttpModuleArchive } from './http-archive.ts'
+import type { UpstreamRequestContext } from '../provider-upstream.ts'
+import { downloadAndUnpackModule } from './http-archive.ts'
 import { followTerraformGetRedirects } from './terraform-get-redirects.ts'
 import type { TempWorkspaceFactory } from './workspace.ts'
 
@@ -28,18 +28,18 @@ export class ModuleSourceFetcher {
    * Follows a location that names a page instead of the files.
    * @throws MirrorError `UPSTREAM_*`, `MODULE_SOURCE_REFUSED`
    */
-  follow(location: ModuleDownloadLocation, request: UpstreamRequest): Promise<ModuleDownloadLocation> {
+  follow(location: ModuleDownloadLocation, request: UpstreamRequestContext): Promise<ModuleDownloadLocation> {
     return followTerraformGetRedirects(location, this.#parts.client, request)
   }
 
   /** Implements `ModuleUpstream.open`. */
-  open({ source, withOriginToken }: ModuleDownloadLocation, request: UpstreamRequest): Promise<ModuleFileTree> {
+  open({ source, withOriginToken }: ModuleDownloadLocation, request: UpstreamRequestContext): Promise<ModuleFileTree> {
     if (source.kind === 'git') return this.#parts.git.open(source, request.signal)
-    return openHttpModuleArchive(source, this.#parts, { ...request, trusted: withOriginToken })
+    return downloadAndUnpackModule(source, this.#parts, { ...request, trusted: withOriginToken })
   }
 
   /** Implements `ModuleUpstream.currentCommit`. */
-  async currentCommit(source: RemoteModuleSource, { signal }: UpstreamRequest): Promise<string | undefined> {
+  async currentCommit(source: RemoteModuleSource, { signal }: UpstreamRequestContext): Promise<string | undefined> {
     return source.kind === 'git' ? await this.#parts.git.currentCommit(source, signal) : undefined
   }
 }

@@ -1,15 +1,19 @@
 import { open } from 'node:fs/promises'
-import type { ModuleFileTree, ModuleRevision, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import type {
+  ModuleCommitOrDigest,
+  ModuleFileTree,
+  ModuleSizeLimits,
+} from '../../../terraform/module-archive/module-tree.ts'
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
-import { invalidModuleError } from '../../../terraform/module-archive/tree-layout.ts'
+import { invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
 import { unpackModuleTree } from './unpacked-tree.ts'
 import type { TempWorkspaceFactory } from './workspace.ts'
 
 /** A module archive that a mirror made, and the revision that its record names. */
-export interface PackedModule {
+export interface MirrorPackedModule {
   /** A `.tar.gz`. */
   readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>
-  readonly revision: ModuleRevision
+  readonly revision: ModuleCommitOrDigest
 }
 
 /**
@@ -17,12 +21,12 @@ export interface PackedModule {
  * the tree.
  * @throws MirrorError `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`; what `bytes` throws
  */
-export async function openPackedModule(
-  { bytes, revision }: PackedModule,
+export async function unpackModuleFromMirror(
+  { bytes, revision }: MirrorPackedModule,
   parts: { readonly workspaces: TempWorkspaceFactory; readonly limits: ModuleSizeLimits },
   signal: AbortSignal,
 ): Promise<ModuleFileTree> {
-  const writeTo = async (path: string): Promise<ModuleRevision> => {
+  const writeTo = async (path: string): Promise<ModuleCommitOrDigest> => {
     await using file = await open(path, 'wx', 0o600)
     let size = 0
     for await (const chunk of bytes) {

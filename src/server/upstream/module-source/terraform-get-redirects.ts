@@ -2,7 +2,7 @@ import { isMirrorError } from '../../../base/errors.ts'
 import { findTerraformGetLocation, type ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
 import type { OriginClient } from '../http-client.ts'
-import type { UpstreamRequest } from '../provider-upstream.ts'
+import type { UpstreamRequestContext } from '../provider-upstream.ts'
 import { invalidUpstreamResponseError } from '../upstream-errors.ts'
 
 const MAX_PAGES = 10
@@ -17,7 +17,7 @@ const MAX_PAGE_BYTES = 1_000_000
 export async function followTerraformGetRedirects(
   location: ModuleDownloadLocation,
   client: OriginClient,
-  request: UpstreamRequest,
+  request: UpstreamRequestContext,
 ): Promise<ModuleDownloadLocation> {
   let current = location
   for (let pages = 0; pages <= MAX_PAGES; pages++) {
@@ -35,7 +35,7 @@ export async function followTerraformGetRedirects(
 async function fetchPageLocation(
   { url, login }: HttpArchiveSource,
   client: OriginClient,
-  { signal, hops }: UpstreamRequest,
+  { signal, hops }: UpstreamRequestContext,
 ): Promise<ModuleDownloadLocation | undefined> {
   const page = new URL(url)
   page.search += `${page.search === '' ? '' : '&'}terraform-get=1`

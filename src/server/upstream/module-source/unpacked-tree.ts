@@ -2,17 +2,17 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import type {
+  ModuleCommitOrDigest,
   ModuleFile,
   ModuleFileTree,
-  ModuleRevision,
   ModuleSizeLimits,
 } from '../../../terraform/module-archive/module-tree.ts'
 import type { SpoolFileOffset } from '../../../terraform/module-archive/spool.ts'
 import {
-  type FlattenedModuleFile,
-  type FlattenedModuleTree,
-  flattenModuleTree,
-} from '../../../terraform/module-archive/tree-layout.ts'
+  type LinkFreeModuleFile,
+  type LinkFreeModuleTree,
+  resolveModuleTreeLinks,
+} from '../../../terraform/module-archive/tree-links.ts'
 import { unpackModuleInWorker } from '../../../terraform/module-archive/unpack-thread.ts'
 import type { ArchiveFormat } from '../../../terraform/protocol/module-source.ts'
 import type { TempWorkspace, TempWorkspaceFactory } from './workspace.ts'
@@ -33,7 +33,7 @@ export interface ModuleUnpackParts {
  * @throws MirrorError `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`; what `fetchTo` throws
  */
 export async function unpackModuleTree(
-  fetchTo: (path: string) => Promise<ModuleRevision>,
+  fetchTo: (path: string) => Promise<ModuleCommitOrDigest>,
   { workspaces, limits, declaredFormat, stripTopDirectory }: ModuleUnpackParts,
   signal: AbortSignal,
 ): Promise<ModuleFileTree> {
@@ -44,7 +44,7 @@ export async function unpackModuleTree(
     const spoolPath = join(workspace.path, 'spool')
     const revision = await fetchTo(path)
     const entries = await unpackModuleInWorker({ path, spoolPath, declaredFormat, limits }, signal)
-    const layout = flattenModuleTree(entries, { limits, stripTopDirectory })
+    const layout = resolveModuleTreeLinks(entries, { limits, stripTopDirectory })
     const spool = opened.use(await open(spoolPath, 'r'))
     return new UnpackedTree(revision, layout, { workspace, spool, resources: opened.move() })
   })
@@ -57,12 +57,12 @@ interface UnpackedTreeParts {
 }
 
 class UnpackedTree implements ModuleFileTree {
-  readonly revision: ModuleRevision
+  readonly revision: ModuleCommitOrDigest
   readonly files: ReadonlyMap<string, ModuleFile>
   readonly notes: readonly string[]
   readonly #parts: UnpackedTreeParts
 
-  constructor(revision: ModuleRevision, layout: FlattenedModuleTree<SpoolFileOffset>, parts: UnpackedTreeParts) {
+  constructor(revision: ModuleCommitOrDigest, layout: LinkFreeModuleTree<SpoolFileOffset>, parts: UnpackedTreeParts) {
     this.revision = revision
     this.notes = layout.notes
     this.#parts = parts
@@ -75,7 +75,7 @@ class UnpackedTree implements ModuleFileTree {
     await this.#parts.resources[Symbol.asyncDispose]()
   }
 
-  async *#read({ size, content }: FlattenedModuleFile<SpoolFileOffset>): AsyncGenerator<Uint8Array> {
+  async *#read({ size, content }: LinkFreeModuleFile<SpoolFileOffset>): AsyncGenerator<Uint8Array> {
     const { spool, workspace } = this.#parts
     for (let done = 0; done < size; ) {
       const buffer = Buffer.allocUnsafe(Math.min(READ_BYTES, size - done))

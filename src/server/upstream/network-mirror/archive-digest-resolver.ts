@@ -4,11 +4,16 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
-import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { DiscoveryDocumentStore } from '../discovery-cache.ts'
+import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { UpstreamKeyValueStore } from '../discovery-cache.ts'
 import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
-import type { ArchiveChunk, ArchiveStream, UpstreamArchiveLocation, UpstreamRequest } from '../provider-upstream.ts'
-import { RecentDownloadCache } from './recent-download-cache.ts'
+import type {
+  ArchiveDownloadChunk,
+  ArchiveDownloadStream,
+  UpstreamArchiveLocation,
+  UpstreamRequestContext,
+} from '../provider-upstream.ts'
+import { RecentlyHashedArchiveCache } from './recently-hashed-archive-cache.ts'
 
 const DOWNLOAD_TIMEOUT_MS = 15 * 60_000
 const MAX_CONCURRENT_DOWNLOADS = 4
@@ -24,11 +29,11 @@ const ComputedHashes = z.object({
 type ComputedHashes = z.infer<typeof ComputedHashes>
 
 export interface ArchiveDigestResolverParts {
-  readonly openArchive: (url: URL, request: UpstreamRequest) => Promise<ArchiveStream>
+  readonly openArchive: (url: URL, request: UpstreamRequestContext) => Promise<ArchiveDownloadStream>
   /** The `h1:` hashes of the zip at a path. */
   readonly hashPackage: (path: string) => Promise<readonly string[]>
   readonly workspaces: TempWorkspaceFactory
-  readonly memory: DiscoveryDocumentStore
+  readonly store: UpstreamKeyValueStore
   /** How many bytes of hashed archives may wait on disk for their client. */
   readonly maxKeptBytes: number
 }
@@ -43,11 +48,11 @@ export class ArchiveDigestResolver {
   /** When each running download started or last received bytes. */
   readonly #progress = new Map<string, number>()
   readonly #limit = new ConcurrencyLimit(MAX_CONCURRENT_DOWNLOADS)
-  readonly #recentlyHashed: RecentDownloadCache
+  readonly #recentlyHashed: RecentlyHashedArchiveCache
 
   constructor(parts: ArchiveDigestResolverParts) {
     this.#parts = parts
-    this.#recentlyHashed = new RecentDownloadCache(parts.maxKeptBytes)
+    this.#recentlyHashed = new RecentlyHashedArchiveCache(parts.maxKeptBytes)
   }
 
   /**
@@ -62,16 +67,16 @@ export class ArchiveDigestResolver {
     const key = getStoreKey(archive)
     const stated = hashes.join(' ')
     const find = async (): Promise<ComputedHashes> => {
-      const known = ComputedHashes.safeParse(await this.#parts.memory.get(key)).data
+      const known = ComputedHashes.safeParse(await this.#parts.store.get(key)).data
       if (known?.stated === stated) return known
       const computed = { stated, ...(await this.#limit.run(() => this.#downloadAndHash(archive, hops))) }
-      await this.#parts.memory.set(key, computed)
+      await this.#parts.store.set(key, computed)
       return computed
     }
     const running = this.#running.get(key) ?? find().finally(() => this.#running.delete(key))
     this.#running.set(key, running)
     const { digest, h1 } = await running
-    return { digest: assertSha256(digest), h1 }
+    return { digest: parseSha256OrThrow(digest), h1 }
   }
 
   /** True if the download of an archive has received nothing for a while. */
@@ -81,11 +86,11 @@ export class ArchiveDigestResolver {
 
   /** True if the archive was hashed before, or did not have the expected digest. */
   async needsComputedDigest(archive: UpstreamArchiveLocation): Promise<boolean> {
-    return (await this.#parts.memory.get(getStoreKey(archive))) !== undefined
+    return (await this.#parts.store.get(getStoreKey(archive))) !== undefined
   }
 
   /** Opens an archive, from disk if it was just hashed. After a digest mismatch, the next `get` hashes it again. */
-  async open(requested: UpstreamArchiveLocation, request: UpstreamRequest): Promise<ArchiveStream> {
+  async open(requested: UpstreamArchiveLocation, request: UpstreamRequestContext): Promise<ArchiveDownloadStream> {
     const download = () => this.#parts.openArchive(new URL(requested.archiveUrl), request)
     const archive = this.#recentlyHashed.open(requested.digest ?? '', download) ?? (await download())
     return {
@@ -96,13 +101,16 @@ export class ArchiveDigestResolver {
     }
   }
 
-  async *#streamAndCheck(requested: UpstreamArchiveLocation, archive: ArchiveStream): AsyncGenerator<ArchiveChunk> {
+  async *#streamAndCheck(
+    requested: UpstreamArchiveLocation,
+    archive: ArchiveDownloadStream,
+  ): AsyncGenerator<ArchiveDownloadChunk> {
     let hash = createHash('sha256')
     for await (const chunk of archive) {
       hash = chunk.kind === 'restart' ? createHash('sha256') : hash.update(chunk.bytes)
       yield chunk
     }
-    if (hash.digest('hex') !== requested.digest) await this.#parts.memory.set(getStoreKey(requested), {})
+    if (hash.digest('hex') !== requested.digest) await this.#parts.store.set(getStoreKey(requested), {})
   }
 
   async #downloadAndHash(

@@ -10,23 +10,23 @@ import {
 import { redactUrl } from '../../../base/redaction.ts'
 import { formatProviderZipName } from '../../../terraform/protocol/mirror-directory.ts'
 import {
-  assertSha256,
   type PackageHash,
   parsePackageHash,
+  parseSha256OrThrow,
   type Sha256,
 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform, type Platform, tryParsePlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { type ProviderVersionList, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
 import type { PlatformFetchResult, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
-import { assertVersion } from '../../../terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../terraform/protocol/versions/version.ts'
 import type { OriginClient } from '../http-client.ts'
 import type {
-  ArchiveStream,
+  ArchiveDownloadStream,
   ProviderReleaseQuery,
   ProviderUpstream,
   UpstreamArchiveLocation,
-  UpstreamRequest,
+  UpstreamRequestContext,
 } from '../provider-upstream.ts'
 import { parseJsonResponse, unexpectedStatusError } from '../registry/origin-response.ts'
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
@@ -63,7 +63,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     this.#digests = new ArchiveDigestResolver({ ...parts, openArchive: (url, request) => this.#open(url, request) })
   }
 
-  async versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersionList> {
+  async versions(address: ProviderAddress, request: UpstreamRequestContext): Promise<ProviderVersionList> {
     const { url, members } = await this.#fetch(address, 'index', 'versions', request)
     if (members === undefined) {
       const fields = { address: formatProviderAddress(address), upstreamUrl: redactUrl(url), upstreamStatus: 404 }
@@ -82,7 +82,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
   }
 
   /** Always has every platform, because the version list does not show that a release has grown. */
-  async release(query: ProviderReleaseQuery, request: UpstreamRequest): Promise<UnverifiedRelease> {
+  async release(query: ProviderReleaseQuery, request: UpstreamRequestContext): Promise<UnverifiedRelease> {
     const { address, spelling } = query
     const { url, members = {} } = await this.#fetch(address, spelling, 'archives', request)
     const upstreamUrl = redactUrl(url)
@@ -105,14 +105,14 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     return { platforms: [...platforms, ...absent], checksums: [] }
   }
 
-  openArchive(archive: UpstreamArchiveLocation, request: UpstreamRequest): Promise<ArchiveStream> {
+  openArchive(archive: UpstreamArchiveLocation, request: UpstreamRequestContext): Promise<ArchiveDownloadStream> {
     return this.#digests.open(archive, request)
   }
 
   async #describePlatform(
     archive: ListedArchive,
     query: ProviderReleaseQuery,
-    { hops, signal }: UpstreamRequest,
+    { hops, signal }: UpstreamRequestContext,
   ): Promise<PlatformFetchResult> {
     const { platform, entry, documentUrl, base } = archive
     const [link, hashes] = isJsonObject(entry)
@@ -127,7 +127,11 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
       )
     }
     const statedHashes = filterStringElements(hashes).flatMap((text) => parsePackageHash(text) ?? [])
-    const filename = formatProviderZipName({ address: query.address, version: assertVersion(query.spelling), platform })
+    const filename = formatProviderZipName({
+      address: query.address,
+      version: parseVersionOrThrow(query.spelling),
+      platform,
+    })
     const source = { filename, archiveUrl: url.href, documentUrl }
     const waiting = AbortSignal.any([query.softDeadline, signal])
     try {
@@ -164,7 +168,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     const [only, ...others] = new Set(hashes.filter((hash) => hash.startsWith('zh:')))
     if (only === undefined || others.length > 0) return undefined
     if (hashes.some((hash) => hash !== only) && (await this.#digests.needsComputedDigest(source))) return undefined
-    return assertSha256(only.slice('zh:'.length))
+    return parseSha256OrThrow(only.slice('zh:'.length))
   }
 
   /** @throws MirrorError `CHECKSUM_MISMATCH` if the archive has none of the declared hashes */
@@ -182,7 +186,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     throw new MirrorError('CHECKSUM_MISMATCH', message, fields)
   }
 
-  #open(url: URL, { signal, hops }: UpstreamRequest): Promise<ArchiveStream> {
+  #open(url: URL, { signal, hops }: UpstreamRequestContext): Promise<ArchiveDownloadStream> {
     const { client, baseUrl, maxArchiveBytes: maxBytes } = this.#parts
     return client.openArchive({ url, signal, hops, maxBytes, trusted: url.origin === baseUrl.origin })
   }
@@ -196,7 +200,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     address: ProviderAddress,
     name: string,
     key: string,
-    { signal, hops, memory }: UpstreamRequest,
+    { signal, hops, memory }: UpstreamRequestContext,
   ): Promise<{ url: URL; members?: JsonObject }> {
     const response = await this.#parts.client.fetchMetadata({
       url: this.#metadataUrl(address, name),

@@ -7,7 +7,7 @@ import type {
   UpstreamMetadataResponse,
 } from '../http-client.ts'
 import type { ParentMirror } from '../parent-upstream.ts'
-import type { ArchiveStream, UpstreamRequest } from '../provider-upstream.ts'
+import type { ArchiveDownloadStream, UpstreamRequestContext } from '../provider-upstream.ts'
 import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import type { RotatingTokenFile } from './token-file.ts'
 
@@ -48,18 +48,18 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     return response
   }
 
-  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveStream> {
+  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveDownloadStream> {
     await this.refreshToken()
     return await this.#client.openArchive(request)
   }
 
-  async get(path: string, request: UpstreamRequest): Promise<Buffer> {
+  async get(path: string, request: UpstreamRequestContext): Promise<Buffer> {
     const response = await this.fetchMetadata({ ...request, url: this.#url + path, maxBytes: MAX_BYTES })
     if (response.status !== 200) throw this.#toError(response)
     return response.body
   }
 
-  async assertHas(path: string, request: UpstreamRequest): Promise<void> {
+  async assertHas(path: string, request: UpstreamRequestContext): Promise<void> {
     await this.get(path, request).catch((error: unknown) => {
       if (isRejectedByParent(error)) throw error
     })

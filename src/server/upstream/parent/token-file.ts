@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { MirrorError } from '../../../base/errors.ts'
-import { describeErrno } from '../../../base/files/storage-error.ts'
+import { getErrnoCodeOrUnknown } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 
 const KEY = 'parent.tokenFile'
@@ -42,7 +42,7 @@ export class RotatingTokenFile {
 async function readToken(path: string): Promise<string> {
   const invalid = (problem: string) => new MirrorError('CONFIGURATION', `${KEY}: ${path} ${problem}`, { key: KEY })
   const text = await readFile(path, 'utf8').catch((error: unknown) => {
-    throw invalid(`cannot be read (${describeErrno(error)})`)
+    throw invalid(`cannot be read (${getErrnoCodeOrUnknown(error)})`)
   })
   const token = text.trim()
   if (!/^[\x21-\x7e]+$/.test(token)) throw invalid('must contain only the token, as one line of ASCII text')

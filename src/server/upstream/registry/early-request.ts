@@ -1,6 +1,6 @@
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import type { ServiceDiscoveryClient } from '../discovery.ts'
-import type { UpstreamRequest } from '../provider-upstream.ts'
+import type { UpstreamRequestContext } from '../provider-upstream.ts'
 
 /** How long the first discovery of an origin may take before its result is guessed. */
 const GUESS_AFTER_MS = 250
@@ -13,7 +13,7 @@ const GUESS_AFTER_MS = 250
  */
 export async function withProviderServiceUrl<T>(
   { hostname, discovery }: { readonly hostname: Hostname; readonly discovery: ServiceDiscoveryClient },
-  request: UpstreamRequest,
+  request: UpstreamRequestContext,
   send: (service: URL, signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const usual = new URL(`https://${hostname}/v1/providers/`)

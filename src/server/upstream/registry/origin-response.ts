@@ -1,7 +1,7 @@
 import { MirrorError } from '../../../base/errors.ts'
 import type { JsonValue } from '../../../base/json.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { measureJson } from '../../../terraform/protocol/json-size.ts'
+import { measureJsonComplexity } from '../../../terraform/protocol/json-complexity.ts'
 import type { UpstreamMetadataResponse } from '../http-client.ts'
 import { extractOriginErrorMessage } from '../origin-error-message.ts'
 
@@ -16,7 +16,7 @@ const MAX_VALUES = 1_000_000
  */
 export function parseJsonResponse(response: UpstreamMetadataResponse): JsonValue {
   const text = response.body.toString('utf8')
-  const { end, depth, values } = measureJson(text)
+  const { end, depth, values } = measureJsonComplexity(text)
   if (depth > MAX_NESTING)
     throw invalidRegistryResponseError(response, `JSON that nests deeper than ${MAX_NESTING} levels`)
   if (values > MAX_VALUES) throw invalidRegistryResponseError(response, `JSON with more than ${MAX_VALUES} values`)

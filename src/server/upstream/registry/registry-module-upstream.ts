@@ -9,7 +9,7 @@ import type { ServiceDiscoveryClient } from '../discovery.ts'
 import type { OriginClient, UpstreamMetadataRequest, UpstreamMetadataResponse } from '../http-client.ts'
 import type { ModuleSourceFetcher } from '../module-source/module-source-fetcher.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../module-upstream.ts'
-import type { UpstreamRequest } from '../provider-upstream.ts'
+import type { UpstreamRequestContext } from '../provider-upstream.ts'
 import { invalidRegistryResponseError, parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
 /** Some registries list the inputs and outputs of every version. The fields of a version are at the fifth level. */
@@ -32,7 +32,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     this.#options = options
   }
 
-  async versions(address: ModuleAddress, request: UpstreamRequest): Promise<ModuleVersionList> {
+  async versions(address: ModuleAddress, request: UpstreamRequestContext): Promise<ModuleVersionList> {
     const response = await this.#fetch(address, 'versions', request, VERSIONS_LIMITS)
     const name = formatModuleAddress(address)
     if (response.status === 404) throw notFound(address, response)
@@ -44,7 +44,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     })
   }
 
-  async details(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject> {
+  async details(address: ModuleAddress, spelling: string, request: UpstreamRequestContext): Promise<JsonObject> {
     const response = await this.#fetch(address, encodeURIComponent(spelling), request, {
       ...VERSIONS_LIMITS,
       outlineDepth: 1,
@@ -58,7 +58,11 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     return details
   }
 
-  async locate(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<ModuleDownloadLocation> {
+  async locate(
+    address: ModuleAddress,
+    spelling: string,
+    request: UpstreamRequestContext,
+  ): Promise<ModuleDownloadLocation> {
     let path = `${encodeURIComponent(spelling)}/download`
     let response = await this.#fetch(address, path, request, DOWNLOAD_LIMITS)
     // Clients request the canonical version, unescaped. Some registries list `v1.0` but know only that path.
@@ -78,18 +82,18 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     return await this.#options.sources.follow(location, request)
   }
 
-  open(location: ModuleDownloadLocation, request: UpstreamRequest): Promise<ModuleFileTree> {
+  open(location: ModuleDownloadLocation, request: UpstreamRequestContext): Promise<ModuleFileTree> {
     return this.#options.sources.open(location, request)
   }
 
-  currentCommit({ source }: ModuleDownloadLocation, request: UpstreamRequest): Promise<string | undefined> {
+  currentCommit({ source }: ModuleDownloadLocation, request: UpstreamRequestContext): Promise<string | undefined> {
     return this.#options.sources.currentCommit(source, request)
   }
 
   async #fetch(
     address: ModuleAddress,
     path: string,
-    request: UpstreamRequest,
+    request: UpstreamRequestContext,
     limits: Pick<UpstreamMetadataRequest, 'maxBytes' | 'outlineDepth'>,
   ): Promise<UpstreamMetadataResponse> {
     const { signal, hops, memory } = request
@@ -98,7 +102,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
   }
 
   /** URL of `NAMESPACE/NAME/SYSTEM/` below the origin's service. */
-  async #moduleBase({ namespace, name, targetSystem }: ModuleAddress, request: UpstreamRequest): Promise<URL> {
+  async #moduleBase({ namespace, name, targetSystem }: ModuleAddress, request: UpstreamRequestContext): Promise<URL> {
     const { url } = await this.#options.discovery.serviceBase('modules.v1', request)
     return new URL(`${[namespace, name, targetSystem].map(encodeURIComponent).join('/')}/`, url)
   }

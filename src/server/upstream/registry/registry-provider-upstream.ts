@@ -4,10 +4,15 @@ import { redactUrl } from '../../../base/redaction.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { type ProviderVersionList, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
-import type { PublishedPlatform, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
+import type { PublishedPlatformMetadata, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import type { ServiceDiscoveryClient } from '../discovery.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
-import type { ArchiveStream, ProviderReleaseQuery, ProviderUpstream, UpstreamRequest } from '../provider-upstream.ts'
+import type {
+  ArchiveDownloadStream,
+  ProviderReleaseQuery,
+  ProviderUpstream,
+  UpstreamRequestContext,
+} from '../provider-upstream.ts'
 import { ChecksumsUrlPredictor } from './checksums-url-predictor.ts'
 import { withProviderServiceUrl } from './early-request.ts'
 import { invalidRegistryResponseError, parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
@@ -34,7 +39,7 @@ export class RegistryProviderUpstream implements ProviderUpstream {
     this.#options = options
   }
 
-  async versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersionList> {
+  async versions(address: ProviderAddress, request: UpstreamRequestContext): Promise<ProviderVersionList> {
     const response = await this.#fetch('versions', address, request)
     const upstreamUrl = redactUrl(response.url)
     if (response.status === 404) throw this.#notFound(address, upstreamUrl)
@@ -43,7 +48,7 @@ export class RegistryProviderUpstream implements ProviderUpstream {
     return parseProviderVersions(parseJsonResponse(response), { host: response.url.host, upstreamUrl })
   }
 
-  async details(address: ProviderAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject> {
+  async details(address: ProviderAddress, spelling: string, request: UpstreamRequestContext): Promise<JsonObject> {
     const response = await this.#fetch(encodeURIComponent(spelling), address, request)
     const name = formatProviderAddress(address)
     if (response.status === 404) {
@@ -59,14 +64,17 @@ export class RegistryProviderUpstream implements ProviderUpstream {
     return details
   }
 
-  async release(query: ProviderReleaseQuery, request: UpstreamRequest): Promise<UnverifiedRelease> {
+  async release(query: ProviderReleaseQuery, request: UpstreamRequestContext): Promise<UnverifiedRelease> {
     const { client, discovery } = this.#options
     const { url } = await discovery.serviceBase('providers.v1', request)
     const base = providerBase(query.address, url)
     return await fetchRegistryReleaseMetadata(query, { client, base, request, predictor: this.#predictor })
   }
 
-  openArchive(published: Pick<PublishedPlatform, 'archiveUrl'>, request: UpstreamRequest): Promise<ArchiveStream> {
+  openArchive(
+    published: Pick<PublishedPlatformMetadata, 'archiveUrl'>,
+    request: UpstreamRequestContext,
+  ): Promise<ArchiveDownloadStream> {
     return this.#options.client.openArchive({
       url: published.archiveUrl,
       signal: request.signal,
@@ -76,7 +84,11 @@ export class RegistryProviderUpstream implements ProviderUpstream {
   }
 
   /** Fetches metadata by its path below `NAMESPACE/TYPE/`. */
-  async #fetch(path: string, address: ProviderAddress, request: UpstreamRequest): Promise<UpstreamMetadataResponse> {
+  async #fetch(
+    path: string,
+    address: ProviderAddress,
+    request: UpstreamRequestContext,
+  ): Promise<UpstreamMetadataResponse> {
     return await withProviderServiceUrl(this.#options, request, (service, signal) =>
       this.#options.client.fetchMetadata({
         url: new URL(path, providerBase(address, service)),

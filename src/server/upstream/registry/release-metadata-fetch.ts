@@ -9,7 +9,7 @@ import type {
 } from '../../../terraform/protocol/unverified-release.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
 import { extractOriginErrorMessage } from '../origin-error-message.ts'
-import type { ProviderReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
+import type { ProviderReleaseQuery, UpstreamRequestContext } from '../provider-upstream.ts'
 import type { ChecksumsUrlPredictor, ChecksumsUrls } from './checksums-url-predictor.ts'
 import { parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
@@ -35,7 +35,7 @@ interface ReleaseOrigin {
   readonly client: OriginClient
   /** URL of `NAMESPACE/TYPE/` below the origin's service. */
   readonly base: URL
-  readonly request: UpstreamRequest
+  readonly request: UpstreamRequestContext
   readonly predictor: ChecksumsUrlPredictor
 }
 

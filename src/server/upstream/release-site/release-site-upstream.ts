@@ -5,27 +5,27 @@ import { redactUrl } from '../../../base/redaction.ts'
 import { parseDownloadMetadata } from '../../../terraform/protocol/download-metadata.ts'
 import {
   FIRST_SIGNED_TERRAGRUNT,
-  findArchivePlatform,
   type MirroredProgram,
-  parseVersionsPage,
+  parseProgramArchivePlatform,
+  parseVersionsFromHtmlLinks,
   programChecksumsName,
   programReleaseDirectory,
 } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ProviderVersionList } from '../../../terraform/protocol/provider-versions.ts'
 import type { UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
-import { assertVersion, compareVersions, sortVersions } from '../../../terraform/protocol/versions/version.ts'
+import { compareVersions, parseVersionOrThrow, sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
 import type {
-  ArchiveStream,
+  ArchiveDownloadStream,
   ProviderReleaseQuery,
   ProviderUpstream,
   UpstreamArchiveLocation,
-  UpstreamRequest,
+  UpstreamRequestContext,
 } from '../provider-upstream.ts'
 import { unexpectedStatusError } from '../registry/origin-response.ts'
-import { type ProgramVersionListSource, VENDOR_VERSION_LISTS } from './version-sources.ts'
+import { PROGRAM_VERSION_LIST_SOURCES, type ProgramVersionListSource } from './version-sources.ts'
 
 const MAX_LIST_BYTES = 16_000_000
 const MAX_FILE_BYTES = 256_000
@@ -33,7 +33,7 @@ const MAX_FILE_BYTES = 256_000
  * Before this version, `.sig` may be from a key that HashiCorp has revoked. HashiCorp signed those releases again,
  * under another file name.
  */
-const FIRST_WITH_CURRENT_KEY = assertVersion('0.15.1')
+const FIRST_WITH_CURRENT_KEY = parseVersionOrThrow('0.15.1')
 
 export interface ReleaseSiteUpstreamOptions {
   readonly program: MirroredProgram
@@ -57,9 +57,10 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
     this.#options = options
   }
 
-  async versions(_: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersionList> {
+  async versions(_: ProviderAddress, request: UpstreamRequestContext): Promise<ProviderVersionList> {
     const { program, url } = this.#options
-    const list = url === undefined ? VENDOR_VERSION_LISTS[program.name] : { url, parse: parseVersionsPage }
+    const list =
+      url === undefined ? PROGRAM_VERSION_LIST_SOURCES[program.name] : { url, parse: parseVersionsFromHtmlLinks }
     const response = await this.#fetchList(list, request)
     if (response.status !== 200)
       throw this.#statusError(response, `the list of versions of ${program.name} returned status`)
@@ -74,7 +75,7 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
   }
 
   /** The text of cosign's files, by their suffix. The mirror does not verify them. */
-  async details(_: ProviderAddress, version: string, request: UpstreamRequest): Promise<JsonObject> {
+  async details(_: ProviderAddress, version: string, request: UpstreamRequestContext): Promise<JsonObject> {
     const files = this.#options.program.cosignSuffixes.map(async (suffix) => {
       const { status, body } = await this.#fetch(this.#sumsUrl(version) + suffix, request)
       return status === 200 ? [[suffix, body.toString()] as const] : []
@@ -86,7 +87,10 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
    * Returns every platform in SHA256SUMS, whichever were requested.
    * @throws MirrorError `VERSION_NOT_FOUND`, `CHECKSUMS_INVALID`, `SIGNATURE_MISSING`, `UPSTREAM_*`
    */
-  async release({ spelling: version }: ProviderReleaseQuery, request: UpstreamRequest): Promise<UnverifiedRelease> {
+  async release(
+    { spelling: version }: ProviderReleaseQuery,
+    request: UpstreamRequestContext,
+  ): Promise<UnverifiedRelease> {
     const { program } = this.#options
     const name = `${program.name} ${version}`
     const sumsUrl = this.#sumsUrl(version)
@@ -108,7 +112,7 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
     }
     if (signature.status !== 200) throw this.#statusError(signature, `the signature of ${name} returned status`)
     const platforms = [...parseSha256Sums(sums.body, upstreamUrl).entries.keys()].flatMap((filename) => {
-      const platform = findArchivePlatform(program, version, filename)
+      const platform = parseProgramArchivePlatform(program, version, filename)
       if (platform === undefined) return []
       // Records, exports and fleets keep a release in the form of the registry protocol.
       const document = { filename, download_url: filename, shasums_url: sumsUrl, shasums_signature_url: signatureUrl }
@@ -121,13 +125,16 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
     return { platforms, checksums: [{ sumsUrl, signatureUrl, sums: sums.body, signature: signature.body }] }
   }
 
-  openArchive({ archiveUrl: url }: UpstreamArchiveLocation, { signal, hops }: UpstreamRequest): Promise<ArchiveStream> {
+  openArchive(
+    { archiveUrl: url }: UpstreamArchiveLocation,
+    { signal, hops }: UpstreamRequestContext,
+  ): Promise<ArchiveDownloadStream> {
     return this.#options.client.openArchive({ url, signal, hops, maxBytes: this.#options.maxArchiveBytes })
   }
 
   async #fetchList(
     { url, isGit }: ProgramVersionListSource,
-    request: UpstreamRequest,
+    request: UpstreamRequestContext,
   ): Promise<UpstreamMetadataResponse> {
     const { client, gitLogin } = this.#options
     const anonymous = { ...request, url, accept: '*/*', maxBytes: MAX_LIST_BYTES }
@@ -145,18 +152,18 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
     return unexpectedStatusError(response, what, ifDenied)
   }
 
-  async #fetchSignature(version: string, request: UpstreamRequest) {
+  async #fetchSignature(version: string, request: UpstreamRequestContext) {
     const [usual, reissued] = this.#options.program.signatureSuffixes
     const fetch = async (suffix: string) => {
       const signatureUrl = this.#sumsUrl(version) + suffix
       return { signatureUrl, signature: await this.#fetch(signatureUrl, request) }
     }
-    const isOld = reissued !== undefined && compareVersions(assertVersion(version), FIRST_WITH_CURRENT_KEY) < 0
+    const isOld = reissued !== undefined && compareVersions(parseVersionOrThrow(version), FIRST_WITH_CURRENT_KEY) < 0
     const first = isOld ? await fetch(reissued) : undefined
     return first?.signature.status === 200 ? first : await fetch(usual)
   }
 
-  #fetch(url: string, { signal, hops }: UpstreamRequest): Promise<UpstreamMetadataResponse> {
+  #fetch(url: string, { signal, hops }: UpstreamRequestContext): Promise<UpstreamMetadataResponse> {
     return this.#options.client.fetchMetadata({ url, signal, hops, accept: '*/*', maxBytes: MAX_FILE_BYTES })
   }
 

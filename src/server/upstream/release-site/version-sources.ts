@@ -4,7 +4,7 @@ import {
   MIRRORED_PROGRAMS,
   type ProgramName,
   parseExactVersion,
-  parseVersionsPage,
+  parseVersionsFromHtmlLinks,
 } from '../../../terraform/protocol/programs.ts'
 import { compareVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 
@@ -16,8 +16,8 @@ export interface ProgramVersionListSource {
 }
 
 /** GitHub's API is avoided, because its rate limit is shared by everyone behind the same address. */
-export const VENDOR_VERSION_LISTS: Readonly<Record<ProgramName, ProgramVersionListSource>> = {
-  terraform: { url: `https://${MIRRORED_PROGRAMS.terraform.site}`, parse: parseVersionsPage },
+export const PROGRAM_VERSION_LIST_SOURCES: Readonly<Record<ProgramName, ProgramVersionListSource>> = {
+  terraform: { url: `https://${MIRRORED_PROGRAMS.terraform.site}`, parse: parseVersionsFromHtmlLinks },
   tofu: {
     url: 'https://get.opentofu.org/tofu/api.json',
     parse(text) {

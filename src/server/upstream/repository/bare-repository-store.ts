@@ -22,7 +22,7 @@ import type {
 import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
 import { BareRepositoryCleaner } from './bare-repository-cleaner.ts'
-import { cloneBareRepository, type GitRemote, updateBareRepository } from './bare-repository-update.ts'
+import { cloneBareRepository, type GitRemoteWithRefs, updateBareRepository } from './bare-repository-update.ts'
 import { createGitBundle, mergeBundleAndLocalRefs, translateGitBundleErrors, unpackGitBundle } from './bundles.ts'
 import { openCommitTree } from './commit-tree.ts'
 import {
@@ -35,11 +35,16 @@ import {
 } from './local-git.ts'
 import { fetchOffBranchCommits, type OffBranchFetchOptions } from './off-branch-commits.ts'
 import { listOriginRefs, repositoryToGitSource, rethrow404AsModuleNotFound } from './origin-refs.ts'
-import { mapRefsToObjectIds, parseBranchesAndTags, parseNonBranchNonTagRefs, parseRetainedCommitRefs } from './refs.ts'
-import { isBundleOlderThanRepository, writeRefsSeenAt } from './refs-date.ts'
 import {
-  hasAllGitObjects,
-  invalidateBareRepository,
+  mapRefsToObjectIds,
+  parseBranchesAndTags,
+  parseNonBranchNonTagRefs,
+  parseRefsOfCommitsFetchedById,
+} from './refs.ts'
+import { isBundleOlderThanRepository, writeRefsFetchTime } from './refs-date.ts'
+import {
+  isBareRepositoryIntact,
+  markRepositoryForReclone,
   RepositoryDamageChecker,
   readInodeNumber,
 } from './repository-damage-checker.ts'
@@ -141,7 +146,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
           )
         const remote = { git, url, lost, refs: parseBranchesAndTags(listing), pinned: getPinnedCommits(address) }
         const updated = await this.#cloneOrUpdate(address, remote, options)
-        await writeRefsSeenAt(copy, seenAt)
+        await writeRefsFetchTime(copy, seenAt)
         if (wanted.length === 0) return updated
         return await this.#addOffBranchCommits(updated, remote, copy, {
           wanted,
@@ -185,9 +190,9 @@ export class BareRepositoryStore implements GitRepositoryStore {
         isOlder === undefined
           ? merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined)
           : !isOlder
-      if (merged === undefined || hasBundledRefs) await writeRefsSeenAt(copy, bundle.seenAt)
-      if (remote.kept.size === 0) return updated
-      const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
+      if (merged === undefined || hasBundledRefs) await writeRefsFetchTime(copy, bundle.seenAt)
+      if (remote.fetchedById.size === 0) return updated
+      const wanted = { wanted: [...remote.fetchedById.values()], listed: remote.fetchedById, allowsUnlisted: false }
       return await this.#addOffBranchCommits(updated, remote, copy, wanted)
     }).finally(() => this.#responses.invalidate(this.#getDirectory(address)))
   }
@@ -214,7 +219,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
     const listing = await runGitShowRef(createLocalGitRunner(copy, signal), copy)
     return new Map([
       ...mapRefsToObjectIds(parseBranchesAndTags(listing), 'commit'),
-      ...parseRetainedCommitRefs(listing),
+      ...parseRefsOfCommitsFetchedById(listing),
     ])
   }
 
@@ -249,14 +254,14 @@ export class BareRepositoryStore implements GitRepositoryStore {
   }
 
   async isIntact(address: RepositoryAddress, options: RepositoryIntegrityCheckOptions): Promise<boolean> {
-    return (await this.has(address)) && (await hasAllGitObjects(this.#getDirectory(address), options))
+    return (await this.has(address)) && (await isBareRepositoryIntact(this.#getDirectory(address), options))
   }
 
   async runMaintenance(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
     const copy = this.#getDirectory(address)
     const inode = await readInodeNumber(copy)
     if (!(await this.#damageChecker.findsDamagedPacks(copy, signal))) await this.#cleaner.repack(copy, signal)
-    else if (!this.#parts.keepsDamaged(address.host)) await invalidateBareRepository(copy, inode)
+    else if (!this.#parts.keepsDamaged(address.host)) await markRepositoryForReclone(copy, inode)
   }
 
   async serveUploadPack(
@@ -277,14 +282,14 @@ export class BareRepositoryStore implements GitRepositoryStore {
     return await runGitUploadPack(copy, request, async () => {
       const { shutdown: signal, keepsDamaged } = this.#parts
       const isDamaged = await this.#damageChecker.confirmsDamage(copy, () => this.isIntact(address, { signal }))
-      if (isDamaged && !keepsDamaged(address.host)) await invalidateBareRepository(copy, inode)
+      if (isDamaged && !keepsDamaged(address.host)) await markRepositoryForReclone(copy, inode)
       return isDamaged
     })
   }
 
   async #cloneOrUpdate(
     address: RepositoryAddress,
-    remote: GitRemote,
+    remote: GitRemoteWithRefs,
     options: RepositoryUpdateOptions,
   ): Promise<RepositoryUpdateResult> {
     const copy = this.#getDirectory(address)
@@ -304,7 +309,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
 
   async #addOffBranchCommits(
     updated: RepositoryUpdateResult,
-    remote: GitRemote,
+    remote: GitRemoteWithRefs,
     copy: string,
     wanted: OffBranchFetchOptions,
   ): Promise<RepositoryUpdateResult> {

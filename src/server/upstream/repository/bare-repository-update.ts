@@ -9,7 +9,7 @@ import {
   createRefNameConflictCheck,
   findMovedTags,
   findRefsBlockedByReleaseTags,
-  type GitRefs,
+  type GitBranchesAndTags,
   getReleaseTags,
   mapRefsToObjectIds,
   planGitRefChanges,
@@ -17,10 +17,10 @@ import {
 import { formatCommitRetentionTag, planTagsForUnreachableCommits } from './retention-tags.ts'
 
 /** What a copy follows: its origin, or an unpacked bundle. */
-export interface GitRemote {
+export interface GitRemoteWithRefs {
   readonly git: GitCommandRunner
   readonly url: URL
-  readonly refs: GitRefs
+  readonly refs: GitBranchesAndTags
   /** Commits that the remote is known to lack. Updates add to it. */
   readonly lost: Set<string>
   /** Commits that clones must still have after the update. */
@@ -43,7 +43,7 @@ const NO_SUCH_COMMIT = /not our ref|unadvertised object|no such remote ref|want 
  * @throws GitFailed
  */
 export async function cloneBareRepository(
-  remote: GitRemote,
+  remote: GitRemoteWithRefs,
   copy: string,
   options: RepositoryUpdateOptions,
 ): Promise<RepositoryUpdateResult> {
@@ -68,7 +68,7 @@ export async function cloneBareRepository(
  * @throws GitFailed
  */
 export async function updateBareRepository(
-  remote: GitRemote,
+  remote: GitRemoteWithRefs,
   cwd: string,
   options: RepositoryUpdateOptions,
 ): Promise<RepositoryUpdateResult> {
@@ -82,8 +82,8 @@ async function removeOriginRemote(clone: string): Promise<void> {
 }
 
 async function updateFrom(
-  before: GitRefs,
-  remote: GitRemote,
+  before: GitBranchesAndTags,
+  remote: GitRemoteWithRefs,
   cwd: string,
   options: RepositoryUpdateOptions,
 ): Promise<RepositoryUpdateResult> {
@@ -109,8 +109,8 @@ async function updateFrom(
 
 /** Tags each pinned commit that the changes would make unreachable. Fetches pinned commits that the copy lacks. */
 async function keepPinned(
-  before: GitRefs,
-  remote: GitRemote,
+  before: GitBranchesAndTags,
+  remote: GitRemoteWithRefs,
   cwd: string,
   { removed, written }: Changes,
 ): Promise<Changes & { readonly lacksPinned: boolean }> {
@@ -134,19 +134,19 @@ async function keepPinned(
 
 /** The precedence is: recorded commits, then the copy's commits, then the remote's. */
 function proposeReleases(
-  cached: GitRefs,
-  offered: GitRefs,
+  cached: GitBranchesAndTags,
+  offered: GitBranchesAndTags,
   { releases, accepted }: RepositoryUpdateOptions,
 ): ReleaseTagCommits {
   const collides = createRefNameConflictCheck(releases)
-  const possible = (refs: GitRefs) => [...getReleaseTags(refs)].filter(([tag]) => !collides(tag))
+  const possible = (refs: GitBranchesAndTags) => [...getReleaseTags(refs)].filter(([tag]) => !collides(tag))
   const latest = possible(offered)
   return new Map([...latest, ...possible(cached), ...releases, ...latest.filter(([tag]) => tag === accepted)])
 }
 
 /** A ref that does not get its offered object gets a commit that is cached, or that comes with a tag. */
 function objectsToFetch(
-  offered: GitRefs,
+  offered: GitBranchesAndTags,
   updated: ReadonlyMap<string, string>,
   fetched?: ReadonlySet<string>,
 ): Set<string> {
@@ -163,7 +163,11 @@ export function isMissingCommitError(error: unknown): boolean {
  * Fetches objects with all that they refer to, and changes no ref.
  * @throws GitFailed
  */
-export async function fetchGitObjects({ git, url }: GitRemote, cwd: string, ids: ReadonlySet<string>): Promise<void> {
+export async function fetchGitObjects(
+  { git, url }: GitRemoteWithRefs,
+  cwd: string,
+  ids: ReadonlySet<string>,
+): Promise<void> {
   if (ids.size === 0) return
   const options = ['--quiet', '--no-tags', '--no-write-fetch-head', '--stdin']
   await git.run([...NO_REDIRECTS, 'fetch', ...options, '--', url.href], { cwd, input: [...ids].join('\n') })
@@ -171,7 +175,7 @@ export async function fetchGitObjects({ git, url }: GitRemote, cwd: string, ids:
 
 /** Finds the first commits of tags in the copy, or fetches them by their ids. `restored` has the full names of refs. */
 async function restoreTags(
-  remote: GitRemote,
+  remote: GitRemoteWithRefs,
   cwd: string,
   tags: ReleaseTagCommits,
 ): Promise<{ restored: Map<string, string>; lost: string[] }> {
@@ -184,7 +188,7 @@ async function restoreTags(
   return result
 }
 
-async function fetchCommit(remote: GitRemote, cwd: string, commit: string): Promise<boolean> {
+async function fetchCommit(remote: GitRemoteWithRefs, cwd: string, commit: string): Promise<boolean> {
   if (remote.lost.has(commit)) return false
   try {
     await fetchGitObjects(remote, cwd, new Set([commit]))
@@ -198,7 +202,7 @@ async function fetchCommit(remote: GitRemote, cwd: string, commit: string): Prom
 
 /** Returns false if no branch or tag had to change, and the default branch is the same. */
 async function changeRefs(
-  { git, refs: { head } }: GitRemote,
+  { git, refs: { head } }: GitRemoteWithRefs,
   cwd: string,
   { removed, written }: Changes,
 ): Promise<boolean> {

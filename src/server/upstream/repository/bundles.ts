@@ -15,26 +15,26 @@ import type {
   TemporaryGitBundle,
 } from '../git-repository-store.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
-import type { GitRemote } from './bare-repository-update.ts'
+import type { GitRemoteWithRefs } from './bare-repository-update.ts'
 import { gitCommandSucceeds, readBranchesAndTags, readDefaultBranch, runGitShowRef, writeGitRefs } from './local-git.ts'
-import { applyPinnedRefs } from './pinned-refs.ts'
+import { computePinnedExportRefs } from './pinned-refs.ts'
 import {
   GIT_BUNDLE_REF_ARGS,
-  type GitRefs,
+  type GitBranchesAndTags,
   getReleaseTags,
   mapRefsToObjectIds,
   parseBranchesAndTags,
-  parseRetainedCommitRefs,
+  parseRefsOfCommitsFetchedById,
   withoutConflictingRefs,
 } from './refs.ts'
-import { isBundleOlderThanRepository, readRefsSeenAt } from './refs-date.ts'
+import { isBundleOlderThanRepository, readRefsFetchTime } from './refs-date.ts'
 import { planTagsForUnreachableCommits } from './retention-tags.ts'
 
 const FILE = 'repository.bundle'
 
-interface UnpackedBundle extends Omit<GitRemote, 'pinned'> {
+interface UnpackedBundle extends Omit<GitRemoteWithRefs, 'pinned'> {
   /** Its commits that are on no branch or tag, by their refs. */
-  readonly kept: ReadonlyMap<string, string>
+  readonly fetchedById: ReadonlyMap<string, string>
 }
 
 /**
@@ -47,9 +47,9 @@ export async function createGitBundle(
   copy: string,
   { commits, ...pinned }: PinnedRefsForExport & { readonly commits: readonly string[] },
 ): Promise<Omit<TemporaryGitBundle, keyof AsyncDisposable> | undefined> {
-  const date = await readRefsSeenAt(copy)
+  const date = await readRefsFetchTime(copy)
   const listing = await runGitShowRef(git, copy)
-  const { refs, ...dates } = applyPinnedRefs(
+  const { refs, ...dates } = computePinnedExportRefs(
     { ...parseBranchesAndTags(listing), head: await readDefaultBranch(git, copy) },
     date,
     pinned,
@@ -57,7 +57,7 @@ export async function createGitBundle(
   const objects = mapRefsToObjectIds(refs)
   if (objects.size === 0) return undefined
   const tags = await planTagsForUnreachableCommits(git, copy, { commits, tips: objects.values() })
-  const bundled = [...objects, ...tags, ...parseRetainedCommitRefs(listing)]
+  const bundled = [...objects, ...tags, ...parseRefsOfCommitsFetchedById(listing)]
 
   // This repository borrows the objects of the copy, so that no update can change its refs.
   const cwd = await initRepository(git, bundled[0]?.[1])
@@ -106,7 +106,7 @@ export async function unpackGitBundle(git: GitCommandRunner, bundle: IncomingGit
     url: pathToFileURL(cwd),
     refs: { ...(await readBranchesAndTags(git, cwd)), head },
     lost: new Set(),
-    kept: parseRetainedCommitRefs(heads),
+    fetchedById: parseRefsOfCommitsFetchedById(heads),
   }
 }
 
@@ -119,7 +119,7 @@ export async function mergeBundleAndLocalRefs(
   { git, refs: offered }: UnpackedBundle,
   cwd: string,
   { isOlder, refDates = {} }: { readonly isOlder: boolean | undefined } & Pick<GitBundleInfo, 'refDates'>,
-): Promise<{ refs: GitRefs; ahead: string[]; stored: GitRefs }> {
+): Promise<{ refs: GitBranchesAndTags; ahead: string[]; stored: GitBranchesAndTags }> {
   const stored = await readBranchesAndTags(git, cwd)
   const cached = isOlder ? stored : withoutConflictingRefs(stored, offered)
   const bundled = isOlder ? withoutConflictingRefs(offered, stored) : offered

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
-import { type FileOrLinkEntry, flattenModuleTree } from '../../../terraform/module-archive/tree-layout.ts'
+import { type FileOrLinkEntry, resolveModuleTreeLinks } from '../../../terraform/module-archive/tree-links.ts'
 import { GitObjectReader } from '../git/git-object-reader.ts'
 import type { CommitTree } from '../git-repository-store.ts'
 import { createOfflineGitEnvironment } from './local-git.ts'
@@ -18,7 +18,7 @@ export async function openCommitTree(copy: string, commit: string, signal: Abort
     const url = urls?.get(link.path)
     return url === undefined ? [] : [{ ...link, url }]
   })
-  const layout = flattenModuleTree(entries.filter(staysInside), { limits: LIMITS, stripTopDirectory: false })
+  const layout = resolveModuleTreeLinks(entries.filter(staysInside), { limits: LIMITS, stripTopDirectory: false })
   const files = new Map(
     Array.from(layout.files, ([path, { content, ...file }]) => [
       path,

@@ -1,8 +1,8 @@
 import { type GitEnvironment, GitFailed } from '../git/git-command.ts'
 import { GIT_OBJECT_CONFIG } from '../git/git-environment.ts'
 import { createGitCommandRunner, type GitCommandRunner } from '../git/git-session.ts'
-import { gitUnavailableError } from '../git/launcher/launcher.ts'
-import { type GitRefs, parseBranchesAndTags, RETAINED_COMMIT_REF_PREFIX } from './refs.ts'
+import { cannotRunGitError } from '../git/launcher/launcher.ts'
+import { FETCHED_BY_ID_REF_PREFIX, type GitBranchesAndTags, parseBranchesAndTags } from './refs.ts'
 
 /**
  * Git's errors when the machine lacks memory, files or processes. Only for local runs, because in other runs git may be
@@ -14,7 +14,7 @@ const SETTINGS: Readonly<Record<string, string>> = {
   'core.hooksPath': '/dev/null',
   // A client may request a commit that a branch no longer has.
   'uploadpack.allowAnySHA1InWant': 'true',
-  'uploadpack.hideRefs': RETAINED_COMMIT_REF_PREFIX,
+  'uploadpack.hideRefs': FETCHED_BY_ID_REF_PREFIX,
   'uploadpack.allowFilter': 'true',
   // Sends something every few seconds while a pack is made.
   'uploadpack.keepAlive': '5',
@@ -51,7 +51,7 @@ export function createLocalGitRunner(directory: string, signal: AbortSignal): Gi
  * The branches and tags of the repository in a directory.
  * @throws GitFailed
  */
-export async function readBranchesAndTags(git: GitCommandRunner, cwd: string): Promise<GitRefs> {
+export async function readBranchesAndTags(git: GitCommandRunner, cwd: string): Promise<GitBranchesAndTags> {
   return parseBranchesAndTags(await runGitShowRef(git, cwd))
 }
 
@@ -110,7 +110,7 @@ export async function gitCommandSucceeds(run: Promise<unknown>): Promise<boolean
   } catch (error) {
     if (!(error instanceof GitFailed)) throw error
     const [shortage] = RESOURCE_SHORTAGE.exec(error.stderr) ?? []
-    if (shortage !== undefined) throw gitUnavailableError(shortage.toLowerCase(), error)
+    if (shortage !== undefined) throw cannotRunGitError(shortage.toLowerCase(), error)
     return false
   }
 }

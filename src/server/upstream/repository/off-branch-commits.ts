@@ -1,7 +1,7 @@
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
-import { fetchGitObjects, type GitRemote, isMissingCommitError } from './bare-repository-update.ts'
+import { fetchGitObjects, type GitRemoteWithRefs, isMissingCommitError } from './bare-repository-update.ts'
 import { gitCommandSucceeds, runGitShowRef, writeGitRefs } from './local-git.ts'
-import { parseNonBranchNonTagRefs, RETAINED_COMMIT_REF_PREFIX } from './refs.ts'
+import { FETCHED_BY_ID_REF_PREFIX, parseNonBranchNonTagRefs } from './refs.ts'
 
 /** What to fetch besides branches and tags. */
 export interface OffBranchFetchOptions {
@@ -21,7 +21,7 @@ export interface OffBranchFetchOptions {
  * @throws GitFailed
  */
 export async function fetchOffBranchCommits(
-  remote: GitRemote,
+  remote: GitRemoteWithRefs,
   cwd: string,
   { wanted, listed, allowsUnlisted, isMirror }: OffBranchFetchOptions,
 ): Promise<boolean> {
@@ -30,7 +30,7 @@ export async function fetchOffBranchCommits(
   const fetched = new Map<string, string>()
   for (const name of wanted) {
     const [ref, id] = isFullCommitId(name)
-      ? [RETAINED_COMMIT_REF_PREFIX + name, name]
+      ? [FETCHED_BY_ID_REF_PREFIX + name, name]
       : [name, isMirror ? await fetchNamed(remote, cwd, name) : listed.get(name)]
     if (id === undefined || own.get(ref) === id) continue
     // The copy may have the commit from a deleted branch, even if the remote no longer hands it out.
@@ -51,7 +51,7 @@ export async function fetchOffBranchCommits(
 }
 
 /** Fetches the commit of a ref, and changes no ref. Undefined if that fails. */
-async function fetchNamed({ git, url }: GitRemote, cwd: string, ref: string): Promise<string | undefined> {
+async function fetchNamed({ git, url }: GitRemoteWithRefs, cwd: string, ref: string): Promise<string | undefined> {
   if (!(await gitCommandSucceeds(git.run(['fetch', '--quiet', '--no-tags', '--', url.href, ref], { cwd }))))
     return undefined
   return (await git.run(['rev-parse', 'FETCH_HEAD'], { cwd })).trim()

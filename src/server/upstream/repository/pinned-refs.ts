@@ -1,6 +1,6 @@
 import type { GitBundleInfo, PinnedRefsForExport } from '../git-repository-store.ts'
 import {
-  type GitRefs,
+  type GitBranchesAndTags,
   getReleaseTags,
   mapRefsToObjectIds,
   parseBranchesAndTags,
@@ -11,11 +11,11 @@ import {
  * The refs of an export: branches and moving tags are where they were warmed. `current` has the refs of the copy, which
  * are from `seenAt`. A ref that is held back has the date of its warm, so that it does not undo a later transfer.
  */
-export function applyPinnedRefs(
-  current: GitRefs,
+export function computePinnedExportRefs(
+  current: GitBranchesAndTags,
   seenAt: number | undefined,
   { own, all }: PinnedRefsForExport,
-): { readonly refs: GitRefs } & Pick<GitBundleInfo, 'seenAt' | 'refDates'> {
+): { readonly refs: GitBranchesAndTags } & Pick<GitBundleInfo, 'seenAt' | 'refDates'> {
   const commits = mapRefsToObjectIds(current, 'commit')
   const dates = new Map<string, number | undefined>()
   let refs = current

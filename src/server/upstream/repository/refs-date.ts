@@ -7,7 +7,7 @@ const FILE = 'refs-seen-at'
  * When the origin was seen with the copy's refs, like `GitBundleInfo.seenAt`. Undefined if the refs came from a bundle
  * without that date, or from an older release.
  */
-export async function readRefsSeenAt(copy: string): Promise<number | undefined> {
+export async function readRefsFetchTime(copy: string): Promise<number | undefined> {
   return Number(await readFile(join(copy, FILE), 'utf8').catch(() => '')) || undefined
 }
 
@@ -20,13 +20,13 @@ export async function isBundleOlderThanRepository(
   seenAt: number | undefined,
   copy: string,
 ): Promise<boolean | undefined> {
-  const own = await readRefsSeenAt(copy)
+  const own = await readRefsFetchTime(copy)
   const now = Date.now()
   return seenAt === undefined || own === undefined || (own > now && seenAt <= now) ? undefined : seenAt < own
 }
 
 /** Keeps the date as it is, because the clock of an air-gapped server can be far from that of the exporting mirror. */
-export async function writeRefsSeenAt(copy: string, seenAt: number | undefined): Promise<void> {
+export async function writeRefsFetchTime(copy: string, seenAt: number | undefined): Promise<void> {
   const file = join(copy, FILE)
   const forget = () => rm(file, { force: true })
   const write = () => writeFile(`${file}.lock`, String(seenAt)).then(() => rename(`${file}.lock`, file))

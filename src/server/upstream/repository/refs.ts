@@ -7,7 +7,7 @@ interface Tag {
 }
 
 /** The refs of a repository that clients see. */
-export interface GitRefs {
+export interface GitBranchesAndTags {
   /** The default branch, such as `refs/heads/main`. */
   readonly head: string | undefined
   readonly branches: ReadonlyMap<string, string>
@@ -28,13 +28,13 @@ export interface GitRefChanges {
 const RELEASE_TAG = /\d+[._-]\d+[._-]\d+/
 
 /** Holds commits that were fetched by their ids, so that bundles have them. Clients do not see these refs. */
-export const RETAINED_COMMIT_REF_PREFIX = 'refs/kept/'
+export const FETCHED_BY_ID_REF_PREFIX = 'refs/kept/'
 
 /** The arguments of git that select the refs of a bundle. */
-export const GIT_BUNDLE_REF_ARGS = ['--branches', '--tags', `--glob=${RETAINED_COMMIT_REF_PREFIX}*`] as const
+export const GIT_BUNDLE_REF_ARGS = ['--branches', '--tags', `--glob=${FETCHED_BY_ID_REF_PREFIX}*`] as const
 
 /** Reads the output of `git ls-remote --symref` or `git show-ref --dereference`. */
-export function parseBranchesAndTags(text: string): GitRefs {
+export function parseBranchesAndTags(text: string): GitBranchesAndTags {
   const [, head] = /^ref: (\S+)\tHEAD$/m.exec(text) ?? []
   const branches = new Map<string, string>()
   const tags = new Map<string, Tag>()
@@ -55,16 +55,19 @@ export function parseNonBranchNonTagRefs(text: string): Map<string, string> {
 }
 
 /** The refs of commits that were fetched by their ids. Reads the same text as `parseBranchesAndTags`. */
-export function parseRetainedCommitRefs(text: string): Map<string, string> {
-  return new Map([...parseNonBranchNonTagRefs(text)].filter(([ref]) => ref.startsWith(RETAINED_COMMIT_REF_PREFIX)))
+export function parseRefsOfCommitsFetchedById(text: string): Map<string, string> {
+  return new Map([...parseNonBranchNonTagRefs(text)].filter(([ref]) => ref.startsWith(FETCHED_BY_ID_REF_PREFIX)))
 }
 
-export function getReleaseTags({ tags }: GitRefs): ReleaseTagCommits {
+export function getReleaseTags({ tags }: GitBranchesAndTags): ReleaseTagCommits {
   return new Map([...tags].filter(([tag]) => RELEASE_TAG.test(tag)).map(([tag, { commit }]) => [tag, commit]))
 }
 
 /** The objects of all refs, by their full names. With `commit`, annotated tags count as their commits. */
-export function mapRefsToObjectIds({ branches, tags }: GitRefs, of: keyof Tag = 'object'): Map<string, string> {
+export function mapRefsToObjectIds(
+  { branches, tags }: GitBranchesAndTags,
+  of: keyof Tag = 'object',
+): Map<string, string> {
   return new Map([
     ...Array.from(branches, ([branch, commit]) => [`refs/heads/${branch}`, commit] as const),
     ...Array.from(tags, ([name, tag]) => [`refs/tags/${name}`, tag[of]] as const),
@@ -72,7 +75,11 @@ export function mapRefsToObjectIds({ branches, tags }: GitRefs, of: keyof Tag = 
 }
 
 /** Compares a copy with its origin. The tags in `releases` get those commits, whatever either of them has. */
-export function planGitRefChanges(cached: GitRefs, offered: GitRefs, releases: ReleaseTagCommits): GitRefChanges {
+export function planGitRefChanges(
+  cached: GitBranchesAndTags,
+  offered: GitBranchesAndTags,
+  releases: ReleaseTagCommits,
+): GitRefChanges {
   const [before, after] = [mapRefsToObjectIds(cached), mapRefsToObjectIds(offered)]
   const missing = new Map<string, string>()
   const collides = createRefNameConflictCheck(releases)
@@ -96,7 +103,7 @@ export function planGitRefChanges(cached: GitRefs, offered: GitRefs, releases: R
 }
 
 /** The tags that both the copy and the remote have, with different commits. */
-export function findMovedTags(cached: GitRefs, offered: GitRefs): MovedTag[] {
+export function findMovedTags(cached: GitBranchesAndTags, offered: GitBranchesAndTags): MovedTag[] {
   return [...cached.tags].flatMap(([tag, { commit }]) => {
     const other = offered.tags.get(tag)?.commit
     return other === undefined || other === commit ? [] : [{ tag, cached: commit, offered: other }]
@@ -104,7 +111,11 @@ export function findMovedTags(cached: GitRefs, offered: GitRefs): MovedTag[] {
 }
 
 /** The full names of offered refs that a copy lacks or has at another commit, except for `releases` themselves. */
-export function findRefsBlockedByReleaseTags(cached: GitRefs, offered: GitRefs, releases: ReleaseTagCommits): string[] {
+export function findRefsBlockedByReleaseTags(
+  cached: GitBranchesAndTags,
+  offered: GitBranchesAndTags,
+  releases: ReleaseTagCommits,
+): string[] {
   const own = mapRefsToObjectIds(cached, 'commit')
   const differing = [...mapRefsToObjectIds(offered, 'commit')].filter(([ref, commit]) => own.get(ref) !== commit)
   return differing.map(([ref]) => ref).filter((ref) => !releases.has(ref.replace(/^refs\/tags\//, '')))
@@ -114,7 +125,7 @@ export function findRefsBlockedByReleaseTags(cached: GitRefs, offered: GitRefs, 
  * Omits the refs whose names `newer` uses differently: a tag that became a branch or vice versa, or `a` that became
  * `a/b`. Git might otherwise check out the old ref instead of the new one. Release tags stay.
  */
-export function withoutConflictingRefs(older: GitRefs, newer: GitRefs): GitRefs {
+export function withoutConflictingRefs(older: GitBranchesAndTags, newer: GitBranchesAndTags): GitBranchesAndTags {
   const keep = <T>(
     refs: ReadonlyMap<string, T>,
     sameKind: ReadonlyMap<string, T>,

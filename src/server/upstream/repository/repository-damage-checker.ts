@@ -34,14 +34,14 @@ export class RepositoryDamageChecker {
 }
 
 /** Reads all packs, and looks for every object that a ref needs. */
-export async function hasAllGitObjects(copy: string, options: RepositoryIntegrityCheckOptions): Promise<boolean> {
+export async function isBareRepositoryIntact(copy: string, options: RepositoryIntegrityCheckOptions): Promise<boolean> {
   if (!(await areGitPacksIntact(copy, options))) return false
   const walk = ['rev-list', '--quiet', '--objects', '--all']
   return await gitCommandSucceeds(createLocalGitRunner(copy, options.signal).run(walk, { cwd: copy }))
 }
 
 /** Marks a damaged copy as incomplete by deleting its HEAD, unless it was cloned again since it had this inode. */
-export async function invalidateBareRepository(copy: string, inode: number | undefined): Promise<void> {
+export async function markRepositoryForReclone(copy: string, inode: number | undefined): Promise<void> {
   if ((await readInodeNumber(copy)) === inode) await rm(join(copy, 'HEAD'), { force: true })
 }
 

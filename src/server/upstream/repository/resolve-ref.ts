@@ -2,7 +2,7 @@ import { resolveRemoteTrackingRef } from '../../../terraform/protocol/module-sou
 import type { GitRefLookupResult } from '../git-repository-store.ts'
 import { createLocalGitRunner, readDefaultBranch, runGitShowRef } from './local-git.ts'
 import { GIT_BUNDLE_REF_ARGS, mapRefsToObjectIds, parseBranchesAndTags, parseNonBranchNonTagRefs } from './refs.ts'
-import { readRefsSeenAt } from './refs-date.ts'
+import { readRefsFetchTime } from './refs-date.ts'
 
 /**
  * Implements `GitRepositoryStore.resolve` for the repository in a directory.
@@ -15,7 +15,7 @@ export async function resolveLocalGitRef(
 ): Promise<GitRefLookupResult | undefined> {
   const git = createLocalGitRunner(cwd, signal)
   // First, so that an update in between cannot make an old commit look new.
-  const date = await readRefsSeenAt(cwd)
+  const date = await readRefsFetchTime(cwd)
   const dated = date === undefined ? {} : { seenAt: new Date(date).toISOString() }
   const [listing, head] = await Promise.all([runGitShowRef(git, cwd), readDefaultBranch(git, cwd)])
   const commits = new Map([

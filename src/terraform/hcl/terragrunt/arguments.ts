@@ -1,6 +1,6 @@
 import { evaluateExpression, findDefiningExpression } from '../evaluation.ts'
 import { type HclBlock, type HclExpression, isExpressionKind } from '../hcl-body.ts'
-import { evaluateOrReport, locateRequirement, type RequirementScan } from '../requirement-scan.ts'
+import { createRequirementLocation, evaluateOrReport, type RequirementScan } from '../requirement-scan.ts'
 import type { SourceDirectory } from '../source-tree.ts'
 import {
   asHclList,
@@ -13,7 +13,12 @@ import {
 } from '../value.ts'
 import { isUpgradeFlag, listInitArgsFromEnv, TF_CLI_ARGS_VARIABLES } from '../variable-arguments.ts'
 import type { VariableTypeConstraint } from '../variable-types.ts'
-import { evaluateLayerArgument, getBlockArguments, getTerraformSubblocks, type TerragruntLayer } from './layers.ts'
+import {
+  evaluateTerragruntArgument,
+  getBlockArguments,
+  getTerraformSubblocks,
+  type TerragruntConfigLayer,
+} from './layers.ts'
 import { readVariableFile } from './variable-file.ts'
 
 /** The hooks that run before `init`, by their commands. */
@@ -29,10 +34,10 @@ export class TerragruntInitArguments {
   readonly #blocks: ReturnType<typeof getTerraformSubblocks>
 
   /** Relative paths of variable files begin at `unit`. */
-  constructor(unit: SourceDirectory, layers: readonly TerragruntLayer[]) {
+  constructor(unit: SourceDirectory, layers: readonly TerragruntConfigLayer[]) {
     this.#unit = unit
     this.#blocks = getTerraformSubblocks(layers, 'extra_arguments').filter(({ layer, block }) =>
-      mayRunFor(['init'], () => evaluateLayerArgument(layer, 'commands', block.body)),
+      mayRunFor(['init'], () => evaluateTerragruntArgument(layer, 'commands', block.body)),
     )
   }
 
@@ -96,7 +101,7 @@ export class TerragruntInitArguments {
   }
 
   /** The last block first. */
-  *#settings(): Generator<{ settings: HclValue; layer: TerragruntLayer; block: HclBlock }> {
+  *#settings(): Generator<{ settings: HclValue; layer: TerragruntConfigLayer; block: HclBlock }> {
     for (const { layer, block } of this.#blocks.toReversed()) {
       const settings = asHclObject(getBlockArguments(block, layer))
       if (asHclList(getMemberOrNull(settings, 'commands')).includes('init')) yield { settings, layer, block }
@@ -113,19 +118,19 @@ export class TerragruntInitArguments {
 }
 
 /** Reports the hooks that name a configuration file and run before `init`, because they may write that file. */
-export function reportPreInitHooks(
+export function reportHooksThatMayEditConfig(
   { tree }: SourceDirectory,
-  layers: readonly TerragruntLayer[],
+  layers: readonly TerragruntConfigLayer[],
   scan: RequirementScan,
 ): void {
   for (const [type, commands] of Object.entries(EARLY_HOOKS)) {
     for (const { layer, block } of getTerraformSubblocks(layers, type)) {
       const command: HclExpression = block.body.attributes.get('execute')?.value ?? null
       if (!CONFIGURATION_NAME.test(JSON.stringify(command))) continue
-      if (!mayRunFor(commands, () => evaluateLayerArgument(layer, 'commands', block.body))) continue
+      if (!mayRunFor(commands, () => evaluateTerragruntArgument(layer, 'commands', block.body))) continue
       evaluateOrReport(
         `the hook "${block.labels[0]}"`,
-        locateRequirement({ tree, path: layer.path }, block.line, scan),
+        createRequirementLocation({ tree, path: layer.path }, block.line, scan),
         scan,
         () => {
           throw new NotConstant('it may change configuration files before init, and commands are never run')
@@ -136,7 +141,7 @@ export function reportPreInitHooks(
 }
 
 /** The `arguments` of a block. An argument is not evaluated if its literal prefix cannot set `variable`. */
-function evaluateArguments(variable: string, layer: TerragruntLayer, { body }: HclBlock): string[] {
+function evaluateArguments(variable: string, layer: TerragruntConfigLayer, { body }: HclBlock): string[] {
   const { expression, scope } = findDefiningExpression({
     expression: body.attributes.get('arguments')?.value ?? null,
     scope: layer.scope,

@@ -1,11 +1,11 @@
 import { posix } from 'node:path'
 import { getTerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType } from '../hcl-body.ts'
-import { evaluateOrReport, locateRequirement, type RequirementScan } from '../requirement-scan.ts'
+import { createRequirementLocation, evaluateOrReport, type RequirementScan } from '../requirement-scan.ts'
 import { getParentPath, joinSourcePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
 import { asHclList, asHclString, type HclValue, NotConstant } from '../value.ts'
-import type { GeneratedFile, GeneratedFilesByPath } from './generate.ts'
-import { evaluateLayerArgument, type TerragruntLayer } from './layers.ts'
+import type { GeneratedFilesByPath, TerragruntGeneratedFile } from './generate.ts'
+import { evaluateTerragruntArgument, type TerragruntConfigLayer } from './layers.ts'
 
 const MAX_WILDCARDS = 4
 
@@ -23,7 +23,12 @@ export interface UnitOverlayParts {
  * The module's directory after Terragrunt has copied the unit over it and generated its files. It lists variable files
  * only if they are generated. Read the others in their own tree, which tracks the values to send to the mirror.
  */
-export function overlayUnitOnModule({ module, unit, generated, isExcluded }: UnitOverlayParts): SourceDirectory {
+export function overlayTerragruntUnitOnModule({
+  module,
+  unit,
+  generated,
+  isExcluded,
+}: UnitOverlayParts): SourceDirectory {
   const { files } = module.tree
   const inside = (path: string) => posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
   const copiesOf = (path: string) => {
@@ -35,13 +40,13 @@ export function overlayUnitOnModule({ module, unit, generated, isExcluded }: Uni
     return copies.slice(`${relative}/`.startsWith('../') ? 1 : 0).filter(({ from }) => !isExcluded(relative, from))
   }
   const findCopy = (path: string) => copiesOf(path).find((each) => each.tree.files.read(each.path) !== undefined)
-  const findGenerated = (path: string): GeneratedFile | undefined => {
+  const findGenerated = (path: string): TerragruntGeneratedFile | undefined => {
     const file = generated.get(inside(path))
     return file?.action === 'yield' && findCopy(path) !== undefined ? undefined : file
   }
   const routed =
     <T>(
-      ofGenerated: (file: GeneratedFile) => T,
+      ofGenerated: (file: TerragruntGeneratedFile) => T,
       ofCopy: (copy: SourceDirectory) => T,
       otherwise: (path: string) => T,
     ) =>
@@ -106,20 +111,21 @@ export function overlayUnitOnModule({ module, unit, generated, isExcluded }: Uni
  * Returns a test for whether `exclude_from_copy` matches a path or one of its parents. Reports patterns that cannot be
  * evaluated.
  */
-export function readCopyExclusions(
+export function createExcludeFromCopyMatcher(
   { tree }: SourceDirectory,
-  layers: readonly TerragruntLayer[],
+  layers: readonly TerragruntConfigLayer[],
   scan: RequirementScan,
 ): (path: string) => boolean {
   const blocks = layers.flatMap((layer) => getBlocksOfType(layer.body, 'terraform').map((block) => ({ layer, block })))
   // In a shallow merge, Terragrunt keeps the list of the included file even if that has none.
   const merged = blocks.filter((_, index) => blocks.slice(0, index).every(({ layer }) => layer.isDeep))
   const patterns = merged.flatMap(({ layer, block }) => {
-    const read = () => asHclList(evaluateLayerArgument(layer, 'exclude_from_copy', block.body) ?? []).map(checkPattern)
+    const read = () =>
+      asHclList(evaluateTerragruntArgument(layer, 'exclude_from_copy', block.body) ?? []).map(checkPattern)
     return (
       evaluateOrReport(
         'exclude_from_copy',
-        locateRequirement({ tree, path: layer.path }, block.line, scan),
+        createRequirementLocation({ tree, path: layer.path }, block.line, scan),
         scan,
         read,
       ) ?? []

@@ -17,19 +17,19 @@ import {
 } from '../value.ts'
 import {
   createTerragruntFunctions,
+  fileExistsForTerragrunt,
   MISSING_FILE_REMEDY,
   type TerragruntContext,
   throwEvaluationError,
-  throwFileNotSent,
-  visibleFileExists,
+  throwFileNotSentToMirror,
 } from './functions.ts'
 import {
-  evaluateLayerArgument,
+  evaluateTerragruntArgument,
   findTerragruntInput,
   findTerragruntSetting,
   getBlockArguments,
   listGenerateBlocks,
-  type TerragruntLayer,
+  type TerragruntConfigLayer,
 } from './layers.ts'
 
 const SCHEMA: HclJsonBlockSchema = {
@@ -70,7 +70,7 @@ const OTHER_SETTINGS = [
 ]
 
 /** A Terragrunt configuration file. Only functions without side effects are evaluated: nothing is ever run. */
-export class TerragruntFile implements TerragruntLayer {
+export class TerragruntFile implements TerragruntConfigLayer {
   readonly path: string
   readonly body: HclBody
   readonly scope: EvaluationScope
@@ -122,14 +122,14 @@ export class TerragruntFile implements TerragruntLayer {
    * The layer that an `include` block adds to this file, unless it is not merged.
    * @throws NotConstant
    */
-  layersOf(block: HclBlock): TerragruntLayer[] {
+  layersOf(block: HclBlock): TerragruntConfigLayer[] {
     const { path, body, scope } = this.included(block)
-    const strategy = evaluateLayerArgument(this, 'merge_strategy', block.body)
+    const strategy = evaluateTerragruntArgument(this, 'merge_strategy', block.body)
     return strategy === 'no_merge' ? [] : [{ path, body, scope, isDeep: strategy === 'deep' }]
   }
 
   #includedPath({ body }: HclBlock): string {
-    return this.#tree.resolve(this.#context.directory.path, asHclString(evaluateLayerArgument(this, 'path', body)))
+    return this.#tree.resolve(this.#context.directory.path, asHclString(evaluateTerragruntArgument(this, 'path', body)))
   }
 
   #open(path: string, context: TerragruntContext): TerragruntFile {
@@ -153,13 +153,13 @@ export class TerragruntFile implements TerragruntLayer {
     }
     const inputs = () => {
       const [only, ...more] = layers()
-      if (only !== undefined && more.length === 0) return evaluateLayerArgument(only, 'inputs')
+      if (only !== undefined && more.length === 0) return evaluateTerragruntArgument(only, 'inputs')
       const names = layers().flatMap((layer) => [
-        ...asHclObject(evaluateLayerArgument(layer, 'inputs') ?? new Map()).keys(),
+        ...asHclObject(evaluateTerragruntArgument(layer, 'inputs') ?? new Map()).keys(),
       ])
       return new Map(names.map((name) => [name, () => findTerragruntInput(layers(), name) ?? null]))
     }
-    const terraform = (layer: TerragruntLayer) =>
+    const terraform = (layer: TerragruntConfigLayer) =>
       getBlocksOfType(layer.body, 'terraform').flatMap((block) => [...getBlockArguments(block, layer)])
     return new Map([
       ...PLAIN_SETTINGS.map((name) => [name, () => findTerragruntSetting(layers(), name)] as const),
@@ -192,7 +192,8 @@ export class TerragruntFile implements TerragruntLayer {
       files.flatMap((file) =>
         getBlocksOfType(file.body, 'feature').map(({ labels: [name = ''], body }) => [
           name,
-          () => createHclObject({ value: () => this.#feature(name, evaluateLayerArgument(file, 'default', body)) }),
+          () =>
+            createHclObject({ value: () => this.#feature(name, evaluateTerragruntArgument(file, 'default', body)) }),
         ]),
       ),
     )
@@ -226,14 +227,14 @@ export class TerragruntFile implements TerragruntLayer {
     const tree = this.#tree
     const { directory, visible } = this.#context
     const named = tree.resolve(directory.path, written)
-    if (!visibleFileExists(this.#context, named)) {
+    if (!fileExistsForTerragrunt(this.#context, named)) {
       return fallback === undefined
         ? throwEvaluationError('read_terragrunt_config() does not find its file', MISSING_FILE_REMEDY)
         : fallback
     }
     const inside = joinSourcePath(named, 'terragrunt.hcl')
     const path = !tree.files.read(named) && visible.files.exists?.(inside) ? inside : named
-    if (visible.files.read(path) === undefined) throwFileNotSent()
+    if (visible.files.read(path) === undefined) throwFileNotSentToMirror()
     const file = this.#open(path, {
       ...this.#context,
       directory: { tree, path: getParentPath(path) },

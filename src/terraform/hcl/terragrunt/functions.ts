@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { type EvaluationScope, evaluateExpression, type ScopedExpression } from '../evaluation.ts'
 import { parseHclTemplate } from '../expression-syntax.ts'
-import { FileFault, parseWithinLimits } from '../file-fault.ts'
+import { FileFault, parseHclWithinLimits } from '../file-fault.ts'
 import { type HclFunctionTable, PURE_HCL_FUNCTIONS } from '../functions.ts'
 import type { SourceDirectory, SourceTree } from '../source-tree.ts'
 import { asHclObject, asHclString, EvaluationError, type HclValue, isHclObject, NotConstant } from '../value.ts'
@@ -78,7 +78,7 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
     // Terragrunt returns JSON text, which would need every value of the file. `jsondecode` takes the object instead.
     read_tfvars_file: (written) => {
       const path = tree.resolve(directory.path, asHclString(written))
-      if (!visibleFileExists(context, path))
+      if (!fileExistsForTerragrunt(context, path))
         throwEvaluationError('read_tfvars_file() does not find its file', MISSING_FILE_REMEDY)
       return readVariableFile(tree.files, path)
     },
@@ -101,12 +101,12 @@ function findInParentDirectories(
     if (found) return candidate
     isCertain &&= found === false
   }
-  return isCertain ? undefined : throwFileNotSent()
+  return isCertain ? undefined : throwFileNotSentToMirror()
 }
 
 /** @throws NotConstant if the file may exist without having been sent */
-export function visibleFileExists({ visible }: TerragruntContext, path: string): boolean {
-  return visible.files.exists?.(path) ?? throwFileNotSent()
+export function fileExistsForTerragrunt({ visible }: TerragruntContext, path: string): boolean {
+  return visible.files.exists?.(path) ?? throwFileNotSentToMirror()
 }
 
 /**
@@ -121,7 +121,7 @@ export function loadTemplateFile(
   const text = asHclString(functions.file?.(path))
   try {
     return {
-      expression: parseWithinLimits(text, () => parseHclTemplate(text)),
+      expression: parseHclWithinLimits(text, () => parseHclTemplate(text)),
       scope: { names: asHclObject(variables), functions },
     }
   } catch (error) {
@@ -131,7 +131,7 @@ export function loadTemplateFile(
   }
 }
 
-export function throwFileNotSent(): never {
+export function throwFileNotSentToMirror(): never {
   throw new NotConstant('it needs a file that was not sent to the mirror')
 }
 

@@ -4,9 +4,9 @@ import { findDefiningExpression, type ScopedExpression } from '../evaluation.ts'
 import { getTerraformFileKind } from '../file-names.ts'
 import { type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.ts'
 import {
+  createRequirementLocation,
   createUnknownValueProblem,
   evaluateOrReport,
-  locateRequirement,
   type RequirementLocation,
   type RequirementScan,
   type ScanProblem,
@@ -22,11 +22,11 @@ import {
   tryEvaluate,
 } from '../value.ts'
 import { ConditionAssumptions } from './assumptions.ts'
-import { GeneratedFileContents } from './contents.ts'
-import { findTerragruntSetting, listGenerateBlocks, type TerragruntLayer } from './layers.ts'
+import { GenerateBlockRenderer } from './generate-block-renderer.ts'
+import { findTerragruntSetting, listGenerateBlocks, type TerragruntConfigLayer } from './layers.ts'
 
 /** A file that Terragrunt generates or removes before it runs `init`. */
-export interface GeneratedFile {
+export interface TerragruntGeneratedFile {
   /** Its name in messages. */
   readonly label: string
   /** `yield` keeps an existing file with the same path. */
@@ -44,7 +44,7 @@ export interface GeneratedFile {
 }
 
 /** The generated files for one outcome of the unknown conditions, by their paths from the directory of the module. */
-export type GeneratedFilesByPath = ReadonlyMap<string, GeneratedFile>
+export type GeneratedFilesByPath = ReadonlyMap<string, TerragruntGeneratedFile>
 
 interface Block {
   readonly what: string
@@ -59,12 +59,12 @@ const MAX_TOTAL_LENGTH = 8_000_000
 /** Generates the files of a unit once for each possible outcome of the conditions that cannot be evaluated. */
 export async function generateTerragruntFiles(
   unit: SourceDirectory,
-  layers: readonly TerragruntLayer[],
+  layers: readonly TerragruntConfigLayer[],
   scan: RequirementScan,
 ): Promise<GeneratedFilesByPath[]> {
   const blocks = new Map<string, Block>()
   for (const layer of layers) {
-    const at = (line = 1) => locateRequirement({ ...unit, path: layer.path }, line, scan)
+    const at = (line = 1) => createRequirementLocation({ ...unit, path: layer.path }, line, scan)
     const attributeLocation = at(layer.body.attributes.get('generate')?.line)
     const found =
       evaluateOrReport('the generate attribute', attributeLocation, scan, () => listGenerateBlocks(layer)) ?? []
@@ -106,7 +106,7 @@ export async function generateTerragruntFiles(
  * `remote_state` writes only a backend, but may overwrite a file of the module. If it is unknown whether it does, the
  * module's file is read.
  */
-function generateBackend(layers: readonly TerragruntLayer[]): [string, GeneratedFile][] {
+function generateBackend(layers: readonly TerragruntConfigLayer[]): [string, TerragruntGeneratedFile][] {
   const path = tryEvaluate(() => {
     const settings = getMemberOrNull(findTerragruntSetting(layers, 'remote_state'), 'generate')
     return getMemberOrNull(settings, 'if_exists') === 'overwrite' ? getMemberOrNull(settings, 'path') : null
@@ -119,7 +119,7 @@ function generateFile(
   unit: SourceDirectory,
   assumptions: ConditionAssumptions,
   { requirements }: RequirementScan,
-): [string, GeneratedFile] | undefined {
+): [string, TerragruntGeneratedFile] | undefined {
   const names = asHclObject(settings())
   const setting = (name: string): ScopedExpression => ({ expression: { kind: 'name', name }, scope: { names } })
   const text = (name: string) => asHclString(getMemberOrNull(names, name))
@@ -145,16 +145,16 @@ function generateFile(
     // Few sources depend on a variable, so this waits until one does. By then, it is too late for assumptions.
     const generate = lazyValue(() => {
       const late = new ConditionAssumptions()
-      const contents = new GeneratedFileContents(setting('contents'), syntax, late)
+      const contents = new GenerateBlockRenderer(setting('contents'), syntax, late)
       const cause = contents.gap ?? late.cause
       if (cause !== undefined) throw cause
       return contents
     })
-    return [path, { label, action, read: () => generate().json, syntax: () => generate().outline?.parse() }]
+    return [path, { label, action, read: () => generate().json, syntax: () => generate().hclFilter?.parse() }]
   }
   if (kind === 'lock' || kind === 'test') text('contents')
   if (kind !== 'module') return [path, { label, action, read: () => text('contents') }]
-  const contents = new GeneratedFileContents(setting('contents'), syntax, assumptions)
+  const contents = new GenerateBlockRenderer(setting('contents'), syntax, assumptions)
   if (contents.gap !== undefined) requirements.problems.push(createUnknownValueProblem(what, origin, contents.gap))
   const unknownValueProblem = () =>
     contents.unknown && createUnknownValueProblem(what, origin, contents.gap ?? contents.unknown)
@@ -165,7 +165,7 @@ function generateFile(
       action,
       length: contents.length,
       read: () => contents.json,
-      syntax: () => contents.outline?.parse(),
+      syntax: () => contents.hclFilter?.parse(),
       unknownValueProblem,
     },
   ]

@@ -8,9 +8,9 @@ import { NotConstant, tryEvaluate } from '../value.ts'
 import { findVarInCliArgs } from '../variable-arguments.ts'
 import { AutoLoadedTfvars } from '../variable-files.ts'
 import { TerragruntInitArguments } from './arguments.ts'
-import { overlayUnitOnModule, readCopyExclusions } from './copy.ts'
+import { createExcludeFromCopyMatcher, overlayTerragruntUnitOnModule } from './copy.ts'
 import { type GeneratedFilesByPath, generateTerragruntFiles } from './generate.ts'
-import { findTerragruntInput, type TerragruntLayer } from './layers.ts'
+import { findTerragruntInput, type TerragruntConfigLayer } from './layers.ts'
 import type { TerragruntVisibleFiles } from './visible-files.ts'
 
 type VariableSource = SourceDirectory & { readonly isExcluded?: (file: string) => boolean }
@@ -18,7 +18,7 @@ type VariableSource = SourceDirectory & { readonly isExcluded?: (file: string) =
 /** How Terragrunt runs `init` for a unit: in which files, and with which variables. */
 export class TerragruntInitScanner {
   readonly #unit: SourceDirectory
-  readonly #layers: readonly TerragruntLayer[]
+  readonly #layers: readonly TerragruntConfigLayer[]
   readonly #arguments: TerragruntInitArguments
   readonly #upgrades: boolean
   readonly #isExcluded: (path: string) => boolean
@@ -27,7 +27,7 @@ export class TerragruntInitScanner {
   /** Call this before the module is fetched, so that a scan that fetches nothing opens the same files. */
   static async prepare(
     unit: SourceDirectory,
-    layers: readonly TerragruntLayer[],
+    layers: readonly TerragruntConfigLayer[],
     visible: TerragruntVisibleFiles,
     scan: RequirementScan,
   ) {
@@ -36,7 +36,7 @@ export class TerragruntInitScanner {
 
   private constructor(
     unit: SourceDirectory,
-    layers: readonly TerragruntLayer[],
+    layers: readonly TerragruntConfigLayer[],
     visible: TerragruntVisibleFiles,
     scan: RequirementScan,
     outcomes: readonly GeneratedFilesByPath[],
@@ -45,7 +45,7 @@ export class TerragruntInitScanner {
     this.#layers = layers
     this.#arguments = new TerragruntInitArguments({ tree: visible.tree, path: unit.path }, layers)
     this.#upgrades = this.#arguments.upgrades
-    this.#isExcluded = readCopyExclusions(unit, layers, scan)
+    this.#isExcluded = createExcludeFromCopyMatcher(unit, layers, scan)
     this.#outcomes = outcomes
   }
 
@@ -98,7 +98,7 @@ export class TerragruntInitScanner {
       if (from === 'unit') return this.#isExcluded(path)
       return subdirectory !== undefined && this.#isExcluded(joinSourcePath(subdirectory, path))
     }
-    const copy = overlayUnitOnModule({ module, unit, generated, isExcluded })
+    const copy = overlayTerragruntUnitOnModule({ module, unit, generated, isExcluded })
     const given: InputVariableLookup = (name) =>
       this.#arguments.environmentVariable(name) ?? findTerragruntInput(this.#layers, name)
     const sources: VariableSource[] = [

@@ -3,7 +3,7 @@ import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
 import { asHclObject, getMemberOrNull, type HclObjectValue, type HclValue, isHclObject } from '../value.ts'
 
 /** One of the configurations that Terragrunt merges for a unit. In a list of them, later ones override earlier ones. */
-export interface TerragruntLayer {
+export interface TerragruntConfigLayer {
   readonly path: string
   readonly body: HclBody
   readonly scope: EvaluationScope
@@ -12,7 +12,7 @@ export interface TerragruntLayer {
 }
 
 /** The arguments of a block in a layer. */
-export function getBlockArguments({ body }: HclBlock, { scope }: TerragruntLayer): HclObjectValue {
+export function getBlockArguments({ body }: HclBlock, { scope }: TerragruntConfigLayer): HclObjectValue {
   return createLazyHclObject(body.attributes, () => scope)
 }
 
@@ -20,8 +20,8 @@ export function getBlockArguments({ body }: HclBlock, { scope }: TerragruntLayer
  * The value of an argument of a layer, or of a block in it; null if it is not set.
  * @throws NotConstant
  */
-export function evaluateLayerArgument(
-  layer: TerragruntLayer,
+export function evaluateTerragruntArgument(
+  layer: TerragruntConfigLayer,
   name: string,
   { attributes }: HclBody = layer.body,
 ): HclValue {
@@ -32,10 +32,10 @@ export function evaluateLayerArgument(
  * The last value of an argument or of a block with that name; null if there is none.
  * @throws NotConstant
  */
-export function findTerragruntSetting(layers: readonly TerragruntLayer[], name: string): HclValue {
+export function findTerragruntSetting(layers: readonly TerragruntConfigLayer[], name: string): HclValue {
   for (const layer of layers.toReversed()) {
     const [block] = getBlocksOfType(layer.body, name)
-    const value = block === undefined ? evaluateLayerArgument(layer, name) : getBlockArguments(block, layer)
+    const value = block === undefined ? evaluateTerragruntArgument(layer, name) : getBlockArguments(block, layer)
     if (value !== null) return value
   }
   return null
@@ -43,9 +43,9 @@ export function findTerragruntSetting(layers: readonly TerragruntLayer[], name: 
 
 /** The blocks of one type inside `terraform`. A block replaces an earlier one with the same label. */
 export function getTerraformSubblocks(
-  layers: readonly TerragruntLayer[],
+  layers: readonly TerragruntConfigLayer[],
   type: string,
-): { layer: TerragruntLayer; block: HclBlock }[] {
+): { layer: TerragruntConfigLayer; block: HclBlock }[] {
   const all = layers.flatMap((layer) =>
     getBlocksOfType(layer.body, 'terraform').flatMap(({ body }) =>
       getBlocksOfType(body, type).map((block) => ({ layer, block })),
@@ -59,10 +59,10 @@ export function getTerraformSubblocks(
  * @throws NotConstant
  */
 export function listGenerateBlocks(
-  layer: TerragruntLayer,
+  layer: TerragruntConfigLayer,
 ): { label: string; line: number; settings: () => HclValue }[] {
   const line = layer.body.attributes.get('generate')?.line ?? 1
-  const members = asHclObject(evaluateLayerArgument(layer, 'generate') ?? new Map())
+  const members = asHclObject(evaluateTerragruntArgument(layer, 'generate') ?? new Map())
   return [
     ...getBlocksOfType(layer.body, 'generate').map((block) => ({
       label: block.labels[0] ?? '',
@@ -77,12 +77,12 @@ export function listGenerateBlocks(
  * The merged value of one input; undefined if no layer sets it.
  * @throws NotConstant
  */
-export function findTerragruntInput(layers: readonly TerragruntLayer[], name: string): HclValue | undefined {
+export function findTerragruntInput(layers: readonly TerragruntConfigLayer[], name: string): HclValue | undefined {
   let found: HclValue | undefined
   for (const layer of layers.toReversed()) {
     // Only objects and lists are merged.
     if (found !== undefined && (!layer.isDeep || typeof found !== 'object')) continue
-    const value = asHclObject(evaluateLayerArgument(layer, 'inputs') ?? new Map()).get(name)?.()
+    const value = asHclObject(evaluateTerragruntArgument(layer, 'inputs') ?? new Map()).get(name)?.()
     if (value !== undefined) found = found === undefined ? value : mergeDeeply(value, found)
   }
   return found

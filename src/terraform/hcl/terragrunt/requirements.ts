@@ -11,19 +11,19 @@ import {
   scanRootModule,
 } from '../module-requirements.ts'
 import {
+  createRequirementLocation,
   evaluateOrReport,
   evaluateStringArgument,
   forkRequirementScan,
-  locateRequirement,
   parseOrReport,
   type RequirementScan,
 } from '../requirement-scan.ts'
 import { getParentPath, joinSourcePath, type SourceDirectory } from '../source-tree.ts'
 import { asHclString, EvaluationError, type HclValue, lazyValue, NotConstant, tryEvaluate } from '../value.ts'
-import { reportPreInitHooks } from './arguments.ts'
+import { reportHooksThatMayEditConfig } from './arguments.ts'
 import { TerragruntFile } from './file.ts'
 import { TerragruntInitScanner } from './init.ts'
-import { evaluateLayerArgument, findTerragruntSetting, type TerragruntLayer } from './layers.ts'
+import { evaluateTerragruntArgument, findTerragruntSetting, type TerragruntConfigLayer } from './layers.ts'
 import { TerragruntVisibleFiles } from './visible-files.ts'
 
 const STACK_DIRECTORY = '.terragrunt-stack'
@@ -37,7 +37,7 @@ interface StackGeneration {
   readonly source: SourceDirectory
   readonly depth: number
   /** Its `autoinclude` blocks, which override its own file. */
-  readonly overrides: readonly TerragruntLayer[]
+  readonly overrides: readonly TerragruntConfigLayer[]
   /** It comes from a package, or from a stack that does. */
   readonly isFetched: boolean
 }
@@ -55,7 +55,7 @@ export async function scanTerragruntUnit(
   })
   const own = await openFile(unit, 'terragruntUnit', visible, scan, generated)
   if (own === undefined) return await scanRootModule(unit, scan)
-  const at = ({ path }: TerragruntLayer, line: number) => locateRequirement({ tree, path }, line, scan)
+  const at = ({ path }: TerragruntConfigLayer, line: number) => createRequirementLocation({ tree, path }, line, scan)
   const included = own.includes.map((block) =>
     evaluateOrReport('the include block', at(own, block.line), scan, () => {
       const { path } = own.included(block)
@@ -81,7 +81,7 @@ export async function scanTerragruntUnit(
   if (binary instanceof NotConstant) scan.requirements.clients.add('terraform').add('tofu')
   else if (typeof binary === 'string')
     scan.requirements.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
-  reportPreInitHooks(unit, layers, scan)
+  reportHooksThatMayEditConfig(unit, layers, scan)
   const init = await TerragruntInitScanner.prepare(unit, layers, visible, scan)
   const call = findSource(unit, layers, scan)
   let isRead = false
@@ -98,7 +98,7 @@ export async function scanTerragruntUnit(
 /** The call of the module of a unit. Null if the unit has no source, and undefined if that is unknown. */
 function findSource(
   unit: SourceDirectory,
-  layers: readonly TerragruntLayer[],
+  layers: readonly TerragruntConfigLayer[],
   scan: RequirementScan,
 ): EvaluatedModuleCall | null | undefined {
   const setting = (name: string) =>
@@ -109,7 +109,7 @@ function findSource(
       .findLast(({ layer, item }) => tryEvaluate(() => evaluateStringArgument(item, layer.scope)) !== undefined)
   const [source, version] = [setting('source'), setting('version')]
   if (source === undefined) return null
-  const origin = locateRequirement({ ...unit, path: source.layer.path }, source.item?.line ?? 1, scan)
+  const origin = createRequirementLocation({ ...unit, path: source.layer.path }, source.item?.line ?? 1, scan)
   return evaluateOrReport(`the source of the unit ${unit.tree.describe(unit.path) || '.'}`, origin, scan, () => ({
     from: unit,
     origin,
@@ -133,7 +133,7 @@ export async function scanTerragruntStack(
     (block) =>
       evaluateOrReport(
         'the include block',
-        locateRequirement({ tree, path: file.path }, block.line, scan),
+        createRequirementLocation({ tree, path: file.path }, block.line, scan),
         scan,
         () => [{ ...file, path: file.included(block).path, body: file.included(block).body }],
       ) ?? [],
@@ -144,18 +144,22 @@ export async function scanTerragruntStack(
   for (const { layer, type, labels, body, line } of new Map(all).values()) {
     if (type !== 'unit' && type !== 'stack') continue
     await yieldToEventLoop(scan)
-    const origin = locateRequirement({ tree, path: layer.path }, body.attributes.get('source')?.line ?? line, scan)
+    const origin = createRequirementLocation(
+      { tree, path: layer.path },
+      body.attributes.get('source')?.line ?? line,
+      scan,
+    )
     const found = evaluateOrReport(`the ${type} "${labels[0]}"`, origin, scan, () => {
       if (depth > MAX_STACK_DEPTH) throw new NotConstant(`it is nested more than ${MAX_STACK_DEPTH} stacks deep`)
-      const below = evaluateLayerArgument(layer, 'no_dot_terragrunt_stack', body) === true ? '' : STACK_DIRECTORY
+      const below = evaluateTerragruntArgument(layer, 'no_dot_terragrunt_stack', body) === true ? '' : STACK_DIRECTORY
       const path = joinSourcePath(
         joinSourcePath(stack.path, below),
-        asHclString(evaluateLayerArgument(layer, 'path', body)),
+        asHclString(evaluateTerragruntArgument(layer, 'path', body)),
       )
-      return { source: asHclString(evaluateLayerArgument(layer, 'source', body)), path }
+      return { source: asHclString(evaluateTerragruntArgument(layer, 'source', body)), path }
     })
     if (found === undefined) continue
-    const values = lazyValue(() => evaluateLayerArgument(layer, 'values', body) ?? new Map())
+    const values = lazyValue(() => evaluateTerragruntArgument(layer, 'values', body) ?? new Map())
     const overrides = getBlocksOfType(body, 'autoinclude').map((block) => ({
       path: layer.path,
       scope: layer.scope,

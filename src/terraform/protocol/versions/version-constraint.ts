@@ -128,7 +128,7 @@ export function hasUpperBound(constraint: VersionConstraint): boolean {
 }
 
 /** The version that a constraint names with `=`, if it has such a part. */
-export function findExactVersion(constraint: VersionConstraint): Version | undefined {
+export function findExactVersionInConstraint(constraint: VersionConstraint): Version | undefined {
   return constraint[termsOfConstraint].find(({ operator }) => operator === '=')?.boundary
 }
 

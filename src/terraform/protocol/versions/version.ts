@@ -57,7 +57,7 @@ export function parseModuleVersion(text: string): Version | undefined {
  * Parses text that must be a provider version.
  * @throws MirrorError `INVALID_ADDRESS`
  */
-export function assertVersion(text: string): Version {
+export function parseVersionOrThrow(text: string): Version {
   return parseVersion(text) ?? throwInvalidVersion(text)
 }
 

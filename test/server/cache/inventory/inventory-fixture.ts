@@ -3,13 +3,13 @@ import type { CachedItem } from '../../../../src/server/cache/inventory/cached-i
 import { CacheInventory } from '../../../../src/server/cache/inventory/inventory.ts'
 import type { ItemRecordStore } from '../../../../src/server/cache/inventory/item-records.ts'
 import type { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
-import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-items.ts'
-import type { ModuleArchiveState, ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
+import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-item-records.ts'
+import type { ModuleContentSnapshot, ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
 import { ModuleStore } from '../../../../src/server/mirror/modules/module-store.ts'
-import { ProviderItemRecords } from '../../../../src/server/mirror/providers/package-items.ts'
+import { ProviderItemRecords } from '../../../../src/server/mirror/providers/provider-item-records.ts'
 import { ProviderStore } from '../../../../src/server/mirror/providers/provider-store.ts'
 import type { ArchiveRecord, ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
-import type { CacheListingParts } from '../../../../src/server/operations/cache-listing.ts'
+import type { CachedItemListerParts } from '../../../../src/server/operations/cached-item-lister.ts'
 import { readModuleListingRows } from '../../../../src/server/operations/kinds/module/module-rows.ts'
 import { readPackageListingRows } from '../../../../src/server/operations/kinds/provider/package-rows.ts'
 import { BlobHoldTracker } from '../../../../src/server/store/blob-holds.ts'
@@ -19,10 +19,10 @@ import type { Journal } from '../../../../src/server/store/journal.ts'
 import type { RecordStore } from '../../../../src/server/store/record-store.ts'
 import { detectItemKind } from '../../../../src/terraform/protocol/item-address.ts'
 import { parseModuleAddressText } from '../../../../src/terraform/protocol/module-address.ts'
-import { assertSha256, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { formatProviderAddress, parseProviderAddressText } from '../../../../src/terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createLockingWriter, withVersionLock } from '../../mirror/locked-writes.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
@@ -31,7 +31,7 @@ export const FIXTURE_TIMESTAMP = '2026-11-30T12:00:00.000Z'
 export const neverAbortedSignal = new AbortController().signal
 
 export function sha256OfText(text: string): Sha256 {
-  return assertSha256(sha256Hex(Buffer.from(text)))
+  return parseSha256OrThrow(sha256Hex(Buffer.from(text)))
 }
 
 /** An item of this name whose blob is `content`. */
@@ -50,7 +50,7 @@ export function parseTestPackageId(text: string) {
   const [address = '', version = '', platform = ''] = text.split(' ')
   return {
     address: parseProviderAddressText(`registry.example.test/${address}`),
-    version: assertVersion(version),
+    version: parseVersionOrThrow(version),
     platform: parsePlatform(platform),
   }
 }
@@ -106,13 +106,13 @@ export function createReleaseRecord(text: string, sums: string): ReleaseRecord {
 /** `acme/vpc/aws 1.0.0` as parsed values. */
 export function parseTestModuleId(text: string) {
   const [address = '', version = ''] = text.split(' ')
-  return { address: parseModuleAddressText(`registry.example.test/${address}`), version: assertVersion(version) }
+  return { address: parseModuleAddressText(`registry.example.test/${address}`), version: parseVersionOrThrow(version) }
 }
 
 /** The record of a module's version whose blob is `content`, and whose blobs before were `earlier`. */
 export function createModuleRecord(text: string, content = text, earlier: readonly string[] = []): ModuleRecord {
   const { version } = parseTestModuleId(text)
-  const state = (bytes: string): ModuleArchiveState => ({
+  const state = (bytes: string): ModuleContentSnapshot => ({
     digest: sha256OfText(bytes),
     size: bytes.length,
     tarDigest: sha256OfText(`tar ${bytes}`),
@@ -133,7 +133,7 @@ export function createBlobHolds(
   blobs: BlobStore,
   onDeleted = async (_digest: string) => {},
 ): BlobHoldTracker {
-  const isReferenced = (digest: string): boolean => inventory.isReferenced(assertSha256(digest))
+  const isReferenced = (digest: string): boolean => inventory.isReferenced(parseSha256OrThrow(digest))
   return new BlobHoldTracker({ blobs, isReferenced, onDeleted, log: silentLog() })
 }
 
@@ -178,7 +178,7 @@ export async function readItemsFromRecords(itemRecords: readonly ItemRecordStore
 /** The part of the table of kinds that listings need. */
 export function createItemDescribers(
   parts: Parameters<typeof readPackageListingRows>[0] & { modules: ModuleStore } & Pick<ModuleCallsReader, 'read'>,
-): CacheListingParts['kinds'] {
+): CachedItemListerParts['kinds'] {
   return {
     provider: { describe: readPackageListingRows.bind(undefined, parts) },
     module: { describe: readModuleListingRows.bind(undefined, { moduleStore: parts.modules, calls: parts }) },

@@ -2,7 +2,7 @@ import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { createRepositoryOperations } from '../../../../src/server/operations/repositories/repository-operations.ts'
-import { parseRepositoryName } from '../../../../src/terraform/protocol/repository-address.ts'
+import { parseRepositoryFromGitSource } from '../../../../src/terraform/protocol/repository-address.ts'
 import { createRecordingLog } from '../../mirror/parts-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
@@ -21,7 +21,9 @@ test('pinning a git repository waits for a purge that is already removing it', a
   }
   const caseResolver = { resolve: async (address: unknown) => address }
   const parts = { pins, caseResolver, source: {}, space: { find: async () => ({}) }, updates: { purge } }
-  const purging = createRepositoryOperations(parts as never).purge(parseRepositoryName(NAME), { forget: false })
+  const purging = createRepositoryOperations(parts as never).purge(parseRepositoryFromGitSource(NAME), {
+    forget: false,
+  })
   await started.promise
 
   const events: string[] = []

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { ItemRemover } from '../../../../src/server/cache/inventory/item-removal.ts'
+import { ItemRemover } from '../../../../src/server/cache/inventory/item-remover.ts'
 import type { DiskSpaceObserver } from '../../../../src/server/cache/observer.ts'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { CacheEvictor } from '../../../../src/server/cache/space/evictor.ts'

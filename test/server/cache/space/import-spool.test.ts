@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { afterAll, expect, test } from 'vitest'
-import { spoolImport } from '../../../../src/server/cache/space/import-spool.ts'
+import { spoolImportToDisk } from '../../../../src/server/cache/space/import-spool.ts'
 import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
 import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
 
@@ -28,15 +28,15 @@ function createParts(mayEvict: boolean, limits: { maxSize?: number; minFree?: nu
 test("in a fleet, an import's temporary copy counts toward maxSize until it is disposed of", async () => {
   const parts = createParts(true, { maxSize: 1_000_000 })
   {
-    await using copy = await spoolImport(Readable.from([content]), parts, signal)
+    await using copy = await spoolImportToDisk(Readable.from([content]), parts, signal)
     expect(parts.ledger.reserved).toBeGreaterThanOrEqual(content.length)
     expect((await buffer(copy.read())).equals(content)).toBe(true)
   }
-  await expect(spoolImport(Readable.from([content, content]), parts, signal)).rejects.toThrow('archives.maxSize')
+  await expect(spoolImportToDisk(Readable.from([content, content]), parts, signal)).rejects.toThrow('archives.maxSize')
   expect(parts.ledger.reserved).toBe(0)
 })
 
 test('a single mirror rejects an import whose temporary copy would trigger minFree eviction', async () => {
   const parts = createParts(false, { minFree: 1e9 }, 1.05e9)
-  await expect(spoolImport(Readable.from([content]), parts, signal)).rejects.toThrow('must stay free')
+  await expect(spoolImportToDisk(Readable.from([content]), parts, signal)).rejects.toThrow('must stay free')
 })

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import type { EvictionResult } from '../../../../src/server/cache/space/eviction-sources.ts'
+import type { EvictionResult } from '../../../../src/server/cache/space/evictor-chain.ts'
 import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
 import { getArchiveSpaceLimits } from '../../../../src/server/cache/space/space-limits.ts'
 import type { DiskSpaceReservation } from '../../../../src/server/cache/space/space-reservation.ts'

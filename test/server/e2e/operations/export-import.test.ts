@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import type { ImportedItem } from '../../../../src/admin-api/transfer.ts'
+import type { ImportItemResult } from '../../../../src/admin-api/transfer.ts'
 import { ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
 import { packExportArchive, unpackExportArchive } from '../../../../src/server/store/disk/export-archive.ts'
 import type { ExportEntry } from '../../../../src/server/store/export-entry.ts'
@@ -83,7 +83,7 @@ function startSealed(more: TestMirrorOptions['config'] = {}): Promise<TestMirror
 async function importInto(mirror: TestMirror, from = file): Promise<Record<string, string>> {
   const { stdout, stderr } = await run(mirror, 'import', from, '--json')
   expect(stdout, stderr).not.toBe('')
-  const { items }: { items: ImportedItem[] } = JSON.parse(stdout)
+  const { items }: { items: ImportItemResult[] } = JSON.parse(stdout)
   return Object.fromEntries(items.map(({ item, outcome, code }) => [item, code ?? outcome]))
 }
 

@@ -8,7 +8,7 @@ import {
   createClientRequestContext,
   withoutIdleTimeout,
 } from '../../../../src/server/http/requests/client-request-context.ts'
-import type { HonoNodeEnv } from '../../../../src/server/http/requests/exchange.ts'
+import type { HonoNodeEnv } from '../../../../src/server/http/requests/request-log-context.ts'
 
 it('a request has a deadline of 8 s, because clients give up after 10 s', async () => {
   vi.useFakeTimers({ toFake: ['performance'] })

@@ -6,7 +6,7 @@ import { type AddressInfo, connect } from 'node:net'
 import { afterAll, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { type ResponseBodySource, streamBlobToResponse } from '../../../../src/server/http/responses/blob-body.ts'
-import type { OpenBlob } from '../../../../src/server/store/blob-store.ts'
+import type { OpenBlobHandle } from '../../../../src/server/store/blob-store.ts'
 import { createTestCa } from '../../../fixtures/tls-fixture.ts'
 
 const MIB = 1024 * 1024
@@ -16,7 +16,7 @@ function sha256(bytes: Uint8Array): string {
 }
 
 /** A blob with these bytes and a declared size. Reads are asynchronous, like those of a disk. */
-function createBlob(bytes: Buffer, { size = bytes.length, failAt = Number.POSITIVE_INFINITY } = {}): OpenBlob {
+function createBlob(bytes: Buffer, { size = bytes.length, failAt = Number.POSITIVE_INFINITY } = {}): OpenBlobHandle {
   return {
     digest: sha256(bytes),
     fileId: randomUUID(),
@@ -151,9 +151,9 @@ describe('streaming a blob as a response body', () => {
     async (clients) => {
       const contents = Array.from({ length: clients }, () => randomBytes(32 * MIB))
       const readTo = contents.map(() => 0)
-      const blobs = contents.map((bytes, i): OpenBlob => {
+      const blobs = contents.map((bytes, i): OpenBlobHandle => {
         const blob = createBlob(bytes)
-        const read: OpenBlob['read'] = (buffer, position, length) => {
+        const read: OpenBlobHandle['read'] = (buffer, position, length) => {
           readTo[i] = position
           return blob.read(buffer, position, length)
         }
@@ -246,9 +246,9 @@ describe('more concurrent downloads than pooled buffers', () => {
   it('clients that stop reading block no other download, and get the correct bytes later', async () => {
     const noise = randomBytes(6 * MIB)
     const buffers = new Set<Uint8Array>()
-    const blobs = Array.from({ length: MANY }, (_, i): OpenBlob => {
+    const blobs = Array.from({ length: MANY }, (_, i): OpenBlobHandle => {
       const blob = createBlob(noise.subarray(i))
-      const read: OpenBlob['read'] = (buffer, position, length) => {
+      const read: OpenBlobHandle['read'] = (buffer, position, length) => {
         buffers.add(buffer)
         return blob.read(buffer, position, length)
       }

@@ -1,17 +1,17 @@
 import { readFileSync } from 'node:fs'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type ErrorCode, type ErrorFields, MirrorError } from '../../../../src/base/errors.ts'
-import type { RequestCaller } from '../../../../src/server/access/access-gate.ts'
+import { type ErrorCode, type ErrorFieldsByCode, MirrorError } from '../../../../src/base/errors.ts'
+import type { RequestCaller } from '../../../../src/server/access/caller-authenticator.ts'
 import { mapsToHttp404, toErrorResponse } from '../../../../src/server/http/responses/error-response.ts'
 
 const source = readFileSync(new URL('../../../../src/base/errors.ts', import.meta.url), 'utf8')
-const union = source.slice(source.indexOf('interface ErrorFields'), source.indexOf('export type ErrorCode'))
+const union = source.slice(source.indexOf('interface ErrorFieldsByCode'), source.indexOf('export type ErrorCode'))
 const CODES = [...union.matchAll(/^ {2}([A-Z_]+):/gm)].map(([, code]) => code as ErrorCode)
 
 /** Creates an error with any code and arbitrary fields. */
 function createError(code: ErrorCode, fields: object = {}): MirrorError {
-  return new MirrorError(code, `a message of ${code}`, fields as ErrorFields[ErrorCode])
+  return new MirrorError(code, `a message of ${code}`, fields as ErrorFieldsByCode[ErrorCode])
 }
 
 describe('error codes', () => {

@@ -10,7 +10,7 @@ import {
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { parseProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
-import { assertVersion, parseVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { parseVersion, parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
 
 const letters = fc.constantFrom(...'abcdefgz0189'.split(''))
 const word = fc.string({ unit: letters, minLength: 1, maxLength: 8 })
@@ -21,7 +21,7 @@ const type = fc.oneof(
 )
 const version = fc
   .tuple(fc.nat(99), fc.nat(99), fc.nat(99), fc.constantFrom('', '-beta.1', '+build.5', '-rc.1+a.b', '-x-y'))
-  .map(([major, minor, patch, rest]) => assertVersion(`${major}.${minor}.${patch}${rest}`))
+  .map(([major, minor, patch, rest]) => parseVersionOrThrow(`${major}.${minor}.${patch}${rest}`))
 const platform = fc.tuple(word, word).map(([os, arch]) => parsePlatform(`${os}_${arch}`))
 
 describe('provider archive links', () => {
@@ -54,7 +54,7 @@ describe('provider archive links', () => {
 
   it('an archive link ends with the conventional provider file name', () => {
     const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: 'widget' })
-    expect(formatProviderArchiveLink(address, assertVersion('1.0.0+b'), parsePlatform('linux_amd64'))).toBe(
+    expect(formatProviderArchiveLink(address, parseVersionOrThrow('1.0.0+b'), parsePlatform('linux_amd64'))).toBe(
       '1.0.0%2Bb/linux_amd64/terraform-provider-widget_1.0.0%2Bb_linux_amd64.zip',
     )
   })
@@ -88,7 +88,7 @@ describe('the links in download metadata', () => {
 
   it('the link to a missing signature has "none" in place of a digest', () => {
     const address = parseProviderAddress({ hostname: 'registry.example.test', namespace: 'acme', type: 'widget' })
-    const id = { address, version: assertVersion('1.0.0'), platform: parsePlatform('linux_amd64') }
+    const id = { address, version: parseVersionOrThrow('1.0.0'), platform: parsePlatform('linux_amd64') }
     expect(buildProviderDownloadLinks(id, { sums: digest })).toEqual({
       archive: '../../archives/linux_amd64/terraform-provider-widget_1.0.0_linux_amd64.zip',
       sums: `../../checksums/${digest}/terraform-provider-widget_1.0.0_SHA256SUMS`,

@@ -5,8 +5,8 @@ import { text } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import { Hono } from 'hono'
 import { expect, it, onTestFinished } from 'vitest'
-import { createPublicListener } from '../../../../src/server/http/public-listener.ts'
-import type { HonoNodeEnv } from '../../../../src/server/http/requests/exchange.ts'
+import { createPublicRequestHandler } from '../../../../src/server/http/public-request-handler.ts'
+import type { HonoNodeEnv } from '../../../../src/server/http/requests/request-log-context.ts'
 import { createGitRoutes, GIT_BASE_PATH } from '../../../../src/server/http/routes/git-routes.ts'
 import type { GitRepositoryService } from '../../../../src/server/mirror/repositories/git-repository-service.ts'
 import { noAuthListenerParts } from '../no-auth-listener-parts.ts'
@@ -21,7 +21,7 @@ async function serve(repositories: Partial<GitRepositoryService>, maxStallMs?: n
     GIT_BASE_PATH,
     createGitRoutes({ find, ...repositories } as GitRepositoryService, { maxStallMs }),
   )
-  const listener = createPublicListener(app, {
+  const listener = createPublicRequestHandler(app, {
     ...noAuthListenerParts,
     recorder: { end: () => undefined },
     findRejection: () => undefined,

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import { createRequestListener } from '../../../../src/server/http/request-listener.ts'
-import { RequestRecorder } from '../../../../src/server/http/requests/request-recorder.ts'
+import { RequestLogAndMetricsRecorder } from '../../../../src/server/http/requests/request-recorder.ts'
 import { createHealthRoutes, type ReadinessState } from '../../../../src/server/http/routes/health-routes.ts'
 import { Metrics } from '../../../../src/server/metrics/metrics.ts'
 
@@ -20,7 +20,7 @@ beforeEach(async () => {
   const metrics = new Metrics({ origins: [], perProvider: false })
   const routes = createHealthRoutes({ lifecycle: () => lifecycle, metrics })
   const server = createServer(
-    createRequestListener(routes, { recorder: new RequestRecorder({ log: silentLog(), metrics }) }),
+    createRequestListener(routes, { recorder: new RequestLogAndMetricsRecorder({ log: silentLog(), metrics }) }),
   )
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')

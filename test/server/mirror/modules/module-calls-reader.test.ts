@@ -3,8 +3,8 @@ import { describe, expect, it, vi } from 'vitest'
 import { packModule } from '../../../../src/server/mirror/modules/module-archive.ts'
 import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
-import { assertSha256, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { parseSha256OrThrow, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
+import { parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { createRecordingLog } from '../parts-fixture.ts'
@@ -30,7 +30,7 @@ async function pack(blobs: MemoryBlobStore, files: Readonly<Record<string, strin
   const revision = { kind: 'archive', digest: '' } as const
   const tree = { revision, files: new Map(entries), notes: [], [Symbol.asyncDispose]: async () => undefined }
   await packModule(tree, blob, new AbortController().signal)
-  return assertSha256((await blob.commit()).digest)
+  return parseSha256OrThrow((await blob.commit()).digest)
 }
 
 function createReader() {
@@ -56,7 +56,7 @@ function recordOf(digest: Sha256, subfolder = ''): ModuleRecord {
     cachedAt: '',
     revision: { kind: 'archive', digest },
   }
-  return { format: 1, address: 'r', version: assertVersion('1.0.0'), spelling: '1.0.0', state, earlier: [] }
+  return { format: 1, address: 'r', version: parseVersionOrThrow('1.0.0'), spelling: '1.0.0', state, earlier: [] }
 }
 
 const aws = 'registry.terraform.io/hashicorp/aws'
@@ -111,7 +111,7 @@ describe('the dependencies of a cached module', () => {
 
   it('module dependencies are null if the archive is not cached', async () => {
     const { reader } = createReader()
-    expect(await reader.read(recordOf(assertSha256('0'.repeat(64))))).toBeNull()
+    expect(await reader.read(recordOf(parseSha256OrThrow('0'.repeat(64))))).toBeNull()
   })
 
   it('a module without configuration files has no dependencies', async () => {
@@ -146,7 +146,7 @@ describe('module archives', () => {
   it('a damaged module archive is logged once, and recorded as unreadable', async () => {
     const { blobs, reader, create, lines } = createReader()
     const { digest } = await blobs.put(randomBytes(5_000))
-    const record = recordOf(assertSha256(digest))
+    const record = recordOf(parseSha256OrThrow(digest))
     expect([await reader.read(record), await reader.read(record), await create().read(record)]).toEqual(
       Array(3).fill(null),
     )

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import type { PackageId } from '../../../../src/server/cache/item-name.ts'
 import type { ArchiveRecord } from '../../../../src/server/mirror/providers/release-record.ts'
-import type { IncomingBlob, OpenBlob } from '../../../../src/server/store/blob-store.ts'
+import type { IncomingBlob, OpenBlobHandle } from '../../../../src/server/store/blob-store.ts'
 import type { RecordKey } from '../../../../src/server/store/record-store.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
@@ -39,7 +39,7 @@ const darwin: PackageId = {
   platform: parsePlatform('darwin_arm64'),
 }
 
-async function contentOf(blob: OpenBlob): Promise<string> {
+async function contentOf(blob: OpenBlobHandle): Promise<string> {
   await using open = blob
   const buffer = Buffer.alloc(open.size)
   await open.read(buffer, 0, open.size)
@@ -477,7 +477,7 @@ describe('eviction right after a download', () => {
   class VanishingBlobs extends MemoryBlobStore {
     vanish = 0
 
-    override async open(digest: string): Promise<OpenBlob | undefined> {
+    override async open(digest: string): Promise<OpenBlobHandle | undefined> {
       const blob = await super.open(digest)
       if (blob === undefined || this.vanish === 0) return blob
       this.vanish -= 1

@@ -5,15 +5,15 @@ import { CacheInventory } from '../../../../src/server/cache/inventory/inventory
 import { ProviderStore } from '../../../../src/server/mirror/providers/provider-store.ts'
 import type {
   ArchiveRecord,
-  ProviderTrustRecord,
   ReleaseRecord,
+  SignedOnlyTrustRecord,
   VersionFreezeRecord,
 } from '../../../../src/server/mirror/providers/release-record.ts'
 import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import type { RecordKey, RecordStore } from '../../../../src/server/store/record-store.ts'
-import { assertSha256 } from '../../../../src/terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow } from '../../../../src/terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { assertVersion, type Version } from '../../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow, type Version } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createInventoryFixture } from '../../cache/inventory/inventory-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { createTempDirectory } from '../../store/temp-directory.ts'
@@ -28,7 +28,7 @@ import {
 } from '../parts-fixture.ts'
 
 const at = '2026-11-30T12:00:00.000Z'
-const digest = assertSha256('a'.repeat(64))
+const digest = parseSha256OrThrow('a'.repeat(64))
 const linux = parsePlatform('linux_amd64')
 const darwin = parsePlatform('darwin_arm64')
 const VERSION_KEY: RecordKey = ['providers', 'registry.example.test', 'acme', 'widget', 'versions', '1.0.0']
@@ -58,7 +58,7 @@ const release: ReleaseRecord = {
   },
 }
 const frozen: VersionFreezeRecord = { format: 1, generation: 1, pinnedAt: at }
-const trust: ProviderTrustRecord = {
+const trust: SignedOnlyTrustRecord = {
   format: 1,
   signedSince: at,
   version: VERSION_1_0_0,
@@ -148,67 +148,68 @@ describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
     await createLockingWriter(before).saveRelease(widgetV1ReleaseId, release)
     await createLockingWriter(before).saveFreeze(widgetV1ReleaseId, frozen)
     await createLockingWriter(before).saveArchive({ ...widgetV1ReleaseId, platform: linux }, archive())
-    for (const cachedProviders of [before, openStore()]) {
-      expect(await cachedProviders.find(widgetV1ReleaseId)).toEqual({
+    for (const providerStore of [before, openStore()]) {
+      expect(await providerStore.find(widgetV1ReleaseId)).toEqual({
         release,
         frozen,
         archives: new Map([['linux_amd64', archive()]]),
       })
-      expect(await cachedProviders.findTrust(widgetProviderAddress)).toEqual(trust)
-      expect(await cachedProviders.installableVersions(widgetProviderAddress)).toEqual(['1.0.0'])
+      expect(await providerStore.findTrust(widgetProviderAddress)).toEqual(trust)
+      expect(await providerStore.installableVersions(widgetProviderAddress)).toEqual(['1.0.0'])
     }
     expect(lines).toEqual([])
   })
 
   it('keeps the records of different versions and providers separate', async () => {
-    const cachedProviders = openStore()
-    await createLockingWriter(cachedProviders).saveArchive({ ...widgetV1ReleaseId, platform: linux }, archive())
-    expect(await cachedProviders.find({ address: gadgetProviderAddress, version: VERSION_1_0_0 })).toEqual({
+    const providerStore = openStore()
+    await createLockingWriter(providerStore).saveArchive({ ...widgetV1ReleaseId, platform: linux }, archive())
+    expect(await providerStore.find({ address: gadgetProviderAddress, version: VERSION_1_0_0 })).toEqual({
       release: undefined,
       frozen: undefined,
       archives: new Map(),
     })
-    expect(await cachedProviders.installableVersions(gadgetProviderAddress)).toEqual([])
+    expect(await providerStore.installableVersions(gadgetProviderAddress)).toEqual([])
     expect(
-      (await cachedProviders.find({ address: widgetProviderAddress, version: assertVersion('1.0.1') })).archives.size,
+      (await providerStore.find({ address: widgetProviderAddress, version: parseVersionOrThrow('1.0.1') })).archives
+        .size,
     ).toBe(0)
   })
 
   it('lists a version as installable once its first archive is cached, in version order', async () => {
-    const cachedProviders = openStore()
-    const versions = ['1.10.0', '1.9.0', '1.9.0-beta.1', '1.9.0+build'].map(assertVersion)
+    const providerStore = openStore()
+    const versions = ['1.10.0', '1.9.0', '1.9.0-beta.1', '1.9.0+build'].map(parseVersionOrThrow)
     for (const version of versions) {
-      await createLockingWriter(cachedProviders).saveRelease(
+      await createLockingWriter(providerStore).saveRelease(
         { address: widgetProviderAddress, version },
         { ...release, version },
       )
-      await createLockingWriter(cachedProviders).saveFreeze({ address: widgetProviderAddress, version }, frozen)
-      expect(await cachedProviders.installableVersions(widgetProviderAddress)).not.toContain(version)
-      await createLockingWriter(cachedProviders).saveArchive(
+      await createLockingWriter(providerStore).saveFreeze({ address: widgetProviderAddress, version }, frozen)
+      expect(await providerStore.installableVersions(widgetProviderAddress)).not.toContain(version)
+      await createLockingWriter(providerStore).saveArchive(
         { address: widgetProviderAddress, version, platform: linux },
         archive(version),
       )
     }
     const expected = ['1.9.0-beta.1', '1.9.0', '1.9.0+build', '1.10.0']
-    expect(await cachedProviders.installableVersions(widgetProviderAddress)).toEqual(expected)
+    expect(await providerStore.installableVersions(widgetProviderAddress)).toEqual(expected)
     expect(await openStore().installableVersions(widgetProviderAddress)).toEqual(expected)
   })
 
   it('keeps all concurrent writes to the records of one version', async () => {
-    const cachedProviders = openStore()
-    await cachedProviders.find(widgetV1ReleaseId)
+    const providerStore = openStore()
+    await providerStore.find(widgetV1ReleaseId)
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64'].map(parsePlatform)
     await Promise.all([
       ...platforms.map((platform) =>
-        createLockingWriter(cachedProviders).saveArchive(
+        createLockingWriter(providerStore).saveArchive(
           { ...widgetV1ReleaseId, platform },
           archive(VERSION_1_0_0, platform),
         ),
       ),
-      createLockingWriter(cachedProviders).saveFreeze(widgetV1ReleaseId, frozen),
-      createLockingWriter(cachedProviders).saveRelease(widgetV1ReleaseId, release),
+      createLockingWriter(providerStore).saveFreeze(widgetV1ReleaseId, frozen),
+      createLockingWriter(providerStore).saveRelease(widgetV1ReleaseId, release),
     ])
-    for (const each of [cachedProviders, openStore()]) {
+    for (const each of [providerStore, openStore()]) {
       const cached = await each.find(widgetV1ReleaseId)
       expect([...cached.archives.keys()].sort()).toEqual(platforms.map(formatPlatform).sort())
       expect([cached.frozen, cached.release]).toEqual([frozen, release])
@@ -217,13 +218,13 @@ describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
 
   it('does not lose a write to a version that is being read at the same time', async () => {
     await createLockingWriter(openStore()).saveRelease(widgetV1ReleaseId, release)
-    const cachedProviders = openStore()
+    const providerStore = openStore()
     const [, cached] = await Promise.all([
-      createLockingWriter(cachedProviders).saveFreeze(widgetV1ReleaseId, frozen),
-      cachedProviders.find(widgetV1ReleaseId),
+      createLockingWriter(providerStore).saveFreeze(widgetV1ReleaseId, frozen),
+      providerStore.find(widgetV1ReleaseId),
     ])
     expect(cached.release).toEqual(release)
-    expect((await cachedProviders.find(widgetV1ReleaseId)).frozen).toEqual(frozen)
+    expect((await providerStore.find(widgetV1ReleaseId)).frozen).toEqual(frozen)
   })
 
   it('ignores and logs unreadable provider records', async () => {
@@ -236,11 +237,11 @@ describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
     await records.put([...VERSION_KEY, 'release'], { ...release, format: 2 })
     await records.put([...VERSION_KEY, 'archives', 'linux_amd64'], { ...archive(), digest: 'not a digest' })
     await records.put(['providers', 'registry.example.test', 'acme', 'widget', 'trust'], [])
-    const cachedProviders = openStore()
-    const cached = await cachedProviders.find(widgetV1ReleaseId)
+    const providerStore = openStore()
+    const cached = await providerStore.find(widgetV1ReleaseId)
     expect(cached.release).toBeUndefined()
     expect([...cached.archives.keys()]).toEqual(['darwin_arm64'])
-    expect(await cachedProviders.findTrust(widgetProviderAddress)).toBeUndefined()
+    expect(await providerStore.findTrust(widgetProviderAddress)).toBeUndefined()
     // The release is read twice, because it is the fallback for the trust record.
     const logged = new Set(lines.map(({ level, record }) => `${level} ${record}`))
     expect([...logged].map((line) => line.split(' '))).toEqual([
@@ -271,14 +272,14 @@ describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
     await createLockingWriter(before).deleteArchive({ ...widgetV1ReleaseId, platform: linux })
     await createLockingWriter(before).deleteArchive({ ...widgetV1ReleaseId, platform: linux })
     expect(epoch.isCurrent).toBe(false)
-    for (const cachedProviders of [before, openStore()]) {
-      expect([...(await cachedProviders.find(widgetV1ReleaseId)).archives.keys()]).toEqual(['darwin_arm64'])
-      expect(await cachedProviders.installableVersions(widgetProviderAddress)).toEqual(['1.0.0'])
+    for (const providerStore of [before, openStore()]) {
+      expect([...(await providerStore.find(widgetV1ReleaseId)).archives.keys()]).toEqual(['darwin_arm64'])
+      expect(await providerStore.installableVersions(widgetProviderAddress)).toEqual(['1.0.0'])
     }
     await createLockingWriter(before).deleteArchive({ ...widgetV1ReleaseId, platform: darwin })
-    for (const cachedProviders of [before, openStore()]) {
-      expect(await cachedProviders.find(widgetV1ReleaseId)).toEqual({ release, frozen, archives: new Map() })
-      expect(await cachedProviders.installableVersions(widgetProviderAddress)).toEqual([])
+    for (const providerStore of [before, openStore()]) {
+      expect(await providerStore.find(widgetV1ReleaseId)).toEqual({ release, frozen, archives: new Map() })
+      expect(await providerStore.installableVersions(widgetProviderAddress)).toEqual([])
     }
   })
 
@@ -290,7 +291,7 @@ describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
 
   it('a purged version keeps its release and stays frozen, unless the forget option is set', async () => {
     const before = openStore()
-    const other = assertVersion('2.0.0')
+    const other = parseVersionOrThrow('2.0.0')
     for (const version of [VERSION_1_0_0, other]) {
       await createLockingWriter(before).saveRelease(
         { address: widgetProviderAddress, version },
@@ -304,51 +305,51 @@ describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
     }
     await records.put([...VERSION_KEY, 'archives', 'plan9_mips'], 'unreadable')
     await createLockingWriter(before).deleteVersion(widgetV1ReleaseId, { forget: false })
-    for (const cachedProviders of [before, openStore()]) {
-      expect(await cachedProviders.find(widgetV1ReleaseId)).toEqual({ release, frozen, archives: new Map() })
-      expect(await cachedProviders.installableVersions(widgetProviderAddress)).toEqual([other])
+    for (const providerStore of [before, openStore()]) {
+      expect(await providerStore.find(widgetV1ReleaseId)).toEqual({ release, frozen, archives: new Map() })
+      expect(await providerStore.installableVersions(widgetProviderAddress)).toEqual([other])
     }
     expect(await records.children([...VERSION_KEY, 'archives'])).toEqual([])
     await createLockingWriter(before).deleteVersion(widgetV1ReleaseId, { forget: true })
-    for (const cachedProviders of [before, openStore()]) {
-      expect(await cachedProviders.find(widgetV1ReleaseId)).toEqual({
+    for (const providerStore of [before, openStore()]) {
+      expect(await providerStore.find(widgetV1ReleaseId)).toEqual({
         release: undefined,
         frozen: undefined,
         archives: new Map(),
       })
-      expect((await cachedProviders.find({ address: widgetProviderAddress, version: other })).archives.size).toBe(1)
+      expect((await providerStore.find({ address: widgetProviderAddress, version: other })).archives.size).toBe(1)
     }
     expect(await records.children(VERSION_KEY)).toEqual([])
   })
 
   it('concurrent saves and deletions of provider records take effect in call order', async () => {
-    const cachedProviders = openStore()
-    const [saved, deleted] = [assertVersion('1.1.0'), assertVersion('1.2.0')]
+    const providerStore = openStore()
+    const [saved, deleted] = [parseVersionOrThrow('1.1.0'), parseVersionOrThrow('1.2.0')]
     await Promise.all([
-      createLockingWriter(cachedProviders).deleteArchive({
+      createLockingWriter(providerStore).deleteArchive({
         address: widgetProviderAddress,
         version: saved,
         platform: linux,
       }),
-      createLockingWriter(cachedProviders).saveArchive(
+      createLockingWriter(providerStore).saveArchive(
         { address: widgetProviderAddress, version: saved, platform: linux },
         archive(saved),
       ),
-      createLockingWriter(cachedProviders).saveArchive(
+      createLockingWriter(providerStore).saveArchive(
         { address: widgetProviderAddress, version: deleted, platform: linux },
         archive(deleted),
       ),
-      createLockingWriter(cachedProviders).saveArchive(
+      createLockingWriter(providerStore).saveArchive(
         { address: widgetProviderAddress, version: deleted, platform: darwin },
         archive(deleted, darwin),
       ),
-      createLockingWriter(cachedProviders).deleteVersion(
+      createLockingWriter(providerStore).deleteVersion(
         { address: widgetProviderAddress, version: deleted },
         { forget: true },
       ),
-      cachedProviders.find({ address: widgetProviderAddress, version: deleted }),
+      providerStore.find({ address: widgetProviderAddress, version: deleted }),
     ])
-    for (const each of [cachedProviders, openStore()]) {
+    for (const each of [providerStore, openStore()]) {
       expect(await each.installableVersions(widgetProviderAddress)).toEqual([saved])
       expect([...(await each.find({ address: widgetProviderAddress, version: saved })).archives.keys()]).toEqual([
         'linux_amd64',
@@ -359,13 +360,13 @@ describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
 
   it('read() does not add a version to the in-memory cache', async () => {
     await createLockingWriter(openStore()).saveRelease(widgetV1ReleaseId, release)
-    const cachedProviders = openStore()
-    expect((await cachedProviders.read(widgetV1ReleaseId)).release).toEqual(release)
+    const providerStore = openStore()
+    expect((await providerStore.read(widgetV1ReleaseId)).release).toEqual(release)
     await records.delete([...VERSION_KEY, 'release'])
-    expect((await cachedProviders.read(widgetV1ReleaseId)).release).toBeUndefined()
-    await createLockingWriter(cachedProviders).saveRelease(widgetV1ReleaseId, release)
+    expect((await providerStore.read(widgetV1ReleaseId)).release).toBeUndefined()
+    await createLockingWriter(providerStore).saveRelease(widgetV1ReleaseId, release)
     await records.delete([...VERSION_KEY, 'release'])
-    expect((await cachedProviders.read(widgetV1ReleaseId)).release).toEqual(release)
+    expect((await providerStore.read(widgetV1ReleaseId)).release).toEqual(release)
   })
 
   it('ignores record directories whose names are not valid versions', async () => {
@@ -392,45 +393,37 @@ class FailingRecordStore extends MemoryRecordStore {
 describe('storage errors', () => {
   it('a failed read of provider records is not cached', async () => {
     const records = new FailingRecordStore()
-    const cachedProviders = new ProviderStore(
-      records,
-      new CacheInventory(createRecordingLog()),
-      createRecordingLog().log,
-    )
+    const providerStore = new ProviderStore(records, new CacheInventory(createRecordingLog()), createRecordingLog().log)
     records.failures = 1
-    expect(await captureRejection(cachedProviders.find(widgetV1ReleaseId))).toMatchObject({ code: 'STORAGE_FAILED' })
-    expect((await cachedProviders.find(widgetV1ReleaseId)).release).toBeUndefined()
+    expect(await captureRejection(providerStore.find(widgetV1ReleaseId))).toMatchObject({ code: 'STORAGE_FAILED' })
+    expect((await providerStore.find(widgetV1ReleaseId)).release).toBeUndefined()
     records.failures = 1
-    expect(await captureRejection(cachedProviders.installableVersions(widgetProviderAddress))).toMatchObject({
+    expect(await captureRejection(providerStore.installableVersions(widgetProviderAddress))).toMatchObject({
       code: 'STORAGE_FAILED',
     })
-    expect(await cachedProviders.installableVersions(widgetProviderAddress)).toEqual([])
+    expect(await providerStore.installableVersions(widgetProviderAddress)).toEqual([])
   })
 
   it('a provider record that could not be written does not count as cached', async () => {
     const records = new FailingRecordStore()
-    const cachedProviders = new ProviderStore(
-      records,
-      new CacheInventory(createRecordingLog()),
-      createRecordingLog().log,
-    )
+    const providerStore = new ProviderStore(records, new CacheInventory(createRecordingLog()), createRecordingLog().log)
     for (const save of [
-      () => createLockingWriter(cachedProviders).saveArchive({ ...widgetV1ReleaseId, platform: linux }, archive()),
-      () => createLockingWriter(cachedProviders).saveFreeze(widgetV1ReleaseId, frozen),
-      () => createLockingWriter(cachedProviders).saveRelease(widgetV1ReleaseId, release),
-      () => cachedProviders.saveTrust(widgetProviderAddress, trust),
+      () => createLockingWriter(providerStore).saveArchive({ ...widgetV1ReleaseId, platform: linux }, archive()),
+      () => createLockingWriter(providerStore).saveFreeze(widgetV1ReleaseId, frozen),
+      () => createLockingWriter(providerStore).saveRelease(widgetV1ReleaseId, release),
+      () => providerStore.saveTrust(widgetProviderAddress, trust),
     ]) {
-      await cachedProviders.find(widgetV1ReleaseId)
+      await providerStore.find(widgetV1ReleaseId)
       records.failures = 1
       expect(await captureRejection(save())).toMatchObject({ code: 'STORAGE_FULL' })
     }
-    expect(await cachedProviders.find(widgetV1ReleaseId)).toEqual({
+    expect(await providerStore.find(widgetV1ReleaseId)).toEqual({
       release: undefined,
       frozen: undefined,
       archives: new Map(),
     })
-    expect(await cachedProviders.installableVersions(widgetProviderAddress)).toEqual([])
-    expect(await cachedProviders.findTrust(widgetProviderAddress)).toBeUndefined()
+    expect(await providerStore.installableVersions(widgetProviderAddress)).toEqual([])
+    expect(await providerStore.findTrust(widgetProviderAddress)).toBeUndefined()
   })
 })
 

@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createOriginSigningKey, type OriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { createLockingWriter } from '../locked-writes.ts'
@@ -419,7 +419,7 @@ describe('a provider that was signed once', () => {
     await parts.upstream.publish('1.1.0')
     for (const each of [parts, createProviderTestParts({ ...parts })]) {
       const unsigned = each.releases.get(
-        { address: widgetProviderAddress, version: assertVersion('1.1.0') },
+        { address: widgetProviderAddress, version: parseVersionOrThrow('1.1.0') },
         createTestContext(),
       )
       parts.clock.advance(testFreshness.freshForMs)
@@ -505,7 +505,7 @@ describe('a sealed mirror', () => {
     before.clock.advance(365 * 86_400_000)
     expect(await get(sealed)).toMatchObject({ outcome: 'hit' })
     const other = sealed.releases.get(
-      { address: widgetProviderAddress, version: assertVersion('9.9.9') },
+      { address: widgetProviderAddress, version: parseVersionOrThrow('9.9.9') },
       createTestContext(),
     )
     expect(await captureRejection(other)).toMatchObject({ code: 'NOT_CACHED' })

@@ -5,7 +5,7 @@ import type { CacheResult } from '../../../../src/server/mirror/request-context.
 import { parsePackageHash } from '../../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createLockingWriter } from '../locked-writes.ts'
 import {
   captureRejection,
@@ -225,7 +225,7 @@ it('a cached index.json is invalidated when a request for a new version refreshe
   await parts.upstream.publish('1.1.0')
   parts.clock.advance(1)
   await parts.providerLists.getVersion(
-    { address: widgetProviderAddress, version: assertVersion('1.1.0') },
+    { address: widgetProviderAddress, version: parseVersionOrThrow('1.1.0') },
     createTestContext(),
   )
   expect(cached.isCurrent()).toBe(false)
@@ -240,7 +240,7 @@ it('a cached index.json is invalidated when the origin reports that the provider
   await captureRejection(
     parts.providers.listPackages(
       unrestrictedView,
-      { address: widgetProviderAddress, version: assertVersion('9.9.9') },
+      { address: widgetProviderAddress, version: parseVersionOrThrow('9.9.9') },
       createTestContext(),
     ),
   )

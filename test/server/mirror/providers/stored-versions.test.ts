@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { parseCachedProviderVersions } from '../../../../src/server/mirror/providers/provider-lists.ts'
+import { parseCachedProviderVersions } from '../../../../src/server/mirror/providers/provider-version-lister.ts'
 import { parseProviderVersions } from '../../../../src/terraform/protocol/provider-versions.ts'
 import { measureCpuMs } from '../../../terraform/protocol/parser-assertions.ts'
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
-import { RepositorySpaceTracker } from '../../../../src/server/mirror/repositories/repository-space.ts'
+import { RepositoryDiskSpaceTracker } from '../../../../src/server/mirror/repositories/repository-space.ts'
 import type { GitRepositoryStore, StoredGitRepository } from '../../../../src/server/upstream/git-repository-store.ts'
 import {
   parseRepositoryAddress,
@@ -26,7 +26,7 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
     delete: async ({ path }) => void all.delete(path),
   }
   const sums: number[] = []
-  const space = new RepositorySpaceTracker({
+  const space = new RepositoryDiskSpaceTracker({
     gitStore,
     pins: { isPinned: (name) => name.endsWith('/pinned') },
     usage: { forget: () => undefined },

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import {
   type CallerRequestSummary,
   upgradeStoredActivity,
-} from '../../../../src/server/operations/activity/activity-record.ts'
+} from '../../../../src/server/operations/activity/activity-history.ts'
 import { type FetchHistoryQuery, queryFetchHistory } from '../../../../src/server/operations/activity/fetch-query.ts'
 import { parseItemNameQuery } from '../../../../src/server/operations/activity/name-query.ts'
 

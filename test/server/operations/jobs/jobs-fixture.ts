@@ -1,9 +1,12 @@
 import { setTimeout } from 'node:timers/promises'
 import { z } from 'zod'
 import { ClientFetchTracker } from '../../../../src/server/mirror/client-fetch-tracker.ts'
+import {
+  BackgroundJobService,
+  type BackgroundJobServiceParts,
+} from '../../../../src/server/operations/jobs/background-job-service.ts'
 import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent } from '../../../../src/server/operations/jobs/job.ts'
 import type { JobContext, JobHandler } from '../../../../src/server/operations/jobs/job-handler.ts'
-import { JobScheduler, type JobSchedulerParts } from '../../../../src/server/operations/jobs/job-scheduler.ts'
 import { createRecordingLog, ManualClock } from '../../mirror/parts-fixture.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
 
@@ -35,18 +38,18 @@ export async function markItemDone(item: string, job: JobContext): Promise<void>
 /** Creates a scheduler on an in-memory state store, and returns it with the parts that tests inspect. */
 export function createTestJobScheduler(
   kinds: readonly JobHandler<TestJobRequest>[],
-  parts: Partial<JobSchedulerParts> = {},
+  parts: Partial<BackgroundJobServiceParts> = {},
 ) {
   const { log, lines } = createRecordingLog()
   const clock = new ManualClock()
   const store = parts.store ?? new MemoryStateStore()
   const clientWork = parts.clientWork ?? new ClientFetchTracker()
-  const jobs = new JobScheduler({ now: clock.now, log, ...parts, store, clientWork })
+  const jobs = new BackgroundJobService({ now: clock.now, log, ...parts, store, clientWork })
   for (const kind of kinds) jobs.register(kind)
   return { jobs, store, clock, clientWork, log, lines }
 }
 
-export async function waitForJobEnd(jobs: JobScheduler, id: string): Promise<ReadonlyJob> {
+export async function waitForJobEnd(jobs: BackgroundJobService, id: string): Promise<ReadonlyJob> {
   for (;;) {
     const job = jobs.get(id)
     if (isFinalJobState(job.state)) return job
@@ -54,7 +57,7 @@ export async function waitForJobEnd(jobs: JobScheduler, id: string): Promise<Rea
   }
 }
 
-export async function collectJobEvents(jobs: JobScheduler, id: string): Promise<ReadonlyJobEvent[]> {
+export async function collectJobEvents(jobs: BackgroundJobService, id: string): Promise<ReadonlyJobEvent[]> {
   return await Array.fromAsync(jobs.events(id, AbortSignal.timeout(20_000)))
 }
 

@@ -1,13 +1,13 @@
-import { ItemRemover } from '../../../../src/server/cache/inventory/item-removal.ts'
+import { ItemRemover } from '../../../../src/server/cache/inventory/item-remover.ts'
 import type { ReleaseId } from '../../../../src/server/cache/item-name.ts'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
-import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-items.ts'
-import { ProviderItemRecords } from '../../../../src/server/mirror/providers/package-items.ts'
+import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-item-records.ts'
+import { ProviderItemRecords } from '../../../../src/server/mirror/providers/provider-item-records.ts'
 import type { OperationsByKind } from '../../../../src/server/operations/kinds/kind.ts'
-import { createModuleOperations } from '../../../../src/server/operations/kinds/module/module-kind.ts'
-import { createProviderOperations } from '../../../../src/server/operations/kinds/provider/provider-kind.ts'
+import { createModuleOperations } from '../../../../src/server/operations/kinds/module/module-operations.ts'
+import { createProviderOperations } from '../../../../src/server/operations/kinds/provider/provider-operations.ts'
 import { CachePurger } from '../../../../src/server/operations/maintenance/purge.ts'
-import { OriginRefresher } from '../../../../src/server/operations/maintenance/refresh.ts'
+import { CachedItemRefresher } from '../../../../src/server/operations/maintenance/refresh.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import {
   createProviderTestParts,
@@ -45,7 +45,7 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
       openPackedModule: () => Promise.reject(new Error('these tests import nothing')),
     }),
   }
-  const refresh = new OriginRefresher({ kinds, sources, view: unrestrictedView, defaultHost: TEST_DEFAULT_HOST })
+  const refresh = new CachedItemRefresher({ kinds, sources, view: unrestrictedView, defaultHost: TEST_DEFAULT_HOST })
   const purge = new CachePurger({ kinds, removal })
   return { ...parts, module, moduleStore, itemRecords, removal, refresh, pins, purge, kinds, sources }
 }

@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createOriginSigningKey, type OriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import {
   captureRejection,
@@ -17,7 +17,7 @@ import { createMaintenanceFixture } from './maintenance-fixture.ts'
 
 const linux = parsePlatform('linux_amd64')
 const arm = parsePlatform('linux_arm64')
-const v2 = assertVersion('2.0.0')
+const v2 = parseVersionOrThrow('2.0.0')
 const WIDGET = 'registry.example.test/acme/widget'
 const net = createAcmeModuleId('net')
 
@@ -169,7 +169,7 @@ describe('purge', () => {
 
   it.each([
     ['a provider', { kind: 'provider', address: gadgetProviderAddress }],
-    ['a version', { kind: 'provider', address: widgetProviderAddress, version: assertVersion('9.0.0') }],
+    ['a version', { kind: 'provider', address: widgetProviderAddress, version: parseVersionOrThrow('9.0.0') }],
     ['a module', { kind: 'module', ...net }],
   ] as const)('purging %s that is not cached fails with ITEM_NOT_FOUND', async (_, scope) => {
     const maintenance = await createFilledCache()

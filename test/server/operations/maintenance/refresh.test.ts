@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../../src/base/errors.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createOriginSigningKey, type OriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import {
   captureRejection,
@@ -85,7 +85,7 @@ describe('refreshing a version list', () => {
     const parts = await createMaintenanceFixture()
     const ids = [
       { address: widgetProviderAddress, version: VERSION_1_0_0, platform: linux },
-      { address: widgetProviderAddress, version: assertVersion('2.0.0'), platform: linux },
+      { address: widgetProviderAddress, version: parseVersionOrThrow('2.0.0'), platform: linux },
       { address: gadgetProviderAddress, version: VERSION_1_0_0, platform: linux },
     ]
     const outcomes = () =>

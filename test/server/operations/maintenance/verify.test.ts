@@ -5,7 +5,7 @@ import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { ScrubObserver } from '../../../../src/server/cache/observer.ts'
 import { ClientFetchTracker } from '../../../../src/server/mirror/client-fetch-tracker.ts'
-import { JobScheduler } from '../../../../src/server/operations/jobs/job-scheduler.ts'
+import { BackgroundJobService } from '../../../../src/server/operations/jobs/background-job-service.ts'
 import { LostFileRestorer } from '../../../../src/server/operations/maintenance/lost-file-restorer.ts'
 import { VerifyJobHandler, type VerifyJobRequest } from '../../../../src/server/operations/maintenance/verify.ts'
 import { type DataDirectory, openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
@@ -86,7 +86,7 @@ async function createFilledCache({ isSealed = false } = {}) {
     observer,
     now: Date.now,
   })
-  const jobs = new JobScheduler({
+  const jobs = new BackgroundJobService({
     store: new MemoryStateStore(),
     clientWork: new ClientFetchTracker(),
     now: Date.now,

@@ -1,13 +1,13 @@
 import { join } from 'node:path'
 import type { Log } from '../../../../src/base/log.ts'
 import { loadConfig } from '../../../../src/config/load.ts'
-import { JobScheduler } from '../../../../src/server/operations/jobs/job-scheduler.ts'
+import { BackgroundJobService } from '../../../../src/server/operations/jobs/background-job-service.ts'
 import { CacheWarmer } from '../../../../src/server/operations/warm/warm.ts'
 import { assembleMirror } from '../../../../src/server/startup/assemble-mirror.ts'
 
 /** A mirror's use cases with real directories and a real origin, but no listener. Disposing stops them cleanly. */
 export interface DiskWarmFixture extends AsyncDisposable {
-  readonly jobs: JobScheduler
+  readonly jobs: BackgroundJobService
   readonly warm: CacheWarmer
 }
 
@@ -17,9 +17,9 @@ export async function openDiskWarmFixture(directory: string, log: Log): Promise<
   await using opened = new AsyncDisposableStack()
   const mirror = opened.use(await assembleMirror({ config, version: 'test', log }))
   const warm = new CacheWarmer({ ...mirror, defaultOrigin: config.defaultOrigin })
-  const jobs = new JobScheduler({ store: mirror.state, clientWork: mirror.clientWork, now: Date.now, log })
+  const jobs = new BackgroundJobService({ store: mirror.state, clientWork: mirror.clientWork, now: Date.now, log })
   opened.defer(() => jobs.close())
-  jobs.register(warm.kind)
+  jobs.register(warm.jobHandler)
   void mirror.loadInventory()
   await jobs.resumeAll()
   const resources = opened.move()

@@ -112,7 +112,7 @@ describe('a canceled warm job', () => {
     async (_, matcher, behavior) => {
       await using host = await openDiskWarmFixture(directory, silentLog())
       using fault = origin.fault(matcher, behavior)
-      const { id } = await host.jobs.start(host.warm.kind, everything)
+      const { id } = await host.jobs.start(host.warm.jobHandler, everything)
       await origin.until(() => fault.hitCount > 0)
       const job = await host.jobs.cancel(id)
       expect(job.state).toBe('cancelled')
@@ -130,13 +130,13 @@ describe('a canceled warm job', () => {
     {
       await using host = await openDiskWarmFixture(directory, silentLog())
       using fault = origin.fault({ kind: 'archive' }, { hang: true })
-      const { id } = await host.jobs.start(host.warm.kind, few)
+      const { id } = await host.jobs.start(host.warm.jobHandler, few)
       await origin.until(() => fault.hitCount > 0)
       await host.jobs.cancel(id)
     }
     await using host = await openDiskWarmFixture(directory, silentLog())
     expect(host.jobs.list({ limit: 5 }).items).toMatchObject([{ state: 'cancelled' }])
-    const { id } = await host.jobs.start(host.warm.kind, few)
+    const { id } = await host.jobs.start(host.warm.jobHandler, few)
     for await (const _ of host.jobs.events(id, AbortSignal.timeout(20_000)));
     expect(host.jobs.get(id)).toMatchObject({ state: 'done', outcomes: { done: 8 } })
   })

@@ -7,10 +7,10 @@ import {
 import { parseWarmRequest } from '../../../../src/server/operations/warm/warm-request-parser.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import {
-  assertSha256,
   type PackageHash,
   parsePackageHash,
   parseSha256,
+  parseSha256OrThrow,
 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
 import {
@@ -55,7 +55,7 @@ function readByLines(text: string): { name: string; version: string; hashes: str
 }
 
 const ORIGIN = parseHostname('registry.terraform.io')
-const NO_DIGEST = assertSha256('0'.repeat(64))
+const NO_DIGEST = parseSha256OrThrow('0'.repeat(64))
 const everything = { id: 'test', allowsOrigin: () => true }
 const referenceResults = readReferenceResults()
 

@@ -8,7 +8,7 @@ import { openDiskWarmFixture } from './disk-warm-fixture.ts'
 
 const [directory = '', request] = process.argv.slice(2)
 const host = await openDiskWarmFixture(directory, silentLog())
-const started = request && (await host.jobs.start(host.warm.kind, WarmJobRequest.parse(JSON.parse(request))))
+const started = request && (await host.jobs.start(host.warm.jobHandler, WarmJobRequest.parse(JSON.parse(request))))
 const { id } = started || host.jobs.list({ limit: 1 }).items[0] || { id: 'none' }
 process.stdout.write(`job ${id}\n`)
 for await (const { event, data } of host.jobs.events(id, new AbortController().signal)) {

@@ -3,29 +3,29 @@ import { MirrorError } from '../../../../src/base/errors.ts'
 import { ClientFetchTracker } from '../../../../src/server/mirror/client-fetch-tracker.ts'
 import { ModuleArchiveCache } from '../../../../src/server/mirror/modules/module-archive-cache.ts'
 import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
-import { ModuleFetcher } from '../../../../src/server/mirror/modules/module-fetch.ts'
-import { ModuleVersionLists } from '../../../../src/server/mirror/modules/module-lists.ts'
+import { ModuleFetcher } from '../../../../src/server/mirror/modules/module-fetcher.ts'
 import { ModuleRecorder } from '../../../../src/server/mirror/modules/module-recorder.ts'
 import { ModuleService } from '../../../../src/server/mirror/modules/module-service.ts'
 import { ModuleStore } from '../../../../src/server/mirror/modules/module-store.ts'
+import { ModuleVersionLister } from '../../../../src/server/mirror/modules/module-version-lister.ts'
 import { NO_OP_FLEET } from '../../../../src/server/mirror/no-op-fleet.ts'
 import type { CallerView } from '../../../../src/server/mirror/view.ts'
+import { BackgroundJobService } from '../../../../src/server/operations/jobs/background-job-service.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from '../../../../src/server/operations/jobs/job.ts'
-import { JobScheduler } from '../../../../src/server/operations/jobs/job-scheduler.ts'
 import { CacheWarmer } from '../../../../src/server/operations/warm/warm.ts'
 import type { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../../../../src/server/upstream/module-upstream.ts'
 import type {
   ProviderReleaseQuery,
   ProviderUpstream,
-  UpstreamRequest,
+  UpstreamRequestContext,
 } from '../../../../src/server/upstream/provider-upstream.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import { formatModuleAddress, type ModuleAddress } from '../../../../src/terraform/protocol/module-address.ts'
 import type { ModuleDownloadLocation } from '../../../../src/terraform/protocol/module-location.ts'
 import { parseRemoteModuleSource } from '../../../../src/terraform/protocol/module-source.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
 import {
   createProviderTestParts,
   createUpstreamAvailability,
@@ -70,7 +70,7 @@ export class InMemoryProviderRegistry implements ProviderUpstream {
     return this.requests.filter((each) => each.startsWith('archive')).length
   }
 
-  async versions(address: ProviderAddress, request: UpstreamRequest) {
+  async versions(address: ProviderAddress, request: UpstreamRequestContext) {
     return await this.#of(address).versions(address, request)
   }
 
@@ -78,11 +78,11 @@ export class InMemoryProviderRegistry implements ProviderUpstream {
     return await this.#of(address).details(address, spelling)
   }
 
-  async release(query: ProviderReleaseQuery, request: UpstreamRequest) {
+  async release(query: ProviderReleaseQuery, request: UpstreamRequestContext) {
     return await this.#of(query.address).release(query, request)
   }
 
-  async openArchive(published: { readonly archiveUrl: string }, request: UpstreamRequest) {
+  async openArchive(published: { readonly archiveUrl: string }, request: UpstreamRequestContext) {
     const upstream = this.#providers.get(new URL(published.archiveUrl).searchParams.get('of') ?? '')
     if (upstream === undefined) throw new Error(`nobody has ${published.archiveUrl}`)
     return await upstream.openArchive(published, request)
@@ -112,7 +112,7 @@ export class InMemoryModuleRegistry implements ModuleUpstream {
     this.requests.push(`versions ${name}`)
     const versions = this.#modules.get(name)
     if (versions === undefined) throw new MirrorError('MODULE_NOT_FOUND', `${name}: 404`, { address: name })
-    const listed = Array.from(versions.keys(), (spelling) => ({ version: assertVersion(spelling), spelling }))
+    const listed = Array.from(versions.keys(), (spelling) => ({ version: parseVersionOrThrow(spelling), spelling }))
     return { versions: listed, problems: [] }
   }
 
@@ -174,7 +174,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
   const upstreamFor = () => (sealed ? undefined : modulesUpstream)
   const cache = new MemoryMetadataCache()
   const single = { sources: createUpstreamAvailability(upstreamFor), fleet: NO_OP_FLEET.modules }
-  const lists = new ModuleVersionLists({
+  const lists = new ModuleVersionLister({
     ...single,
     fleet: NO_OP_FLEET.moduleVersions,
     moduleStore,
@@ -188,8 +188,8 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
   const observer = { verificationEnded: () => undefined, releaseChanged: () => undefined, downloading: () => undefined }
   const common = { moduleStore, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
   const recorder = new ModuleRecorder({ ...single, ...common, holds: parts.holds })
-  const fetches = new ModuleFetcher({ ...single, ...common, recorder })
-  const archives = new ModuleArchiveCache({ ...single, ...common, fetches, freshness: () => testFreshness })
+  const fetcher = new ModuleFetcher({ ...single, ...common, recorder })
+  const archives = new ModuleArchiveCache({ ...single, ...common, fetcher, freshness: () => testFreshness })
   const modules = new ModuleService({ ...single, lists, archives, usage: { touch: () => undefined } })
   const calls = new ModuleCallsReader({ records, blobs, shutdown: shutdown.signal, log })
   const warm = new CacheWarmer({
@@ -209,8 +209,8 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
     defaultOrigin: parseHostname(HOST),
   })
   const store = options.store ?? new MemoryStateStore()
-  const jobs = new JobScheduler({ store, clientWork: new ClientFetchTracker(), now, log })
-  jobs.register(warm.kind)
+  const jobs = new BackgroundJobService({ store, clientWork: new ClientFetchTracker(), now, log })
+  jobs.register(warm.jobHandler)
   return {
     providersUpstream,
     modulesUpstream,
@@ -247,7 +247,7 @@ export async function runWarmJob(
   { jobs, warm }: WarmFixture,
   parts: Partial<WarmJobRequest>,
 ): Promise<{ job: ReadonlyJob; items: readonly ReadonlyJobItem[]; outcomes: Record<string, string> }> {
-  const { id } = await jobs.start(warm.kind, buildWarmJobRequest(parts))
+  const { id } = await jobs.start(warm.jobHandler, buildWarmJobRequest(parts))
   const job = await waitForJobEnd(jobs, id)
   const { items } = await jobs.items(id, { limit: 100_000 })
   return { job, items, outcomes: Object.fromEntries(items.map(({ item, outcome }) => [item, String(outcome)])) }

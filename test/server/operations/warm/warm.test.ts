@@ -545,7 +545,7 @@ describe('warming a lock file', () => {
   it('rejects an invalid lock file with file, line and reason before creating a job', async () => {
     const { jobs, warm } = createWarmFixture()
     const started = jobs.start(
-      warm.kind,
+      warm.jobHandler,
       buildWarmJobRequest({ lockFiles: [lock('1.0.0', 'x:'), 'provider "a" {\n  version = 1\n}'] }),
     )
     expect(await captureRejection(started)).toMatchObject({
@@ -669,7 +669,7 @@ it('a resumed job does not refetch finished items, but still follows their depen
     modules: [{ source: 'acme/net/aws', version: 'latest' }],
     providers: [{ source: 'acme/broken', version: 'latest' }],
   })
-  const { id } = await first.jobs.start(first.warm.kind, wanted)
+  const { id } = await first.jobs.start(first.warm.jobHandler, wanted)
   await expect.poll(() => first.providersUpstream.archiveRequestCount).toBe(2)
   await expect.poll(() => first.jobs.get(id).outcomes.failed).toBe(1)
   await first.jobs.close()

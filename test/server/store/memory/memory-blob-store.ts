@@ -8,7 +8,7 @@ import type {
   BlobStat,
   BlobStore,
   IncomingBlob,
-  OpenBlob,
+  OpenBlobHandle,
 } from '../../../../src/server/store/blob-store.ts'
 import { sha256Hex } from '../../../../src/server/store/digest.ts'
 
@@ -46,7 +46,7 @@ export class MemoryBlobStore implements BlobStore {
     return stored && statOf(digest, stored)
   }
 
-  async open(digest: string): Promise<OpenBlob | undefined> {
+  async open(digest: string): Promise<OpenBlobHandle | undefined> {
     const stored = this.#blobs.get(digest)
     return stored && new MemoryOpenBlob(statOf(digest, stored), stored.bytes)
   }
@@ -90,7 +90,7 @@ function statOf(digest: string, { bytes, storedAt, fingerprint }: StoredBlob): B
   return { digest, size: bytes.length, diskBytes: bytes.length, modifiedAt: storedAt, fingerprint }
 }
 
-class MemoryOpenBlob implements OpenBlob {
+class MemoryOpenBlob implements OpenBlobHandle {
   readonly digest: string
   readonly size: number
   readonly fileId: string

@@ -16,10 +16,10 @@ test('git trusts the CAs from SSL_CERT_FILE, the system and the configuration', 
   // Node.js reads SSL_CERT_FILE once, so this needs a process of its own.
   const script = `
     const { readFileSync } = await import('node:fs')
-    const { makeGitEnvironment } = await import(${JSON.stringify(module)})
+    const { prepareGitFetchEnvironment } = await import(${JSON.stringify(module)})
     const ca = [readFileSync('configured.pem', 'utf8')]
     const proxy = { credentials: 'a:b', port: 1 }
-    await makeGitEnvironment({ directory: '.', proxy, credentials: new Map(), ca, userAgent: 'test', allowFile: false })`
+    await prepareGitFetchEnvironment({ directory: '.', proxy, credentials: new Map(), ca, userAgent: 'test', allowFile: false })`
   await promisify(execFile)(process.execPath, ['--input-type=module', '-e', script], {
     cwd: join(directory.path, 'work'),
     env: { ...process.env, SSL_CERT_FILE: join(directory.path, 'system.pem') },

@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
 import type { OriginClient } from '../../../../src/server/upstream/http-client.ts'
-import { openHttpModuleArchive } from '../../../../src/server/upstream/module-source/http-archive.ts'
+import { downloadAndUnpackModule } from '../../../../src/server/upstream/module-source/http-archive.ts'
 import type { ModuleFileTree } from '../../../../src/server/upstream/module-upstream.ts'
-import type { ArchiveChunk } from '../../../../src/server/upstream/provider-upstream.ts'
+import type { ArchiveDownloadChunk } from '../../../../src/server/upstream/provider-upstream.ts'
 import { parseRemoteModuleSource } from '../../../../src/terraform/protocol/module-source.ts'
 import { type FileTree, TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 
@@ -25,7 +25,7 @@ beforeEach(async () => {
 afterEach(() => work[Symbol.asyncDispose]())
 
 /** A client that returns these chunks and records the requests. */
-function stubClient(chunks: readonly ArchiveChunk[], requests: unknown[] = []): OriginClient {
+function stubClient(chunks: readonly ArchiveDownloadChunk[], requests: unknown[] = []): OriginClient {
   const stream = async function* () {
     yield* chunks
   }
@@ -44,7 +44,7 @@ function open(location: string, client: OriginClient, trusted = false): Promise<
   if (source.kind !== 'http-archive') throw new Error('not an archive')
   const workspaces = new DiskTempWorkspaceFactory(join(work.path, 'tmp'))
   const request = { signal: AbortSignal.timeout(30_000), hops: [], trusted }
-  return openHttpModuleArchive(source, { client, workspaces, limits: LIMITS }, request)
+  return downloadAndUnpackModule(source, { client, workspaces, limits: LIMITS }, request)
 }
 
 async function contents(tree: ModuleFileTree): Promise<Record<string, string>> {
@@ -57,14 +57,14 @@ async function contents(tree: ModuleFileTree): Promise<Record<string, string>> {
   return found
 }
 
-const bytes = (chunk: Uint8Array): ArchiveChunk => ({ kind: 'bytes', bytes: Buffer.from(chunk) })
+const bytes = (chunk: Uint8Array): ArchiveDownloadChunk => ({ kind: 'bytes', bytes: Buffer.from(chunk) })
 
 async function createArchive(files: FileTree): Promise<Buffer> {
   await using directory = await TempSourceDirectory.create(files)
   return directory.run('tar', '-cz', 'top')
 }
 
-describe('openHttpModuleArchive', () => {
+describe('downloadAndUnpackModule', () => {
   it("returns the archive's files and digest, and deletes its temporary files on disposal", async () => {
     const archive = await createArchive(FILES)
     const requests: unknown[] = []

@@ -4,7 +4,11 @@ import fc from 'fast-check'
 import semver from 'semver'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../../src/base/errors.ts'
-import { assertVersion, compareVersions, type Version } from '../../../../src/terraform/protocol/versions/version.ts'
+import {
+  compareVersions,
+  parseVersionOrThrow,
+  type Version,
+} from '../../../../src/terraform/protocol/versions/version.ts'
 import {
   ANY_VERSION,
   formatVersionConstraint,
@@ -29,7 +33,7 @@ import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../parser-a
 const VERSIONS = [
   ...['0.9.0', '1.0.0', '1.0.1', '1.1.0', '1.2.3-rc.1', '1.2.3', '1.2.4+build.1', '1.2.10', '1.3.0-beta1', '1.10.0'],
   ...['2.0.0-beta.1', '2.0.0', '2.0.1', '2.1.0', '2.1.1-rc1', '3.0.0-alpha', '3.0.0-alpha.2'],
-].map(assertVersion)
+].map(parseVersionOrThrow)
 
 /** A constraint, the version that Terraform 1.11.4 chooses from VERSIONS, and its form in the lock file. */
 type Choice = [constraint: string, chosen: string | undefined, written?: string]
@@ -195,16 +199,16 @@ describe('parseVersionConstraint', () => {
       expect(measureCpuMs(() => resultOrMirrorError(() => parseModuleVersionConstraint(text)))).toBeLessThan(1_000)
     }
     const long = parseVersionConstraint(Array.from({ length: 250 }, (_, n) => `!=1.${n}`).join())
-    const many = Array.from({ length: 5_000 }, (_, n) => assertVersion(`1.${n}.0`))
+    const many = Array.from({ length: 5_000 }, (_, n) => parseVersionOrThrow(`1.${n}.0`))
     expect(measureCpuMs(() => newestMatchingVersion(many, long))).toBeLessThan(4_000)
   })
 })
 
 const core = fc.tuple(fc.nat({ max: 3 }), fc.nat({ max: 3 }), fc.nat({ max: 3 }))
-const release = core.map((numbers) => assertVersion(numbers.join('.')))
+const release = core.map((numbers) => parseVersionOrThrow(numbers.join('.')))
 const version = fc
   .tuple(release, fc.constantFrom('', '', '-alpha', '-rc.1', '-rc.2'))
-  .map(([numbers, suffix]) => assertVersion(numbers + suffix))
+  .map(([numbers, suffix]) => parseVersionOrThrow(numbers + suffix))
 const term = fc.tuple(
   fc.constantFrom('=', '!=', '>', '>=', '<', '<=', '~>', ''),
   core,
@@ -275,7 +279,7 @@ describe('intersectConstraints', () => {
     const both = intersectConstraints(parseVersionConstraint('2.0.0-beta.1'), parseVersionConstraint('>= 1.0'))
     expect(newestMatchingVersion(VERSIONS, both)).toBe('2.0.0-beta.1')
     expect(intersectConstraints(both, both)).toEqual(both)
-    expect(satisfiesConstraint(assertVersion('1.0.0'), intersectConstraints(ANY_VERSION, ANY_VERSION))).toBe(true)
+    expect(satisfiesConstraint(parseVersionOrThrow('1.0.0'), intersectConstraints(ANY_VERSION, ANY_VERSION))).toBe(true)
   })
 })
 

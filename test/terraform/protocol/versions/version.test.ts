@@ -3,9 +3,9 @@ import semver from 'semver'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../../src/base/errors.ts'
 import {
-  assertVersion,
   compareVersions,
   parseVersion,
+  parseVersionOrThrow,
   sortByVersion,
 } from '../../../../src/terraform/protocol/versions/version.ts'
 import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../parser-assertions.ts'
@@ -19,7 +19,7 @@ const version = fc
   })
   .map(({ core, pre, build }) => {
     const suffix = `${pre.length > 0 ? `-${pre.join('.')}` : ''}${build.length > 0 ? `+${build.join('.')}` : ''}`
-    return assertVersion(core.join('.') + suffix)
+    return parseVersionOrThrow(core.join('.') + suffix)
   })
 
 describe('parseVersion', () => {
@@ -61,16 +61,16 @@ describe('parseVersion', () => {
     'a'.repeat(200),
   ])('rejects the invalid version %j', (text) => {
     expect(parseVersion(text)).toBeUndefined()
-    expect(catchMirrorError(() => assertVersion(text)).code).toBe('INVALID_ADDRESS')
+    expect(catchMirrorError(() => parseVersionOrThrow(text)).code).toBe('INVALID_ADDRESS')
   })
 
-  it('parses versions idempotently, and agrees with assertVersion on any text', () => {
+  it('parses versions idempotently, and agrees with parseVersionOrThrow on any text', () => {
     const text = fc.oneof(fc.string(), fc.stringMatching(/^[0-9v.+-]{1,12}$/), version)
     fc.assert(
       fc.property(text, (input) => {
         const parsed = parseVersion(input)
         if (parsed !== undefined) expect(parseVersion(parsed)).toBe(parsed)
-        const asserted = resultOrMirrorError(() => assertVersion(input))
+        const asserted = resultOrMirrorError(() => parseVersionOrThrow(input))
         if (isMirrorError(asserted)) expect([asserted.code, parsed]).toEqual(['INVALID_ADDRESS', undefined])
         else expect(asserted).toBe(parsed)
       }),
@@ -111,7 +111,7 @@ describe('compareVersions', () => {
       '1.0.0-0.01+1',
       '1.0.0-0.1+1',
       '1.0.0-001',
-    ].map(assertVersion)
+    ].map(parseVersionOrThrow)
     const any = fc.oneof(version, fc.constantFrom(...twins))
     fc.assert(
       fc.property(any, any, any, (a, b, c) => {
@@ -132,36 +132,41 @@ describe('compareVersions', () => {
         expect(sorted.map(withoutBuild)).toEqual(semver.sort([...versions]).map(withoutBuild))
       }),
     )
-    const twins = ['1.0.0+2', '1.0.0', '1.0.0+1'].map(assertVersion)
+    const twins = ['1.0.0+2', '1.0.0', '1.0.0+1'].map(parseVersionOrThrow)
     expect(sortByVersion(twins, (each) => each)).toEqual(['1.0.0', '1.0.0+1', '1.0.0+2'])
   })
 
   it('sorts 60,000 versions within 2 s of CPU time', () => {
-    const many = Array.from({ length: 60_000 }, (_, n) => assertVersion(`${n % 7}.${(n * 7919) % 60_000}.0-rc.${n}`))
+    const many = Array.from({ length: 60_000 }, (_, n) =>
+      parseVersionOrThrow(`${n % 7}.${(n * 7919) % 60_000}.0-rc.${n}`),
+    )
     expect(measureCpuMs(() => sortByVersion(many, (each) => each))).toBeLessThan(2000)
   })
 
   it('orders version numbers beyond 2^53 as it orders small ones', () => {
-    const enlarge = (text: string) => assertVersion(text.replace(/^(\d+)\.(\d+)\.(\d+)/, '1$1.$2.98765432109876543$3'))
+    const enlarge = (text: string) =>
+      parseVersionOrThrow(text.replace(/^(\d+)\.(\d+)\.(\d+)/, '1$1.$2.98765432109876543$3'))
     const small = fc
       .tuple(fc.nat({ max: 3 }), fc.nat({ max: 3 }), fc.nat({ max: 9 }))
       .map((numbers) => numbers.join('.'))
     const text = fc.tuple(small, fc.constantFrom('', '-rc.1', '-rc.2', '+1')).map((parts) => parts.join(''))
     fc.assert(
       fc.property(text, text, (a, b) => {
-        const order = compareVersions(assertVersion(a), assertVersion(b))
+        const order = compareVersions(parseVersionOrThrow(a), parseVersionOrThrow(b))
         expect(Math.sign(compareVersions(enlarge(a), enlarge(b)))).toBe(Math.sign(order))
-        expect(compareVersions(enlarge(a), assertVersion(b))).toBe(1)
+        expect(compareVersions(enlarge(a), parseVersionOrThrow(b))).toBe(1)
       }),
       { numRuns: 1000 },
     )
   })
 
   it('compares version numbers beyond 2^53 exactly', () => {
-    expect(compareVersions(assertVersion('1.0.12345678901234567890'), assertVersion('1.0.12345678901234567891'))).toBe(
-      -1,
-    )
-    expect(compareVersions(assertVersion('1.0.0-9'), assertVersion('1.0.0-10000000000000000000'))).toBeLessThan(0)
+    expect(
+      compareVersions(parseVersionOrThrow('1.0.12345678901234567890'), parseVersionOrThrow('1.0.12345678901234567891')),
+    ).toBe(-1)
+    expect(
+      compareVersions(parseVersionOrThrow('1.0.0-9'), parseVersionOrThrow('1.0.0-10000000000000000000')),
+    ).toBeLessThan(0)
   })
 })
 

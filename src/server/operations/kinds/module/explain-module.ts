@@ -1,20 +1,20 @@
 import type { ExplainFinding } from '../../../../admin-api/explain.ts'
-import type { ModuleId } from '../../../cache/item-name.ts'
+import type { ModuleVersionId } from '../../../cache/item-name.ts'
 import type { ModuleArchiveCache } from '../../../mirror/modules/module-archive-cache.ts'
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
 import type { ModuleStore } from '../../../mirror/modules/module-store.ts'
-import type { UpstreamAvailability } from '../../../mirror/upstreams.ts'
+import type { AllowedUpstreamSources } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
 import {
   createNotCachedFinding,
-  describeFileRepair,
   describeTimeAgo,
   errorToFinding,
+  getDamagedFileRemedy,
 } from '../../maintenance/explain-findings.ts'
 import type { VersionExplanation } from '../../maintenance/explanation-summary.ts'
 
 export interface ExplainModuleParts {
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   readonly moduleStore: ModuleStore
   readonly moduleArchives: Pick<ModuleArchiveCache, 'getFetchStatus'>
   readonly blobs: Pick<BlobStore, 'stat'>
@@ -26,7 +26,7 @@ export interface ExplainModuleParts {
  * @throws MirrorError `STORAGE_FAILED`
  */
 export async function explainModuleVersion(
-  id: ModuleId,
+  id: ModuleVersionId,
   parts: ExplainModuleParts,
 ): Promise<Omit<VersionExplanation, 'list'>> {
   const record = await parts.moduleStore.read(id)
@@ -36,7 +36,7 @@ export async function explainModuleVersion(
     record === undefined
       ? [createNotCachedFinding({ about: 'archive' }, isSealed)]
       : await explainModuleRecord(record, parts, isSealed)
-  return { cached, known: cached, facts: [...findings, ...explainSource(id, parts)] }
+  return { cached, known: cached, findings: [...findings, ...explainSource(id, parts)] }
 }
 
 async function explainModuleRecord(
@@ -54,12 +54,12 @@ async function explainModuleRecord(
       : {
           about: 'archive',
           verdict: 'damaged',
-          text: `The file ${digest} is missing: ${describeFileRepair(isSealed)}.`,
+          text: `The file ${digest} is missing: ${getDamagedFileRemedy(isSealed)}.`,
         },
   ]
 }
 
-function explainSource(id: ModuleId, { moduleArchives, now }: ExplainModuleParts): ExplainFinding[] {
+function explainSource(id: ModuleVersionId, { moduleArchives, now }: ExplainModuleParts): ExplainFinding[] {
   const { checkedAt, failure, movedTag } = moduleArchives.getFetchStatus(id)
   const findings: ExplainFinding[] = []
   if (movedTag !== undefined) {

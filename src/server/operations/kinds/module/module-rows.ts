@@ -1,7 +1,7 @@
 import type { CachedModule } from '../../../../admin-api/inventory.ts'
 import { mapInBatches } from '../../../../base/concurrency/map-in-batches.ts'
 import type { CachedItem } from '../../../cache/inventory/cached-item.ts'
-import { formatModuleName, type ModuleId, parseItemName } from '../../../cache/item-name.ts'
+import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../../../cache/item-name.ts'
 import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
 import type { ModuleStore } from '../../../mirror/modules/module-store.ts'
@@ -33,10 +33,10 @@ export async function readModuleListingRows(
 }
 
 /** The fields of a listing row that come from the record. */
-export function toModuleListingRow(id: ModuleId, { state, earlier }: ModuleRecord) {
+export function toModuleListingRow(id: ModuleVersionId, { state, earlier }: ModuleRecord) {
   const { digest, size, source, revision, cachedAt } = state
   return {
-    item: formatModuleName(id),
+    item: formatModuleVersionId(id),
     origin: id.address.hostname,
     namespace: id.address.namespace,
     name: id.address.name,

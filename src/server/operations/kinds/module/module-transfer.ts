@@ -1,18 +1,18 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parseModuleAddressText } from '../../../../terraform/protocol/module-address.ts'
-import type { ModuleId } from '../../../cache/item-name.ts'
-import { assertModuleUnchanged, type FetchedModuleContent } from '../../../mirror/modules/module-change.ts'
+import type { ModuleVersionId } from '../../../cache/item-name.ts'
+import { assertModuleUnchanged, type FetchedModuleDigests } from '../../../mirror/modules/module-change.ts'
 import {
-  listModuleArchiveStates,
-  type ModuleArchiveState,
+  listModuleContentSnapshots,
+  type ModuleContentSnapshot,
   ModuleRecord,
 } from '../../../mirror/modules/module-record.ts'
 import type { ModuleRecorder } from '../../../mirror/modules/module-recorder.ts'
 import { getModuleRecordKey, type ModuleStore } from '../../../mirror/modules/module-store.ts'
 import { assertOriginAllowed, type CallerView } from '../../../mirror/view.ts'
 import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
-import type { ModuleFileTree, ModuleRevision } from '../../../upstream/module-upstream.ts'
-import type { JobOutcome } from '../../jobs/job.ts'
+import type { ModuleCommitOrDigest, ModuleFileTree } from '../../../upstream/module-upstream.ts'
+import type { ItemOutcome } from '../../jobs/job.ts'
 import {
   damagedExportArchiveError,
   type ExportBlobEntry,
@@ -26,7 +26,7 @@ import {
  * @throws MirrorError `MODULE_INVALID`, `STORAGE_*`
  */
 export type OpenPackedModule = (
-  packed: { readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>; readonly revision: ModuleRevision },
+  packed: { readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>; readonly revision: ModuleCommitOrDigest },
   signal: AbortSignal,
 ) => Promise<ModuleFileTree>
 
@@ -39,14 +39,14 @@ export interface ModuleTransferParts {
 
 /** Implements `ProviderOrModuleOperations.export`. Earlier states of a branch are left out. */
 export async function exportModule(
-  id: ModuleId,
+  id: ModuleVersionId,
   { moduleStore }: ModuleTransferParts,
 ): Promise<ItemToExport | undefined> {
   const record = await moduleStore.read(id)
   return record && { key: getModuleRecordKey(id), record: { ...record, earlier: [] }, digest: record.state.digest }
 }
 
-export function startModuleImport(
+export function createModuleImportReader(
   run: { view: CallerView; signal: AbortSignal },
   parts: ModuleTransferParts,
 ): ImportRecordReader {
@@ -58,7 +58,7 @@ export function startModuleImport(
       address,
       version,
       digest: state.digest,
-      take: ({ bytes }) => importModule(record, { ...run, bytes }, parts),
+      importArchive: ({ bytes }) => importModule(record, { ...run, bytes }, parts),
     }
   }
 }
@@ -67,15 +67,15 @@ async function importModule(
   record: ModuleRecord,
   { view, signal, bytes }: { view: CallerView; signal: AbortSignal; bytes: ExportBlobEntry['bytes'] },
   { moduleStore, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
-): Promise<JobOutcome> {
+): Promise<ItemOutcome> {
   const { version, spelling, tieOrder, state: exported } = record
-  const id: ModuleId = { address: parseModuleAddressText(record.address), version }
+  const id: ModuleVersionId = { address: parseModuleAddressText(record.address), version }
   assertOriginAllowed(view, id.address.hostname)
   const cached = await moduleStore.find(id)
   const isStored = cached !== undefined && (await isBlobIntact(blobs, cached.state.digest))
   if (isStored && (cached.state.tarDigest === exported.tarDigest || isOutdated(exported, cached))) return 'held'
   const before = cached ?? (await moduleStore.findIncludingRemoved(id))
-  const verify = (offered: FetchedModuleContent): void => {
+  const verify = (offered: FetchedModuleDigests): void => {
     const { tarDigest: expected, source: filename } = exported
     if (offered.tarDigest !== expected)
       throw damagedExportArchiveError({ filename, expected, actual: offered.tarDigest })
@@ -85,7 +85,7 @@ async function importModule(
   const open = (): Promise<ModuleFileTree> => openPackedModule({ bytes, revision }, signal)
   await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { checkContent: verify, signal })
   const state = { ...packed.state, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
-  const change = { spelling, tieOrder, before, earlier: listModuleArchiveStates(before) }
+  const change = { spelling, tieOrder, before, earlier: listModuleContentSnapshots(before) }
   const recorded = await moduleRecorder.record(id, { ...packed, state }, change)
   // Another replica may have been first.
   assertModuleUnchanged(id, recorded.state, state)
@@ -94,7 +94,7 @@ async function importModule(
 
 /** True for an earlier state of a branch. An old export must not replace a newer state. */
 function isOutdated(
-  { revision, cachedAt, fetchedAt = cachedAt }: ModuleArchiveState,
+  { revision, cachedAt, fetchedAt = cachedAt }: ModuleContentSnapshot,
   { state, earlier }: ModuleRecord,
 ): boolean {
   const isBranch = state.revision.kind === 'commit' && state.revision.moving

@@ -3,26 +3,26 @@ import { pluralize } from '../../../../base/plural.ts'
 import { tryParsePlatform } from '../../../../terraform/protocol/platform.ts'
 import type { ReleaseId } from '../../../cache/item-name.ts'
 import type { ArchiveCache } from '../../../mirror/providers/archive-cache.ts'
-import { summarizeAuthentication } from '../../../mirror/providers/authentication-summary.ts'
 import type { ProviderVersionRecords } from '../../../mirror/providers/provider-records.ts'
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
 import type { ReleaseCache } from '../../../mirror/providers/release-cache.ts'
 import type { ChangedReleaseFile } from '../../../mirror/providers/release-merge.ts'
-import type { ProviderTrustRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
-import type { UpstreamAvailability } from '../../../mirror/upstreams.ts'
+import type { ReleaseRecord, SignedOnlyTrustRecord } from '../../../mirror/providers/release-record.ts'
+import { summarizePackageVerification } from '../../../mirror/providers/verification-summary.ts'
+import type { AllowedUpstreamSources } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
 import type { VerifyingBlobStore } from '../../../store/verifying-blob-store.ts'
 import {
-  createFindingTopic,
+  createExplainFindingLabel,
   createNotCachedFinding,
-  describeFileRepair,
   describeTimeAgo,
   errorToFinding,
+  getDamagedFileRemedy,
 } from '../../maintenance/explain-findings.ts'
 import type { VersionExplanation } from '../../maintenance/explanation-summary.ts'
 
 export interface ExplainReleaseParts {
-  readonly sources: UpstreamAvailability
+  readonly sources: AllowedUpstreamSources
   readonly providerStore: ProviderStore
   readonly releases: Pick<ReleaseCache, 'getLastCheck'>
   readonly archives: Pick<ArchiveCache, 'getLastFailure'>
@@ -43,14 +43,14 @@ export async function explainRelease(
   const findings = [explainRecord(cached.release), ...explainFreeze(cached), ...explainCheck(id, parts)]
   for (const [name, { filename, digest, authentication }] of Object.entries(cached.release?.platforms ?? {})) {
     findings.push({
-      ...createFindingTopic('platform', name),
+      ...createExplainFindingLabel('platform', name),
       verdict: 'ok',
       text: `${filename} has SHA-256 ${digest}.`,
-      authentication: summarizeAuthentication(authentication),
+      authentication: summarizePackageVerification(authentication),
     })
     findings.push(...(await explainArchive({ id, name, cached }, parts)))
   }
-  return { cached: cached.archives.size, known: Object.keys(cached.release?.platforms ?? {}).length, facts: findings }
+  return { cached: cached.archives.size, known: Object.keys(cached.release?.platforms ?? {}).length, findings }
 }
 
 function explainRecord(release: ReleaseRecord | undefined): ExplainFinding {
@@ -89,10 +89,10 @@ function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): Ex
   }
   if (check.changed?.adopted === false) findings.push(explainChange(check.changed.files, check.at))
   for (const [name, problem] of check.known.problems)
-    findings.push(errorToFinding(createFindingTopic('platform', name), problem, check.at))
+    findings.push(errorToFinding(createExplainFindingLabel('platform', name), problem, check.at))
   for (const [name, { digest }] of check.known.inferred) {
     const text = `Its metadata was not fetched yet. SHA256SUMS states ${digest}, which is checked on the first request.`
-    findings.push({ ...createFindingTopic('platform', name), verdict: 'stale', text })
+    findings.push({ ...createExplainFindingLabel('platform', name), verdict: 'stale', text })
   }
   if (check.known.fetchError !== undefined)
     findings.push(errorToFinding({ about: 'release' }, check.known.fetchError, check.at))
@@ -113,7 +113,7 @@ async function explainArchive(
   { sources, archives, blobs, checked, now }: ExplainReleaseParts,
 ): Promise<ExplainFinding[]> {
   const isSealed = sources.isSealed(id.address.hostname)
-  const topic = createFindingTopic('archive', name)
+  const topic = createExplainFindingLabel('archive', name)
   const platform = tryParsePlatform(name)
   const failure = platform && archives.getLastFailure({ ...id, platform })
   const failed = failure === undefined ? [] : [errorToFinding(topic, failure.error, failure.at)]
@@ -123,7 +123,7 @@ async function explainArchive(
   const stat = await blobs.stat(digest)
   if (stat?.size !== size) {
     const problem = stat === undefined ? 'is missing' : 'has the wrong size'
-    const text = `Recorded, but the file ${digest} ${problem}: ${describeFileRepair(isSealed)}.`
+    const text = `Recorded, but the file ${digest} ${problem}: ${getDamagedFileRemedy(isSealed)}.`
     return [{ ...topic, verdict: 'damaged', text, at: cachedAt }, ...failed]
   }
   const checkedAt = checked.checkedAt(digest)
@@ -131,12 +131,18 @@ async function explainArchive(
     checkedAt === undefined ? 'not verified since the start' : `verified ${describeTimeAgo(checkedAt, now())}`
   const text = `Cached, ${size} bytes, ${check}.`
   return [
-    { ...topic, verdict: 'ok', text, at: cachedAt, authentication: summarizeAuthentication(archive.authentication) },
+    {
+      ...topic,
+      verdict: 'ok',
+      text,
+      at: cachedAt,
+      authentication: summarizePackageVerification(archive.authentication),
+    },
     ...failed,
   ]
 }
 
-export function explainProviderTrust(trust: ProviderTrustRecord | undefined): ExplainFinding[] {
+export function explainSignatureRequirement(trust: SignedOnlyTrustRecord | undefined): ExplainFinding[] {
   if (trust === undefined) return []
   const { keyId, version, signedSince: at } = trust
   const text = `Version ${version} was signed by key ${keyId}, so unsigned releases of this provider are rejected.`

@@ -3,7 +3,7 @@ import { parseDownloadMetadata } from '../../../../terraform/protocol/download-m
 import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../terraform/protocol/platform.ts'
 import type {
-  PublishedPlatform,
+  PublishedPlatformMetadata,
   UnverifiedChecksums,
   UnverifiedRelease,
 } from '../../../../terraform/protocol/unverified-release.ts'
@@ -60,12 +60,12 @@ export function listVerificationFileDigests({ platforms }: ReleaseRecord): Set<S
  * platforms that `cached` has already.
  * @throws MirrorError `REQUEST_INVALID`, `UPSTREAM_INVALID`
  */
-export function rebuildUnverifiedRelease(
+export function exportedToUnverifiedRelease(
   { release, verificationFiles }: ExportedRelease,
   cached: ReleaseRecord | undefined,
 ): UnverifiedRelease {
   const checksums = new Map<string, UnverifiedChecksums>()
-  const platforms: PublishedPlatform[] = []
+  const platforms: PublishedPlatformMetadata[] = []
   for (const [name, platform] of Object.entries(release.platforms)) {
     if (isKnown(platform, cached?.platforms[name])) continue
     const source = { documentUrl: platform.documentUrl, platform: parsePlatform(name) }

@@ -4,16 +4,16 @@ import { toZhHash } from '../../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../../terraform/protocol/platform.ts'
 import type { CachedItem } from '../../../cache/inventory/cached-item.ts'
 import {
-  formatPackageName,
-  formatReleaseName,
+  formatPackageId,
+  formatReleaseId,
   type PackageId,
   parseItemName,
   toPackageId,
 } from '../../../cache/item-name.ts'
-import { summarizeAuthentication } from '../../../mirror/providers/authentication-summary.ts'
 import type { PackageHashCache } from '../../../mirror/providers/package-hash-cache.ts'
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
 import type { ArchiveRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
+import { summarizePackageVerification } from '../../../mirror/providers/verification-summary.ts'
 import type { ItemUsageLookup } from '../kind.ts'
 
 /** Implements `ItemKindOperations.describe`. Reads the record of each release once. */
@@ -26,8 +26,8 @@ export async function readPackageListingRows(
   const rows = mapInBatches(items, async ({ name }): Promise<CachedPackage | undefined> => {
     const id = toPackageId(parseItemName(name))
     if (id === undefined) return undefined
-    const reading = releases.get(formatReleaseName(id)) ?? providerStore.records.readRelease(id)
-    releases.set(formatReleaseName(id), reading)
+    const reading = releases.get(formatReleaseId(id)) ?? providerStore.records.readRelease(id)
+    releases.set(formatReleaseId(id), reading)
     const [record, release] = await Promise.all([providerStore.records.readArchive(id), reading])
     if (record === undefined) return undefined
     const row = toPackageListingRow(id, record, release)
@@ -44,7 +44,7 @@ export function toPackageListingRow(
 ) {
   const { digest, size, filename, archiveUrl, cachedAt } = archive
   return {
-    item: formatPackageName(id),
+    item: formatPackageId(id),
     origin: id.address.hostname,
     namespace: id.address.namespace,
     type: id.address.type,
@@ -54,7 +54,7 @@ export function toPackageListingRow(
     size,
     digest,
     hashes: [toZhHash(digest)],
-    authentication: summarizeAuthentication(archive.authentication),
+    authentication: summarizePackageVerification(archive.authentication),
     archiveUrl,
     firstSeenAt: release?.firstSeenAt ?? cachedAt,
     cachedAt,

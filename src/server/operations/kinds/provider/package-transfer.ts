@@ -5,19 +5,19 @@ import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../terraform/protocol/platform.ts'
 import { findProgramByAddress } from '../../../../terraform/protocol/programs.ts'
 import { parseProviderAddressText } from '../../../../terraform/protocol/provider-address.ts'
-import { formatPackageName, type PackageId } from '../../../cache/item-name.ts'
+import { formatPackageId, type PackageId } from '../../../cache/item-name.ts'
 import type { ArchiveCache } from '../../../mirror/providers/archive-cache.ts'
 import { getArchiveRecordKey, getReleaseRecordKey } from '../../../mirror/providers/provider-records.ts'
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
 import type { ReleaseCache } from '../../../mirror/providers/release-cache.ts'
+import type { ReleaseWithPlatformStatus } from '../../../mirror/providers/release-platform-status.ts'
 import { ArchiveRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
-import type { ReleaseState } from '../../../mirror/providers/release-state.ts'
 import { assertOriginAllowed, type CallerView } from '../../../mirror/view.ts'
 import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
 import { sha256Hex } from '../../../store/digest.ts'
 import { type ExportEntry, invalidExportError } from '../../../store/export-entry.ts'
-import type { ArchiveChunk, ArchiveStream } from '../../../upstream/provider-upstream.ts'
-import type { JobOutcome } from '../../jobs/job.ts'
+import type { ArchiveDownloadChunk, ArchiveDownloadStream } from '../../../upstream/provider-upstream.ts'
+import type { ItemOutcome } from '../../jobs/job.ts'
 import {
   damagedExportArchiveError,
   type ExportBlobEntry,
@@ -28,8 +28,8 @@ import {
 } from '../../transfer/exported-item.ts'
 import {
   type ExportedRelease,
+  exportedToUnverifiedRelease,
   listVerificationFileDigests,
-  rebuildUnverifiedRelease,
   redactReleaseForExport,
 } from './exported-release.ts'
 
@@ -46,7 +46,7 @@ export interface PackageTransferParts {
   readonly maxArchiveBytes: Reloadable<number>
 }
 
-type Problems = ReleaseState['problems']
+type Problems = ReleaseWithPlatformStatus['problems']
 type CollectedRelease = ExportedRelease & {
   readonly verificationFiles: Map<Sha256, Uint8Array>
   problems?: Promise<Problems>
@@ -76,7 +76,7 @@ export async function exportPackage(
 }
 
 /** Keeps one release and its verification files in memory, and verifies it when its first package arrives. */
-export function startPackageImport(view: CallerView, parts: PackageTransferParts): ImportRecordReader {
+export function createPackageImportReader(view: CallerView, parts: PackageTransferParts): ImportRecordReader {
   let last: CollectedRelease | undefined
   return (entry) => {
     if (entry.key[0] !== 'providers') return undefined
@@ -94,14 +94,14 @@ export function startPackageImport(view: CallerView, parts: PackageTransferParts
     const exported = last
     if (exported?.release.address !== address || exported.release.version !== version)
       throw invalidExportError(`the checksums and signatures for ${address} ${version} do not precede it in the export`)
-    const importArchive: ItemToImport['take'] = async (blob) => {
+    const importArchive: ItemToImport['importArchive'] = async (blob) => {
       exported.problems ??= importRelease(view, exported, parts)
       const problem = (await exported.problems).get(platform)
       if (problem !== undefined) throw problem
       const outcome = await importPackage(record, blob, parts)
       return findProgramByAddress(address) && !view.servesPrograms?.() ? { outcome, reason: NOT_SERVED } : outcome
     }
-    return { address, version, platform, digest, take: importArchive }
+    return { address, version, platform, digest, importArchive }
   }
 }
 
@@ -140,7 +140,7 @@ async function importRelease(
   const { release: cached, frozen } = await providerStore.find({ address, version })
   if (cached !== undefined) await restoreVerificationFiles(cached, exported, parts)
   // A release that is not frozen may be replaced as a whole.
-  const unverified = rebuildUnverifiedRelease(exported, frozen && cached)
+  const unverified = exportedToUnverifiedRelease(exported, frozen && cached)
   if (unverified.platforms.length === 0) return new Map()
   const listed = { version, spelling, protocols: [], platforms: unverified.platforms.map(({ platform }) => platform) }
   return (await releases.accept(address, listed, unverified)).problems
@@ -161,10 +161,10 @@ async function importPackage(
   record: ArchiveRecord,
   { size, bytes }: ExportBlobEntry,
   { archives, maxArchiveBytes }: PackageTransferParts,
-): Promise<JobOutcome> {
+): Promise<ItemOutcome> {
   const address = parseProviderAddressText(record.address)
   const id: PackageId = { address, version: record.version, platform: parsePlatform(record.platform) }
-  const open = async (): Promise<ArchiveStream> => {
+  const open = async (): Promise<ArchiveDownloadStream> => {
     if (size > maxArchiveBytes()) throw tooLarge(id, record, maxArchiveBytes())
     return toStream(size, bytes)
   }
@@ -177,10 +177,10 @@ async function importPackage(
   }
 }
 
-function toStream(size: number, bytes: ExportBlobEntry['bytes']): ArchiveStream {
+function toStream(size: number, bytes: ExportBlobEntry['bytes']): ArchiveDownloadStream {
   return {
     size,
-    async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveChunk> {
+    async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveDownloadChunk> {
       for await (const { buffer, byteOffset, length } of bytes) {
         yield { kind: 'bytes', bytes: Buffer.from(buffer, byteOffset, length) }
       }
@@ -189,7 +189,7 @@ function toStream(size: number, bytes: ExportBlobEntry['bytes']): ArchiveStream 
 }
 
 function tooLarge(id: PackageId, { archiveUrl }: ArchiveRecord, maxBytes: number): MirrorError<'UPSTREAM_TOO_LARGE'> {
-  const message = `the archive of ${formatPackageName(id)} is larger than the limit of ${maxBytes} bytes`
+  const message = `the archive of ${formatPackageId(id)} is larger than the limit of ${maxBytes} bytes`
   const { hostname: host } = id.address
   return new MirrorError('UPSTREAM_TOO_LARGE', message, { host, upstreamUrl: redactUrl(archiveUrl), maxBytes })
 }

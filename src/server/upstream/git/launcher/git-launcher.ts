@@ -4,7 +4,7 @@ import type { Socket } from 'node:net'
 import { constants, getPriority, setPriority } from 'node:os'
 import type { Readable } from 'node:stream'
 import { killProcessGroup } from './kill-group.ts'
-import type { GitLauncherEvent, GitLauncherRequest, GitProcessContext, MessageWithRunId } from './messages.ts'
+import type { GitCwdAndEnv, GitLauncherEnvelope, GitLauncherEvent, GitLauncherRequest } from './messages.ts'
 
 /**
  * The helper process that starts git for the server. `launcher.ts` is the server's side. Starting a program forks the
@@ -25,7 +25,7 @@ const WAIT_THEN_EXEC = 'read -r _ && exec git "$@"'
 
 const running = new Map<number, ChildProcessWithoutNullStreams>()
 
-function handleRequest(request: MessageWithRunId<GitLauncherRequest>): void {
+function handleRequest(request: GitLauncherEnvelope<GitLauncherRequest>): void {
   const git = running.get(request.id)
   // The server sends input only when it has the socket. From then on, it alone reads git's output.
   git?.stdout.destroy()
@@ -34,7 +34,7 @@ function handleRequest(request: MessageWithRunId<GitLauncherRequest>): void {
   else git?.stdin.end()
 }
 
-async function launch(id: number, args: readonly string[], { cwd, env }: GitProcessContext): Promise<void> {
+async function launch(id: number, args: readonly string[], { cwd, env }: GitCwdAndEnv): Promise<void> {
   try {
     // In a process group of its own, so that the programs that it starts can be killed with it.
     const git = spawn('/bin/sh', ['-c', WAIT_THEN_EXEC, 'sh', ...args], { cwd, env, detached: true })
@@ -54,7 +54,7 @@ async function launch(id: number, args: readonly string[], { cwd, env }: GitProc
   }
 }
 
-function report(message: MessageWithRunId<GitLauncherEvent>, socket?: Socket): void {
+function report(message: GitLauncherEnvelope<GitLauncherEvent>, socket?: Socket): void {
   // Sending fails only if the server is gone, which ends this process. Without `keepOpen`, Node.js would resend a
   // socket that did not arrive, and crash if that succeeded.
   process.send?.(message, socket, { keepOpen: true }, () => undefined)

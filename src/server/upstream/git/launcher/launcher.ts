@@ -4,11 +4,11 @@ import { fileURLToPath } from 'node:url'
 import { MirrorError } from '../../../../base/errors.ts'
 import { killProcessGroup } from './kill-group.ts'
 import type {
+  GitCwdAndEnv,
   GitExitStatus,
+  GitLauncherEnvelope,
   GitLauncherEvent,
   GitLauncherRequest,
-  GitProcessContext,
-  MessageWithRunId,
 } from './messages.ts'
 
 const PROGRAM = new URL(import.meta.url.endsWith('.ts') ? './git-launcher.ts' : './git-launcher.js', import.meta.url)
@@ -59,7 +59,7 @@ export class GitProcessLauncher {
    * Starts git, and first the launcher if there is none.
    * @throws MirrorError `GIT_UNAVAILABLE`
    */
-  async start(args: readonly string[], { cwd, env }: GitProcessContext): Promise<LaunchedGitProcess> {
+  async start(args: readonly string[], { cwd, env }: GitCwdAndEnv): Promise<LaunchedGitProcess> {
     this.#child ??= this.#open()
     this.#child.ref()
     clearTimeout(this.#idle)
@@ -80,7 +80,7 @@ export class GitProcessLauncher {
   #open(): ChildProcess {
     const child = forkLauncher()
     child.channel?.unref()
-    child.on('message', (report: MessageWithRunId<GitLauncherEvent>, socket) =>
+    child.on('message', (report: GitLauncherEnvelope<GitLauncherEvent>, socket) =>
       this.#onReport(report, socket as Socket),
     )
     child.on('error', (error) => child === this.#child && this.#abandon(`cannot be started (${error.message})`))
@@ -91,7 +91,7 @@ export class GitProcessLauncher {
     return child
   }
 
-  #send(request: MessageWithRunId<GitLauncherRequest>): void {
+  #send(request: GitLauncherEnvelope<GitLauncherRequest>): void {
     // Sending fails only if the launcher is gone, which its events report.
     if (this.#runs.has(request.id) && this.#child?.connected) this.#child.send(request, () => undefined)
   }
@@ -108,7 +108,7 @@ export class GitProcessLauncher {
     run.timer = setTimeout(() => this.#abandon('does not respond'), this.#timeouts.replyMs)
   }
 
-  #onReport(report: MessageWithRunId<GitLauncherEvent>, socket: Socket | undefined): void {
+  #onReport(report: GitLauncherEnvelope<GitLauncherEvent>, socket: Socket | undefined): void {
     const run = this.#runs.get(report.id)
     if (run === undefined) socket?.destroy()
     else if (report.kind === 'output') run.output = socket
@@ -138,7 +138,7 @@ export class GitProcessLauncher {
   #fail(id: number, reason: string): void {
     const run = this.#runs.get(id)
     if (run === undefined) return
-    const error = gitUnavailableError(reason)
+    const error = cannotRunGitError(reason)
     // No one has the socket before git has started.
     if (run.pid === undefined) run.output?.destroy()
     killProcessGroup(run.pid)
@@ -160,7 +160,7 @@ export class GitProcessLauncher {
 }
 
 /** For a fault of this machine, which says nothing about a repository. */
-export function gitUnavailableError(reason: string, cause?: unknown): MirrorError<'GIT_UNAVAILABLE'> {
+export function cannotRunGitError(reason: string, cause?: unknown): MirrorError<'GIT_UNAVAILABLE'> {
   const advice =
     'Try again. If the error persists, check that the mirror may execute git and has enough memory, processes and open files, and restart it'
   return new MirrorError('GIT_UNAVAILABLE', `this mirror could not run git: ${reason}. ${advice}`, { reason }, cause)
@@ -178,6 +178,6 @@ function forkLauncher(): ChildProcess {
       detached: true,
     })
   } catch (error) {
-    throw gitUnavailableError(`the process that starts it cannot be started (${(error as Error).message})`, error)
+    throw cannotRunGitError(`the process that starts it cannot be started (${(error as Error).message})`, error)
   }
 }

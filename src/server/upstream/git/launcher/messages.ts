@@ -1,7 +1,7 @@
 /** All environment variables of a process. It inherits none of ours. */
 export type GitEnvironment = Readonly<Record<string, string>>
 
-export interface GitProcessContext {
+export interface GitCwdAndEnv {
   readonly cwd: string
   readonly env: GitEnvironment
 }
@@ -16,7 +16,7 @@ export interface GitExitStatus {
 
 /** What the server requests from the launcher for one git. `write` and `end` are for its standard input. */
 export type GitLauncherRequest =
-  | ({ readonly kind: 'start'; readonly args: readonly string[] } & GitProcessContext)
+  | ({ readonly kind: 'start'; readonly args: readonly string[] } & GitCwdAndEnv)
   | { readonly kind: 'write'; readonly bytes: Uint8Array | string }
   | { readonly kind: 'end' }
 
@@ -31,4 +31,4 @@ export type GitLauncherEvent =
   | { readonly kind: 'failed'; readonly reason: string }
 
 /** A message with the id of the git run that it concerns. */
-export type MessageWithRunId<Message> = Message & { readonly id: number }
+export type GitLauncherEnvelope<Message> = Message & { readonly id: number }

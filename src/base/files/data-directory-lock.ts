@@ -1,0 +1,213 @@
+import { randomUUID } from 'node:crypto'
+import { open, readFile, rm, stat, utimes } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { MirrorError } from '../errors.ts'
+import type { Log } from '../log.ts'
+import {
+  createLockHolder,
+  isLockFromCopiedDirectory,
+  isLockHolderAlive,
+  isLockHolderLocal,
+  type LockHolder,
+  parseLockHolder,
+} from './lock-holder.ts'
+import { fallbackIfFileMissing, getErrnoCode } from './storage-error.ts'
+
+const HEARTBEAT_MS = 10_000
+/** A process on another machine counts as gone after this time without a heartbeat. */
+export const LOCK_HEARTBEAT_TIMEOUT_MS = 45_000
+/** An incomplete lock file is still being written, or its writer was killed. */
+const INCOMPLETE_LOCK_TIMEOUT_MS = 2000
+/** A takeover needs milliseconds. After this time, its process was killed. */
+const TAKEOVER_MS = 5000
+const RETRY_DELAY_MS = 50
+const MAX_ATTEMPTS = 300
+const DIRECTORY_LABELS = { dataDir: 'data directory', stateDir: 'state directory' } as const
+
+export interface DataDirectoryLockOptions {
+  /** Absolute. */
+  readonly directory: string
+  /** The setting that names the directory. */
+  readonly key: 'dataDir' | 'stateDir'
+  readonly log: Log
+  /** Called once if another process takes over the directory. Then this process must stop writing. */
+  readonly onLost?: (() => void) | undefined
+  /** 10,000 if not given. */
+  readonly heartbeatMs?: number
+}
+
+interface LockSnapshot {
+  readonly text: string
+  readonly ageMs: number
+}
+
+/**
+ * Locks a data directory or state directory for a single writer. The file `lock` names that process. If the process has
+ * ended on this machine, the lock is free immediately. If it runs on another machine (on a shared volume), or the lock
+ * was copied with the directory, the lock is free when its heartbeat, the file's mtime, is older than 45 seconds. So
+ * the clocks of these machines must agree within that time.
+ */
+export class DataDirectoryLock implements AsyncDisposable {
+  readonly #file: string
+  readonly #text: string
+  readonly #options: DataDirectoryLockOptions
+  readonly #timer: NodeJS.Timeout
+  #beat: Promise<void> | undefined
+  #ended = false
+
+  private constructor(file: string, text: string, options: DataDirectoryLockOptions) {
+    this.#file = file
+    this.#text = text
+    this.#options = options
+    this.#timer = setInterval(() => this.#startBeat(), options.heartbeatMs ?? HEARTBEAT_MS).unref()
+  }
+
+  /**
+   * Takes the lock. The caller disposes of it to release it.
+   * @throws MirrorError `CONFIGURATION` if another process has it; plain system errors otherwise.
+   */
+  static async acquire(options: DataDirectoryLockOptions): Promise<DataDirectoryLock> {
+    const file = join(options.directory, 'lock')
+    const thisProcess = await createLockHolder(randomUUID(), options.directory)
+    const text = `${JSON.stringify(thisProcess, null, 2)}\n`
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+      await createLock(file, text)
+      const seen = await readLock(file)
+      if (seen?.text === text) return new DataDirectoryLock(file, text, options)
+      if (seen === undefined) continue
+      if (await isStale(seen, thisProcess, options)) await deleteIfStale(file, thisProcess, options)
+      else await delay(RETRY_DELAY_MS)
+    }
+    const message = `Cannot lock ${DIRECTORY_LABELS[options.key]} ${options.directory}: other processes are trying at the same time.`
+    throw new MirrorError('CONFIGURATION', message, { key: options.key, isInUse: true })
+  }
+
+  /** Deletes the lock if it is still ours. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#ended) return
+    this.#end()
+    await this.#beat
+    if ((await readLock(this.#file))?.text === this.#text) await rm(this.#file, { force: true })
+  }
+
+  get #label(): string {
+    return DIRECTORY_LABELS[this.#options.key]
+  }
+
+  #end(): void {
+    this.#ended = true
+    clearInterval(this.#timer)
+  }
+
+  #startBeat(): void {
+    this.#beat ??= this.#heartbeat()
+      .catch((error: unknown) => this.#options.log.warn({ err: error }, `cannot renew the lock of the ${this.#label}`))
+      .finally(() => {
+        this.#beat = undefined
+      })
+  }
+
+  async #heartbeat(): Promise<void> {
+    if ((await this.#renew()) || this.#ended) return
+    // The file was only deleted, not taken over.
+    if (await createLock(this.#file, this.#text)) {
+      this.#options.log.warn({ lock: this.#file }, `the lock of the ${this.#label} was missing; wrote it again`)
+      return
+    }
+    this.#end()
+    const holder = (await readLock(this.#file))?.text
+    this.#options.log.fatal({ lock: this.#file, holder }, `another process has taken the ${this.#label}`)
+    this.#options.onLost?.()
+  }
+
+  /** False if the lock is not ours now. */
+  async #renew(): Promise<boolean> {
+    if ((await readLock(this.#file))?.text !== this.#text) return false
+    const now = new Date()
+    const touching = utimes(this.#file, now, now).catch(async (error: unknown) => {
+      // Only a file's owner may set its times. If mount options choose the owner, a write still updates them.
+      if (getErrnoCode(error) !== 'EPERM') throw error
+      await using handle = await open(this.#file, 'r+')
+      if ((await handle.readFile('utf8')) === this.#text) await handle.write(this.#text, 0)
+    })
+    await fallbackIfFileMissing(touching, undefined)
+    return true
+  }
+}
+
+/** False if there is a lock already. */
+async function createLock(file: string, text: string): Promise<boolean> {
+  try {
+    const handle = await open(file, 'wx', 0o640)
+    try {
+      await handle.writeFile(text)
+    } catch (error) {
+      await rm(file, { force: true })
+      throw error
+    } finally {
+      await handle.close()
+    }
+    return true
+  } catch (error) {
+    if (getErrnoCode(error) === 'EEXIST') return false
+    throw error
+  }
+}
+
+async function readLock(file: string): Promise<LockSnapshot | undefined> {
+  const text = await fallbackIfFileMissing(readFile(file, 'utf8'), undefined)
+  const stats = await fallbackIfFileMissing(stat(file), undefined)
+  if (text === undefined || stats === undefined) return undefined
+  return { text, ageMs: Date.now() - stats.mtimeMs }
+}
+
+/** @throws MirrorError `CONFIGURATION` if the holder is still running. */
+async function isStale(
+  seen: LockSnapshot,
+  thisProcess: LockHolder,
+  { directory, key }: DataDirectoryLockOptions,
+): Promise<boolean> {
+  const holder = parseLockHolder(seen.text)
+  if (holder === undefined) return seen.ageMs > INCOMPLETE_LOCK_TIMEOUT_MS
+  const isLocal = isLockHolderLocal(holder, thisProcess)
+  // The lock was copied, and its heartbeats go to the original directory. A share mounted twice looks the same.
+  const isCopy = isLocal && isLockFromCopiedDirectory(holder, thisProcess)
+  const hasTimedOut = seen.ageMs > LOCK_HEARTBEAT_TIMEOUT_MS
+  if (isLocal && !isCopy ? !(await isLockHolderAlive(holder, thisProcess)) : hasTimedOut) return true
+  const who = `process ${holder.pid} on ${holder.hostname} has been writing to it since ${holder.since}`
+  const again = `start again in ${LOCK_HEARTBEAT_TIMEOUT_MS / 1000} seconds`
+  const advice = isCopy
+    ? `If this directory is a copy of that process's directory, delete the lock file, or ${again}`
+    : isLocal
+      ? `Stop that process, or choose another ${key}`
+      : `If that machine is gone, ${again}`
+  const message = `Only one process may write to a ${DIRECTORY_LABELS[key]}, and ${who} (lock file ${join(directory, 'lock')}). ${advice}.`
+  throw new MirrorError('CONFIGURATION', message, { key, isInUse: true })
+}
+
+/**
+ * Deletes the lock if it is still stale. Starting processes do this one at a time, under a second lock file. Otherwise
+ * a slow process could delete the lock that a fast one has just written.
+ */
+async function deleteIfStale(file: string, thisProcess: LockHolder, options: DataDirectoryLockOptions): Promise<void> {
+  const takeover = `${file}.takeover`
+  // It is empty, so that it also fits on a full disk.
+  if (!(await createLock(takeover, ''))) {
+    const other = await readLock(takeover)
+    if (other !== undefined && Math.abs(other.ageMs) > TAKEOVER_MS) await rm(takeover, { force: true })
+    await delay(RETRY_DELAY_MS)
+    return
+  }
+  try {
+    const seen = await readLock(file)
+    if (seen === undefined || !(await isStale(seen, thisProcess, options))) return
+    await rm(file, { force: true })
+    options.log.warn(
+      { lock: file, holder: seen.text },
+      `took over the ${DIRECTORY_LABELS[options.key]} of a process that no longer runs`,
+    )
+  } finally {
+    await rm(takeover, { force: true })
+  }
+}

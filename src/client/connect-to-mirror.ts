@@ -1,0 +1,242 @@
+import { isMirrorError, MirrorError } from '../base/errors.ts'
+import { parseJsonObject } from '../base/json.ts'
+import { listDefaultRootCas } from '../base/net/ca-certificates.ts'
+import { isLoopbackUrl } from '../base/net/loopback.ts'
+import { readInstallSourceMirrorCa } from '../base/runtime/install-source-mirror.ts'
+import { printNotice } from '../command-line/terminal/output.ts'
+import { TOKEN_ENV_VARIABLE } from '../terraform/protocol/client-configuration.ts'
+import { LOGIN_SETTINGS_PATH, LoginSettings } from '../terraform/protocol/login.ts'
+import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
+import {
+  findMirrorCredentials,
+  LOGIN_CREDENTIALS_SOURCE,
+  type MirrorCredentialOptions,
+  type MirrorCredentials,
+  type WarningCallback,
+} from './credentials.ts'
+import { LoginFile, type StoredLogin } from './login/stored-login.ts'
+import {
+  type ConnectedMirror,
+  completeMirrorHandshake,
+  MirrorConnection,
+  type MirrorEndpoint,
+} from './mirror-connection.ts'
+import { type CaTrustOptions, loadUserSpecifiedCa } from './mirror-trust.ts'
+import { findTerraformCredentials } from './terraform-credentials.ts'
+
+const MIRROR_FAILURES = ['UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_STATUS', 'UPSTREAM_INVALID'] as const
+
+export interface ConnectToMirrorOptions extends MirrorCredentialOptions, CaTrustOptions {
+  /** The base URL of a team's mirror. Undefined for the built-in one. */
+  readonly url: URL | undefined
+}
+
+/**
+ * Connects to a team's mirror, or starts the built-in one, and learns what this caller may use.
+ * @throws MirrorError with what to do about it
+ */
+export async function connectToMirror(
+  { url, ...options }: ConnectToMirrorOptions,
+  warn: WarningCallback = printNotice,
+): Promise<ConnectedMirror> {
+  if (url === undefined) return await completeMirrorHandshake(await connectToLocalMirror(), true)
+  const file = new LoginFile(url)
+  const login = await file.read()
+  const credentials = findMirrorCredentials(url, options, login, warn)
+  if (credentials === undefined && file.exists()) {
+    const message = `your login in ${file.path} is damaged or cannot be read\nRun: terramirror login ${url}`
+    throw new MirrorError('CONFIGURATION', message, {})
+  }
+  if (credentials !== undefined) assertSecureTokenTransport(url)
+  const ca = (await loadUserSpecifiedCa(url, options)) ?? login?.ca
+  // A job may have the OIDC permission only for its cloud provider, and the mirror may not need a token.
+  const missing = await credentials?.getToken().then(
+    () => undefined,
+    (error: unknown) => (isMirrorError(error) && error.is('CREDENTIALS_MISSING') ? error : Promise.reject(error)),
+  )
+  const terraformCredentials = credentials === undefined ? await findTerraformCredentials(url) : undefined
+  const mirror = await openWithCredentials(
+    { url, ca },
+    missing ? undefined : (credentials ?? terraformCredentials),
+    warn,
+  ).catch(async (error: unknown) => {
+    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
+    if (terraformCredentials === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
+    // Nothing renews the token of `terraform login`, and the mirror may not need it.
+    warn(`${error.message}. Trying without it.`)
+    const anonymous = await openWithCredentials({ url, ca }, undefined, warn)
+    if (anonymous.profile.strictAccess)
+      closeAndFail(
+        anonymous,
+        `${url.host} has strictAccess, so a rejected token ends the command\nRun: terramirror login ${url}`,
+      )
+    return anonymous
+  })
+  if (!mirror.hasCredentials) checkMissingToken(mirror, { url, ...options }, missing, warn)
+  if (login !== undefined && credentials?.source === LOGIN_CREDENTIALS_SOURCE)
+    await warnOfNewScopes(url, mirror, login, warn)
+  return { ...mirror, caSource: describeCa(url, options, ca) }
+}
+
+function describeCa(
+  { hostname }: URL,
+  { caFile, caFingerprint }: CaTrustOptions,
+  ca: string[] | undefined,
+): string | undefined {
+  if (ca !== undefined)
+    return caFile ?? (caFingerprint === undefined ? 'the CA of your login' : 'the given fingerprint')
+  return (
+    readInstallSourceMirrorCa(hostname) &&
+    "the CA that was installed with this command, or this machine's root certificates"
+  )
+}
+
+/** Reports or stops a job that was meant to have a token. `failure` is that of GitHub's token service. */
+function checkMissingToken(
+  mirror: ConnectedMirror,
+  { url, audience }: ConnectToMirrorOptions & { url: URL },
+  failure: Error | undefined,
+  warn: WarningCallback,
+): void {
+  const { hasIdentities, hasOnlyLogins } = mirror.profile
+  if (failure && hasIdentities && (audience || !hasOnlyLogins))
+    closeAndFail(
+      mirror,
+      `${failure.message}. Without the token, ${url.host} might apply the wrong policy. Run the job again`,
+    )
+  if (failure) warn(`${failure.message}. Continuing without credentials, which ${url.host} allows.`)
+  if (!hasIdentities) return
+  // A script that failed to get its token leaves the variable empty.
+  if (process.env[TOKEN_ENV_VARIABLE] !== undefined)
+    continueAnonymously(mirror, warn, `${TOKEN_ENV_VARIABLE} is set, but empty`)
+  if (audience && process.env.GITHUB_ACTIONS === 'true') {
+    const problem = 'The job sets an audience, but gets no OIDC token without the permission "id-token: write"'
+    continueAnonymously(mirror, warn, problem, 'add the permission, or remove --audience and TERRAMIRROR_AUDIENCE')
+  }
+}
+
+function continueAnonymously(
+  mirror: ConnectedMirror,
+  warn: WarningCallback,
+  problem: string,
+  remedy = 'correct the token, or remove it',
+): void {
+  if (mirror.profile.strictAccess)
+    closeAndFail(mirror, `${problem}. The mirror has strictAccess, so ${remedy} to continue as an anonymous client`)
+  warn(`${problem}. Continuing as an anonymous client.`)
+}
+
+function closeAndFail(mirror: ConnectedMirror, message: string): never {
+  mirror[Symbol.dispose]()
+  throw new MirrorError('CREDENTIALS_MISSING', message, {})
+}
+
+/** A renewal cannot add a scope. Without its claims, a login may match only a later identity, with another policy. */
+async function warnOfNewScopes(
+  url: URL,
+  { connection, profile }: ConnectedMirror,
+  { scopes }: StoredLogin,
+  warn: WarningCallback,
+): Promise<void> {
+  if (!profile.identityRank || scopes === undefined) return
+  const { data } = LoginSettings.safeParse(parseJsonObject(await connection.fetch(LOGIN_SETTINGS_PATH).catch(() => '')))
+  const added = data?.scopes.find((scope) => !scopes.includes(scope))
+  if (added === undefined) return
+  warn(
+    `Your login lacks the scope ${added}, which ${url.host} now requests, so you may get the wrong policy. Run: terramirror login ${url}`,
+  )
+}
+
+async function openWithCredentials(
+  { url, ca }: MirrorEndpoint,
+  credentials: MirrorCredentials | undefined,
+  warn: WarningCallback,
+): Promise<ConnectedMirror> {
+  const { getToken, source, identity } = credentials ?? {}
+  const mirror = await sendFirstMirrorRequest({ url, ca, getToken }, source, (endpoint) =>
+    source === LOGIN_CREDENTIALS_SOURCE
+      ? openWithLogin(endpoint, identity)
+      : completeMirrorHandshake(new MirrorConnection(endpoint), false),
+  )
+  if (mirror.profile.ignoresToken)
+    continueAnonymously(mirror, warn, `The token from ${source} matches no identity or token of ${url.host}`)
+  const hasPrivateCa = (ca ?? readInstallSourceMirrorCa(url.hostname)) !== undefined
+  return { ...mirror, hasPrivateCa, hasCredentials: getToken !== undefined, tokenSource: source }
+}
+
+/** Keeps a login that lost its `original` identity from getting a later identity's policy, or `auth.anonymous`. */
+async function openWithLogin(endpoint: MirrorEndpoint, original: string | undefined): Promise<ConnectedMirror> {
+  const { url, getToken } = endpoint
+  const first = await completeMirrorHandshake(new MirrorConnection(endpoint), false)
+  const { identity } = first.profile
+  if (identity !== undefined && identity === (original ?? identity)) return first
+  // A mirror that no longer offers a login may have no identities at all.
+  if (identity === undefined && !(await first.connection.fetch(LOGIN_SETTINGS_PATH).catch(() => false))) return first
+  first[Symbol.dispose]()
+  // A new token has the person's current groups.
+  if (identity === undefined) await getToken?.(await getToken())
+  const connection = new MirrorConnection(endpoint)
+  // Only the mirror can tell a lost identity from a renamed one.
+  connection.requiredIdentity = original
+  const second = await completeMirrorHandshake(connection, false)
+  if (second.profile.identity !== undefined) return second
+  second[Symbol.dispose]()
+  const message = `${url.host} no longer accepts your login, and would treat you as an anonymous client\nRun: terramirror login ${url}`
+  throw new MirrorError('TOKEN_REFUSED', message, { reason: 'it matches no identity' })
+}
+
+/** @throws MirrorError `CONFIGURATION` if a token for this mirror would cross the network in plain text */
+export function assertSecureTokenTransport(url: URL): void {
+  if (url.protocol !== 'http:' || isLoopbackUrl(url)) return
+  throw new MirrorError('CONFIGURATION', `the token would be sent to ${url.host} unencrypted; use an https URL`, {})
+}
+
+/**
+ * Makes the first request to a team's mirror. `source` says where the token came from, if there is one.
+ * @throws any error of `request`. A failure of the mirror also says what to do about it
+ */
+export async function sendFirstMirrorRequest<T>(
+  endpoint: MirrorEndpoint,
+  source: string | undefined,
+  request: (endpoint: MirrorEndpoint) => Promise<T>,
+): Promise<T> {
+  const installedCa = endpoint.ca === undefined ? readInstallSourceMirrorCa(endpoint.url.hostname) : undefined
+  try {
+    return await request(installedCa ? { ...endpoint, ca: [installedCa] } : endpoint).catch((error: unknown) => {
+      // The system's CA certificates are slow to read, and most mirrors do not need them. A reverse proxy may.
+      if (endpoint.ca !== undefined || !isMirrorError(error) || !error.is('UPSTREAM_TLS')) throw error
+      return request({ ...endpoint, ca: listDefaultRootCas() })
+    })
+  } catch (error) {
+    if (!isMirrorError(error) || !error.is(...MIRROR_FAILURES)) throw error
+    const message = `cannot use the mirror ${endpoint.url}: ${explain(error, endpoint, source)}`
+    throw new MirrorError(error.code, message, error.fields, error)
+  }
+}
+
+/** The port for clients has other codes. With an admin token, the response is a 404 that points to the admin API. */
+export function isResponseFromAdminPort({ fields: { detail }, message }: MirrorError<'UPSTREAM_STATUS'>): boolean {
+  return detail === 'UNAUTHORIZED' || (detail === 'ROUTE_NOT_FOUND' && message.includes('/admin/api/v1/openapi.json'))
+}
+
+function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string | undefined): string {
+  if (error.is('UPSTREAM_TLS')) {
+    const forget = ca
+      ? '. If it no longer has one, omit these options. "terramirror logout" forgets the CA of a login'
+      : ''
+    return `${error.message}. If it has a private CA, get the CA from the mirror's operator and pass --ca-file or --ca-fingerprint${forget}`
+  }
+  if (!error.is('UPSTREAM_STATUS')) return `${error.message}. Check --mirror or TERRAMIRROR_URL`
+  const { upstreamStatus } = error.fields
+  if (isResponseFromAdminPort(error))
+    return "this is the mirror's admin port. Use its port for clients (listen.port, 8443 by default)"
+  if (upstreamStatus === 404) return 'the server does not support this command. Check the URL, or upgrade the mirror'
+  if (upstreamStatus >= 300 && upstreamStatus < 400) {
+    return `${error.message}, a redirect. Check whether the mirror has moved, or is behind a proxy with its own sign-in page`
+  }
+  if (upstreamStatus !== 401) return error.message
+  if (source === LOGIN_CREDENTIALS_SOURCE)
+    return `${error.message}. The token came from ${source}\nRun: terramirror login ${url}`
+  if (source !== undefined) return `${error.message}. The token came from ${source}`
+  return `it requires credentials. Set ${TOKEN_ENV_VARIABLE}, pass --token-file, or run "terramirror login". On GitHub Actions, give the job the permission "id-token: write"`
+}

@@ -1,0 +1,27 @@
+import { isMirrorError } from '../../base/errors.ts'
+import { CommandError } from '../../command-line/command-error.ts'
+import { EXPLAIN_MISSING_VERSION_PATH } from '../../terraform/protocol/missing-version.ts'
+import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
+import type { MirrorConnection } from '../mirror-connection.ts'
+import { CURRENT_PLATFORM } from '../prepare/prepare-provider.ts'
+import type { ProgramToInstall } from './requested-programs.ts'
+
+const LIMIT_MS = 5_000
+
+/**
+ * Adds the range and the platform to the mirror's wanted list, if an error of `findSignedProgramArchive` means that the
+ * mirror lacks a program. The mirror cannot infer them from the requests. Never rejects.
+ */
+export async function notifyMirrorOfMissingProgram(
+  error: unknown,
+  requested: ProgramToInstall,
+  connection: MirrorConnection,
+): Promise<void> {
+  const isNotCached = isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.detail === 'NOT_CACHED'
+  if (!isNotCached && !(error instanceof CommandError)) return
+  const version = formatVersionConstraint(requested.constraint)
+  const query = new URLSearchParams({ version, platform: CURRENT_PLATFORM })
+  const path = `${EXPLAIN_MISSING_VERSION_PATH}${formatProviderAddress(requested.program.address)}?${query}`
+  await connection.fetch(path, undefined, LIMIT_MS).catch(() => undefined)
+}

@@ -1,0 +1,58 @@
+import type { OpenAPIHono } from '@hono/zod-openapi'
+import { PurgeUnpinnedRequest, PurgeUnpinnedResult } from '../../admin-api/changes.ts'
+import { pluralize } from '../../base/plural.ts'
+import { redactInput } from '../../base/redaction.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
+import { redactPasswordInNamePrefix } from './audit-middleware.ts'
+import type { AdminOperations } from './operations.ts'
+import { disableIdleTimeout } from './request-limits.ts'
+import {
+  createAdminRouter,
+  defineAdminRoute,
+  defineJsonBody,
+  defineJsonResponse,
+  ERROR_RESPONSE_SPEC,
+  emptyQuerySchema,
+} from './route.ts'
+
+const route = defineAdminRoute({
+  method: 'post',
+  path: '/purge',
+  operationId: 'purgeUnpinned',
+  summary: 'Removes what no pin set includes. Unless a cached item is pinned, it needs `prefix` or `unusedFor`.',
+  tags: ['changes'],
+  request: { query: emptyQuerySchema, body: defineJsonBody(PurgeUnpinnedRequest) },
+  responses: {
+    200: defineJsonResponse(PurgeUnpinnedResult, 'What was removed, or with `dryRun` would be.'),
+    default: ERROR_RESPONSE_SPEC,
+  },
+})
+
+/** `/purge`. A cleanup stops when the client disconnects, or when `stopping` fires. */
+export function createPurgeUnpinnedRoutes({
+  cleanup,
+  stopping,
+}: Pick<AdminOperations, 'cleanup'> & { readonly stopping: AbortSignal }): OpenAPIHono<AdminHonoEnv> {
+  const routes = createAdminRouter()
+  routes.openapi(route, async (context) => {
+    const request = context.req.valid('json')
+    const { prefix, unusedFor, dryRun } = request
+    const { change } = context.var
+    const filters = [
+      prefix && `of ${redactPasswordInNamePrefix(prefix)}`,
+      unusedFor && `unused for ${redactInput(unusedFor)}`,
+    ]
+    change.isChange = !dryRun
+    change.target = ['unpinned items', ...filters.filter(Boolean)].join(' ')
+    disableIdleTimeout(context.env.incoming)
+    const removed: string[] = []
+    // A cleanup that fails halfway has removed items too.
+    change.items = removed
+    const signal = AbortSignal.any([context.req.raw.signal, stopping])
+    const result = await cleanup.run(request, signal, (name) => removed.push(name))
+    change.target += `: ${pluralize(removed.length, 'item')}, ${result.bytes} bytes`
+    stopping.throwIfAborted()
+    return context.json(result, 200)
+  })
+  return routes
+}

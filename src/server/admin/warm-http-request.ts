@@ -1,0 +1,85 @@
+import type { HonoRequest } from 'hono'
+import type { z } from 'zod'
+import { WarmQuery, WarmRequest } from '../../admin-api/warm.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { tryDecodeTextFile } from '../../base/files/text-file.ts'
+import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
+import { parseWarmSource } from '../../terraform/protocol/warm-source.ts'
+import { createInvalidRequestError, zodIssuesToRequestError } from './request-problems.ts'
+
+const JSON_TYPE = /^application\/(?:[a-z.-]+\+)?json\s*(?:;|$)/i
+
+/**
+ * Merges the query and body of `POST /warm`, and decides whether to wait for the job.
+ * @throws MirrorError `REQUEST_INVALID`
+ */
+export async function readWarmHttpRequest(http: HonoRequest): Promise<WarmRequest & { readonly wait: boolean }> {
+  const values = Object.entries(http.queries()).map(([name, all]) => [name, all?.length === 1 ? all[0] : all])
+  const { platform = [], client = [], pin, ...flags } = parse('query', WarmQuery, Object.fromEntries(values))
+  const body = parse('body', WarmRequest, await readBody(http))
+  const flag = (name: keyof typeof flags) => (flags[name] === undefined ? body[name] : flags[name] === 'true')
+  const clients = [body.clients ?? [], client].flat()
+  const request = {
+    ...body,
+    providers: body.providers.map(splitSource),
+    modules: body.modules.map(splitSource),
+    platforms: [body.platforms, platform].flat().map((each) => (each === 'all' ? '*' : each)),
+    ...(clients.length > 0 && { clients }),
+    ...(pin !== undefined && { pin }),
+    strict: flag('strict'),
+    followModules: flag('followModules') === true,
+    dryRun: flag('dryRun') === true,
+  }
+  const wait = flag('wait') ?? (request.strict === true || request.pin !== undefined)
+  if (request.strict && !wait) throw createInvalidRequestError(['strict: needs the result, so wait cannot be false'])
+  if (request.dryRun && request.pin !== undefined)
+    throw createInvalidRequestError(['pin: a dry run fetches nothing to pin'])
+  return { ...request, wait }
+}
+
+function parse<Schema extends z.ZodType>(part: 'query' | 'body', schema: Schema, value: unknown): z.output<Schema> {
+  const { success, data, error } = schema.safeParse(value)
+  if (success) return data
+  throw zodIssuesToRequestError(part, error.issues)
+}
+
+/** Any content type other than JSON means a lock file, because curl labels every body as a form by default. */
+async function readBody(http: HonoRequest): Promise<unknown> {
+  const text = await http.text()
+  // Release the body: a request can wait for hours, and no longer counts against the body budget by then.
+  http.bodyCache = {}
+  const type = http.header('content-type') ?? ''
+  if (type === '' && text === '') return {}
+  const looksLikeJson = /^\s*[{[]/.test(text)
+  if (JSON_TYPE.test(type) || (type === '' && looksLikeJson)) {
+    const json: unknown = tryOrUndefined(() => JSON.parse(text))
+    if (json !== undefined) return json
+    throw createInvalidRequestError(['body: expected JSON'])
+  }
+  if (text.trim() === '') throw createInvalidRequestError(['body: empty; expected JSON or a lock file'])
+  if (looksLikeJson) throw createInvalidRequestError(['Content-Type: expected application/json'])
+  return { lockFiles: [readPostedLockFile(text)] }
+}
+
+function readPostedLockFile(text: string): string {
+  // The byte order mark of UTF-16 is not valid UTF-8, so it arrives as replacement characters.
+  const decoded = tryDecodeTextFile(Buffer.from(text.replace(/^\ufffd+/, '')))
+  if ('problem' in decoded) throw createInvalidRequestError([`body: the lock file ${decoded.problem}`])
+  // Lock files begin with a comment, so without line breaks they are valid and lock nothing.
+  if (!text.includes('\n') && /^\s*(?:#|\/\/)/.test(text)) {
+    throw createInvalidRequestError([
+      'body: expected a lock file, but got one line; use curl --data-binary @FILE, not --data',
+    ])
+  }
+  return decoded.text
+}
+
+/** Reads a version that follows the address, as in `hashicorp/aws@5.100.0`. The job reports what is invalid. */
+function splitSource<Entry extends { source: string; version: string }>(entry: Entry): Entry {
+  // In a subdirectory or a query, a space is part of the source.
+  const separator = hasGitSourcePrefix(entry.source) ? /^(?:(?!(?<!:)\/\/|\?)\S)+\s/ : /[@\s]/
+  const hasVersion = separator.test(entry.source)
+  return hasVersion && entry.version === 'latest'
+    ? { ...entry, ...tryOrUndefined(() => parseWarmSource(entry.source)) }
+    : entry
+}

@@ -1,0 +1,76 @@
+/** Sizes are in bytes. */
+export interface EvictionResult {
+  /** Zero if nothing can be evicted now. */
+  readonly freed: number
+  /** True if something may be evicted later: it is in use now, or not loaded yet. */
+  readonly mayFreeMore: boolean
+  /** Set while it is not known yet which archives were used least recently. */
+  readonly isLoading?: boolean
+  /** The bytes that pin sets protect. */
+  readonly pinned: number
+}
+
+/**
+ * Evicts at least one item, and more as needed to free `bytes`. `urgent` means that a download is waiting.
+ * @throws MirrorError `STORAGE_FAILED`
+ */
+export type EvictFunction = (options: { urgent: boolean; bytes: number }) => Promise<EvictionResult>
+
+/** Ways to free space apart from archives. Each evicts one thing, and returns its bytes, or 0. */
+export interface NonArchiveEvictors {
+  /** Before archives are evicted. */
+  readonly first: () => Promise<number>
+  /** If no archive can be evicted. */
+  readonly last: () => Promise<number>
+}
+
+/** Blobs that only use space that nothing else needs. */
+export interface EvictFirstBlobs {
+  /** The bytes of evicted blobs that the disk frees as soon as their readers have finished. */
+  readonly almostFree: number
+  /** Evicts one, even if it is being read. Returns its bytes, or 0. */
+  evict(): Promise<number>
+}
+
+interface TrimOptions {
+  /** Measures by how many bytes usage is above a water mark. */
+  readonly excess: (mark: 'high' | 'low') => Promise<number>
+  readonly mayContinue: () => boolean
+}
+
+/** The ways to free space, in the order in which they are tried. Until they are set, nothing can be evicted. */
+export class EvictorChain {
+  archives: EvictFunction = async () => ({ freed: 0, mayFreeMore: false, pinned: 0 })
+  others: NonArchiveEvictors | undefined
+  spare: EvictFirstBlobs | undefined
+  #isTrimming = false
+
+  /** Uses the first evictor that has something to evict. */
+  readonly evict: EvictFunction = async (options) => {
+    const { others, spare } = this
+    const freed = spare && (await spare.evict())
+    if (freed) return { freed, mayFreeMore: true, pinned: 0 }
+    if (others === undefined) return await this.archives(options)
+    const first = await others.first()
+    if (first > 0) return { freed: first, mayFreeMore: true, pinned: 0 }
+    const eviction = await this.archives(options)
+    return eviction.freed > 0 || eviction.isLoading ? eviction : { ...eviction, freed: await others.last() }
+  }
+
+  /** Evicts until usage has fallen from the high to the low water mark. Does nothing while an earlier call runs. */
+  async trim({ excess, mayContinue }: TrimOptions): Promise<void> {
+    if (this.#isTrimming) return
+    this.#isTrimming = true
+    try {
+      // Spare blobs are never the reason to evict anything else.
+      while (this.spare && (await this.spare.evict()) > 0) if ((await excess('high')) <= 0) return
+      for (let freed = 1; freed > 0 && mayContinue(); ) {
+        const bytes = await excess('low')
+        if (bytes <= 0) return
+        freed = (await this.evict({ urgent: false, bytes })).freed
+      }
+    } finally {
+      this.#isTrimming = false
+    }
+  }
+}

@@ -1,0 +1,131 @@
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
+import type { Hono } from 'hono'
+import { createOverloadedError } from '../../base/concurrency/resource-budget.ts'
+import type { MirrorError } from '../../base/errors.ts'
+import type { CallerAuthenticator, RequestCaller } from '../access/caller-authenticator.ts'
+import type { RequestFastPath } from './request-fast-path.ts'
+import { createLoggingAppDispatcher, type RequestListenerParts } from './request-listener.ts'
+import { extractRequestCredentials } from './requests/credentials.ts'
+import { createRequestLogContext, type HonoNodeEnv, type RequestLogContext } from './requests/request-log-context.ts'
+import { matchesForwardedHost, type TrustedProxies } from './requests/trusted-proxies.ts'
+import { INSTALLER_PATH_PATTERN } from './routes/installer-routes.ts'
+import type { SocketFastPath } from './socket-fast-path.ts'
+
+/**
+ * Paths that clients and load balancers need before they have credentials. Installers also fetch the vendors' keys
+ * without credentials.
+ */
+const OPEN_PATH =
+  /^\/(?:healthz|readyz|ca\.pem|ca-bundle\.pem|v1\/login|(?:[^/?#]+\/)?\.well-known\/terraform\.json|releases\/[^/?#]+\/(?:\.well-known\/pgp-key\.txt|opentofu\.asc))(?:\?|$)/
+
+/** Browsers visit these paths to sign in or out. Unlike open paths, they count toward the request limit. */
+const SIGN_IN_PATH = /^\/(?:sso|sign-out|callback)(?:\?|$)/
+
+/**
+ * What the public request handler needs besides its app. A reload changes the results of `authenticator` and `proxies`.
+ */
+export interface PublicRequestHandlerParts extends Pick<RequestListenerParts, 'recorder'> {
+  readonly authenticator: () => CallerAuthenticator
+  readonly proxies: () => TrustedProxies
+  /** Why a request is rejected, no matter who sends it. */
+  readonly findRejection: (incoming: IncomingMessage) => MirrorError | undefined
+  /**
+   * The limit on concurrent requests, beyond which clients get 503. Open paths and metrics do not count. Default: no
+   * limit.
+   */
+  readonly maxRequests?: number
+  readonly publicUrl?: string | undefined
+  /** Responds to browsers that were denied access. See `createAccessDeniedApp`. */
+  readonly denialApp?: Pick<Hono<HonoNodeEnv>, 'fetch'>
+  readonly requestFastPath?: RequestFastPath
+  readonly socketFastPath?: SocketFastPath
+}
+
+/**
+ * The request listener for clients. It identifies the caller first, so that no route can forget to. Then it serves a
+ * repeated request from the fast path, or passes the request to the app.
+ */
+export function createPublicRequestHandler(
+  app: Pick<Hono<HonoNodeEnv>, 'fetch'>,
+  parts: PublicRequestHandlerParts,
+): RequestListener {
+  const {
+    recorder,
+    proxies,
+    findRejection,
+    requestFastPath,
+    socketFastPath,
+    maxRequests = Number.POSITIVE_INFINITY,
+  } = parts
+  const dispatch = createLoggingAppDispatcher(app, recorder)
+  const dispatchDenial = parts.denialApp && createLoggingAppDispatcher(parts.denialApp, recorder)
+  let running = 0
+  const onEnd = (): void => void running--
+
+  const admit = ({ url = '' }: IncomingMessage, outgoing: ServerResponse): MirrorError | undefined => {
+    if (OPEN_PATH.test(url) || url === '/metrics') return undefined
+    if (running >= maxRequests)
+      return createOverloadedError(`requests (${maxRequests} at a time, half of listen.maxConnections)`)
+    running++
+    outgoing.once('close', onEnd)
+    return undefined
+  }
+  const publicUrl = URL.parse(parts.publicUrl ?? '')
+
+  const respond = (
+    incoming: IncomingMessage,
+    outgoing: ServerResponse,
+    callerOrError: RequestCaller | Error | undefined,
+    auth?: RequestLogContext['auth'],
+  ) => {
+    const client = proxies().getClientAddress(incoming.socket.remoteAddress, incoming.headers)
+    const caller = callerOrError instanceof Error ? undefined : callerOrError
+    // A signed link grants no access to metadata.
+    const view = caller?.assertScope === undefined ? caller?.view : undefined
+    if (view !== undefined && requestFastPath?.(incoming, outgoing, view, client)) return
+    const logContext = Object.assign(createRequestLogContext(incoming, outgoing, client), { caller, auth })
+    Object.assign(logContext.fields, caller?.fields)
+    if (callerOrError instanceof Error && dispatchDenial && incoming.headers.accept?.includes('text/html')) {
+      Object.assign(logContext, { error: callerOrError, route: 'refused' })
+      return dispatchDenial(incoming, outgoing, findRejection(incoming))
+    }
+    dispatch(
+      incoming,
+      outgoing,
+      findRejection(incoming) ?? (callerOrError instanceof Error ? callerOrError : admit(incoming, outgoing)),
+    )
+  }
+
+  return (incoming, outgoing) => {
+    const authenticator = parts.authenticator()
+    // Links and response cache keys depend on `Host`, so first restore a `Host` that a trusted proxy replaced.
+    const isForwarded = publicUrl !== null && matchesForwardedHost(publicUrl, incoming.headers)
+    const isTrusted = isForwarded && proxies().has(incoming.socket.remoteAddress)
+    if (isTrusted) incoming.headers.host = publicUrl.host
+    // Otherwise the response for an untrusted peer would be replayed to a trusted proxy that sends the same bytes.
+    if (isTrusted || !isForwarded) socketFastPath?.learn(incoming)
+    if (authenticator.identify === undefined) return respond(incoming, outgoing, authenticator.anonymous)
+    const credentials = extractRequestCredentials(incoming)
+    const auth = { hasPathToken: credentials.pathToken !== undefined }
+    const { url = '' } = incoming
+    if (OPEN_PATH.test(url) || INSTALLER_PATH_PATTERN.test(url) || SIGN_IN_PATH.test(url))
+      return respond(incoming, outgoing, undefined, auth)
+    const callerOrError = attempt(() => authenticator.identify?.(credentials))
+    if (!(callerOrError instanceof Promise)) return respond(incoming, outgoing, callerOrError, auth)
+    void callerOrError
+      .catch(toError)
+      .then((resolved) => outgoing.destroyed || respond(incoming, outgoing, resolved, auth))
+  }
+}
+
+function attempt<T>(work: () => T): T | Error {
+  try {
+    return work()
+  } catch (error) {
+    return toError(error)
+  }
+}
+
+function toError(error: unknown): Error {
+  return error instanceof Error ? error : new Error(String(error))
+}

@@ -1,0 +1,263 @@
+import { isDeepStrictEqual } from 'node:util'
+import { LRUCache } from 'lru-cache'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { createDeadline } from '../../../base/concurrency/deadline.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { redactUrl } from '../../../base/redaction.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { METADATA_TIMEOUT_MS } from '../../../terraform/protocol/metadata-timeout.ts'
+import type { ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
+import type { FetchObserver } from '../../cache/observer.ts'
+import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
+import type { UpstreamRequestContext } from '../../upstream/provider-upstream.ts'
+import { type AllowedUpstreamSources, type ModuleUpstreamByHost, notCachedError } from '../upstreams.ts'
+import {
+  acceptAnyModuleContent,
+  assertModuleUnchanged,
+  type FetchedModuleDigests,
+  hasFrozenModuleChanged,
+  type ModuleContentCheck,
+  moduleChangeNotAcceptedError,
+} from './module-change.ts'
+import type { FleetModuleSync, ModuleOriginFetchCallbacks } from './module-fleet.ts'
+import { listModuleContentSnapshots, type ModuleRecord } from './module-record.ts'
+import type { ModuleRecorder, ModuleRecordUpdate, PackedModuleArchive } from './module-recorder.ts'
+import type { ModuleStore } from './module-store.ts'
+import type { ModuleVersionLister } from './module-version-lister.ts'
+
+/** The timeout for downloading a module. A repository with a long history takes minutes. */
+const DOWNLOAD_TIMEOUT_MS = 15 * 60_000
+/** Modules of one origin that are fetched at the same time. Each may run git, or a thread that unpacks. */
+const MAX_FETCHES_PER_ORIGIN = 8
+
+export interface ModuleFetchRequest {
+  /** Mirrors that the request has already passed through. */
+  readonly hops: readonly string[]
+  /** Fires when no one wants the module any more. */
+  readonly abandoned: AbortSignal
+  /** Called with the directory in the archive as soon as the origin has returned the module's source. */
+  readonly onLocated?: (subfolder: string) => void
+  /** Called after that if the rest has to wait for the bucket of a fleet. */
+  readonly onDelayed?: () => void
+}
+
+export interface ModuleFetcherParts {
+  readonly moduleStore: ModuleStore
+  readonly lists: ModuleVersionLister
+  readonly recorder: ModuleRecorder
+  readonly sources: AllowedUpstreamSources
+  readonly upstreamFor: ModuleUpstreamByHost
+  readonly fleet: FleetModuleSync
+  readonly shutdown: AbortSignal
+  readonly observer: FetchObserver
+  readonly now: () => number
+  readonly log: Log
+  /** The timeout for downloading a module. Default 15 minutes. */
+  readonly filesMs?: number
+}
+
+/** Locates a module at its origin, downloads and packs it, stores the blob, and finally writes the record. */
+export class ModuleFetcher {
+  readonly #parts: ModuleFetcherParts
+  /** Tags that were found to point to another commit. */
+  readonly #moved = new LRUCache<string, { readonly at: number; readonly offered: string }>({ max: 1_000 })
+  readonly #limits = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
+
+  constructor(parts: ModuleFetcherParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Fetches a version that is not cached. If it was cached before, in any letter case, it must be identical.
+   * @throws the same errors as `ModuleArchiveCache.get`, except `MODULE_PENDING`
+   */
+  async fetch(
+    id: ModuleVersionId,
+    request: ModuleFetchRequest & Pick<ModuleOriginFetchCallbacks, 'requestedAt'>,
+  ): Promise<ModuleRecord> {
+    const { fleet } = this.#parts
+    const locate = () => this.#prepare(id, request)
+    const attempt = () => fleet.fetch(id, { ...request, locate })
+    // After `purge --forget` or `unpublish`, only what the origin has now counts.
+    return await attempt().catch((error: unknown) =>
+      isMirrorError(error) && error.is('ITEM_PURGED') ? attempt() : Promise.reject(error),
+    )
+  }
+
+  /** See `ModuleOriginFetchCallbacks.locate`. */
+  async #prepare(id: ModuleVersionId, request: ModuleFetchRequest): ReturnType<ModuleOriginFetchCallbacks['locate']> {
+    const { moduleStore, lists, sources } = this.#parts
+    if (sources.isSealed(id.address.hostname)) throw notCachedError(formatModuleVersionId(id))
+    const { hops, abandoned: cancelSignal } = request
+    const context = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
+    const { spelling } = await lists.getVersion(id, context)
+    const tieOrder = await lists.tieOrder(id)
+    const location = await this.#locate(id, spelling, request)
+    request.onLocated?.(getServedSubdirectory(location))
+    return async (first) => {
+      const own = await moduleStore.findIncludingRemoved(id)
+      const earlier = own && first && hasFrozenModuleChanged(own.state, first.state) ? own : (first ?? own)
+      const frozen = earlier ?? (await moduleStore.findCaseVariant(id))
+      const checkContent = (offered: FetchedModuleDigests): void =>
+        frozen && assertModuleUnchanged(id, frozen.state, offered)
+      await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
+      return await this.#record(id, packed, {
+        spelling,
+        tieOrder,
+        before: earlier,
+        earlier: listModuleContentSnapshots(earlier),
+      })
+    }
+  }
+
+  /**
+   * Checks whether a cached version's source now points to another commit. A moved branch is fetched. A moved tag is
+   * reported, and the cached commit stays.
+   * @throws MirrorError `UPSTREAM_*`, `MODULE_*`, `STORAGE_*`
+   */
+  async checkForMovedRef(
+    id: ModuleVersionId,
+    cached: ModuleRecord,
+    request: ModuleFetchRequest,
+  ): Promise<ModuleRecord> {
+    const { revision, source: cachedSource } = cached.state
+    if (revision.kind === 'archive') return cached
+    const location = await this.#locate(id, cached.spelling, request)
+    const { source } = location
+    const current = await this.#withTimeout(METADATA_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
+      this.#upstream(id).currentCommit(location, upstreamRequest),
+    )
+    const offeredCommit = current ?? (source.kind === 'git' ? source.ref : undefined)
+    // A source may name a commit by the first digits of its id.
+    if (offeredCommit === undefined || revision.commit.startsWith(offeredCommit)) return cached
+    if (revision.moving) {
+      await using packed = await this.#withOriginLimit(id, () =>
+        this.#pack(id, location, { request, checkContent: acceptAnyModuleContent }),
+      )
+      return await this.#record(id, packed, {
+        spelling: cached.spelling,
+        before: cached,
+        earlier: listModuleContentSnapshots(cached),
+      })
+    }
+    this.#moved.set(formatModuleVersionId(id), { at: this.#parts.now(), offered: offeredCommit })
+    this.#parts.observer.releaseChanged(formatModuleVersionId(id))
+    const fields = {
+      module: formatModuleVersionId(id),
+      held: revision.commit,
+      offered: offeredCommit,
+      heldSource: cachedSource,
+      source: describeSource(location),
+    }
+    this.#parts.log.error(fields, 'the tag of a module was moved at its origin; the cached commit stays')
+    return cached
+  }
+
+  /**
+   * Fetches a cached version again, for an operator. With `replace`, its files may change, and the record then refers
+   * only to the new files.
+   * @throws MirrorError `ACCEPT_REQUIRED` if files changed, without `replace`; any error from `fetch`
+   */
+  async refetch(
+    id: ModuleVersionId,
+    cached: ModuleRecord,
+    { replace, ...request }: ModuleFetchRequest & { replace: boolean },
+  ): Promise<ModuleRecord> {
+    const { lists } = this.#parts
+    const { hops, abandoned: cancelSignal } = request
+    const context = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
+    const { spelling } = await lists.getVersion(id, context)
+    const location = await this.#locate(id, spelling, request)
+    const checkContent = (offered: FetchedModuleDigests): void => {
+      if (!replace && hasFrozenModuleChanged(cached.state, offered))
+        throw moduleChangeNotAcceptedError(id, cached.state, offered)
+    }
+    await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
+    const { state } = packed
+    const sameFiles = state.tarDigest === cached.state.tarDigest
+    if (sameFiles && (!replace || isDeepStrictEqual(state.revision, cached.state.revision))) return cached
+    const moving = cached.state.revision.kind === 'commit' && cached.state.revision.moving
+    return await this.#record(id, packed, {
+      spelling,
+      before: cached,
+      earlier: moving ? listModuleContentSnapshots(cached) : [],
+    })
+  }
+
+  /** The last seen commit of a cached version's tag, if the tag was moved. Does not query the origin. */
+  movedTag(id: ModuleVersionId): { readonly at: number; readonly offered: string } | undefined {
+    return this.#moved.peek(formatModuleVersionId(id))
+  }
+
+  async #locate(id: ModuleVersionId, spelling: string, request: ModuleFetchRequest): Promise<ModuleDownloadLocation> {
+    return await this.#withTimeout(METADATA_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
+      this.#upstream(id).locate(id.address, spelling, upstreamRequest),
+    )
+  }
+
+  /** The limit is for each origin, so that one that hangs does not delay the modules of others. */
+  #withOriginLimit<T>({ address: { hostname } }: ModuleVersionId, work: () => Promise<T>): Promise<T> {
+    const limit = this.#limits.get(hostname) ?? new ConcurrencyLimit(MAX_FETCHES_PER_ORIGIN)
+    this.#limits.set(hostname, limit)
+    return limit.run(work)
+  }
+
+  async #pack(
+    id: ModuleVersionId,
+    location: ModuleDownloadLocation,
+    { request, checkContent }: { request: ModuleFetchRequest; checkContent: ModuleContentCheck },
+  ): Promise<PackedModuleArchive> {
+    const { filesMs = DOWNLOAD_TIMEOUT_MS, recorder, observer, log } = this.#parts
+    const source = describeSource(location)
+    observer.downloading(1)
+    const packed = await this.#withTimeout(filesMs, { id, request }, ({ signal, hops }) => {
+      const open = () => this.#upstream(id).open(location, { signal, hops })
+      return recorder.pack(id, { open, source, subfolder: getServedSubdirectory(location) }, { checkContent, signal })
+    }).finally(() => observer.downloading(-1))
+    const { revision, digest, size, files } = packed.state
+    log.info({ module: formatModuleVersionId(id), source, revision, digest, size, files }, 'fetched a module')
+    return packed
+  }
+
+  async #record(id: ModuleVersionId, packed: PackedModuleArchive, change: ModuleRecordUpdate): Promise<ModuleRecord> {
+    const record = await this.#parts.recorder.record(id, packed, change)
+    this.#moved.delete(formatModuleVersionId(id))
+    return record
+  }
+
+  #upstream(id: ModuleVersionId): ModuleUpstream {
+    const upstream = this.#parts.upstreamFor(id.address.hostname)
+    if (upstream === undefined) throw notCachedError(formatModuleVersionId(id))
+    return upstream
+  }
+
+  /** @throws MirrorError `UPSTREAM_TIMEOUT` */
+  async #withTimeout<T>(
+    ms: number,
+    { id, request: { hops, abandoned } }: { id: ModuleVersionId; request: ModuleFetchRequest },
+    work: (request: UpstreamRequestContext) => Promise<T>,
+  ): Promise<T> {
+    abandoned.throwIfAborted()
+    const limit = AbortSignal.timeout(ms)
+    try {
+      return await work({ signal: AbortSignal.any([this.#parts.shutdown, limit, abandoned]), hops })
+    } catch (error) {
+      if (!limit.aborted || isMirrorError(error)) throw error
+      const message = `${formatModuleVersionId(id)}: its source did not respond completely within ${ms / 1_000} seconds`
+      throw new MirrorError('UPSTREAM_TIMEOUT', message, { host: id.address.hostname }, error)
+    }
+  }
+}
+
+/** The source for records and logs, without parts that may be secret. */
+function describeSource({ source }: ModuleDownloadLocation): string {
+  const ref = source.kind === 'git' && source.ref !== undefined ? ` at ${source.ref}` : ''
+  return `${source.kind === 'git' ? 'git::' : ''}${redactUrl(source.url)}${ref}`
+}
+
+/** The single top directory that `*` stands for is removed when the archive is made. */
+function getServedSubdirectory({ source }: ModuleDownloadLocation): string {
+  return source.subfolder.replace(/^\*(?:\/|$)/, '')
+}

@@ -1,0 +1,45 @@
+import { LRUCache } from 'lru-cache'
+import type { MirrorError } from '../../../base/errors.ts'
+import { isFresh } from '../../../base/runtime/age.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+
+/** The provider, or the one version of it, whose rejections are forgotten. */
+export type ArchiveRejectionScope = Pick<ReleaseId, 'address'> & Partial<Pick<ReleaseId, 'version'>>
+
+/** How long a rejected archive is not downloaded again. */
+const REJECTION_TTL_MS = 5 * 60_000
+
+/**
+ * Archives that were rejected because their origin keeps sending the same wrong bytes. Without this cache, each client
+ * retry could cost a download of hundreds of megabytes.
+ */
+export class ArchiveRejectionCache {
+  readonly #now: () => number
+  readonly #rejections = new LRUCache<string, { at: number; published: Sha256; error: MirrorError }>({ max: 1_000 })
+
+  /** `now` in milliseconds since 1970. */
+  constructor(now: () => number) {
+    this.#now = now
+  }
+
+  /** Remembers why an archive was rejected, as long as its origin publishes this digest. */
+  add(id: PackageId, published: Sha256, error: MirrorError): void {
+    this.#rejections.set(formatPackageId(id), { at: this.#now(), published, error })
+  }
+
+  /** @throws MirrorError the cached reason, if the archive was rejected recently */
+  assertNotRejected(id: PackageId, published: Sha256): void {
+    const rejection = this.#rejections.get(formatPackageId(id))
+    if (rejection?.published === published && isFresh(this.#now() - rejection.at, REJECTION_TTL_MS))
+      throw rejection.error
+  }
+
+  /** Forgets the rejected archives of a version; without a version, those of the whole provider. */
+  forget({ address, version }: ArchiveRejectionScope): void {
+    const scope = version === undefined ? formatProviderAddress(address) : formatReleaseId({ address, version })
+    const prefix = `${scope} `
+    for (const name of [...this.#rejections.keys()]) if (name.startsWith(prefix)) this.#rejections.delete(name)
+  }
+}

@@ -1,0 +1,241 @@
+import { LRUCache } from 'lru-cache'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
+import { SingleFlight, type SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { FetchObserver } from '../../cache/observer.ts'
+import type { IncomingGitBundle, MovedTag, RepositoryUpdateResult } from '../../upstream/git-repository-store.ts'
+import { repositoryNotServedError } from '../view.ts'
+import type { RepositoryFetchRequest, RepositorySource, RepositorySourceParts } from './repository-source.ts'
+
+/** How long fetching a repository may take. */
+const FETCH_MS = 15 * 60_000
+/** How long fetches may continue when the process stops. */
+const DRAIN_MS = 3_000
+/** Repositories that are fetched as a whole at the same time. */
+const MAX_CLONES = 8
+/** Concurrent updates of cached repositories. The limit is per host, so an unresponsive host delays no others. */
+const MAX_UPDATES = 8
+const MAX_REPACKS = 2
+/** Commits on no branch that one update fetches. */
+const MAX_WANTED = 64
+
+export interface RepositoryUpdaterParts extends RepositorySourceParts {
+  readonly source: RepositorySource
+  /** Whether the configuration includes a repository. */
+  readonly isAllowed: (address: RepositoryAddress) => boolean
+  readonly observer: Pick<FetchObserver, 'releaseChanged'>
+  readonly shutdown: AbortSignal
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** The last update of a repository in this process. */
+export interface LastRepositoryUpdate {
+  /** Milliseconds since 1970. */
+  readonly at: number
+  /** As of the last update that succeeded. */
+  readonly moved: readonly MovedTag[]
+  readonly overruled: readonly string[]
+  readonly failure?: MirrorError | undefined
+}
+
+/** Everything that changes cached repositories. The changes of one repository run one after another. */
+export class RepositoryUpdater {
+  readonly #parts: RepositoryUpdaterParts
+  readonly #serial = new KeyedMutex()
+  readonly #running = new Set<Promise<unknown>>()
+  readonly #flights = new SingleFlight<RepositoryUpdateResult>()
+  readonly #restoring = new SingleFlight<void>()
+  readonly #repacks = new SingleFlight<void>()
+  readonly #clones = new ConcurrencyLimit(MAX_CLONES)
+  readonly #updatesByHost = new Map<string, ConcurrencyLimit>()
+  readonly #repackLimit = new ConcurrencyLimit(MAX_REPACKS)
+  /** What clients want the next update of a repository to fetch. */
+  readonly #wanted = new LRUCache<string, readonly string[]>({ max: 1_000 })
+  readonly #last = new LRUCache<string, LastRepositoryUpdate>({ max: 10_000 })
+  readonly #drained = new AbortController()
+  readonly #stop: AbortSignal
+
+  constructor(parts: RepositoryUpdaterParts) {
+    this.#parts = parts
+    this.#stop = AbortSignal.any([parts.shutdown, this.#drained.signal])
+  }
+
+  last(address: RepositoryAddress): LastRepositoryUpdate | undefined {
+    return this.#last.get(formatRepositoryAddress(address))
+  }
+
+  /** Starts a `fetch`, or joins the one that an earlier call started. In that case, the next one fetches `wanted`. */
+  join(address: RepositoryAddress, wanted: readonly string[] = []): SingleFlightHandle<RepositoryUpdateResult> {
+    const name = formatRepositoryAddress(address)
+    const all = [...new Set([...(this.#wanted.get(name) ?? []), ...wanted])].slice(0, MAX_WANTED)
+    const flight = this.#flights.run(name, () => this.fetch(address, { by: 'client', wanted: all }))
+    if (flight.joined) this.#wanted.set(name, all)
+    else this.#wanted.delete(name)
+    return flight
+  }
+
+  /**
+   * Clones or updates a repository.
+   * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, `BUCKET_*`, `SHUTTING_DOWN`
+   */
+  async fetch(address: RepositoryAddress, request: RepositoryFetchRequest): Promise<RepositoryUpdateResult> {
+    const { gitStore, source } = this.#parts
+    return await this.#update(address, async () => {
+      const update = (): Promise<RepositoryUpdateResult> => source.fetch(address, request, this.#createTimeoutSignal())
+      // Looking for changes is quick, and does not wait for clones of other repositories.
+      return await ((await gitStore.has(address)) ? this.#getHostLimit(address.host) : this.#clones).run(update)
+    })
+  }
+
+  /**
+   * Creates or updates a copy without querying the origin. False if there is still none.
+   * @throws the same errors as `fetch`
+   */
+  async restore(address: RepositoryAddress): Promise<boolean> {
+    const { gitStore, space, source } = this.#parts
+    if (source.restore === undefined) return false
+    const restore = async (): Promise<void> => {
+      await this.#clones.run(async () => source.restore?.(address, this.#createTimeoutSignal()))
+      await space.measure(address)
+    }
+    await this.#restoring.run(formatRepositoryAddress(address), () => this.#runExclusive(address, restore)).done
+    return await gitStore.has(address)
+  }
+
+  /**
+   * Deletes a damaged copy, and creates it again.
+   * @throws the same errors as `fetch`
+   */
+  async repair(address: RepositoryAddress): Promise<void> {
+    await this.#runExclusive(address, () => this.#parts.gitStore.delete(address))
+    if (!(await this.restore(address))) await this.fetch(address, { by: 'operator' })
+  }
+
+  /**
+   * Adds what a bundle has.
+   * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `BUCKET_*`; any error from `GitRepositoryStore.import`
+   */
+  async import(address: RepositoryAddress, bundle: IncomingGitBundle): Promise<RepositoryUpdateResult> {
+    return await this.#update(address, () => this.#parts.source.import(address, bundle, this.#createTimeoutSignal()))
+  }
+
+  /** See `RepositorySource.purge`. */
+  async purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number> {
+    return await this.#runExclusive(address, () => {
+      this.#last.delete(formatRepositoryAddress(address))
+      return this.#parts.source.purge(address, options)
+    })
+  }
+
+  /** See `RepositorySource.publish`. */
+  async publish(address: RepositoryAddress): Promise<void> {
+    await this.#runExclusive(address, async () => this.#parts.source.publish?.(address, this.#createTimeoutSignal()))
+  }
+
+  /** Catches up with what an operator did at another replica. The next client causes an update. */
+  async sync(address: RepositoryAddress): Promise<void> {
+    await this.#runExclusive(address, async () => {
+      this.#last.delete(formatRepositoryAddress(address))
+      await this.#parts.source.sync?.(address)
+    })
+  }
+
+  /**
+   * Aborts all fetches shortly, because the process is stopping. Waiting longer would not help: git clients need
+   * further requests, which this process no longer accepts.
+   */
+  drain(): void {
+    const reason = new MirrorError('SHUTTING_DOWN', 'this mirror is stopping; try again', {})
+    setTimeout(() => this.#drained.abort(reason), DRAIN_MS).unref()
+  }
+
+  /** Waits until nothing is being changed. */
+  async idle(): Promise<void> {
+    while (this.#running.size > 0) await Promise.allSettled(this.#running)
+    await this.#repacks.idle()
+  }
+
+  async #runExclusive<T>(address: RepositoryAddress, change: () => Promise<T>): Promise<T> {
+    const done = this.#parts.space.use(address, () => this.#serial.run(formatRepositoryAddress(address), change))
+    this.#running.add(done)
+    return await done.finally(() => this.#running.delete(done))
+  }
+
+  async #update(
+    address: RepositoryAddress,
+    run: () => Promise<RepositoryUpdateResult>,
+  ): Promise<RepositoryUpdateResult> {
+    const { space, isAllowed, now, log } = this.#parts
+    if (!isAllowed(address)) throw repositoryNotServedError(address)
+    const name = formatRepositoryAddress(address)
+    return await this.#runExclusive(address, async () => {
+      const before = this.last(address) ?? { at: 0, moved: [], overruled: [] }
+      try {
+        const updated = await run().finally(() => space.measure(address))
+        this.#last.set(name, { at: now(), moved: updated.moved, overruled: updated.overruled })
+        this.#report(name, updated, before)
+        this.#repack(address)
+        return updated
+      } catch (error) {
+        const failure = isMirrorError(error) ? error : undefined
+        this.#last.set(name, { ...before, at: now(), failure })
+        if (!this.#stop.aborted && !failure?.is('NOT_CACHED'))
+          log.warn({ repository: name, err: error }, 'could not update a git repository')
+        throw error
+      }
+    })
+  }
+
+  #repack(address: RepositoryAddress): void {
+    const { gitStore, space, log } = this.#parts
+    const repository = formatRepositoryAddress(address)
+    this.#repacks.run(repository, async () => {
+      try {
+        await space.use(address, () =>
+          this.#repackLimit.run(() => gitStore.runMaintenance(address, this.#createTimeoutSignal())),
+        )
+      } catch (error) {
+        if (!this.#stop.aborted) log.warn({ repository, err: error }, 'could not repack a git repository')
+      }
+    })
+  }
+
+  #getHostLimit(host: string): ConcurrencyLimit {
+    const limit = this.#updatesByHost.get(host) ?? new ConcurrencyLimit(MAX_UPDATES)
+    this.#updatesByHost.set(host, limit)
+    return limit
+  }
+
+  #createTimeoutSignal(): AbortSignal {
+    return AbortSignal.any([this.#stop, AbortSignal.timeout(FETCH_MS)])
+  }
+
+  #report(
+    repository: string,
+    { moved, overruled, followed }: RepositoryUpdateResult,
+    before: LastRepositoryUpdate,
+  ): void {
+    const { observer, log } = this.#parts
+    for (const { tag, cached, offered } of followed)
+      log.info({ repository, tag, from: cached, to: offered }, 'a tag was moved; clients get its new commit')
+    for (const ref of overruled.filter((each) => !before.overruled.includes(each)))
+      log.warn(
+        { repository, ref },
+        'a ref is not updated from its origin, because its name conflicts with a release tag',
+      )
+    const reported = new Set(before.moved.map(({ tag, offered }) => `${tag} ${offered}`))
+    for (const { tag, cached, offered } of moved) {
+      if (reported.has(`${tag} ${offered}`)) continue
+      observer.releaseChanged(repository)
+      const message =
+        cached === undefined
+          ? 'a release tag was moved at its origin, which no longer has the original commit; the tag is not served'
+          : 'a release tag was moved at its origin; the original commit is still served'
+      log.error({ repository, tag, held: cached, offered, code: 'RELEASE_CHANGED' }, message)
+    }
+  }
+}

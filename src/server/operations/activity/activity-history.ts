@@ -1,0 +1,101 @@
+import { z } from 'zod'
+
+export const HOUR_MS = 3_600_000
+/** A log that has ever dropped fetches keeps at least this many, in every release. */
+const FEWEST_AFTER_DROP = 6_500
+
+/** Milliseconds since 1970, within the range of `Date`. */
+const Time = z.number().min(0).max(8.64e15)
+
+/** The traffic of the hour that starts at `at`. */
+export const HourlyTraffic = z.object({
+  at: Time,
+  /** Responses with a cache outcome, and how many of them needed no request of their own to an origin. */
+  responses: z.number(),
+  hits: z.number(),
+  hitBytes: z.number(),
+  sentBytes: z.number(),
+  receivedBytes: z.number(),
+  evictedItems: z.number(),
+  evictedBytes: z.number(),
+})
+export type HourlyTraffic = z.infer<typeof HourlyTraffic>
+
+/** The requests of one caller for one item. `item` and `caller` are empty where they are unknown. */
+const CallerRequestSummary = z.object({
+  item: z.string(),
+  /** The name of a token or identity, or else an IP address. */
+  caller: z.string(),
+  /** The project or person in the claims of an OIDC token; else empty. */
+  project: z.string(),
+  firstAt: Time,
+  lastAt: Time,
+  count: z.number(),
+})
+export type CallerRequestSummary = z.infer<typeof CallerRequestSummary>
+
+/** Requests that failed with the same code. The message fields come from the latest request. */
+const RejectedRequestSummary = CallerRequestSummary.extend({
+  code: z.string(),
+  message: z.string(),
+  /** The rule of a policy that hides the item. */
+  rule: z.string().optional(),
+  /** Whose token was rejected, and why. Unlike `message`, it names the caller. */
+  token: z.string().optional(),
+  requestId: z.string(),
+  /** The oldest first. */
+  earlierIds: z.array(z.string()).optional(),
+})
+export type RejectedRequestSummary = z.infer<typeof RejectedRequestSummary>
+
+/** How complete the history is, and therefore what a missing fetch proves. */
+const HistoryCoverage = z.object({
+  /** When the recording began. */
+  startedAt: Time.optional(),
+  /** A version whose last fetch was at this time or earlier may have no entry. */
+  versionsDroppedUntil: Time.optional(),
+  /** The same for each caller of a version. */
+  callersDroppedUntil: Time.optional(),
+})
+export type HistoryCoverage = z.infer<typeof HistoryCoverage>
+
+export interface ActivityHistory {
+  readonly hours: HourlyTraffic[]
+  readonly rejections: RejectedRequestSummary[]
+  readonly fetches: CallerRequestSummary[]
+  /** Requests for version lists. Their items have no version, and their counts leave out repeated responses. */
+  readonly lists: CallerRequestSummary[]
+  readonly coverage: HistoryCoverage
+}
+
+/** The stored form of an `ActivityHistory`. Older releases can read it, but drop the optional fields on rewrite. */
+export const storedActivitySchema = z.object({
+  hours: z.array(HourlyTraffic.partial({ hitBytes: true })),
+  rejections: z.array(RejectedRequestSummary),
+  fetches: z.array(CallerRequestSummary),
+  lists: z.array(CallerRequestSummary).optional(),
+  coverage: HistoryCoverage.optional(),
+})
+
+/** Estimates the fields that an older release did not store. The coverage estimate is conservative. */
+export function upgradeStoredActivity(stored: z.infer<typeof storedActivitySchema>): ActivityHistory {
+  const { hours, rejections, fetches, lists = [], coverage = inferCoverage(fetches) } = stored
+  const complete = hours.map(({ hitBytes, ...hour }) => ({
+    ...hour,
+    hitBytes: hitBytes ?? Math.max(0, hour.sentBytes - hour.receivedBytes),
+  }))
+  return { hours: complete, rejections, fetches, lists, coverage }
+}
+
+/** Removes everything that identifies a caller. */
+export function anonymizeActivity({ hours, rejections }: ActivityHistory): ActivityHistory {
+  const anonymous = rejections.map(({ token: _, ...each }) => ({ ...each, caller: '', project: '' }))
+  return { hours, rejections: anonymous, fetches: [], lists: [], coverage: {} }
+}
+
+function inferCoverage(fetches: readonly CallerRequestSummary[]): HistoryCoverage {
+  const startedAt = fetches.map(({ firstAt }) => firstAt).sort((a, b) => a - b)[0]
+  if (fetches.length < FEWEST_AFTER_DROP) return { startedAt }
+  const times = fetches.map(({ lastAt }) => lastAt).sort((a, b) => a - b)
+  return { startedAt, versionsDroppedUntil: times[0], callersDroppedUntil: times.at(-1) }
+}

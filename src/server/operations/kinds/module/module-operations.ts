@@ -1,0 +1,69 @@
+import type { ModuleAddress } from '../../../../terraform/protocol/module-address.ts'
+import type { ModuleArchiveCache } from '../../../mirror/modules/module-archive-cache.ts'
+import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
+import { listModuleContentSnapshots } from '../../../mirror/modules/module-record.ts'
+import type { ModuleVersionLister } from '../../../mirror/modules/module-version-lister.ts'
+import { createCancelableRequestContext, createInternalRequestContext } from '../../../mirror/request-context.ts'
+import type { ModuleUpstreamByHost } from '../../../mirror/upstreams.ts'
+import type { ItemKindOperations, ProviderOrModuleOperations } from '../kind.ts'
+import { type ExplainModuleParts, explainModuleVersion } from './explain-module.ts'
+import { readModuleListingRows } from './module-rows.ts'
+import { createModuleImportReader, exportModule, type ModuleTransferParts } from './module-transfer.ts'
+
+/** Time limits for fetching one version. Its repository may have a long history. */
+const RESTORE_MS = 15 * 60_000
+const PREFETCH_MS = 20 * 60_000
+
+export interface ModuleOperationsParts extends ExplainModuleParts, ModuleTransferParts {
+  readonly blobs: ExplainModuleParts['blobs'] & ModuleTransferParts['blobs']
+  readonly moduleLists: ModuleVersionLister
+  readonly moduleArchives: ModuleArchiveCache
+  readonly calls: Pick<ModuleCallsReader, 'read'>
+  readonly upstreamFor: ModuleUpstreamByHost
+}
+
+/** Modules from registries. An item is one version. */
+export function createModuleOperations(parts: ModuleOperationsParts): ItemKindOperations<'module'> {
+  return {
+    at: (address) => createAddressOperations(address, parts),
+    describe: (items, usageOf) => readModuleListingRows(parts, items, usageOf),
+    createImportReader: (view, signal) => createModuleImportReader({ view, signal }, parts),
+  }
+}
+
+function createAddressOperations(address: ModuleAddress, parts: ModuleOperationsParts): ProviderOrModuleOperations {
+  const { moduleStore, moduleLists: lists, moduleArchives: archives, upstreamFor } = parts
+  return {
+    peekList: () => lists.peek(address),
+    fetchList: (context) => lists.fetch(address, context),
+    getListed: (version, context) => lists.getVersion({ address, version }, context),
+    cachedVersions: () => moduleStore.cachedVersions(address),
+    isCached: async (version) => (await moduleStore.find({ address, version })) !== undefined,
+    fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
+    explainVersion: (version) => explainModuleVersion({ address, version }, parts),
+    async refresh(version, { accept }) {
+      const { before, record } = await archives.refetch({ address, version }, { hops: [], replace: accept })
+      const { source: filename, digest: held } = before.state
+      if (record.state.digest === held) return { outcome: 'unchanged', added: [], changes: [] }
+      return { outcome: 'replaced', added: [], changes: [{ filename, held, offered: record.state.digest }] }
+    },
+    recordedVersions: () => moduleStore.recordedVersions(address),
+    async findRecorded(version) {
+      const found = []
+      for (const variant of await moduleStore.listCaseVariants(address)) {
+        const id = { kind: 'module', address: variant, version } as const
+        const digests = listModuleContentSnapshots(await moduleStore.findIncludingRemoved(id)).map(
+          ({ digest }) => digest,
+        )
+        if (digests.length > 0) found.push({ id, digests })
+      }
+      return found
+    },
+    async restore({ version }, cancelSignal) {
+      await archives.get({ address, version }, { ...createInternalRequestContext(RESTORE_MS), cancelSignal })
+    },
+    prefetch: ({ version }, { shutdown }) =>
+      archives.get({ address, version }, createCancelableRequestContext(shutdown, PREFETCH_MS)),
+    export: ({ version }) => exportModule({ address, version }, parts),
+  }
+}

@@ -1,0 +1,169 @@
+import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
+import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
+import { detectItemKind, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
+import type { ModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import { toJobItemFailure } from '../warm/outcomes.ts'
+import { parseRequestedVersion } from '../warm/requested-version.ts'
+import type { AvailableVersionIndex } from './available-versions.ts'
+import {
+  CachedRequirementsReader,
+  type CachedRequirementsReaderParts,
+  type VersionsBeforeImport,
+} from './cached-requirements.ts'
+import {
+  compareModuleRequirements,
+  type ExportImpactFinding,
+  findInstallablePlatforms,
+} from './compare-requirements.ts'
+
+/** The check delays a response, and reverse proxies usually wait for one minute. */
+const CHECK_MS = 40_000
+export const DEPENDENCY_CHECK_TIMEOUT_MESSAGE = `the limit of ${CHECK_MS / 1000} seconds was reached`
+const MAX_PREVIOUS = 5
+/** Directories that no root calls. A `test` further down is often an environment. */
+const SAMPLES = /(?:^|\/)(?:examples?|tests|testdata|fixtures|\.[^/]+)(?:\/|$)|^test(?:\/|$)/i
+
+/** Clients get `to` where they got one of `from`. Both are versions, or states of `ref`. */
+export interface ResolvedVersionChange {
+  /** The full address of a provider or module, or the name of a repository. */
+  readonly address: string
+  /** A git ref, whose states are commits. Or a module version that follows a branch, whose states are digests. */
+  readonly ref?: string
+  /** Newest first. Only the first five count. */
+  readonly from: readonly string[]
+  readonly to: string
+}
+
+/** Call this when the client starts to wait, so that the work before the checks counts toward the limit. */
+export function startDependencyCheckTimeout(signal: AbortSignal): AbortSignal {
+  return AbortSignal.any([signal, AbortSignal.timeout(CHECK_MS)])
+}
+
+/**
+ * Finds the dependencies and platforms that are missing for a new version or commit, compared with the previous one.
+ * Its signal comes from `startDependencyCheckTimeout`.
+ */
+export class DependencyGapChecker {
+  readonly #parts: CachedRequirementsReaderParts
+  readonly #available: AvailableVersionIndex
+  readonly #requirements: CachedRequirementsReader
+  readonly #signal: AbortSignal
+  readonly #earlier: VersionsBeforeImport | undefined
+
+  constructor(
+    parts: CachedRequirementsReaderParts,
+    available: AvailableVersionIndex,
+    signal: AbortSignal,
+    earlier?: VersionsBeforeImport,
+  ) {
+    this.#parts = parts
+    this.#earlier = earlier
+    this.#available = available
+    this.#signal = signal
+    this.#requirements = new CachedRequirementsReader(parts, available, this.#signal)
+  }
+
+  /** Never rejects. */
+  async check(change: ResolvedVersionChange): Promise<ExportImpactFinding[]> {
+    const { address, to } = change
+    try {
+      if (change.ref === undefined && detectItemKind(address) === 'provider') return this.#checkProvider(change)
+      this.#signal.throwIfAborted()
+      const found: ExportImpactFinding[] = []
+      const { clients } = this.#available
+      for (const directory of await this.#listDirectories(change)) {
+        for (const client of clients.size > 0
+          ? clients
+          : [findClientByDefaultRegistry(this.#parts.defaultOrigin) ?? 'terraform'])
+          found.push(...(await this.#checkCall(change, directory, client)))
+      }
+      // Many directories often lack the same item.
+      const groups = Map.groupBy(found, ({ missing, reason }) => JSON.stringify(missing ?? reason))
+      return [...groups.values()].flatMap((same) => same.slice(0, 1))
+    } catch (err) {
+      const { aborted } = this.#signal
+      if (!aborted) this.#parts.log.warn({ address, to, err }, 'could not check what a transfer changes')
+      const cause = aborted ? DEPENDENCY_CHECK_TIMEOUT_MESSAGE : toJobItemFailure(err).reason
+      return [{ kind: 'unchecked', reason: formatDependencyCheckFailure(describe(change, to), cause) }]
+    }
+  }
+
+  #checkProvider({ address, from, to }: ResolvedVersionChange): ExportImpactFinding[] {
+    const platformsOf = (...versions: string[]) => this.#available.platformsOf(address, versions as Version[])
+    const lacking = [...platformsOf(...from.slice(0, MAX_PREVIOUS))].filter(
+      (platform) => !platformsOf(to).has(platform),
+    )
+    return lacking.map((platform) => {
+      const previous = from.find((version) => platformsOf(version).has(platform))
+      const reason = `${address} ${to} lacks ${platform}, and roots without a lock file can choose it instead of ${previous}`
+      return { kind: 'gap', reason, missing: { address, version: to, platform } }
+    })
+  }
+
+  /** The directories that roots may call, and that can differ. Undefined stands for the submodules of a repository. */
+  async #listDirectories({
+    address,
+    ref,
+    from: [previous = ''],
+    to,
+  }: ResolvedVersionChange): Promise<(string | undefined)[]> {
+    const isCalled = (directory: string) => !SAMPLES.test(directory)
+    if (!hasGitSourcePrefix(address)) {
+      const id = { address: moduleAt(address), version: (ref ?? previous) as Version }
+      return (await this.#requirements.listDirectories(id, previous)).filter(isCalled)
+    }
+    const changed = await this.#requirements.listChangedDirectories(parseRepositoryFromGitSource(address), [
+      previous,
+      to,
+    ])
+    return [undefined, ...changed.filter(isCalled)]
+  }
+
+  async #checkCall(
+    change: ResolvedVersionChange,
+    subfolder: string | undefined,
+    client: TerraformOrTofu,
+  ): Promise<ExportImpactFinding[]> {
+    const { address, ref, from, to } = change
+    const read = (at: string, earlier?: VersionsBeforeImport) => {
+      const call = hasGitSourcePrefix(address)
+        ? { address: parseRepositoryFromGitSource(address), source: address, ref: abbreviateCommit(at), subfolder }
+        : { address: moduleAt(address), wanted: parseRequestedVersion(ref ?? at, 'module'), subfolder }
+      return this.#requirements.read(call, { client, state: at, earlier })
+    }
+    const findings: ExportImpactFinding[] = []
+    // For each platform, the newest choice that works there counts.
+    let remaining = this.#available.platforms.size > 0 ? [...this.#available.platforms] : ['linux_amd64']
+    for (const previous of from.slice(0, MAX_PREVIOUS)) {
+      if (remaining.length === 0) break
+      const before = await read(previous, this.#earlier)
+      const platforms = findInstallablePlatforms(before, remaining, this.#available)
+      if (platforms.length === 0) continue
+      remaining = remaining.filter((platform) => !platforms.includes(platform))
+      const after = await read(to)
+      const subject = `${describe(change, to)}${subfolder ? ` //${subfolder}` : ''}`
+      const effect = ref === undefined ? `can replace ${previous}` : `replaces ${abbreviateCommit(previous)}`
+      for (const each of compareModuleRequirements({ before, after }, platforms, this.#available))
+        findings.push({ ...each, reason: `${subject} ${effect}, but ${each.reason}` })
+    }
+    return findings
+  }
+}
+
+export function formatDependencyCheckFailure(subject: string, cause = 'unknown error'): string {
+  return `${subject} could not be checked: ${cause}. Test your roots with warm --strict on the sealed mirror`
+}
+
+function describe({ address, ref }: ResolvedVersionChange, at: string): string {
+  return ref === undefined ? `${address} ${at}` : `${address} ${ref} at ${abbreviateCommit(at)}`
+}
+
+function moduleAt(address: string): ModuleAddress {
+  return parseFullItemAddress(address).address as ModuleAddress
+}
+
+export function abbreviateCommit(commit: string): string {
+  return commit.slice(0, 12)
+}

@@ -1,0 +1,70 @@
+import { readFile } from 'node:fs/promises'
+import { isIPv6, type Socket } from 'node:net'
+import { settledWithin } from '../../base/concurrency/deadline.ts'
+import { MirrorError } from '../../base/errors.ts'
+import { createProxySelector } from '../../base/net/proxy.ts'
+import type { Config } from '../../config/schema.ts'
+import type { SharedBucketConfig } from '../../config/shared-schema.ts'
+import type { S3ConnectionSettings } from '../store/bucket/s3-client.ts'
+import { createSsrfSafeDialer } from '../upstream/git/dial.ts'
+import { createTlsTrustStore } from '../upstream/tls-trust-store.ts'
+
+/** Firewalls drop packets without a response, so a direct connection gets only this head start on the proxy. */
+const HEAD_START_MS = 300
+
+/**
+ * The bucket of a fleet, with the CAs and the proxy that lead to it.
+ * @throws MirrorError `CONFIGURATION`
+ */
+export async function loadS3ConnectionSettings(
+  shared: SharedBucketConfig,
+  { proxy, noProxy = '', caFile, connectTimeout, allowLegacyTls }: Config['upstream'],
+  env: NodeJS.ProcessEnv,
+): Promise<S3ConnectionSettings> {
+  const hasProxy = proxy !== undefined && proxy !== 'off' && shared.useProxy !== 'never'
+  const proxies = createProxySelector(hasProxy ? { httpsProxy: proxy, noProxy } : undefined)
+  const ca = [
+    ...(await readCa('shared.caFile', shared.caFile)),
+    ...(await readCa('AWS_CA_BUNDLE', env.AWS_CA_BUNDLE)),
+    ...(await readCa('upstream.caFile', hasProxy ? caFile : undefined)),
+  ]
+  const roots = createTlsTrustStore(ca, new Map(), allowLegacyTls)
+  const dial = (host: string, port: number): Promise<Socket> | undefined => {
+    const url = new URL(`https://${isIPv6(host) ? `[${host}]` : host}:${port}`)
+    if (proxies.find(url) === undefined) return undefined
+    const options = { hostname: url.host, address: undefined, allowPrivateAddresses: true, roots }
+    const through = (selector: typeof proxies) => () =>
+      createSsrfSafeDialer({ ...options, proxies: selector, connectTimeoutMs: connectTimeout })(url)
+    const proxied = () =>
+      through(proxies)().catch((error: Error) => {
+        throw new Error(`no connection to ${url.host} through the proxy: ${error.message}`)
+      })
+    return shared.useProxy === 'always' ? proxied() : dialWithFallback(through(createProxySelector(undefined)), proxied)
+  }
+  return { ...shared, network: { dial, trust: () => roots.find('') } }
+}
+
+/**
+ * Tries `fallback` too if `preferred` fails or is slow. The first connection wins.
+ * @throws the error of `fallback`
+ */
+export async function dialWithFallback(
+  preferred: () => Promise<Socket>,
+  fallback: () => Promise<Socket>,
+): Promise<Socket> {
+  const first = preferred()
+  const early = (await settledWithin(first, HEAD_START_MS)) && (await first.catch(() => undefined))
+  if (early) return early
+  const second = fallback()
+  const winner = await Promise.any([first, second]).catch(() => second)
+  for (const attempt of [first, second]) attempt.then((socket) => socket === winner || socket.destroy()).catch(() => {})
+  return winner
+}
+
+async function readCa(key: string, file: string | undefined): Promise<string[]> {
+  try {
+    return file ? [await readFile(file, 'utf8')] : []
+  } catch (error) {
+    throw new MirrorError('CONFIGURATION', `${key}: cannot read ${file}`, { key }, error)
+  }
+}

@@ -1,2 +1,0 @@
-/** Marks a diagnostic request, as from `doctor`. It does not count as a use, and is not put on the wanted list. */
-export const PROBE_HEADER = 'Terramirror-Probe'

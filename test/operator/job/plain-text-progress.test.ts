@@ -1,0 +1,70 @@
+import { expect, test } from 'vitest'
+import { PlainTextJobProgress } from '../../../src/operator/job/plain-text-progress.ts'
+import { sampleFailedJobItem, sampleRunningJob } from '../samples.ts'
+
+/** Simulates a job of this many seconds, with ten updates per second. */
+function show(seconds: number): { lines: string[]; display: PlainTextJobProgress } {
+  let now = 0
+  const lines: string[] = []
+  const display = new PlainTextJobProgress(
+    () => now,
+    (line) => lines.push(line),
+  )
+  const totalBytes = 1_000_000 * seconds
+  for (now = 0; now <= 1000 * seconds; now += 100) {
+    display.update(
+      sampleRunningJob({ progress: { done: Math.floor(now / 1000), total: seconds, bytes: 1000 * now, totalBytes } }),
+    )
+  }
+  return { lines, display }
+}
+
+test('progress lines are printed at most once a second, and at least every ten seconds', () => {
+  expect(show(5).lines).toHaveLength(5)
+  const { lines } = show(3600)
+  expect(lines.length).toBeGreaterThanOrEqual(360)
+  expect(lines.length).toBeLessThan(400)
+})
+
+test('a progress line shows items, bytes, rate and time left', () => {
+  const { lines } = show(20)
+  expect(lines[4]).toBe('warm: 5 of 20 items, 5 MB of 20 MB, 1 MB/s, 15 s left')
+})
+
+test('each failed or repaired item is printed immediately and only once, with its reason', () => {
+  const { lines, display } = show(0)
+  display.reportItem(sampleFailedJobItem())
+  display.reportItem(sampleFailedJobItem())
+  display.reportItem(sampleFailedJobItem({ item: 'x', outcome: null }))
+  display.reportItem(sampleFailedJobItem({ item: 'x', outcome: 'held' }))
+  const { reason: _, ...succeeded } = sampleFailedJobItem({ item: 'y', outcome: 'done' })
+  display.reportItem(succeeded)
+  display.reportItem({ item: 'z', outcome: 'done', bytes: 0, reason: 'it was damaged, and was fetched again' })
+  expect(lines).toEqual([
+    'registry.terraform.io/acme/widget 1.0.0 linux_amd64: refused: no listed key made the signature (SIGNATURE_INVALID)',
+    'z: fetched: it was damaged, and was fetched again',
+  ])
+})
+
+test('a queued job is shown as waiting for other jobs', () => {
+  const lines: string[] = []
+  let now = 0
+  const display = new PlainTextJobProgress(
+    () => now,
+    (line) => lines.push(line),
+  )
+  now = 1000
+  display.update(sampleRunningJob({ state: 'queued' }))
+  expect(lines).toEqual(['warm: waiting for other jobs to finish'])
+})
+
+test('an unchanged progress line is repeated only every ten seconds', () => {
+  const lines: string[] = []
+  let now = 0
+  const display = new PlainTextJobProgress(
+    () => now,
+    (line) => lines.push(line),
+  )
+  for (now = 0; now <= 35_000; now += 100) display.update(sampleRunningJob())
+  expect(lines).toEqual(Array.from({ length: 4 }, () => 'warm: 0 of 2 items, 0 B of 2 MB'))
+})
