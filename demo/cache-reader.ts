@@ -1,6 +1,6 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ArchiveRecord, ReleaseRecord } from '../src/server/mirror/providers/release-record.ts'
+import { ProviderArchiveRecord, ProviderReleaseRecord } from '../src/server/mirror/providers/release-record.ts'
 import { globSorted } from './paths.ts'
 
 /** Reads the records and blobs in the mirror's data directory. */
@@ -12,15 +12,15 @@ export class CacheReader {
   }
 
   /** The records of all cached archives. */
-  async archives(): Promise<ArchiveRecord[]> {
+  async archives(): Promise<ProviderArchiveRecord[]> {
     const texts = await this.#readAll('records/providers/*/*/*/versions/*/archives/*.json')
-    return texts.map((text) => ArchiveRecord.parse(JSON.parse(text)))
+    return texts.map((text) => ProviderArchiveRecord.parse(JSON.parse(text)))
   }
 
   /** The records of all releases, with the origin's metadata and the signer. */
-  async releases(): Promise<ReleaseRecord[]> {
+  async releases(): Promise<ProviderReleaseRecord[]> {
     const texts = await this.#readAll('records/providers/*/*/*/versions/*/release.json')
-    return texts.map((text) => ReleaseRecord.parse(JSON.parse(text)))
+    return texts.map((text) => ProviderReleaseRecord.parse(JSON.parse(text)))
   }
 
   /** Digest (which is the name) and size in bytes of every blob. */

@@ -15,10 +15,10 @@ const scope = z
   .describe('In a fleet: the directory of the replica that responds (default), or the bucket.')
 
 /** `GET /stats` */
-export const StatisticsQuery = z.strictObject({ scope })
+export const MirrorStatisticsQuery = z.strictObject({ scope })
 
 /** `GET /packages`. `q` matches any part of the item's name. */
-export const PackageListQuery = paginationQuerySchema.extend({
+export const CachedPackageListQuery = paginationQuerySchema.extend({
   scope,
   published: z.enum(['true', 'false']).optional().describe('Also list what in-house origins have beyond the cache.'),
   details: z.enum(['true', 'false']).optional().describe('With `published`: read those items, for their digests.'),
@@ -69,7 +69,7 @@ export const CachedModuleDependencies = z.object({
 export type CachedModuleDependencies = z.infer<typeof CachedModuleDependencies>
 
 /** `GET /modules`; `type` is the target system. */
-export const ModuleListQuery = PackageListQuery.omit({ platform: true }).extend({
+export const CachedModuleListQuery = CachedPackageListQuery.omit({ platform: true }).extend({
   name: z.string().max(128).optional(),
 })
 
@@ -128,7 +128,7 @@ export type UncachedInHouseModule = z.infer<typeof UncachedInHouseModule>
 export type UncachedInHouseItem = UncachedInHousePackage | UncachedInHouseModule
 
 /** `GET /repositories`; `address` names one repository, as `git::https://github.com/acme/net`. */
-export const RepositoryListQuery = PackageListQuery.pick({
+export const CachedRepositoryListQuery = CachedPackageListQuery.pick({
   scope: true,
   cursor: true,
   limit: true,
@@ -231,7 +231,7 @@ export type OriginState = z.infer<typeof OriginState>
 export const OriginStateList = z.object({ items: z.array(OriginState), next: z.null() })
 
 const prefetchStatisticsSchema = z.object({ fetched: z.int(), used: z.int(), unusedBytes: byteCountSchema })
-export type PrefetchStatistics = z.infer<typeof prefetchStatisticsSchema>
+export type NewReleasePrefetchStatistics = z.infer<typeof prefetchStatisticsSchema>
 
 const total = z.object({ count: z.int(), bytes: byteCountSchema })
 const top = z.array(z.object({ item: z.string(), hits: z.int(), lastUsedAt: timestampSchema }))

@@ -1,6 +1,6 @@
 import type { DeepReadonly } from './common.ts'
 import type { Job } from './jobs.ts'
-import type { WarmPlan } from './warm.ts'
+import type { WarmDryRunResponse } from './warm.ts'
 
 /* When work counts as failed. This decides both the exit code of a command and the status of a request that waits. */
 
@@ -10,19 +10,19 @@ interface Strictness {
 }
 
 /** Includes optional items. */
-export function countFailedItems({ outcomes }: DeepReadonly<Job>): number {
+export function countFailedJobItems({ outcomes }: DeepReadonly<Job>): number {
   return outcomes.notPublished + outcomes.refused + outcomes.failed
 }
 
 /** Why a job that has ended counts as failed; undefined if it succeeded. */
 export function findJobFailure(job: DeepReadonly<Job>, strictness: Strictness = {}): string | undefined {
   if (job.state !== 'done') return job.reason ?? `its state is ${job.state}`
-  return findFailure(countFailedItems(job), job.coverage, strictness)
+  return findFailure(countFailedJobItems(job), job.coverage, strictness)
 }
 
 /** Like `findJobFailure`, for a dry run. */
 export function findWarmPlanFailure(
-  { items, coverage }: DeepReadonly<WarmPlan>,
+  { items, coverage }: DeepReadonly<WarmDryRunResponse>,
   strictness: Strictness,
 ): string | undefined {
   const unavailable = items.filter(({ outcome }) => outcome !== 'fetch' && outcome !== 'held')

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { PurgeQuery } from './changes.ts'
 import { timestampSchema } from './common.ts'
-import { FetchHistoryCoverage, FetchHistoryEntry } from './usage.ts'
+import { UsageHistoryCoverage, UsageHistoryEntry } from './usage.ts'
 
 /** `POST /publish` */
 export const PublishQuery = z.strictObject({
@@ -40,10 +40,10 @@ export const UnpublishPreview = z.object({
   copies: z.array(z.string()),
   /** The pin sets that include the version. They do not protect it. */
   pins: z.array(z.string()),
-  fetches: z.array(FetchHistoryEntry),
+  fetches: z.array(UsageHistoryEntry),
   /** False if `history.callers` is off. */
   recording: z.boolean(),
-  coverage: FetchHistoryCoverage.optional(),
+  coverage: UsageHistoryCoverage.optional(),
 })
 export type UnpublishPreview = z.infer<typeof UnpublishPreview>
 

@@ -1,11 +1,11 @@
-import type { FetchHistoryCoverage } from './usage.ts'
+import type { UsageHistoryCoverage } from './usage.ts'
 
 /**
  * Lists the caveats to read before concluding from the fetch history that an item is unused. Shown by commands and the
  * console.
  */
-export function listFetchHistoryCaveats(
-  coverage: FetchHistoryCoverage,
+export function listUsageHistoryCaveats(
+  coverage: UsageHistoryCoverage,
   formatTime: (time: string) => string,
 ): string[] {
   const { since, droppedUntil, listedWithoutFetch: listed, similar, isFleet } = coverage

@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { createPaginatedSchema, paginationQuerySchema, timestampSchema } from './common.ts'
 
 /** `GET /usage` */
-export const FetchHistoryQueryParams = paginationQuerySchema.extend({
+export const UsageHistoryQueryParams = paginationQuerySchema.extend({
   address: z
     .string()
     .max(512)
@@ -13,7 +13,7 @@ export const FetchHistoryQueryParams = paginationQuerySchema.extend({
 })
 
 /** One caller that fetched one version or repository. */
-export const FetchHistoryEntry = z.object({
+export const UsageHistoryEntry = z.object({
   item: z.string(),
   /** The name of a token or identity, or else an IP address. */
   caller: z.string(),
@@ -22,25 +22,25 @@ export const FetchHistoryEntry = z.object({
   firstFetchedAt: timestampSchema,
   lastFetchedAt: timestampSchema,
 })
-export type FetchHistoryEntry = z.infer<typeof FetchHistoryEntry>
+export type UsageHistoryEntry = z.infer<typeof UsageHistoryEntry>
 
 /** How complete the fetch history is. */
-export const FetchHistoryCoverage = z.object({
+export const UsageHistoryCoverage = z.object({
   /** The history has the last fetch of every version that was fetched after this time. */
   since: timestampSchema,
   /** Callers whose last fetch was at this time or earlier may have been dropped. Null if the history is complete. */
   droppedUntil: timestampSchema.nullable(),
   /** The latest request for a matching version list by a caller that has no recorded fetch of any of its versions. */
-  listedWithoutFetch: FetchHistoryEntry.nullable(),
+  listedWithoutFetch: UsageHistoryEntry.nullable(),
   /** Some addresses that are in use and do not match, such as the same name at another registry. */
   similar: z.array(z.string()),
   /** False for a single mirror, which cannot lack the fetches of other replicas. Missing if that is not known. */
   isFleet: z.boolean().optional(),
 })
-export type FetchHistoryCoverage = z.infer<typeof FetchHistoryCoverage>
+export type UsageHistoryCoverage = z.infer<typeof UsageHistoryCoverage>
 
 /** `recording` is false if `history.callers` is off. Then, and from older mirrors, `coverage` is missing. */
-export const FetchHistoryResponse = createPaginatedSchema(FetchHistoryEntry).extend({
+export const UsageHistoryResponse = createPaginatedSchema(UsageHistoryEntry).extend({
   recording: z.boolean(),
-  coverage: FetchHistoryCoverage.optional(),
+  coverage: UsageHistoryCoverage.optional(),
 })

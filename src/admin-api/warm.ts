@@ -108,7 +108,7 @@ export const WarmQuery = z.strictObject({
 const warnings = z.array(z.string()).optional()
 
 /** The result of a dry run for one item. */
-export const WarmPlanItem = z.object({
+export const WarmDryRunItem = z.object({
   item: z.string(),
   /** `fetch`: it would be downloaded. `held`: it is cached. The other values say why it cannot be fetched. */
   outcome: z.enum(['fetch', 'held', 'notPublished', 'refused', 'failed']),
@@ -116,17 +116,17 @@ export const WarmPlanItem = z.object({
   /** Missing if unknown. */
   size: byteCountSchema.optional(),
 })
-export type WarmPlanItem = z.infer<typeof WarmPlanItem>
+export type WarmDryRunItem = z.infer<typeof WarmDryRunItem>
 
 /** The response to a dry run (200). `bytes` sums up the known sizes of what would be fetched. */
-export const WarmPlan = z.object({
-  items: z.array(WarmPlanItem),
+export const WarmDryRunResponse = z.object({
+  items: z.array(WarmDryRunItem),
   bytes: byteCountSchema,
   unknownSizes: z.int(),
   coverage: WarmCoverage.optional(),
   warnings,
 })
-export type WarmPlan = z.infer<typeof WarmPlan>
+export type WarmDryRunResponse = z.infer<typeof WarmDryRunResponse>
 
 /** The response without `wait` (202). */
 export const WarmStartedResponse = Job.extend({ warnings })
@@ -135,4 +135,7 @@ export const WarmStartedResponse = Job.extend({ warnings })
 export const WarmResult = JobWithItems.extend({ pin: PinSet.optional(), warnings })
 
 /** The 422 response to a request that waits: the standard error fields, plus the result. */
-export const WarmFailureResponse = z.union([WarmResult.extend(ApiErrorBody.shape), WarmPlan.extend(ApiErrorBody.shape)])
+export const WarmFailureResponse = z.union([
+  WarmResult.extend(ApiErrorBody.shape),
+  WarmDryRunResponse.extend(ApiErrorBody.shape),
+])

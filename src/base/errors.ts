@@ -1,5 +1,5 @@
 import { redactInput } from './redaction.ts'
-import type { TokenHolder } from './token-holder.ts'
+import type { OidcTokenHolder } from './token-holder.ts'
 
 /**
  * Every error that Terramirror raises on purpose, as one closed union of codes. An error has a human-readable
@@ -25,10 +25,10 @@ export interface ErrorFieldsByCode {
   CREDENTIALS_MISSING: Record<string, never>
   TOKEN_UNKNOWN: Record<string, never>
   /** `caller` is the name of a static token or an identity. `holder` is set for a JWT with a valid signature. */
-  TOKEN_EXPIRED: { caller?: string; holder?: TokenHolder }
+  TOKEN_EXPIRED: { caller?: string; holder?: OidcTokenHolder }
   TOKEN_REVOKED: { caller: string }
   /** A JWT that matches no identity, or a token in a URL that may not be used there. */
-  TOKEN_REFUSED: { caller?: string; reason?: string; holder?: TokenHolder }
+  TOKEN_REFUSED: { caller?: string; reason?: string; holder?: OidcTokenHolder }
   /** A JWT cannot be checked, because no key of its issuer is known. */
   ISSUER_UNAVAILABLE: { issuer: string }
   /** The OIDC provider did not sign in a browser, or its response does not belong to that browser. */
@@ -220,8 +220,8 @@ export function createInvalidInputError<C extends 'HOSTILE_INPUT' | 'INVALID_ADD
   return new MirrorError(code, `not ${expected}: ${JSON.stringify(input)}: ${reason}`, { input, reason })
 }
 
-/** See `isNotFoundError`. */
-export const NOT_FOUND_CODES = [
+/** See `isNotFoundAtOriginError`. */
+export const NOT_FOUND_AT_ORIGIN_CODES = [
   'PROVIDER_NOT_FOUND',
   'MODULE_NOT_FOUND',
   'VERSION_NOT_FOUND',
@@ -230,14 +230,14 @@ export const NOT_FOUND_CODES = [
   'NO_MODULE_SERVICE',
 ] as const satisfies readonly ErrorCode[]
 
-export type NotFoundCode = (typeof NOT_FOUND_CODES)[number]
+export type NotFoundAtOriginCode = (typeof NOT_FOUND_AT_ORIGIN_CODES)[number]
 
 /**
  * True if the origin itself reports that an item does not exist. An outage never counts, because a client takes a 404
  * as final and looks elsewhere.
  */
-export function isNotFoundError(error: unknown): error is MirrorError<NotFoundCode> {
-  return isMirrorError(error) && error.is(...NOT_FOUND_CODES)
+export function isNotFoundAtOriginError(error: unknown): error is MirrorError<NotFoundAtOriginCode> {
+  return isMirrorError(error) && error.is(...NOT_FOUND_AT_ORIGIN_CODES)
 }
 
 /**

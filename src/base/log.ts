@@ -1,6 +1,6 @@
 import { type Logger, pino, stdSerializers, symbols } from 'pino'
 import { isMirrorError } from './errors.ts'
-import { applySourceMaps } from './runtime/source-stack.ts'
+import { applySourceMapsToStackTrace } from './runtime/source-stack.ts'
 
 /** What every part of Terramirror logs to: pino's interface. Passed explicitly, never a global. */
 export type Log = Logger
@@ -95,7 +95,12 @@ function serializeError(error: unknown): unknown {
 /** With its stack, but without the properties that a library added: those may be requests and headers. */
 function serializeBug(error: Error): unknown {
   const { type, message, stack } = stdSerializers.err(error)
-  return { type, message, stack: applySourceMaps(stack), ...('code' in error ? { code: String(error.code) } : {}) }
+  return {
+    type,
+    message,
+    stack: applySourceMapsToStackTrace(stack),
+    ...('code' in error ? { code: String(error.code) } : {}),
+  }
 }
 
 /** `2026-12-01T10:00:00.000Z WARN  message key=value … [CODE] error (because: cause)` from one JSON line. */

@@ -1,5 +1,5 @@
 /** Whom an OIDC token was issued to, by its verified claims. */
-export type TokenHolder = {
+export type OidcTokenHolder = {
   /** `sub`, which is unique at its issuer. */
   readonly subject: string
   /** The repository or project of a job. */
@@ -9,6 +9,6 @@ export type TokenHolder = {
 }
 
 /** The name by which operators know the holder of a token. */
-export function getTokenHolderName({ project, user, subject }: Partial<TokenHolder>): string {
+export function getOidcTokenHolderName({ project, user, subject }: Partial<OidcTokenHolder>): string {
   return project ?? user ?? subject ?? ''
 }

@@ -54,8 +54,8 @@ async function adoptItems(earlier: string, cache: string): Promise<void> {
   if (existsSync(data) || !(await lstat(earlier).then(isPrivateDirectory, () => false))) return
   await using _lock = await lockDirectory(join(cache, 'locks', 'adopt'), AbortSignal.timeout(ADOPTION_WAIT_MS))
   if (existsSync(data)) return
-  const { copyDataDirectoryWithPins } = await import('./built-in-mirror/local-merge.ts')
-  await copyDataDirectoryWithPins(earlier, unfinished)
+  const { copyBuiltInMirrorDataWithPins } = await import('./built-in-mirror/local-merge.ts')
+  await copyBuiltInMirrorDataWithPins(earlier, unfinished)
   await rename(unfinished, data)
   printNotice(
     `other users can write beside ${earlier}, so its items are now in ${data}. You can delete the old directory`,

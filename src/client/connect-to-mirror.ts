@@ -5,8 +5,8 @@ import { isLoopbackUrl } from '../base/net/loopback.ts'
 import { readInstallSourceMirrorCa } from '../base/runtime/install-source-mirror.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import { TOKEN_ENV_VARIABLE } from '../terraform/protocol/client-configuration.ts'
-import { LOGIN_SETTINGS_PATH, LoginSettings } from '../terraform/protocol/login.ts'
-import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
+import { OIDC_LOGIN_SETTINGS_PATH, OidcLoginSettings } from '../terraform/protocol/login.ts'
+import { connectToBuiltInMirror } from './built-in-mirror/local-mirror.ts'
 import {
   findMirrorCredentials,
   LOGIN_CREDENTIALS_SOURCE,
@@ -17,7 +17,7 @@ import {
 import { LoginFile, type StoredLogin } from './login/stored-login.ts'
 import {
   type ConnectedMirror,
-  completeMirrorHandshake,
+  fetchProfileAndFinishConnecting,
   MirrorConnection,
   type MirrorEndpoint,
 } from './mirror-connection.ts'
@@ -39,7 +39,7 @@ export async function connectToMirror(
   { url, ...options }: ConnectToMirrorOptions,
   warn: WarningCallback = printNotice,
 ): Promise<ConnectedMirror> {
-  if (url === undefined) return await completeMirrorHandshake(await connectToLocalMirror(), true)
+  if (url === undefined) return await fetchProfileAndFinishConnecting(await connectToBuiltInMirror(), true)
   const file = new LoginFile(url)
   const login = await file.read()
   const credentials = findMirrorCredentials(url, options, login, warn)
@@ -139,7 +139,9 @@ async function warnOfNewScopes(
   warn: WarningCallback,
 ): Promise<void> {
   if (!profile.identityRank || scopes === undefined) return
-  const { data } = LoginSettings.safeParse(parseJsonObject(await connection.fetch(LOGIN_SETTINGS_PATH).catch(() => '')))
+  const { data } = OidcLoginSettings.safeParse(
+    parseJsonObject(await connection.fetch(OIDC_LOGIN_SETTINGS_PATH).catch(() => '')),
+  )
   const added = data?.scopes.find((scope) => !scopes.includes(scope))
   if (added === undefined) return
   warn(
@@ -156,7 +158,7 @@ async function openWithCredentials(
   const mirror = await sendFirstMirrorRequest({ url, ca, getToken }, source, (endpoint) =>
     source === LOGIN_CREDENTIALS_SOURCE
       ? openWithLogin(endpoint, identity)
-      : completeMirrorHandshake(new MirrorConnection(endpoint), false),
+      : fetchProfileAndFinishConnecting(new MirrorConnection(endpoint), false),
   )
   if (mirror.profile.ignoresToken)
     continueAnonymously(mirror, warn, `The token from ${source} matches no identity or token of ${url.host}`)
@@ -167,18 +169,19 @@ async function openWithCredentials(
 /** Keeps a login that lost its `original` identity from getting a later identity's policy, or `auth.anonymous`. */
 async function openWithLogin(endpoint: MirrorEndpoint, original: string | undefined): Promise<ConnectedMirror> {
   const { url, getToken } = endpoint
-  const first = await completeMirrorHandshake(new MirrorConnection(endpoint), false)
+  const first = await fetchProfileAndFinishConnecting(new MirrorConnection(endpoint), false)
   const { identity } = first.profile
   if (identity !== undefined && identity === (original ?? identity)) return first
   // A mirror that no longer offers a login may have no identities at all.
-  if (identity === undefined && !(await first.connection.fetch(LOGIN_SETTINGS_PATH).catch(() => false))) return first
+  if (identity === undefined && !(await first.connection.fetch(OIDC_LOGIN_SETTINGS_PATH).catch(() => false)))
+    return first
   first[Symbol.dispose]()
   // A new token has the person's current groups.
   if (identity === undefined) await getToken?.(await getToken())
   const connection = new MirrorConnection(endpoint)
   // Only the mirror can tell a lost identity from a renamed one.
   connection.requiredIdentity = original
-  const second = await completeMirrorHandshake(connection, false)
+  const second = await fetchProfileAndFinishConnecting(connection, false)
   if (second.profile.identity !== undefined) return second
   second[Symbol.dispose]()
   const message = `${url.host} no longer accepts your login, and would treat you as an anonymous client\nRun: terramirror login ${url}`

@@ -10,7 +10,7 @@ import {
   RELATIVE_LINKS_HEADER,
 } from '../terraform/protocol/client-profile.ts'
 import { type ClientHttpRequest, readSmallBody, sendClientRequest } from './http-request.ts'
-import { createResumableResponse, type MirrorResponseStream } from './resumable-response.ts'
+import { createResumingDownloadStream, type MirrorResponseStream } from './resumable-response.ts'
 import type { GetToken } from './token-renewal.ts'
 
 /** A mirror that has evicted an archive fetches it again before it responds, and counts the use without us. */
@@ -150,7 +150,9 @@ export class MirrorConnection implements Disposable {
     const response = await send()
     this.onResponse(path, request, response)
     // A mirror that still runs has broken off on purpose, for example because an archive failed verification.
-    return createResumableResponse(response, async () => (mayRetry() && (await hasMoved()) ? await send() : undefined))
+    return createResumingDownloadStream(response, async () =>
+      mayRetry() && (await hasMoved()) ? await send() : undefined,
+    )
   }
 
   async #send(path: string, request: ClientHttpRequest): Promise<IncomingMessage> {
@@ -194,7 +196,7 @@ export interface ConnectedMirror extends Disposable {
 }
 
 /** Fetches the profile. The result owns the connection, which is closed if this fails. */
-export async function completeMirrorHandshake(
+export async function fetchProfileAndFinishConnecting(
   connection: MirrorConnection,
   isBuiltIn: boolean,
 ): Promise<ConnectedMirror> {
@@ -206,6 +208,6 @@ export async function completeMirrorHandshake(
 }
 
 /** The path that a relative link in the response for `path` leads to. */
-export function resolveRelativeLink(path: string, link: string): string {
+export function resolveMirrorResponseLink(path: string, link: string): string {
   return new URL(link, `http://mirror/${path}`).pathname.slice(1)
 }

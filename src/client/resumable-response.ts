@@ -9,7 +9,7 @@ export type MirrorResponseStream = Readable & Pick<IncomingMessage, 'statusCode'
  * A response whose body continues with another response if it breaks off. That one must begin with the same bytes.
  * @param repeat sends the request again, or resolves to undefined if the failure is final
  */
-export function createResumableResponse(
+export function createResumingDownloadStream(
   first: IncomingMessage,
   repeat: () => Promise<IncomingMessage | undefined>,
 ): MirrorResponseStream {

@@ -36,7 +36,7 @@ export function createRenewingTokenGetter(first: ExpiringToken, { renew, giveUp 
   const isValid = (): boolean => Date.now() < current.expiresAt
   const update = async (rejected: string | undefined): Promise<void> => {
     try {
-      current = await (isValid() ? renew(rejected) : retryOnTransientError(() => renew(rejected)))
+      current = await (isValid() ? renew(rejected) : retryTokenServiceRequest(() => renew(rejected)))
     } catch (error) {
       const renewAt = Math.min(Date.now() + TOKEN_RENEWAL_RETRY_MS, current.expiresAt)
       current = isValid() ? { ...current, renewAt } : giveUp(error as Error, current)
@@ -60,7 +60,7 @@ export function createRenewingTokenGetter(first: ExpiringToken, { renew, giveUp 
 }
 
 /** Repeats a request to a token service for about eight seconds while the service is unreachable or overloaded. */
-export async function retryOnTransientError<T>(request: () => Promise<T>): Promise<T> {
+export async function retryTokenServiceRequest<T>(request: () => Promise<T>): Promise<T> {
   let limit: number | undefined
   for (const pauseMs of PAUSES_MS) {
     try {

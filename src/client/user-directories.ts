@@ -43,7 +43,7 @@ export function findConfiguredCacheDirectory(env = process.env): string {
 }
 
 /** Where the settings of the built-in mirror and the logins of this user are. It may not exist yet. */
-export function findConfigDirectory(env = process.env): string {
+export function findUserConfigDirectory(env = process.env): string {
   if (env.TERRAMIRROR_CONFIG_DIR) return resolve(env.TERRAMIRROR_CONFIG_DIR)
   return resolve(env.XDG_CONFIG_HOME || env.APPDATA || join(findHomeDirectory(), '.config'), 'terramirror')
 }
@@ -52,7 +52,7 @@ export function findConfigDirectory(env = process.env): string {
  * The most bytes that the cache directory may hold.
  * @throws MirrorError `CONFIGURATION`
  */
-export function findCacheSizeLimit({ TERRAMIRROR_CACHE_SIZE: text } = process.env): number {
+export function findClientCacheSizeLimit({ TERRAMIRROR_CACHE_SIZE: text } = process.env): number {
   const bytes = text ? parseByteSize(text) : DEFAULT_CACHE_BYTES
   if (bytes !== undefined && bytes > 1) return bytes
   throw new MirrorError('CONFIGURATION', 'TERRAMIRROR_CACHE_SIZE: expected a size with its unit, such as 20GB', {})

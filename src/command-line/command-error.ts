@@ -14,7 +14,7 @@ export class CommandError extends Error {
   }
 }
 
-export function usageError(message: string): CommandError {
+export function cliUsageError(message: string): CommandError {
   return new CommandError(message, { exitCode: 2 })
 }
 
@@ -26,6 +26,6 @@ export function parseOrThrowUsageError<T>(parse: () => T): T {
   try {
     return parse()
   } catch (error) {
-    throw isMirrorError(error) ? usageError(error.message) : error
+    throw isMirrorError(error) ? cliUsageError(error.message) : error
   }
 }

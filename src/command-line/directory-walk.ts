@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import type { UncoveredDependency } from '../admin-api/jobs.ts'
-import type { LocalDirectory, LocalDirectoryEntry } from './local-directory.ts'
+import type { ConfinedLocalDirectory, ConfinedLocalDirectoryEntry } from './local-directory.ts'
 
 /** Tools keep their data and their copies of modules in these. */
 const TOOL_DIRECTORIES =
@@ -22,12 +22,12 @@ export interface DirectoryWalkOptions {
  * the git work tree, that path may begin with `../`.
  */
 export function* walkDirectories(
-  local: LocalDirectory,
+  local: ConfinedLocalDirectory,
   options: DirectoryWalkOptions,
-): Generator<{ readonly path: string; readonly entries: readonly LocalDirectoryEntry[] }> {
+): Generator<{ readonly path: string; readonly entries: readonly ConfinedLocalDirectoryEntry[] }> {
   const { recursive, onSkipped } = options
   const paths = new Set([''])
-  const enqueue = (file: string, { kind, isLink }: LocalDirectoryEntry): void => {
+  const enqueue = (file: string, { kind, isLink }: ConfinedLocalDirectoryEntry): void => {
     if (kind === 'outside') {
       const reason = 'the symbolic link points outside the directory and its git work tree, so it is not followed'
       onSkipped({ file, reason, remedy: 'Warm its target separately, or skip it with --exclude.' })
@@ -50,10 +50,10 @@ export function* walkDirectories(
 }
 
 function listOrReportSkipped(
-  local: LocalDirectory,
+  local: ConfinedLocalDirectory,
   path: string,
   { onSkipped }: DirectoryWalkOptions,
-): LocalDirectoryEntry[] | undefined {
+): ConfinedLocalDirectoryEntry[] | undefined {
   try {
     return local.list(path)
   } catch (error) {
@@ -65,7 +65,7 @@ function listOrReportSkipped(
 
 function isIncludedDirectory(
   path: string,
-  entry: LocalDirectoryEntry,
+  entry: ConfinedLocalDirectoryEntry,
   { exclude, isExcluded }: DirectoryWalkOptions,
 ): boolean {
   if (!entry.isDirectory || TOOL_DIRECTORIES.test(entry.name)) return false

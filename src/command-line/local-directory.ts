@@ -1,9 +1,9 @@
 import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join, relative, sep } from 'node:path'
-import { usageError } from './command-error.ts'
+import { cliUsageError } from './command-error.ts'
 
 /** An entry of a directory, after a symbolic link was followed. */
-export interface LocalDirectoryEntry {
+export interface ConfinedLocalDirectoryEntry {
   readonly name: string
   /** `outside` is a link that must not be followed, and `broken` is a dangling link. */
   readonly kind: 'file' | 'directory' | 'outside' | 'broken' | 'other'
@@ -16,7 +16,7 @@ export interface LocalDirectoryEntry {
  * A directory that the user names. Paths are relative to it, with slashes. A repository may be someone else's, so its
  * symbolic links are only followed while they stay inside the directory or its git work tree.
  */
-export class LocalDirectory {
+export class ConfinedLocalDirectory {
   /** Absolute, without symbolic links. */
   readonly top: string
   readonly workTree: string | undefined
@@ -30,7 +30,7 @@ export class LocalDirectory {
       const { code } = error as NodeJS.ErrnoException
       const reason =
         code === 'ENOENT' ? 'does not exist' : code === 'ENOTDIR' ? 'is not a directory' : `cannot be read (${code})`
-      throw usageError(`${path} ${reason}`)
+      throw cliUsageError(`${path} ${reason}`)
     }
     this.workTree = findWorkTree(this.top)
   }
@@ -39,7 +39,7 @@ export class LocalDirectory {
    * The entries of a directory, sorted by name.
    * @throws the error of the file system
    */
-  list(directory: string): LocalDirectoryEntry[] {
+  list(directory: string): ConfinedLocalDirectoryEntry[] {
     const entries = readdirSync(join(this.top, directory), { withFileTypes: true })
     return entries
       .map((entry) =>
@@ -49,7 +49,7 @@ export class LocalDirectory {
   }
 
   /** Returns undefined if the entry does not exist or cannot be examined. */
-  find(path: string): LocalDirectoryEntry | undefined {
+  find(path: string): ConfinedLocalDirectoryEntry | undefined {
     try {
       const stats = lstatSync(join(this.top, path))
       return stats.isSymbolicLink() ? this.#followLink('', path) : plainEntry(path, stats)
@@ -72,7 +72,7 @@ export class LocalDirectory {
     return !isAbsolute(inside) && !inside.split(sep).some((name) => name === '..' || name === '.git')
   }
 
-  #followLink(directory: string, name: string): LocalDirectoryEntry {
+  #followLink(directory: string, name: string): ConfinedLocalDirectoryEntry {
     const path = join(directory, name)
     try {
       const entry = { ...plainEntry(name, statSync(join(this.top, path))), isLink: true }
@@ -83,7 +83,7 @@ export class LocalDirectory {
   }
 }
 
-function plainEntry(name: string, type: { isFile(): boolean; isDirectory(): boolean }): LocalDirectoryEntry {
+function plainEntry(name: string, type: { isFile(): boolean; isDirectory(): boolean }): ConfinedLocalDirectoryEntry {
   const isDirectory = type.isDirectory()
   return { name, kind: isDirectory ? 'directory' : type.isFile() ? 'file' : 'other', isLink: false, isDirectory }
 }

@@ -1,6 +1,6 @@
 import { styleText } from 'node:util'
 import { isMirrorError } from '../base/errors.ts'
-import { applySourceMaps } from '../base/runtime/source-stack.ts'
+import { applySourceMapsToStackTrace } from '../base/runtime/source-stack.ts'
 import { CommandError } from './command-error.ts'
 import { sanitizeForTerminal } from './terminal/sanitize.ts'
 
@@ -9,7 +9,7 @@ export function printCommandFailure(error: unknown): void {
   const isOurs = isMirrorError(error) || error instanceof CommandError
   const lines = isOurs
     ? sanitizeForTerminal(error.message).split('\n')
-    : [error instanceof Error ? applySourceMaps(error.stack ?? error.message) : String(error)]
+    : [error instanceof Error ? applySourceMapsToStackTrace(error.stack ?? error.message) : String(error)]
   const name = styleText('red', 'terramirror:', { stream: process.stderr })
   // A line of indented options gets no prefix, so that it can be pasted.
   process.stderr.write(lines.map((line) => (line.startsWith('  --') ? `${line}\n` : `${name} ${line}\n`)).join(''))

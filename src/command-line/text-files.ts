@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { buffer } from 'node:stream/consumers'
 import { tryDecodeTextFile } from '../base/files/text-file.ts'
-import { CommandError, usageError } from './command-error.ts'
+import { CommandError, cliUsageError } from './command-error.ts'
 
 export function collectRepeatedOption(value: string, previous: readonly string[]): readonly string[] {
   return [...previous, value]
@@ -16,13 +16,13 @@ export async function readTextFileOrStdin(file: string): Promise<string> {
     return decodeTextFile(file === '-' ? await buffer(process.stdin) : await readFile(file), file)
   } catch (error) {
     if (error instanceof CommandError) throw error
-    throw usageError(`${file} cannot be read (${(error as NodeJS.ErrnoException).code ?? 'unknown error'})`)
+    throw cliUsageError(`${file} cannot be read (${(error as NodeJS.ErrnoException).code ?? 'unknown error'})`)
   }
 }
 
 /** @throws CommandError (usage) if the file is not plain text, such as a web page, UTF-16 or an archive */
 export function decodeTextFile(bytes: Uint8Array, file: string): string {
   const decoded = tryDecodeTextFile(bytes)
-  if ('problem' in decoded) throw usageError(`${file} ${decoded.problem}`)
+  if ('problem' in decoded) throw cliUsageError(`${file} ${decoded.problem}`)
   return decoded.text
 }

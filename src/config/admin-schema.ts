@@ -68,7 +68,7 @@ function hasRightAddresses({ role, addresses }: { role: string; addresses?: read
   return role === 'publish' ? Boolean(addresses?.length) : addresses === undefined
 }
 
-export function operatorNameSchema() {
+export function adminOperatorNameSchema() {
   return tokenNameSchema().refine((name) => !/^admin[.-]token$/.test(name), {
     error: 'the audit log uses this name for the main token; choose another',
   })
@@ -96,7 +96,7 @@ function operatorsSchema() {
     }),
   })
   return nullAsEmptySchema(
-    z.record(operatorNameSchema(), operator).superRefine((named, context) => {
+    z.record(adminOperatorNameSchema(), operator).superRefine((named, context) => {
       for (const [name, { sha256, role, addresses }] of Object.entries(named)) {
         if (!hasRightAddresses({ role, addresses }))
           context.addIssue({ code: 'custom', path: [name], message: WRONG_ADDRESSES })

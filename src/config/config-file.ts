@@ -5,7 +5,7 @@ import { findNearestWord } from './nearest-word.ts'
 import { createConfigSectionsSchema } from './schema.ts'
 
 /** The names of the configuration files in a directory. Without `--config`, the first one is read. */
-export function listConfigFiles(directory: string, isForServer = false): string[] {
+export function listMirrorConfigFiles(directory: string, isForServer = false): string[] {
   return [
     ...(existsSync(join(directory, 'config.yaml')) ? ['config.yaml'] : []),
     ...(hasOurSettings(directory, 'config.yml', isForServer) ? ['config.yml'] : []),
@@ -13,8 +13,8 @@ export function listConfigFiles(directory: string, isForServer = false): string[
 }
 
 /** The name of the file that is read without `--config`. It may not exist. */
-export function findConfigFile(directory: string, isForServer = false): string {
-  return listConfigFiles(directory, isForServer)[0] ?? 'config.yaml'
+export function findMirrorConfigFile(directory: string, isForServer = false): string {
+  return listMirrorConfigFiles(directory, isForServer)[0] ?? 'config.yaml'
 }
 
 /**

@@ -17,7 +17,7 @@ export interface UnexpandedShellVariable {
 const MAX_FILE_BYTES = 1_000_000
 const PLACEHOLDER = /\$?\$\{([^}]*)(\}?)/g
 
-export interface InterpolationContext {
+export interface ConfigPlaceholderContext {
   readonly env: NodeJS.ProcessEnv
   /** Relative paths of `${file:PATH}` are resolved against it. */
   readonly directory: string
@@ -31,7 +31,7 @@ export interface InterpolationContext {
  */
 export async function interpolatePlaceholders(
   value: unknown,
-  context: InterpolationContext,
+  context: ConfigPlaceholderContext,
   path: SettingPath = [],
 ): Promise<unknown> {
   if (typeof value === 'string') return interpolateText(value, context, path)
@@ -46,7 +46,7 @@ export async function interpolatePlaceholders(
   return Object.fromEntries(await Promise.all(entries))
 }
 
-async function interpolateText(text: string, context: InterpolationContext, path: SettingPath): Promise<string> {
+async function interpolateText(text: string, context: ConfigPlaceholderContext, path: SettingPath): Promise<string> {
   let result = ''
   let end = 0
   for (const match of text.matchAll(PLACEHOLDER)) {
@@ -60,7 +60,7 @@ async function interpolateText(text: string, context: InterpolationContext, path
   return result + text.slice(end)
 }
 
-async function resolvePlaceholder(name: string, context: InterpolationContext, path: SettingPath): Promise<string> {
+async function resolvePlaceholder(name: string, context: ConfigPlaceholderContext, path: SettingPath): Promise<string> {
   const [, kind, argument = ''] = /^(env|file):(.+)$/s.exec(name) ?? []
   if (kind === 'env') {
     const value = context.env[argument]
@@ -73,7 +73,11 @@ async function resolvePlaceholder(name: string, context: InterpolationContext, p
   return ''
 }
 
-async function readPlaceholderFile(name: string, context: InterpolationContext, path: SettingPath): Promise<string> {
+async function readPlaceholderFile(
+  name: string,
+  context: ConfigPlaceholderContext,
+  path: SettingPath,
+): Promise<string> {
   const file = resolve(context.directory, name)
   try {
     const bytes = await readFile(file)

@@ -8,11 +8,11 @@ import { tryDecodeTextFile } from '../base/files/text-file.ts'
 import { isProxyUrl } from './address-schemas.ts'
 import { reportAuthWarnings } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
-import { findConfigFile, listConfigFiles } from './config-file.ts'
+import { findMirrorConfigFile, listMirrorConfigFiles } from './config-file.ts'
 import { interpolatePlaceholders, listUnexpandedShellVariables } from './interpolation.ts'
 import { applySettingOverride, parseSettingOverride, type SettingOverride } from './overrides.ts'
 import { listSettingsOverriddenByParent } from './parent-settings.ts'
-import { reportPolicyWarnings } from './policy-warnings.ts'
+import { reportIneffectivePolicyRules } from './policy-warnings.ts'
 import { type Config, createConfigSchema, createConfigSectionsSchema } from './schema.ts'
 import { findSchemaAtPath, formatSettingPath, type SettingPath, unwrapSchema } from './schema-path.ts'
 import { type ConfigProblem, zodIssuesToConfigProblems } from './schema-problems.ts'
@@ -28,7 +28,7 @@ const CR = 13
 const LF = 10
 
 export interface LoadConfigOptions {
-  /** `--config FILE`, relative to `cwd`; without it the file of `findConfigFile` is read if it exists. */
+  /** `--config FILE`, relative to `cwd`; without it the file of `findMirrorConfigFile` is read if it exists. */
   readonly file?: string | undefined
   /** True to read no file at all. */
   readonly skipsFile?: boolean
@@ -87,7 +87,7 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
     options.onWarning?.(
       `${locate(path)}: ${formatSettingPath(path)}: has no effect, because everything comes from the parent; set it there`,
     )
-  reportPolicyWarnings(parsed.data, written, report)
+  reportIneffectivePolicyRules(parsed.data, written, report)
   reportAuthWarnings(parsed.data, report)
   if (parsed.data.strictAccess && problems.length > 0) {
     report(['strictAccess'], 'these warnings are errors, so no change in this file takes effect until you fix them')
@@ -151,9 +151,9 @@ async function openDocument({
 }: LoadConfigOptions): Promise<Source> {
   const defaults = { document: parseConfigDocument('', 'defaults'), directory: cwd }
   if (skipsFile) return defaults
-  const name = file ?? findConfigFile(cwd, isForServer)
+  const name = file ?? findMirrorConfigFile(cwd, isForServer)
   const path = resolve(cwd, name)
-  const [, ignored] = file === undefined ? listConfigFiles(cwd) : []
+  const [, ignored] = file === undefined ? listMirrorConfigFiles(cwd) : []
   if (ignored !== undefined) onWarning?.(`${ignored} is ignored, because ${name} exists too; delete one of them`)
   if (file === undefined && !existsSync(path) && existsSync(resolve(cwd, 'config.yml')))
     onWarning?.('config.yml is ignored, because it does not look like a configuration of the mirror; --config reads it')

@@ -15,7 +15,7 @@ const { terraform: TERRAFORM, tofu: OPENTOFU } = DEFAULT_REGISTRIES
  * Reports rules that are valid, but do less than they seem to. `written` is the unparsed settings, because only they
  * show which patterns have no host.
  */
-export function reportPolicyWarnings(config: Config, written: unknown, report: ReportConfigProblem): void {
+export function reportIneffectivePolicyRules(config: Config, written: unknown, report: ReportConfigProblem): void {
   const review = (path: SettingPath, rules: PolicyRules): void => {
     const reportBelow: ReportConfigProblem = (below, message) => report([...path, ...below], message)
     reviewHosts(rules, config, reportBelow)

@@ -9,8 +9,8 @@ import type { AdminListenAddress } from '../config/admin-schema.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
 import { getLocalListenerRequestOptions } from '../server/startup/health-check.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
-import { checkPortAvailable } from './public-listener.ts'
+import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
+import { diagnosePortAvailable } from './public-listener.ts'
 
 const ReloadStatsSchema = z.object({
   reload: z.object({ at: z.string(), error: z.string().nullable(), needsRestart: z.array(z.string()) }),
@@ -20,11 +20,11 @@ const ReloadStatsSchema = z.object({
  * Checks that the admin API requires and accepts its token, and reports the last reload. If the mirror is stopped,
  * checks that the admin API could listen.
  */
-export async function checkAdminListener(
+export async function diagnoseAdminListener(
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory('admin API')
+  const report = createDoctorFindingFactory('admin API')
   const { admin } = context.config
   if (admin === 'off') return [report.ok('admin is off')]
   if (context.otherUser !== undefined) return [report.inaccessible(context.config.stateDir, context.otherUser)]
@@ -36,15 +36,15 @@ export async function checkAdminListener(
   return [await checkWhileRunning(context, admin.listen, report, signal)].flat()
 }
 
-async function checkWhileStopped(listen: AdminListenAddress, report: FindingFactory): Promise<DoctorFinding> {
-  if ('port' in listen) return checkPortAvailable({ check: 'admin API', key: 'admin.listen', ...listen })
+async function checkWhileStopped(listen: AdminListenAddress, report: DoctorFindingFactory): Promise<DoctorFinding> {
+  if ('port' in listen) return diagnosePortAvailable({ check: 'admin API', key: 'admin.listen', ...listen })
   return report.ok(`${listen.socket} is created when the mirror starts`)
 }
 
 async function checkWhileRunning(
   { config, env }: DoctorContext,
   listen: AdminListenAddress,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
   signal: AbortSignal,
 ): Promise<DoctorFinding | DoctorFinding[]> {
   const location = 'socket' in listen ? listen.socket : `${listen.host} port ${listen.port}`
@@ -93,7 +93,7 @@ async function checkWhileRunning(
 }
 
 /** Applies the same requirements as the mirror. */
-async function checkSocketDirectory(path: string, report: FindingFactory): Promise<DoctorFinding | undefined> {
+async function checkSocketDirectory(path: string, report: DoctorFindingFactory): Promise<DoctorFinding | undefined> {
   const directory = dirname(path)
   const stats = await stat(directory).catch(() => undefined)
   if (stats !== undefined && (stats.mode & 0o022) !== 0) {
@@ -109,7 +109,7 @@ async function checkSocketDirectory(path: string, report: FindingFactory): Promi
 
 /** Reports the last reload from the `/stats` response. Empty if there has been no reload. */
 function checkLastReload(statistics: unknown): DoctorFinding[] {
-  const report = createFindingFactory('reload')
+  const report = createDoctorFindingFactory('reload')
   const reload = ReloadStatsSchema.safeParse(statistics).data?.reload
   if (reload === undefined) return []
   const { at, error, needsRestart } = reload

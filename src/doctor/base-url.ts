@@ -2,27 +2,27 @@ import { isJsonObject, type JsonObject } from '../base/json.ts'
 import { splitHostnameAndPort } from '../terraform/protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import type { DoctorAuthCheckInputs } from './access/auth-checks.ts'
-import { detectAuthMode, probeMirrorWithToken } from './access/token-probe.ts'
-import { type SampleCachedPackage, sampleCachedPackages } from './cached-package.ts'
+import { detectAuthMode, runDoctorTokenProbe } from './access/token-probe.ts'
+import { type DoctorSampleProviderPackage, sampleCachedPackagesForDoctor } from './cached-package.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
-import { parseProbeErrorResponse, parseProbeResponseJson, probeMirrorUrl } from './mirror-probe.ts'
-import { type ProbeCredentials, type ProbeResponse, sendProbeRequest } from './probe-request.ts'
+import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
+import { parseDoctorProbeErrorResponse, parseDoctorProbeResponseJson, runDoctorMirrorProbe } from './mirror-probe.ts'
+import { type DoctorProbeCredentials, type DoctorProbeResponse, sendDoctorProbeRequest } from './probe-request.ts'
 
 /** Where to request metadata, and with which credentials. Like clients, we request archives without credentials. */
 interface ProbeOptions {
   readonly baseUrl: URL
-  readonly login: ProbeCredentials | undefined
+  readonly login: DoctorProbeCredentials | undefined
   readonly signal: AbortSignal
 }
 
 /** Checks the metadata, an archive and service discovery as clients get them, possibly through a reverse proxy. */
-export async function checkResponsesAtBaseUrl(
+export async function diagnoseResponsesAtBaseUrl(
   inputs: DoctorAuthCheckInputs,
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory('base URL')
+  const report = createDoctorFindingFactory('base URL')
   const { clientUrl: baseUrl, given, routes } = inputs
   if (baseUrl === undefined) {
     return [
@@ -31,13 +31,13 @@ export async function checkResponsesAtBaseUrl(
       ),
     ]
   }
-  const { findings, isMirror } = await probeMirrorUrl(baseUrl, 'base URL', context, signal)
+  const { findings, isMirror } = await runDoctorMirrorProbe(baseUrl, 'base URL', context, signal)
   if (!isMirror) return findings
   const mode = (await detectAuthMode(baseUrl, signal)) ?? 'none'
   const token = given ?? routes.find(({ mirror, token }) => token && mirror.href === baseUrl.href)?.token
   const { login } =
-    token && mode !== 'none' ? await probeMirrorWithToken({ mirror: baseUrl, mode, token }, context, signal) : {}
-  const needsToken = createFindingFactory('base URL: documents').skipped(
+    token && mode !== 'none' ? await runDoctorTokenProbe({ mirror: baseUrl, mode, token }, context, signal) : {}
+  const needsToken = createDoctorFindingFactory('base URL: documents').skipped(
     'they require a valid token; pass --token-file FILE',
   )
   const seen = await Promise.all([
@@ -56,8 +56,8 @@ export function findClientFacingUrl({ config: { listen }, baseUrl, isRunning }: 
 }
 
 async function checkProviders(probe: ProbeOptions, context: DoctorContext): Promise<readonly DoctorFinding[]> {
-  const metadataReport = createFindingFactory('base URL: documents')
-  const archiveReport = createFindingFactory('base URL: archives')
+  const metadataReport = createDoctorFindingFactory('base URL: documents')
+  const archiveReport = createDoctorFindingFactory('base URL: archives')
   const cached = await findVisiblePackage(probe, context)
   const isCached = hasPolicies(context) ? 'that this caller may see is cached' : 'is cached'
   const address = cached?.address ?? requestedProvider(context)
@@ -104,15 +104,15 @@ async function checkProviders(probe: ProbeOptions, context: DoctorContext): Prom
 async function findVisiblePackage(
   probe: ProbeOptions,
   context: DoctorContext,
-): Promise<SampleCachedPackage | undefined> {
-  for await (const cached of sampleCachedPackages(context.config.dataDir, context.log)) {
+): Promise<DoctorSampleProviderPackage | undefined> {
+  for await (const cached of sampleCachedPackagesForDoctor(context.config.dataDir, context.log)) {
     if (!hasPolicies(context)) return cached
     const url = new URL('index.json', getProviderUrl(cached.address, probe))
-    const response = await sendProbeRequest(url, { login: probe.login }, probe.signal)
-    const { versions } = parseProbeResponseJson(response) ?? {}
+    const response = await sendDoctorProbeRequest(url, { login: probe.login }, probe.signal)
+    const { versions } = parseDoctorProbeResponseJson(response) ?? {}
     const isHidden = isJsonObject(versions)
       ? !(cached.version in versions)
-      : response.status === 404 && parseProbeErrorResponse(response).code !== undefined
+      : response.status === 404 && parseDoctorProbeErrorResponse(response).code !== undefined
     if (!isHidden) return cached
   }
   return undefined
@@ -145,17 +145,17 @@ type MetadataResult = { readonly document: JsonObject } | { readonly finding: Do
 /** Clients accept only status 200 and the media type application/json. */
 async function fetchMetadata(
   url: URL,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
   { login, signal }: ProbeOptions,
 ): Promise<MetadataResult> {
-  const response = await sendProbeRequest(url, { login }, signal)
+  const response = await sendDoctorProbeRequest(url, { login }, signal)
   const { status, headers } = response
   const moved = describeRedirect(url, response, report)
   if (moved !== undefined) return { finding: moved }
   if (status !== 200) {
     return {
       finding: report.problem(
-        `${url.href} returned status ${status}: ${parseProbeErrorResponse(response).text}`,
+        `${url.href} returned status ${status}: ${parseDoctorProbeErrorResponse(response).text}`,
         'See the logs of the mirror and the proxy.',
       ),
     }
@@ -170,7 +170,7 @@ async function fetchMetadata(
     const text = `${url.href} is compressed as ${encoding}, which clients cannot read`
     return { finding: report.problem(text, 'Turn off this compression in the proxy.') }
   }
-  const document = parseProbeResponseJson(response)
+  const document = parseDoctorProbeResponseJson(response)
   if (document !== undefined) return { document }
   return {
     finding: report.problem(
@@ -182,8 +182,8 @@ async function fetchMetadata(
 
 function describeRedirect(
   url: URL,
-  { status, headers }: ProbeResponse,
-  report: FindingFactory,
+  { status, headers }: DoctorProbeResponse,
+  report: DoctorFindingFactory,
 ): DoctorFinding | undefined {
   if (status < 300 || status >= 400) return undefined
   const to = (headers.location ?? 'nowhere').replace(/[?#].*$/s, '')
@@ -194,10 +194,10 @@ function describeRedirect(
 }
 
 /** Whether the proxy leaves archives unchanged: length, ranges, no compression. */
-async function checkArchive(url: URL, report: FindingFactory, signal: AbortSignal): Promise<DoctorFinding> {
+async function checkArchive(url: URL, report: DoctorFindingFactory, signal: AbortSignal): Promise<DoctorFinding> {
   const remedy = 'Turn off compression and rewriting of archives (.zip) in the proxy.'
-  const head = await sendProbeRequest(url, { method: 'HEAD' }, signal)
-  const whole = await sendProbeRequest(url, { headersOnly: true }, signal)
+  const head = await sendDoctorProbeRequest(url, { method: 'HEAD' }, signal)
+  const whole = await sendDoctorProbeRequest(url, { headersOnly: true }, signal)
   const moved = describeRedirect(url, whole, report)
   if (moved !== undefined) return moved
   if (whole.status !== 200)
@@ -215,7 +215,7 @@ async function checkArchive(url: URL, report: FindingFactory, signal: AbortSigna
     const text = `HEAD of an archive returned status ${head.status} and length ${head.headers['content-length'] ?? 'none'}, but GET returned ${whole.headers['content-length']}`
     return report.warning(text, 'Configure the proxy to forward HEAD to the mirror.')
   }
-  const part = await sendProbeRequest(url, { headers: { range: 'bytes=0-3' }, headersOnly: true }, signal)
+  const part = await sendDoctorProbeRequest(url, { headers: { range: 'bytes=0-3' }, headersOnly: true }, signal)
   if (part.status !== 206) {
     return report.warning(
       `a range request for an archive returned status ${part.status}: interrupted downloads start again from the beginning`,
@@ -231,15 +231,15 @@ async function checkDiscovery(
   { config }: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory('base URL: service discovery')
+  const report = createDoctorFindingFactory('base URL: service discovery')
   const url = new URL('/.well-known/terraform.json', baseUrl)
   if (config.origins[config.defaultOrigin] === undefined) return [report.skipped('the default origin is not served')]
-  const first = await sendProbeRequest(url, {}, signal)
+  const first = await sendDoctorProbeRequest(url, {}, signal)
   // Clients follow the redirect, and resolve service URLs against the final URL.
   const final = first.status >= 300 && first.status < 400 ? (URL.parse(first.headers.location ?? '', url) ?? url) : url
-  const response = final === url ? first : await sendProbeRequest(final, {}, signal)
+  const response = final === url ? first : await sendDoctorProbeRequest(final, {}, signal)
   const { status, headers } = response
-  const services = status === 200 ? parseProbeResponseJson(response) : undefined
+  const services = status === 200 ? parseDoctorProbeResponseJson(response) : undefined
   const base = typeof services?.['providers.v1'] === 'string' ? new URL(services['providers.v1'], final) : undefined
   if (base?.href.startsWith(baseUrl.href) && /^application\/json/i.test(headers['content-type'] ?? '')) {
     return [report.ok(`source addresses that begin with ${url.host} lead to the mirror`)]

@@ -6,15 +6,15 @@ import { probeBucket } from '../server/store/bucket/bucket-probe.ts'
 import { FleetKeyring } from '../server/store/bucket/fleet-keys.ts'
 import { openS3Bucket } from '../server/store/bucket/s3-bucket.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Tries everything that a replica does with the bucket, on one object that it deletes again. */
-export async function checkBucketAccess(
+export async function diagnoseBucketAccess(
   shared: SharedBucketConfig,
   { config, env, isOffline }: DoctorContext,
   signal: AbortSignal,
 ): Promise<DoctorFinding[]> {
-  const report = createFindingFactory('bucket')
+  const report = createDoctorFindingFactory('bucket')
   if (isOffline) return [report.skipped('not checked, because of --offline')]
   try {
     using bucket = openS3Bucket(await loadS3ConnectionSettings(shared, config.upstream, env))

@@ -4,7 +4,7 @@ import { DurableDirectoryTree } from '../server/store/disk/durable-directories.t
 import { findProgramByHost } from '../terraform/protocol/programs.ts'
 import { asCanonicalProviderAddress, type ProviderAddress } from '../terraform/protocol/provider-address.ts'
 
-export interface SampleCachedPackage {
+export interface DoctorSampleProviderPackage {
   readonly address: ProviderAddress
   readonly version: string
   readonly platform: string
@@ -18,16 +18,16 @@ export async function findAnyCachedPackage(
   dataDir: string,
   log: Log,
   host?: string,
-): Promise<SampleCachedPackage | undefined> {
-  return (await sampleCachedPackages(dataDir, log, host).next()).value
+): Promise<DoctorSampleProviderPackage | undefined> {
+  return (await sampleCachedPackagesForDoctor(dataDir, log, host).next()).value
 }
 
 /** Yields one package for each of the first providers in the data directory. Reads only file names. */
-export async function* sampleCachedPackages(
+export async function* sampleCachedPackagesForDoctor(
   dataDir: string,
   log: Log,
   host?: string,
-): AsyncGenerator<SampleCachedPackage, undefined> {
+): AsyncGenerator<DoctorSampleProviderPackage, undefined> {
   const records = new DiskRecordStore(new DurableDirectoryTree(dataDir), log)
   const listChildren = (...names: string[]) => records.children(['providers', ...names]).catch(() => [])
   let providerCount = 0

@@ -11,15 +11,15 @@ import {
   normalizeCertificateName,
 } from '../base/tls/certificate-names.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
-import { checkCertificateChain } from './go-certificate.ts'
+import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
+import { diagnoseCertificateChain } from './go-certificate.ts'
 import { readGoRootCertificates } from './go-roots.ts'
 
 const NEVER_MS = 2 ** 31 - 1
 
 /** Checks that Terraform and OpenTofu would accept the configured or generated certificate. */
-export async function checkConfiguredCertificate(context: DoctorContext): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory('certificate')
+export async function diagnoseConfiguredCertificate(context: DoctorContext): Promise<readonly DoctorFinding[]> {
+  const report = createDoctorFindingFactory('certificate')
   const { tls } = context.config.listen
   if (tls === 'off') return [checkPlainHttp(context, report)]
   const { config, otherUser } = context
@@ -32,7 +32,7 @@ export async function checkConfiguredCertificate(context: DoctorContext): Promis
   return findings.length > 0 ? findings : [report.ok('clients accept its chain, key, names, validity and strength')]
 }
 
-function checkPlainHttp({ baseUrl, config }: DoctorContext, report: FindingFactory): DoctorFinding {
+function checkPlainHttp({ baseUrl, config }: DoctorContext, report: DoctorFindingFactory): DoctorFinding {
   if (baseUrl !== undefined) return report.ok(`listen.tls is off: the proxy at ${baseUrl.href} must terminate TLS`)
   if (config.clientConfigDir !== undefined) return report.ok('none is needed, because clients connect over loopback')
   return report.warning(
@@ -50,7 +50,7 @@ interface TlsFiles {
 async function checkCertificateFiles(
   files: TlsFiles,
   context: DoctorContext,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): Promise<DoctorFinding[]> {
   const { certFile } = files
   const loadProblems = await checkFilesLoad(files, context, report)
@@ -64,14 +64,14 @@ async function checkCertificateFiles(
     nameRemedy: `Reissue ${certFile} with these names, or point clients to a name that it covers.`,
     trustRemedy: 'Give that CA to every client, as docs/client-configuration.md says.',
   }
-  return [...loadProblems, ...(await checkCertificateChain(chain, requirements, report))]
+  return [...loadProblems, ...(await diagnoseCertificateChain(chain, requirements, report))]
 }
 
 /** Reports why the mirror itself would reject the files. */
 async function checkFilesLoad(
   files: TlsFiles,
   { log }: DoctorContext,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): Promise<DoctorFinding[]> {
   try {
     const opened = await CertificateFileWatcher.open({ ...files, log, pollIntervalMs: NEVER_MS })
@@ -94,7 +94,10 @@ function clientNames({ config, baseUrl }: DoctorContext): string[] {
   return [...new Set([...urls, ...(isOwn || urls.length > 0 ? [] : [host])].map(normalizeCertificateName))]
 }
 
-async function checkGeneratedCertificate(context: DoctorContext, report: FindingFactory): Promise<DoctorFinding[]> {
+async function checkGeneratedCertificate(
+  context: DoctorContext,
+  report: DoctorFindingFactory,
+): Promise<DoctorFinding[]> {
   const { config, baseUrl, now } = context
   const directory = join(config.stateDir, 'tls')
   const { tls, host: listenHost, behindTlsProxy } = config.listen
@@ -140,14 +143,14 @@ async function checkGeneratedCertificate(context: DoctorContext, report: Finding
     timeRemedy:
       'Correct the clock if it is wrong. Then restart the mirror: it creates certificates that are valid now.',
   }
-  return [...findings, ...change, ...(await checkCertificateChain(chain, requirements, report))]
+  return [...findings, ...change, ...(await diagnoseCertificateChain(chain, requirements, report))]
 }
 
 /** If the CA may not sign for a name, the next start reissues the CA certificate. */
 async function checkCaPermitsNames(
   ca: X509Certificate,
   configured: readonly string[],
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): Promise<DoctorFinding[]> {
   const permitted = await readCaNameConstraints(ca)
   const notPermitted = configured.filter((name) => !isNamePermittedByCa(name, permitted))

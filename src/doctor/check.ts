@@ -1,6 +1,6 @@
 import { settledWithin } from '../base/concurrency/deadline.ts'
 import { isMirrorError } from '../base/errors.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 export interface DoctorCheck {
   readonly name: string
@@ -18,7 +18,7 @@ export async function runDoctorChecks(checks: readonly DoctorCheck[], timeoutMs:
 }
 
 async function runCheck({ name, run }: DoctorCheck, timeoutMs: number): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory(name)
+  const report = createDoctorFindingFactory(name)
   const signal = AbortSignal.timeout(timeoutMs)
   const hanging = 'Check whether the disk or the network is hanging.'
   try {

@@ -3,42 +3,42 @@ import { basename, resolve } from 'node:path'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { tryDecodeTextFile } from '../base/files/text-file.ts'
 import { parseCliConfig } from '../terraform/hcl/cli-config.ts'
-import { FileFault } from '../terraform/hcl/file-fault.ts'
+import { HclFileError } from '../terraform/hcl/hcl-file-error.ts'
 import { TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
-import { checkCliConfigCredentials, findMirrorRoutesInCliConfig } from './access/client-credentials.ts'
+import { diagnoseCliConfigCredentials, findMirrorRoutesInCliConfig } from './access/client-credentials.ts'
 import { stripUrlCredentials } from './access/url-credentials.ts'
 import type { LoadedCliConfigFile } from './cli-config-file.ts'
-import { checkCliConfigDirectories } from './client-directories.ts'
-import { checkHostBlocks } from './client-hosts.ts'
-import { checkProviderInstallationBlock } from './client-installation.ts'
+import { diagnoseCliConfigDirectories } from './client-directories.ts'
+import { diagnoseHostBlocks } from './client-hosts.ts'
+import { diagnoseProviderInstallationBlock } from './client-installation.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
-import { probeMirrorUrl } from './mirror-probe.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
+import { runDoctorMirrorProbe } from './mirror-probe.ts'
 import { findOwnerIfUnreadable } from './other-user.ts'
 
-const report = createFindingFactory('client file')
+const report = createDoctorFindingFactory('client file')
 
 /** Checks that a CLI configuration, as Terraform and OpenTofu read it, points to this mirror. */
-export async function checkCliConfigFile(
+export async function diagnoseCliConfigFile(
   cliConfig: LoadedCliConfigFile | DoctorFinding,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
   if ('verdict' in cliConfig) return [cliConfig]
   const { path, settings, formatLocation, context } = cliConfig
-  const [installation, hosts] = [checkProviderInstallationBlock(cliConfig), checkHostBlocks(cliConfig)]
+  const [installation, hosts] = [diagnoseProviderInstallationBlock(cliConfig), diagnoseHostBlocks(cliConfig)]
   const mirrors = [...new Map([...installation.mirrors, ...hosts.mirrors].map((url) => [url.href, url])).values()]
   const probes = await Promise.all(
-    mirrors.map((url) => probeMirrorUrl(url, `client file: ${url.host}`, context, signal)),
+    mirrors.map((url) => runDoctorMirrorProbe(url, `client file: ${url.host}`, context, signal)),
   )
   const rules = [
     ...(await checkPermissions(cliConfig)),
     ...settings.faults.map(({ line, message }) =>
       report.problem(`${formatLocation(line)}: ${message}`, 'Correct it: clients ignore this part.'),
     ),
-    ...(await checkCliConfigDirectories(cliConfig)),
+    ...(await diagnoseCliConfigDirectories(cliConfig)),
     ...installation.findings,
     ...hosts.findings,
-    ...checkCliConfigCredentials(cliConfig),
+    ...diagnoseCliConfigCredentials(cliConfig),
   ]
   const noMirrorProblem = report.problem(
     `${path} does not point to a mirror`,
@@ -76,7 +76,7 @@ export async function loadCliConfigFile(
     const settings = parseCliConfig(decoded.text, client)
     return { path, absolutePath: file, settings, formatLocation, registry: TERRAFORM_CLIS[client].registry, context }
   } catch (error) {
-    if (error instanceof FileFault) {
+    if (error instanceof HclFileError) {
       return report.problem(
         `${formatLocation(error.line)}: ${error.message}`,
         `${ignored} To get a valid one, run: terramirror client-config.`,

@@ -3,12 +3,12 @@ import { isAbsolute } from 'node:path'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import type { StringWithLine } from '../terraform/hcl/hcl1-values.ts'
 import type { LoadedCliConfigFile } from './cli-config-file.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
-const report = createFindingFactory('client file')
+const report = createDoctorFindingFactory('client file')
 
 /** Checks that the directories named in a CLI configuration exist on this machine and are usable. */
-export async function checkCliConfigDirectories(file: LoadedCliConfigFile): Promise<DoctorFinding[]> {
+export async function diagnoseCliConfigDirectories(file: LoadedCliConfigFile): Promise<DoctorFinding[]> {
   const { pluginCache, installations } = file.settings
   const [installation] = installations
   const mirrors = installation?.methods.filter(({ kind }) => kind === 'filesystem_mirror') ?? []

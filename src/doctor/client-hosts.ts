@@ -2,12 +2,12 @@ import { parseOrUndefined } from '../base/errors.ts'
 import type { HostBlock } from '../terraform/hcl/cli-config.ts'
 import { displayHostname, parseHostname } from '../terraform/protocol/hostname.ts'
 import type { CliConfigCheckResult, LoadedCliConfigFile } from './cli-config-file.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
-const report = createFindingFactory('client file')
+const report = createDoctorFindingFactory('client file')
 const SERVICES = { 'providers.v1': 'providers', 'modules.v1': 'modules' } as const
 
-export function checkHostBlocks(file: LoadedCliConfigFile): CliConfigCheckResult {
+export function diagnoseHostBlocks(file: LoadedCliConfigFile): CliConfigCheckResult {
   const results = file.settings.hosts.map((block) => checkHostBlock(block, file))
   return {
     findings: results.flatMap(({ findings }) => findings),

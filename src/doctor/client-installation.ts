@@ -4,16 +4,16 @@ import {
   formatInstallationPattern,
   InstallationMethodMatcher,
   parseInstallationPattern,
-  removeRedundantPatterns,
+  removeRedundantInstallationPatterns,
 } from '../terraform/hcl/installation-patterns.ts'
 import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.ts'
 import type { CliConfigCheckResult, LoadedCliConfigFile } from './cli-config-file.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
-const report = createFindingFactory('client file')
+const report = createDoctorFindingFactory('client file')
 
 /** Checks `provider_installation` against the rules that clients apply silently. */
-export function checkProviderInstallationBlock(file: LoadedCliConfigFile): CliConfigCheckResult {
+export function diagnoseProviderInstallationBlock(file: LoadedCliConfigFile): CliConfigCheckResult {
   const [installation, second] = file.settings.installations
   if (installation === undefined) return { findings: [], mirrors: [] }
   const findings: DoctorFinding[] = []
@@ -141,7 +141,7 @@ function checkDirectMethod(methods: readonly InstallationMethod[], file: LoadedC
   const twice = served.filter((provider) => rules.matches(network, provider) && rules.matches(direct, provider))
   if (twice.length === 0) return []
   const hosts = [...new Set(twice.map(({ hostname }) => hostname))].join(', ')
-  const missing = removeRedundantPatterns(twice).map(formatInstallationPattern)
+  const missing = removeRedundantInstallationPatterns(twice).map(formatInstallationPattern)
   const list = [...direct.exclude.map(({ text }) => text), ...missing].map((pattern) => `"${pattern}"`).join(', ')
   const text = `${formatLocation(direct.line)}: direct does not exclude ${hosts}, which the mirror serves: clients contact the origin too, and fail if they cannot reach it`
   return [report.warning(text, `Write direct { exclude = [${list}] }.`)]

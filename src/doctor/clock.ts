@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** The `Date` header has whole seconds, and a response takes time. */
 const TOLERANCE_MS = 30_000
@@ -12,8 +12,11 @@ const CRITICAL_SKEW_MS = 10 * 60_000
  * Compares this machine's clock with the origins' clocks, or else with the files that the mirror wrote last. `dates`
  * are in milliseconds since 1970. Their median is used, because one origin may be wrong.
  */
-export async function checkClockSkew(dates: readonly number[], { config, now }: DoctorContext): Promise<DoctorFinding> {
-  const report = createFindingFactory('clock')
+export async function diagnoseClockSkew(
+  dates: readonly number[],
+  { config, now }: DoctorContext,
+): Promise<DoctorFinding> {
+  const report = createDoctorFindingFactory('clock')
   const here = now()
   const remedy = 'Set the clock (NTP). In a virtual machine or container, set the clock of its host.'
   const sorted = dates.map((date) => here.getTime() - date).sort((a, b) => a - b)

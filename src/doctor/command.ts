@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { pluralize } from '../base/plural.ts'
 import { addMirrorConnectionFlags, chooseMirror } from '../client/commands/mirror-options.ts'
 import { parseBaseUrl } from '../command-line/base-url.ts'
-import { usageError } from '../command-line/command-error.ts'
+import { cliUsageError } from '../command-line/command-error.ts'
 import { addConfigCliOptions, type ConfigCliOptions } from '../command-line/config-options.ts'
 import { print, printJson } from '../command-line/terminal/output.ts'
 import { collectRepeatedOption } from '../command-line/text-files.ts'
@@ -57,7 +57,7 @@ async function runDoctor(options: Options, command: Command): Promise<void> {
   // The checks use parts of the server, which other commands should not load.
   const { runDiagnostics, isFullProviderAddress } = await import('./diagnostics.ts')
   if (!providers.every(isFullProviderAddress))
-    throw usageError('--provider: expected HOST/NAMESPACE/TYPE, such as registry.terraform.io/hashicorp/aws')
+    throw cliUsageError('--provider: expected HOST/NAMESPACE/TYPE, such as registry.terraform.io/hashicorp/aws')
   const baseUrl = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl)
   const loadOptions = { file, set, cwd: process.cwd(), env: process.env }
   const isFlag = (name: string) => command.getOptionValueSource(name) === 'cli'
@@ -72,7 +72,7 @@ async function runDoctor(options: Options, command: Command): Promise<void> {
 
 function readBaseUrl(text: string): URL {
   const url = parseBaseUrl(text)
-  if (url.username !== '' || url.password !== '') throw usageError('--base-url: leave user and password out')
+  if (url.username !== '' || url.password !== '') throw cliUsageError('--base-url: leave user and password out')
   return url
 }
 

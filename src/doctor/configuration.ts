@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { isMirrorError } from '../base/errors.ts'
-import { findConfigFile } from '../config/config-file.ts'
+import { findMirrorConfigFile } from '../config/config-file.ts'
 import { type LoadConfigOptions, loadConfig } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 import { findOwnerIfUnreadable } from './other-user.ts'
 
 const FIX_ACCESS = 'Make that change, then set "strictAccess: true"; see docs/access.md.'
@@ -13,11 +13,11 @@ const LEAVE_IT = 'If this is intended, no action is needed.'
 /**
  * Loads the configuration as the mirror would, with a finding for each problem. `config` is undefined if that fails.
  */
-export async function loadAndCheckConfig(
+export async function loadConfigWithDoctorFindings(
   options: LoadConfigOptions,
 ): Promise<{ readonly config: Config | undefined; readonly findings: readonly DoctorFinding[] }> {
-  const report = createFindingFactory('configuration')
-  const name = options.file ?? findConfigFile(options.cwd)
+  const report = createDoctorFindingFactory('configuration')
+  const name = options.file ?? findMirrorConfigFile(options.cwd)
   const exists = options.file !== undefined || existsSync(resolve(options.cwd, name))
   const found = exists ? `${name} is valid` : 'there is no config.yaml here, so the defaults apply'
   const user = await findOwnerIfUnreadable(resolve(options.cwd, name))

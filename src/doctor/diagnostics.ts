@@ -5,35 +5,35 @@ import { fallbackIfFileMissing } from '../base/files/storage-error.ts'
 import { silentLog } from '../base/log.ts'
 import type { MirrorChoice } from '../client/commands/mirror-options.ts'
 import { CommandError } from '../command-line/command-error.ts'
-import { listConfigFiles } from '../config/config-file.ts'
+import { listMirrorConfigFiles } from '../config/config-file.ts'
 import type { LoadConfigOptions } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
 import { asCanonicalProviderAddress } from '../terraform/protocol/provider-address.ts'
 import { createDoctorAuthChecks } from './access/auth-checks.ts'
 import { findMirrorRoutesInCliConfig } from './access/client-credentials.ts'
-import { readTokenFromFileOrEnv } from './access/client-token.ts'
+import { readDoctorClientToken } from './access/client-token.ts'
 import { redactUrlsInFinding } from './access/url-credentials.ts'
-import { checkAdminListener } from './admin-listener.ts'
-import { checkResponsesAtBaseUrl, findClientFacingUrl } from './base-url.ts'
-import { checkConfiguredCertificate } from './certificate.ts'
+import { diagnoseAdminListener } from './admin-listener.ts'
+import { diagnoseResponsesAtBaseUrl, findClientFacingUrl } from './base-url.ts'
+import { diagnoseConfiguredCertificate } from './certificate.ts'
 import { type DoctorCheck, runDoctorChecks } from './check.ts'
-import { checkCliConfigFile, loadCliConfigFile } from './cli-config-check.ts'
-import { loadAndCheckConfig } from './configuration.ts'
-import { checkDataAndStateDirectories } from './directories.ts'
+import { diagnoseCliConfigFile, loadCliConfigFile } from './cli-config-check.ts'
+import { loadConfigWithDoctorFindings } from './configuration.ts'
+import { diagnoseDataAndStateDirectories } from './directories.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { checkMirrorUsedByExec } from './exec-mirror.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
-import { checkGitVersionAndConfig } from './git-client.ts'
-import { checkDataDirLock, readDataDirLockState } from './lock.ts'
+import { diagnoseMirrorUsedByExec } from './exec-mirror.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
+import { diagnoseGitVersionAndConfig } from './git-client.ts'
+import { diagnoseDataDirLock, readDataDirLockState } from './lock.ts'
 import { createDoctorOriginChecks } from './origins.ts'
 import { findOwnerIfUnreadable } from './other-user.ts'
-import { checkParentMirror } from './parent.ts'
-import { checkUpstreamProxy } from './proxy.ts'
-import { checkPublicListener } from './public-listener.ts'
-import { checkSecretFilePermissions } from './secret-files.ts'
-import { checkSeedImport } from './seed.ts'
-import { checkServedCertificate } from './served-certificate.ts'
-import { checkDiskSpace } from './space.ts'
+import { diagnoseParentMirror } from './parent.ts'
+import { diagnoseUpstreamProxy } from './proxy.ts'
+import { diagnosePublicListener } from './public-listener.ts'
+import { diagnoseSecretFilePermissions } from './secret-files.ts'
+import { diagnoseSeedImport } from './seed.ts'
+import { diagnoseServedCertificate } from './served-certificate.ts'
+import { diagnoseDiskSpace } from './space.ts'
 
 const CHECK_TIMEOUT_MS = 30_000
 
@@ -63,13 +63,13 @@ export async function runDiagnostics(options: DiagnosticsOptions): Promise<reado
   const choice = isExecOnly || (await hasForeignConfig(options)) ? await exec?.choose().catch(toFinding) : undefined
   if (choice === undefined) return await diagnoseMirror(options)
   if ('verdict' in choice) return [...(isExecOnly ? [] : await diagnoseMirror(options)), choice]
-  const check: DoctorCheck = { name: 'mirror', run: (signal) => checkMirrorUsedByExec(choice, providers, signal) }
+  const check: DoctorCheck = { name: 'mirror', run: (signal) => diagnoseMirrorUsedByExec(choice, providers, signal) }
   const findings = (await runDoctorChecks([check], options.timeoutMs ?? CHECK_TIMEOUT_MS)).map(redactUrlsInFinding)
   // If no team mirror is configured, this may be a server before its first start.
   if (!isExecOnly || (choice.kind === 'builtIn' && choice.isImplied))
     return [...(await diagnoseMirror(options)), ...findings]
   return [
-    createFindingFactory('configuration').skipped(
+    createDoctorFindingFactory('configuration').skipped(
       'only what exec would use is checked; to check a server, pass only --config FILE',
     ),
     ...findings,
@@ -79,13 +79,13 @@ export async function runDiagnostics(options: DiagnosticsOptions): Promise<reado
 /** An invalid URL becomes a finding, so that `--json` still prints a result. */
 function toFinding(error: unknown): DoctorFinding {
   if (!(error instanceof CommandError)) throw error
-  return createFindingFactory('mirror').problem(error.message, 'Correct that URL, or remove it.')
+  return createDoctorFindingFactory('mirror').problem(error.message, 'Correct that URL, or remove it.')
 }
 
 /** True if no mirror is configured or has run here, and the user asks about no other URL or file. */
 async function isOnlyExecHere(options: DiagnosticsOptions): Promise<boolean> {
   if (isConfigured(options) || (options.clientFile ?? options.baseUrl) !== undefined) return false
-  const { config } = await loadAndCheckConfig(options)
+  const { config } = await loadConfigWithDoctorFindings(options)
   if (config === undefined) return true
   // Many projects have a directory named `data`. One that this user cannot open may be a mirror's.
   return (
@@ -95,11 +95,15 @@ async function isOnlyExecHere(options: DiagnosticsOptions): Promise<boolean> {
 
 /** True if the `config.yaml` that happens to be here is invalid. It may belong to another program. */
 async function hasForeignConfig(options: DiagnosticsOptions): Promise<boolean> {
-  return options.file === undefined && isConfigured(options) && (await loadAndCheckConfig(options)).config === undefined
+  return (
+    options.file === undefined &&
+    isConfigured(options) &&
+    (await loadConfigWithDoctorFindings(options)).config === undefined
+  )
 }
 
 function isConfigured({ file, set, cwd }: DiagnosticsOptions): boolean {
-  return file !== undefined || set.length > 0 || listConfigFiles(cwd).length > 0
+  return file !== undefined || set.length > 0 || listMirrorConfigFiles(cwd).length > 0
 }
 
 /**
@@ -108,7 +112,7 @@ function isConfigured({ file, set, cwd }: DiagnosticsOptions): boolean {
  */
 async function diagnoseMirror(options: DiagnosticsOptions): Promise<readonly DoctorFinding[]> {
   const { file, set, cwd, env, providers } = options
-  const { config, findings } = await loadAndCheckConfig({ file, set, cwd, env })
+  const { config, findings } = await loadConfigWithDoctorFindings({ file, set, cwd, env })
   if (config === undefined) return findings
   const lock = await readDataDirLockState(config.dataDir)
   const url = options.baseUrl?.href ?? config.publicUrl
@@ -128,25 +132,25 @@ async function diagnoseMirror(options: DiagnosticsOptions): Promise<readonly Doc
   const clientChecks = await createClientChecks(options, context)
   if (isOnClient(options, config)) {
     const text = 'there is no mirror in this directory, so only the client is checked; --config FILE adds the mirror'
-    return [createFindingFactory('configuration').skipped(text), ...(await run(clientChecks))]
+    return [createDoctorFindingFactory('configuration').skipped(text), ...(await run(clientChecks))]
   }
   const checks: readonly DoctorCheck[] = [
-    { name: 'secret files', run: () => checkSecretFilePermissions(context, file, cwd) },
-    { name: 'folders', run: () => checkDataAndStateDirectories(context) },
-    { name: 'space', run: () => checkDiskSpace(config) },
-    { name: 'seed', run: (signal) => checkSeedImport(context, signal) },
-    { name: 'lock', run: async () => [checkDataDirLock(lock, context)] },
-    { name: 'listener', run: (signal) => checkPublicListener(context, signal) },
-    { name: 'admin API', run: (signal) => checkAdminListener(context, signal) },
-    { name: 'certificate', run: () => checkConfiguredCertificate(context) },
-    { name: 'served certificate', run: (signal) => checkServedCertificate(context, signal) },
-    { name: 'proxy', run: (signal) => checkUpstreamProxy(context, signal) },
+    { name: 'secret files', run: () => diagnoseSecretFilePermissions(context, file, cwd) },
+    { name: 'folders', run: () => diagnoseDataAndStateDirectories(context) },
+    { name: 'space', run: () => diagnoseDiskSpace(config) },
+    { name: 'seed', run: (signal) => diagnoseSeedImport(context, signal) },
+    { name: 'lock', run: async () => [diagnoseDataDirLock(lock, context)] },
+    { name: 'listener', run: (signal) => diagnosePublicListener(context, signal) },
+    { name: 'admin API', run: (signal) => diagnoseAdminListener(context, signal) },
+    { name: 'certificate', run: () => diagnoseConfiguredCertificate(context) },
+    { name: 'served certificate', run: (signal) => diagnoseServedCertificate(context, signal) },
+    { name: 'proxy', run: (signal) => diagnoseUpstreamProxy(context, signal) },
     ...(Object.keys(config.git).length === 0
       ? []
-      : [{ name: 'git', run: (signal: AbortSignal) => checkGitVersionAndConfig(context, signal) }]),
+      : [{ name: 'git', run: (signal: AbortSignal) => diagnoseGitVersionAndConfig(context, signal) }]),
     ...createBucketChecks(context),
     ...createDoctorOriginChecks(context),
-    ...(config.parent ? [{ name: 'parent', run: (signal: AbortSignal) => checkParentMirror(context, signal) }] : []),
+    ...(config.parent ? [{ name: 'parent', run: (signal: AbortSignal) => diagnoseParentMirror(context, signal) }] : []),
     ...clientChecks,
   ]
   return [...findings, ...(await run(checks))]
@@ -161,7 +165,7 @@ function isOnClient(options: DiagnosticsOptions, { dataDir }: Config): boolean {
 /** The checks of what clients get with their credentials. */
 async function createClientChecks(options: DiagnosticsOptions, context: DoctorContext): Promise<DoctorCheck[]> {
   const { clientFile, tokenFile, cwd, env } = options
-  const token = await readTokenFromFileOrEnv(tokenFile, cwd, env)
+  const token = await readDoctorClientToken(tokenFile, cwd, env)
   const client = clientFile === undefined ? undefined : await loadCliConfigFile(clientFile, cwd, context)
   const inputs = {
     given: token && 'value' in token ? token : undefined,
@@ -169,8 +173,8 @@ async function createClientChecks(options: DiagnosticsOptions, context: DoctorCo
     clientUrl: findClientFacingUrl(context),
   }
   return [
-    { name: 'base URL', run: (signal) => checkResponsesAtBaseUrl(inputs, context, signal) },
-    { name: 'client file', run: async (signal) => (client ? checkCliConfigFile(client, signal) : []) },
+    { name: 'base URL', run: (signal) => diagnoseResponsesAtBaseUrl(inputs, context, signal) },
+    { name: 'client file', run: async (signal) => (client ? diagnoseCliConfigFile(client, signal) : []) },
     ...createDoctorAuthChecks(inputs, context),
     { name: 'token', run: async () => (token && 'verdict' in token ? [token] : []) },
   ]
@@ -181,7 +185,10 @@ function createBucketChecks(context: DoctorContext): DoctorCheck[] {
   const { shared } = context.config
   if (shared === undefined) return []
   return [
-    { name: 'bucket', run: async (signal) => (await import('./bucket.ts')).checkBucketAccess(shared, context, signal) },
+    {
+      name: 'bucket',
+      run: async (signal) => (await import('./bucket.ts')).diagnoseBucketAccess(shared, context, signal),
+    },
   ]
 }
 

@@ -6,7 +6,7 @@ import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
 import { DATA_FORMAT_VERSION } from '../server/store/disk/data-directory.ts'
 import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../server/store/disk/file-systems.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** One of the mirror's directories, with its display name and its setting. */
 interface Directory {
@@ -16,13 +16,13 @@ interface Directory {
 }
 
 /** Whether the two directories exist or can be created, and this user can write to them. */
-export async function checkDataAndStateDirectories({
+export async function diagnoseDataAndStateDirectories({
   config: { dataDir, stateDir },
   otherUser,
 }: DoctorContext): Promise<DoctorFinding[]> {
   if (otherUser !== undefined) {
     const text = `cannot access ${dataDir} and ${stateDir}; run as ${otherUser}, or change the owner if the mirror is to run as this user`
-    return [createFindingFactory('folders').skipped(text)]
+    return [createDoctorFindingFactory('folders').skipped(text)]
   }
   const data = await checkDirectory({ name: 'data folder', key: 'dataDir', path: dataDir })
   const format = data.verdict === 'ok' ? await checkFormat(dataDir) : undefined
@@ -34,12 +34,12 @@ export async function checkDataAndStateDirectories({
   return [
     format ?? data,
     exposed ?? state,
-    ...splits.map((split) => createFindingFactory('folders').warning(split, CROSS_DEVICE_REMEDY)),
+    ...splits.map((split) => createDoctorFindingFactory('folders').warning(split, CROSS_DEVICE_REMEDY)),
   ]
 }
 
 async function checkDirectory({ name, key, path }: Directory): Promise<DoctorFinding> {
-  const report = createFindingFactory(name)
+  const report = createDoctorFindingFactory(name)
   const { found, exists } = await nearestDirectory(path)
   const stats = await stat(found)
   const user = process.geteuid?.()
@@ -82,7 +82,7 @@ async function checkFormat(dataDir: string): Promise<DoctorFinding | undefined> 
   const remedy = isNumber
     ? 'Use the version of the mirror that wrote it'
     : `Restore the file (its content is ${DATA_FORMAT_VERSION})`
-  const report = createFindingFactory('data folder')
+  const report = createDoctorFindingFactory('data folder')
   return report.problem(
     `${dataDir} has ${found}, and this version reads format ${DATA_FORMAT_VERSION}`,
     `${remedy}, or choose another dataDir.`,
@@ -92,7 +92,7 @@ async function checkFormat(dataDir: string): Promise<DoctorFinding | undefined> 
 /** The directory contains keys and tokens. */
 async function checkSecretPermissions(stateDir: string): Promise<DoctorFinding | undefined> {
   const files = [ADMIN_TOKEN_FILE, 'tls/ca-key.pem', 'tls/server-key.pem'].map((name) => join(stateDir, name))
-  const report = createFindingFactory('state folder')
+  const report = createDoctorFindingFactory('state folder')
   for (const file of files) {
     const stats = await stat(file).catch(() => undefined)
     if (stats === undefined || (stats.mode & 0o077) === 0) continue

@@ -2,17 +2,17 @@ import { getErrorMessage, isMirrorError, type MirrorError } from '../base/errors
 import { connectToChosenMirror, type MirrorChoice } from '../client/commands/mirror-options.ts'
 import type { ConnectedMirror } from '../client/mirror-connection.ts'
 import { stripUrlCredentials } from './access/url-credentials.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 const FAILURE_REMEDY = 'Until that is corrected, exec, lock and install fail.'
 
 /** Connects as `exec` does, and reports the mirror, CA and credentials used. Does not start the built-in mirror. */
-export async function checkMirrorUsedByExec(
+export async function diagnoseMirrorUsedByExec(
   choice: MirrorChoice,
   providers: readonly string[],
   signal: AbortSignal,
 ): Promise<DoctorFinding[]> {
-  const report = createFindingFactory('mirror')
+  const report = createDoctorFindingFactory('mirror')
   if (choice.kind === 'builtIn') {
     const text = 'exec would use the built-in mirror, which needs no CA or credentials and was not started'
     return [report.skipped(`${text}; --mirror URL or TERRAMIRROR_URL names a team's mirror`)]
@@ -21,7 +21,7 @@ export async function checkMirrorUsedByExec(
   const warnings: DoctorFinding[] = []
   const warn = (text: string) =>
     warnings.push(
-      createFindingFactory('credentials').warning(redact(text), 'Check that the caller is the intended one.'),
+      createDoctorFindingFactory('credentials').warning(redact(text), 'Check that the caller is the intended one.'),
     )
   try {
     using mirror = await connectToChosenMirror(choice, warn)
@@ -37,7 +37,7 @@ export async function checkMirrorUsedByExec(
     return [
       report.skipped(`exec would use ${name}`),
       ...warnings,
-      createFindingFactory(getCheckName(error)).problem(
+      createDoctorFindingFactory(getCheckName(error)).problem(
         redact(error.message).replaceAll(/\.?\n/g, '. '),
         FAILURE_REMEDY,
       ),
@@ -56,7 +56,7 @@ function getCheckName(error: MirrorError): string {
 }
 
 function describeConnection({ caSource, tokenSource }: ConnectedMirror, { protocol }: URL): DoctorFinding[] {
-  const [ca, credentials] = [createFindingFactory('CA'), createFindingFactory('credentials')]
+  const [ca, credentials] = [createDoctorFindingFactory('CA'), createDoctorFindingFactory('credentials')]
   return [
     protocol === 'http:'
       ? ca.skipped('the URL is plain http')
@@ -72,14 +72,14 @@ function describeCaller({ profile, hasCredentials }: ConnectedMirror): DoctorFin
   const withIdentity = `${caller === undefined ? '' : `${caller} with `}the identity ${identity}`
   const who = identity === undefined ? caller && `the token ${caller}` : withIdentity
   const usable = [...origins, ...Object.keys(git).map((host) => `git at ${host}`), ...programs]
-  const report = createFindingFactory('caller')
+  const report = createDoctorFindingFactory('caller')
   if (usable.length > 0) return report.ok(`${who ?? unnamed}, which may use ${usable.join(', ')}`)
   const text = `${who ?? unnamed}, which may use nothing, so everything bypasses the mirror`
   return report.warning(text, "Ask the mirror's operator about this caller's policy.")
 }
 
 function checkProvider({ connection }: ConnectedMirror, address: string, signal: AbortSignal): Promise<DoctorFinding> {
-  const report = createFindingFactory(`provider ${address}`)
+  const report = createDoctorFindingFactory(`provider ${address}`)
   return connection.fetch(`providers/${address}/index.json`, signal).then(
     () => report.ok('the mirror lists its versions for this caller'),
     (error: unknown) => report.problem(getErrorMessage(error), "Check the address, or ask the mirror's operator."),

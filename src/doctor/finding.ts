@@ -12,7 +12,7 @@ export interface DoctorFinding {
   readonly remedy?: string
 }
 
-export interface FindingFactory {
+export interface DoctorFindingFactory {
   ok(text: string): DoctorFinding
   skipped(text: string): DoctorFinding
   /** The check is skipped because the current user cannot access `path`, but `user` can. */
@@ -21,7 +21,7 @@ export interface FindingFactory {
   problem(text: string, remedy: string): DoctorFinding
 }
 
-export function createFindingFactory(check: string): FindingFactory {
+export function createDoctorFindingFactory(check: string): DoctorFindingFactory {
   return {
     ok: (text) => ({ check, verdict: 'ok', text }),
     skipped: (text) => ({ check, verdict: 'skipped', text }),

@@ -6,12 +6,12 @@ import { promisify } from 'node:util'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
 import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
-import { checksOutLfsFiles, LIST_LFS_FILTERS_ARGS } from '../terraform/protocol/git-lfs.ts'
+import { isGitLfsSmudgeEnabled, LIST_LFS_FILTERS_ARGS } from '../terraform/protocol/git-lfs.ts'
 import { listGitUrlPrefixes } from '../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../terraform/protocol/git-version.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
-import { sendProbeRequest } from './probe-request.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
+import { sendDoctorProbeRequest } from './probe-request.ts'
 
 /** A placeholder for any repository on a host. */
 const SAMPLE_REPOSITORY = 'owner/name.git'
@@ -19,14 +19,14 @@ const SAMPLE_REPOSITORY = 'owner/name.git'
 type Git = (...args: string[]) => Promise<string>
 
 /** Checks that git is installed, and that git on this machine fetches the served repositories from the mirror. */
-export async function checkGitVersionAndConfig(
+export async function diagnoseGitVersionAndConfig(
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
   const { config, baseUrl, env } = context
   const git = async (...args: string[]): Promise<string> =>
     (await promisify(execFile)('git', args, { env, signal })).stdout.trim()
-  const report = createFindingFactory('git')
+  const report = createDoctorFindingFactory('git')
   try {
     const problem = findGitVersionProblem(await git('--version'))
     if (problem !== undefined) return [report.problem(problem, "Install a newer git on the mirror's machine.")]
@@ -39,7 +39,7 @@ export async function checkGitVersionAndConfig(
   const findings: DoctorFinding[] = []
   for (const host of Object.keys(config.git)) findings.push(await checkHost(git, host, { mirror, signal }, context))
   const usesMirror = findings.some(({ verdict }) => verdict !== 'skipped')
-  if (usesMirror && checksOutLfsFiles(await readSetting(git, ...LIST_LFS_FILTERS_ARGS), env)) {
+  if (usesMirror && isGitLfsSmudgeEnabled(await readSetting(git, ...LIST_LFS_FILTERS_ARGS), env)) {
     const fault = 'git-lfs is active on this machine, so `init` fails for repositories with files in LFS'
     findings.push(report.warning(fault, 'Set GIT_LFS_SKIP_SMUDGE=1: the mirror does not serve those files.'))
   }
@@ -52,7 +52,7 @@ async function checkHost(
   { mirror, signal }: { mirror: string; signal: AbortSignal },
   context: DoctorContext,
 ): Promise<DoctorFinding> {
-  const report = createFindingFactory(`git: ${host}`)
+  const report = createDoctorFindingFactory(`git: ${host}`)
   const mirrorPrefix = `${mirror}git/${host}/`
   const forms = listGitUrlPrefixes(context.config.git).flatMap((rule) => (rule.host === host ? [rule.prefix] : []))
   const { targets, bypassing } = await findTargets(git, forms)
@@ -100,7 +100,8 @@ async function findCaFileProblem(
   if (!hasOwnCa || own === undefined) return undefined
   const trusted = parseCertificates(pem)
   if (trusted.some(({ raw }) => raw.equals(own.raw))) return undefined
-  const response = baseUrl && (await sendProbeRequest(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
+  const response =
+    baseUrl && (await sendDoctorProbeRequest(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
   const chain = response?.chain ?? (await readCertificates(join(config.stateDir, 'tls', 'server.pem')))
   const chainsTo = (ca: X509Certificate) => chain.some((each) => each.checkIssued(ca))
   // An earlier certificate of the mirror's CA is fine. A reverse proxy may present a certificate from another CA.

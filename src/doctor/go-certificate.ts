@@ -3,7 +3,7 @@ import { isIP } from 'node:net'
 import { tryOrUndefined } from '../base/errors.ts'
 import { readCaNameConstraints, readSubjectAltNames } from '../base/tls/certificate-extensions.ts'
 import { isNamePermittedByCa, normalizeCertificateName } from '../base/tls/certificate-names.ts'
-import type { DoctorFinding, FindingFactory } from './finding.ts'
+import type { DoctorFinding, DoctorFindingFactory } from './finding.ts'
 
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1'
 const ANY_USAGE = '2.5.29.37.0'
@@ -34,10 +34,10 @@ export interface CertificateChainRequirements {
  * Reports why Terraform and OpenTofu would reject a server's chain, given leaf first. They apply Go's rules: no common
  * names, no incomplete chains, no SHA-1. Empty if they would accept the chain.
  */
-export async function checkCertificateChain(
+export async function diagnoseCertificateChain(
   chain: readonly X509Certificate[],
   requirements: CertificateChainRequirements,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): Promise<DoctorFinding[]> {
   const [leaf] = chain
   if (leaf === undefined)
@@ -56,7 +56,7 @@ export async function checkCertificateChain(
 async function checkNames(
   leaf: X509Certificate,
   { names, nameRemedy }: CertificateChainRequirements,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ) {
   const own = await readSubjectAltNames(leaf)
   if (own.length === 0) {
@@ -78,7 +78,7 @@ function covers(pattern: string, name: string): boolean {
   return dot > 0 && requested.slice(dot) === own.slice(1)
 }
 
-function checkKeyUsage(leaf: X509Certificate, report: FindingFactory): DoctorFinding[] {
+function checkKeyUsage(leaf: X509Certificate, report: DoctorFindingFactory): DoctorFinding[] {
   const usages: readonly string[] | undefined = leaf.keyUsage
   if (usages === undefined || usages.length === 0 || usages.includes(SERVER_AUTH) || usages.includes(ANY_USAGE))
     return []
@@ -89,7 +89,7 @@ function checkKeyUsage(leaf: X509Certificate, report: FindingFactory): DoctorFin
 function checkStrength(
   certificate: X509Certificate,
   roots: readonly X509Certificate[],
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): DoctorFinding[] {
   const name = describeCertificate(certificate)
   const findings: DoctorFinding[] = []
@@ -114,7 +114,7 @@ function checkStrength(
 function checkValidity(
   certificate: X509Certificate,
   { now, timeRemedy }: CertificateChainRequirements,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): DoctorFinding[] {
   const { validFromDate: from, validToDate: to } = certificate
   const name = describeCertificate(certificate)
@@ -144,7 +144,7 @@ function checkValidity(
 async function checkNameConstraints(
   leaf: X509Certificate,
   issuers: readonly X509Certificate[],
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ) {
   const findings: DoctorFinding[] = []
   const names = await readSubjectAltNames(leaf)
@@ -182,7 +182,7 @@ function findPath(chain: readonly X509Certificate[], roots: readonly X509Certifi
 function checkTrustAnchor(
   end: PathEnd,
   { trustRemedy }: CertificateChainRequirements,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): DoctorFinding[] {
   if (end.kind === 'trusted') return []
   const issuer = oneLine(end.last.issuer)

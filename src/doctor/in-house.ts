@@ -2,24 +2,24 @@ import { tmpdir } from 'node:os'
 import { isMirrorError } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { openInHouseDirectory } from '../server/in-house/origin.ts'
-import { findBrokenModuleSymlinks, findProviderReleaseProblems } from '../server/in-house/release-check.ts'
+import { findBrokenModuleSymlinks, findInHouseReleaseProblems } from '../server/in-house/release-check.ts'
 import type { InHouseFileProblem, InHouseModuleRelease } from '../server/in-house/releases.ts'
 import { getModuleSizeLimits } from '../server/startup/origin-upstreams.ts'
 import { DiskTempWorkspaceFactory } from '../server/store/disk/workspaces.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemAddress } from '../terraform/protocol/item-address.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
 
 type OpenedDirectory = Awaited<ReturnType<typeof openInHouseDirectory>>
 
 /** Reads an in-house origin's directory as the mirror does, and verifies as many releases as time allows. */
-export async function checkInHouseOrigin(
+export async function diagnoseInHouseOrigin(
   hostname: Hostname,
   { config }: DoctorContext,
   signal: AbortSignal,
 ): Promise<DoctorFinding[]> {
-  const report = createFindingFactory(`origin ${hostname}`)
+  const report = createDoctorFindingFactory(`origin ${hostname}`)
   const findings: DoctorFinding[] = []
   const addProblem = ({ path, level, text, remedy }: InHouseFileProblem): void =>
     void findings.push((level === 'rejected' ? report.problem : report.warning)(`${path} ${text}`, remedy))
@@ -49,7 +49,7 @@ export async function checkInHouseOrigin(
   }
 }
 
-function checkOriginKeys({ originKeys }: OpenedDirectory, report: FindingFactory): DoctorFinding[] {
+function checkOriginKeys({ originKeys }: OpenedDirectory, report: DoctorFindingFactory): DoctorFinding[] {
   const { warning, isUsable, expiresAt } = originKeys.describe() ?? {}
   if (!warning) return []
   const remedy = `${expiresAt ? 'Extend it with gpg --quick-set-expire and export it again' : 'Replace the file'}, then send SIGHUP to the mirror.`
@@ -61,7 +61,7 @@ async function listReleaseChecks({ store, rules }: OpenedDirectory, item: ItemAd
   if (item.kind === 'provider') {
     return (await store.providers(item.address))
       .filter(({ packages }) => packages.length > 0 && rules.keys?.length !== 0)
-      .map((release) => () => findProviderReleaseProblems(release, rules))
+      .map((release) => () => findInHouseReleaseProblems(release, rules))
   }
   return (await store.modules(item.address))
     .filter(({ isComplete }) => isComplete)
@@ -72,7 +72,7 @@ async function listReleaseChecks({ store, rules }: OpenedDirectory, item: ItemAd
 function describeReadError(
   error: unknown,
   { root, hasBucket }: { root: string | undefined; hasBucket: boolean },
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): DoctorFinding {
   if (isMirrorError(error)) return report.problem(error.message, 'See docs/in-house.md.')
   const errno = getErrnoCode(error)

@@ -1,15 +1,15 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/data-directory-lock.ts'
+import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/data-directory-lock.ts'
 import {
-  createLockHolder,
+  createDirectoryLockHolder,
   isLockFromCopiedDirectory,
   isLockHolderAlive,
   isLockHolderLocal,
   parseLockHolder,
 } from '../base/files/lock-holder.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Which process writes to the data directory. `elsewhere` is a process on another machine or in another container. */
 export type DataDirLockState =
@@ -25,18 +25,18 @@ export async function readDataDirLockState(dataDir: string): Promise<DataDirLock
   const holder = parseLockHolder(text)
   if (holder === undefined) return { kind: 'stale', holder: `an unknown process (${file} is damaged)` }
   const name = `process ${holder.pid} on ${holder.hostname}, since ${holder.since}`
-  const thisProcess = await createLockHolder('', dataDir)
+  const thisProcess = await createDirectoryLockHolder('', dataDir)
   if (isLockHolderLocal(holder, thisProcess) && !isLockFromCopiedDirectory(holder, thisProcess))
     return { kind: (await isLockHolderAlive(holder, thisProcess)) ? 'running' : 'stale', holder: name }
-  return { kind: Date.now() - stats.mtimeMs > LOCK_HEARTBEAT_TIMEOUT_MS ? 'stale' : 'elsewhere', holder: name }
+  return { kind: Date.now() - stats.mtimeMs > DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS ? 'stale' : 'elsewhere', holder: name }
 }
 
 /** Reports whether a mirror holds the data directory's lock, or could acquire it. */
-export function checkDataDirLock(
+export function diagnoseDataDirLock(
   state: DataDirLockState,
   { config: { dataDir }, otherUser }: DoctorContext,
 ): DoctorFinding {
-  const report = createFindingFactory('lock')
+  const report = createDoctorFindingFactory('lock')
   if (state.kind === 'free' && otherUser !== undefined) return report.inaccessible(join(dataDir, 'lock'), otherUser)
   if (state.kind === 'free') return report.ok('not locked: the mirror is not running')
   if (state.kind === 'running') return report.ok(`the mirror is running: ${state.holder}`)

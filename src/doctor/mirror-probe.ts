@@ -10,25 +10,25 @@ import { getUnbracketedHostname } from '../base/net/host-port.ts'
 import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
 import { stripUrlCredentials, toBasicAuthHeader } from './access/url-credentials.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
-import { checkCertificateChain } from './go-certificate.ts'
+import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
+import { diagnoseCertificateChain } from './go-certificate.ts'
 import { readGoRootCertificates } from './go-roots.ts'
-import { createProbeCredentials, type ProbeResponse, sendProbeRequest } from './probe-request.ts'
+import { createDoctorProbeCredentials, type DoctorProbeResponse, sendDoctorProbeRequest } from './probe-request.ts'
 
-export interface MirrorProbeResult {
+export interface DoctorMirrorProbeResult {
   readonly findings: readonly DoctorFinding[]
   /** A Terramirror responds there, so further checks can use it. */
   readonly isMirror: boolean
 }
 
 /** Checks that a mirror responds at a base URL, and that clients on this machine would trust its certificate. */
-export async function probeMirrorUrl(
+export async function runDoctorMirrorProbe(
   url: URL,
   name: string,
   context: DoctorContext,
   signal: AbortSignal,
-): Promise<MirrorProbeResult> {
-  const report = createFindingFactory(name)
+): Promise<DoctorMirrorProbeResult> {
+  const report = createDoctorFindingFactory(name)
   const baseUrl = stripUrlCredentials(url)
   if (baseUrl.protocol === 'http:') {
     const text = `${baseUrl.href} is plain http, which clients reject for a network mirror`
@@ -37,13 +37,13 @@ export async function probeMirrorUrl(
       isMirror: false,
     }
   }
-  let response: ProbeResponse
+  let response: DoctorProbeResponse
   try {
     response = await requestHealth(url, context, signal)
   } catch (error) {
     return { findings: [describeConnectionFailure(error, baseUrl, report)], isMirror: false }
   }
-  const trust = await checkTrust(baseUrl, response, context, createFindingFactory(`${name}: certificate`))
+  const trust = await checkTrust(baseUrl, response, context, createDoctorFindingFactory(`${name}: certificate`))
   const fault = describeResponse(response, baseUrl, report)
   if (fault !== undefined && !(await isBehindGateway(response, baseUrl, signal)))
     return { findings: [...trust, fault], isMirror: false }
@@ -51,13 +51,13 @@ export async function probeMirrorUrl(
 }
 
 /** The mirror responds without credentials, but a reverse proxy may require the credentials in the URL. */
-async function requestHealth(url: URL, context: DoctorContext, signal: AbortSignal): Promise<ProbeResponse> {
+async function requestHealth(url: URL, context: DoctorContext, signal: AbortSignal): Promise<DoctorProbeResponse> {
   const health = new URL('healthz', stripUrlCredentials(url))
-  const response = await sendProbeRequest(health, {}, signal)
+  const response = await sendDoctorProbeRequest(health, {}, signal)
   if (response.status === 200 || url.username + url.password === '') return response
-  return sendProbeRequest(
+  return sendDoctorProbeRequest(
     health,
-    { login: await createProbeCredentials(toBasicAuthHeader(url), context) },
+    { login: await createDoctorProbeCredentials(toBasicAuthHeader(url), context) },
     signal,
   ).catch(() => response)
 }
@@ -66,19 +66,19 @@ async function requestHealth(url: URL, context: DoctorContext, signal: AbortSign
  * A gateway may return 404 for `/healthz`, and forward only the paths that clients use. The error response at one of
  * those paths then identifies the mirror.
  */
-async function isBehindGateway(health: ProbeResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
-  if (health.status !== 404 || parseProbeErrorResponse(health).code !== undefined) return false
-  const response = await sendProbeRequest(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
+async function isBehindGateway(health: DoctorProbeResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
+  if (health.status !== 404 || parseDoctorProbeErrorResponse(health).code !== undefined) return false
+  const response = await sendDoctorProbeRequest(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
   return (
     response !== undefined &&
-    ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(parseProbeErrorResponse(response).code ?? '')
+    ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(parseDoctorProbeErrorResponse(response).code ?? '')
   )
 }
 
 function describeConnectionFailure(
   error: unknown,
   { href, hostname, port }: URL,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): DoctorFinding {
   const code = getErrnoCode(error) ?? getErrorMessage(error)
   if (code === 'EPROTO' || /wrong version number|packet length/.test(String(error))) {
@@ -107,9 +107,9 @@ function describeConnectionFailure(
 
 async function checkTrust(
   baseUrl: URL,
-  { chain }: ProbeResponse,
+  { chain }: DoctorProbeResponse,
   context: DoctorContext,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): Promise<readonly DoctorFinding[]> {
   const { config, env, now } = context
   const { certificates, problem } = await readGoRootCertificates(env)
@@ -130,39 +130,39 @@ async function checkTrust(
     trustRemedy,
     nameRemedy: `Set publicUrl or listen.tls: { auto: true, names: [${name}] }; with your own certificate, reissue it with this name.`,
   }
-  const findings = await checkCertificateChain([...chain, ...own], requirements, report)
+  const findings = await diagnoseCertificateChain([...chain, ...own], requirements, report)
   if (problem !== undefined) findings.push(report.problem(problem, 'Set the variable to a PEM file, or unset it.'))
   return findings.length > 0 ? findings : [report.ok('clients on this machine accept it')]
 }
 
 /** The mirror's CA in PEM, from its file. If this user cannot read that file, fetches the CA from the mirror. */
 async function readMirrorCa(baseUrl: URL, { config, otherUser }: DoctorContext): Promise<string> {
-  const request = () => sendProbeRequest(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
+  const request = () => sendDoctorProbeRequest(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
   const response = otherUser === undefined ? undefined : await request().catch(() => undefined)
   if (response !== undefined) return decode(response)
   return readFile(join(config.stateDir, 'tls', 'ca.pem'), 'utf8').catch(() => '')
 }
 
 function describeResponse(
-  response: ProbeResponse,
+  response: DoctorProbeResponse,
   { href, pathname }: URL,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): DoctorFinding | undefined {
   const { status, headers } = response
-  if (isHealthyResponse(response)) return undefined
+  if (isMirrorHealthzResponse(response)) return undefined
   if (status >= 300 && status < 400) {
     return report.problem(
       `${href} redirects to ${redactLocation(headers.location)}`,
       'Point clients directly to that address, or remove the redirect from the proxy.',
     )
   }
-  if (headers['x-request-id'] !== undefined && parseProbeErrorResponse(response).code === 'ROUTE_NOT_FOUND') {
+  if (headers['x-request-id'] !== undefined && parseDoctorProbeErrorResponse(response).code === 'ROUTE_NOT_FOUND') {
     return report.problem(
       `the mirror receives ${pathname} as part of each path, and returns 404`,
       `Configure the proxy to remove ${pathname} before it forwards a request.`,
     )
   }
-  if (parseProbeErrorResponse(response).code === 'UNAUTHORIZED') {
+  if (parseDoctorProbeErrorResponse(response).code === 'UNAUTHORIZED') {
     return report.problem(
       `${href} is the mirror's admin port`,
       'Use its port for clients (listen.port, 8443 by default).',
@@ -182,23 +182,26 @@ function describeResponse(
 }
 
 /** Whether this is what a mirror returns at `/healthz`. */
-export function isHealthyResponse(response: ProbeResponse): boolean {
-  return response.status === 200 && parseProbeResponseJson(response)?.status === 'ok'
+export function isMirrorHealthzResponse(response: DoctorProbeResponse): boolean {
+  return response.status === 200 && parseDoctorProbeResponseJson(response)?.status === 'ok'
 }
 
 /** Undoes gzip, as clients do. */
-function decode({ headers, body }: ProbeResponse): string {
+function decode({ headers, body }: DoctorProbeResponse): string {
   return tryOrUndefined(() => (headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString()) ?? ''
 }
 
 /** Undefined if the body is not a JSON object. */
-export function parseProbeResponseJson(response: ProbeResponse): JsonObject | undefined {
+export function parseDoctorProbeResponseJson(response: DoctorProbeResponse): JsonObject | undefined {
   return parseJsonObject(decode(response))
 }
 
 /** `code` is set only if the error response comes from the mirror. */
-export function parseProbeErrorResponse(response: ProbeResponse): { code: string | undefined; text: string } {
-  const { code, error } = parseProbeResponseJson(response) ?? {}
+export function parseDoctorProbeErrorResponse(response: DoctorProbeResponse): {
+  code: string | undefined
+  text: string
+} {
+  const { code, error } = parseDoctorProbeResponseJson(response) ?? {}
   return {
     code: typeof code === 'string' && /^[A-Z_]+$/.test(code) ? code : undefined,
     text: typeof error === 'string' ? error.slice(0, 300) : (response.headers['content-type'] ?? 'no body'),

@@ -15,10 +15,10 @@ import { lacksSecureRenegotiation } from '../server/upstream/upstream-errors.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import { splitHostnameAndPort } from '../terraform/protocol/hostname.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding, type FindingFactory } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
 
 /** `date` is the time on the origin's clock, in milliseconds since 1970. */
-export interface OriginConnectionResult {
+export interface DoctorOriginConnectionResult {
   readonly finding: DoctorFinding
   readonly isOpen: boolean
   readonly date: number | undefined
@@ -31,14 +31,14 @@ export interface OriginWithHostname {
 }
 
 /** Tests DNS, address, proxy and TLS in the order in which the mirror connects, and reports the first failure. */
-export async function checkOriginConnection(
+export async function diagnoseOriginConnection(
   origin: OriginWithHostname,
   context: DoctorContext,
   signal: AbortSignal,
-): Promise<OriginConnectionResult> {
+): Promise<DoctorOriginConnectionResult> {
   const { hostname } = origin
-  const report = createFindingFactory(`origin ${hostname}: connection`)
-  const failed = (finding: DoctorFinding): OriginConnectionResult => ({ finding, isOpen: false, date: undefined })
+  const report = createDoctorFindingFactory(`origin ${hostname}: connection`)
+  const failed = (finding: DoctorFinding): DoctorOriginConnectionResult => ({ finding, isOpen: false, date: undefined })
   const url = new URL(`https://${hostname}/`)
   const proxy = origin.settings.address === undefined ? selectProxies(context).find(url) : undefined
   const dnsProblem = proxy === undefined ? await findDnsProblem(origin, report) : undefined
@@ -88,7 +88,7 @@ function createOriginDial(
 async function readCaFiles(
   { hostname, settings }: OriginWithHostname,
   { config, otherUser }: DoctorContext,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): Promise<readonly string[] | DoctorFinding> {
   const files = [settings.caFile, config.hosts[hostname]?.caFile, config.upstream.caFile]
   const texts: string[] = []
@@ -111,7 +111,7 @@ async function readCaFiles(
 
 async function findDnsProblem(
   { hostname, settings }: OriginWithHostname,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): Promise<DoctorFinding | undefined> {
   if (settings.address !== undefined) return undefined
   const { host } = splitHostnameAndPort(hostname)
@@ -135,7 +135,7 @@ function describeConnectError(
   error: unknown,
   { hostname, settings }: OriginWithHostname,
   proxy: OutboundProxy | undefined,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): DoctorFinding {
   const reason = getErrnoCode(error) ?? getErrorMessage(error)
   const status = /^Proxy response \((\d+)\)/.exec(reason)?.[1]
@@ -202,7 +202,7 @@ async function handshake(
 function describeTlsError(
   { fault, issuer, reason }: Exclude<HandshakeResult, { socket: TLSSocket }>,
   hostname: Hostname,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): DoctorFinding {
   if (lacksSecureRenegotiation(reason)) {
     const text = 'the server, or a firewall in between, does not support secure renegotiation (RFC 5746)'

@@ -7,12 +7,16 @@ import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import { findAnyCachedPackage } from './cached-package.ts'
 import type { DoctorCheck } from './check.ts'
-import { checkClockSkew } from './clock.ts'
+import { diagnoseClockSkew } from './clock.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
-import { checkInHouseOrigin } from './in-house.ts'
-import { checkOriginConnection, type OriginConnectionResult, type OriginWithHostname } from './origin-connection.ts'
-import { checkRegistryProtocol } from './registry.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
+import { diagnoseInHouseOrigin } from './in-house.ts'
+import {
+  type DoctorOriginConnectionResult,
+  diagnoseOriginConnection,
+  type OriginWithHostname,
+} from './origin-connection.ts'
+import { diagnoseRegistryProtocol } from './registry.ts'
 
 const CONNECT_MS = 8_000
 
@@ -33,7 +37,7 @@ export function createDoctorOriginChecks(context: DoctorContext): readonly Docto
   const directories = inHouse.map(
     ({ hostname }): DoctorCheck => ({
       name: `origin ${hostname}`,
-      run: (signal) => checkInHouseOrigin(hostname, context, signal),
+      run: (signal) => diagnoseInHouseOrigin(hostname, context, signal),
     }),
   )
   return [...createRemoteChecks(remote, context), ...directories]
@@ -41,23 +45,23 @@ export function createDoctorOriginChecks(context: DoctorContext): readonly Docto
 
 function createRemoteChecks(origins: readonly OriginWithHostname[], context: DoctorContext): DoctorCheck[] {
   const { config, isOffline } = context
-  // `checkParentMirror` replaces these checks.
-  if (config.parent !== undefined) return [{ name: 'clock', run: async () => [await checkClockSkew([], context)] }]
+  // `diagnoseParentMirror` replaces these checks.
+  if (config.parent !== undefined) return [{ name: 'clock', run: async () => [await diagnoseClockSkew([], context)] }]
   if (config.mode === 'sealed' || isOffline) {
     const why = isOffline ? 'no origin is contacted (--offline)' : 'the mirror is sealed and contacts no origin'
     return [
-      { name: 'clock', run: async () => [await checkClockSkew([], context)] },
-      { name: 'origins', run: async () => [createFindingFactory('origins').skipped(why)] },
+      { name: 'clock', run: async () => [await diagnoseClockSkew([], context)] },
+      { name: 'origins', run: async () => [createDoctorFindingFactory('origins').skipped(why)] },
     ]
   }
-  const tried = origins.map((origin) => ({ origin, connection: Promise.withResolvers<OriginConnectionResult>() }))
+  const tried = origins.map((origin) => ({ origin, connection: Promise.withResolvers<DoctorOriginConnectionResult>() }))
   return [
     {
       name: 'clock',
       run: async () => {
         const all = await Promise.allSettled(tried.map(({ connection }) => connection.promise))
         const dates = all.flatMap((each) => (each.status === 'fulfilled' ? (each.value.date ?? []) : []))
-        return [await checkClockSkew(dates, context)]
+        return [await diagnoseClockSkew(dates, context)]
       },
     },
     ...tried.map(({ origin, connection }) => ({
@@ -82,10 +86,10 @@ async function connect(
   origin: OriginWithHostname,
   context: DoctorContext,
   signal: AbortSignal,
-): Promise<OriginConnectionResult> {
-  const report = createFindingFactory(`origin ${origin.hostname}: connection`)
+): Promise<DoctorOriginConnectionResult> {
+  const report = createDoctorFindingFactory(`origin ${origin.hostname}: connection`)
   const limit = AbortSignal.any([signal, AbortSignal.timeout(CONNECT_MS)])
-  const trying = checkOriginConnection(origin, context, limit)
+  const trying = diagnoseOriginConnection(origin, context, limit)
   if (await settledWithin(trying, CONNECT_MS + 500)) return await trying
   const finding = report.problem(`no connection after ${CONNECT_MS / 1000} s`, 'Check DNS, the firewall and the proxy.')
   return { finding, isOpen: false, date: undefined }
@@ -107,13 +111,13 @@ async function checkOrigin(
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory(`origin ${origin.hostname}`)
+  const report = createDoctorFindingFactory(`origin ${origin.hostname}`)
   const provider = await chooseProvider(origin.hostname, context)
   await using upstreams = await openDoctorUpstreams(context)
   try {
     const probe = { origin, upstream: upstreams.providersFor(origin.hostname), provider, now: context.now() }
     // Must be awaited here, because the upstreams are disposed on return.
-    return await checkRegistryProtocol(probe, signal)
+    return await diagnoseRegistryProtocol(probe, signal)
   } catch (error) {
     if (!isMirrorError(error)) throw error
     return [report.problem(error.message, 'See docs/troubleshooting.md.')]
@@ -126,7 +130,7 @@ async function checkNetworkMirror(
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory(`origin ${hostname}`)
+  const report = createDoctorFindingFactory(`origin ${hostname}`)
   const provider = await chooseProvider(hostname, context)
   if (provider === undefined)
     return [report.skipped('name a provider of its network mirror: --provider HOST/NAMESPACE/TYPE')]

@@ -3,12 +3,12 @@ import { parseJsonObject } from '../base/json.ts'
 import { CallerAccessProfile, CLIENT_PROFILE_PATH } from '../terraform/protocol/client-profile.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 import { openDoctorUpstreams } from './origins.ts'
 
 /** Checks that a sidecar reaches its parent, and that the parent offers everything the sidecar should serve. */
-export async function checkParentMirror(context: DoctorContext, signal: AbortSignal): Promise<DoctorFinding[]> {
-  const report = createFindingFactory('parent')
+export async function diagnoseParentMirror(context: DoctorContext, signal: AbortSignal): Promise<DoctorFinding[]> {
+  const report = createDoctorFindingFactory('parent')
   const { parent, origins, git, programs } = context.config
   let body: Buffer
   try {

@@ -17,23 +17,23 @@ const TIMEOUT_MS = 10_000
 const PROXY_TIMEOUT_MS = 3_000
 
 /** Credentials, which are sent only over TLS to a server that one of the roots has signed. */
-export interface ProbeCredentials {
+export interface DoctorProbeCredentials {
   readonly authorization: string
   /** In PEM. */
   readonly roots: string[]
 }
 
 /** Differences from a client's usual request. */
-export interface ProbeRequestOptions {
+export interface DoctorProbeRequestOptions {
   readonly method?: 'GET' | 'HEAD'
   readonly headers?: Readonly<Record<string, string>>
   /** Closes the connection after the headers. */
   readonly headersOnly?: true
-  readonly login?: ProbeCredentials | undefined
+  readonly login?: DoctorProbeCredentials | undefined
 }
 
 /** A response as a client gets it. */
-export interface ProbeResponse {
+export interface DoctorProbeResponse {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   /** Not decoded. */
@@ -46,11 +46,11 @@ export interface ProbeResponse {
  * Sends a request as Terraform does: gzip, no cookies, no redirects. Without `login`, any certificate is accepted, and
  * the caller must check it.
  */
-export async function sendProbeRequest(
+export async function sendDoctorProbeRequest(
   url: URL,
-  options: ProbeRequestOptions,
+  options: DoctorProbeRequestOptions,
   signal: AbortSignal,
-): Promise<ProbeResponse> {
+): Promise<DoctorProbeResponse> {
   const { method = 'GET', headersOnly } = options
   const isSecure = url.protocol === 'https:'
   const login = isSecure ? options.login : undefined
@@ -94,10 +94,10 @@ function readChain(socket: TLSSocket): X509Certificate[] {
 }
 
 /** Credentials for a server that clients on this machine trust, or whose certificate is from the mirror's own CA. */
-export async function createProbeCredentials(
+export async function createDoctorProbeCredentials(
   authorization: string,
   { config, env }: DoctorContext,
-): Promise<ProbeCredentials> {
+): Promise<DoctorProbeCredentials> {
   const { certificates } = await readGoRootCertificates(env)
   const own = await readCertificates(join(getTrustDirectory(config), 'ca.pem'))
   return { authorization, roots: [...certificates, ...own].map(String) }

@@ -3,14 +3,14 @@ import { getErrnoCode } from '../base/files/storage-error.ts'
 import { getUnbracketedHostname } from '../base/net/host-port.ts'
 import { createProxySelector } from '../base/net/proxy.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Checks that the upstream proxy accepts connections. Each origin's check reports whether the proxy allows it. */
-export async function checkUpstreamProxy(
+export async function diagnoseUpstreamProxy(
   { config, isOffline }: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory('proxy')
+  const report = createDoctorFindingFactory('proxy')
   const { proxy: text } = config.upstream
   if (text === undefined || text === 'off') return [report.ok('none: origins are reached directly')]
   // The public registry stands for all hosts that are not loopback.

@@ -2,24 +2,24 @@ import { createServer } from 'node:net'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { toBindAddress, toLocalConnectAddress } from '../config/address-schemas.ts'
 import type { Config } from '../config/schema.ts'
-import { findLocalMirrorHealthProblem } from '../server/startup/health-check.ts'
+import { findBuiltInMirrorHealthProblem } from '../server/startup/health-check.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
-import { isHealthyResponse } from './mirror-probe.ts'
-import { sendProbeRequest } from './probe-request.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
+import { isMirrorHealthzResponse } from './mirror-probe.ts'
+import { sendDoctorProbeRequest } from './probe-request.ts'
 
 /** Checks that the mirror responds on its port or, if it is stopped, that it could listen there. */
-export async function checkPublicListener(
+export async function diagnosePublicListener(
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
   const { config, isRunning, otherUser } = context
-  const report = createFindingFactory('listener')
+  const report = createDoctorFindingFactory('listener')
   const { host, port } = config.listen
   if (port === 0) return [report.ok('listen.port is 0: the system chooses a free port')]
   if (otherUser !== undefined) return [await checkWithoutFileAccess(config, otherUser, signal)]
-  if (!isRunning) return [await checkPortAvailable({ check: 'listener', key: 'listen', host, port })]
-  const problem = await findLocalMirrorHealthProblem(config)
+  if (!isRunning) return [await diagnosePortAvailable({ check: 'listener', key: 'listen', host, port })]
+  const problem = await findBuiltInMirrorHealthProblem(config)
   if (problem === undefined) return [report.ok(`the mirror responds on ${host} port ${port}`)]
   const remedy = 'If the configuration has changed since the start, restart the mirror. Otherwise see its log.'
   return [report.problem(`the mirror is running, but ${problem}`, remedy)]
@@ -31,13 +31,13 @@ async function checkWithoutFileAccess(
   otherUser: string,
   signal: AbortSignal,
 ): Promise<DoctorFinding> {
-  const report = createFindingFactory('listener')
+  const report = createDoctorFindingFactory('listener')
   const location = `${listen.host} port ${listen.port}`
   const address = toLocalConnectAddress(listen.host)
   const host = address.includes(':') ? `[${address}]` : address
   const url = new URL(`${listen.tls === 'off' ? 'http' : 'https'}://${host}:${listen.port}/healthz`)
-  const response = await sendProbeRequest(url, {}, signal).catch(() => undefined)
-  if (response !== undefined && isHealthyResponse(response)) return report.ok(`a mirror responds on ${location}`)
+  const response = await sendDoctorProbeRequest(url, {}, signal).catch(() => undefined)
+  if (response !== undefined && isMirrorHealthzResponse(response)) return report.ok(`a mirror responds on ${location}`)
   return report.skipped(`cannot tell whether the mirror responds on ${location}; run as ${otherUser}`)
 }
 
@@ -50,8 +50,8 @@ export interface ListenPortToCheck {
 }
 
 /** Binds the port briefly. */
-export async function checkPortAvailable({ check, key, host, port }: ListenPortToCheck): Promise<DoctorFinding> {
-  const report = createFindingFactory(check)
+export async function diagnosePortAvailable({ check, key, host, port }: ListenPortToCheck): Promise<DoctorFinding> {
+  const report = createDoctorFindingFactory(check)
   const error = await tryToListen(host, port)
   if (error === undefined) return report.ok(`${host} port ${port} is free`)
   const failure = `cannot listen on ${host} port ${port}`

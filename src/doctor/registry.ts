@@ -1,11 +1,11 @@
 import { type ErrorCode, getErrorMessage, isMirrorError } from '../base/errors.ts'
-import type { ProviderReleaseQuery, ProviderUpstream } from '../server/upstream/provider-upstream.ts'
-import { METADATA_TIMEOUT_MS } from '../terraform/protocol/metadata-timeout.ts'
+import type { ProviderUpstream, UpstreamProviderReleaseQuery } from '../server/upstream/provider-upstream.ts'
+import { MIRROR_METADATA_RESPONSE_TIMEOUT_MS } from '../terraform/protocol/metadata-timeout.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import type { ListedProviderVersion } from '../terraform/protocol/provider-versions.ts'
 import { authenticateRelease } from '../terraform/verify/authenticate-release.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 import type { OriginWithHostname } from './origin-connection.ts'
 
 /** The platform that most releases have. */
@@ -13,7 +13,7 @@ const USUAL_PLATFORM: Platform = { os: 'linux', arch: 'amd64' }
 const PRERELEASE = /^\d+\.\d+\.\d+-/
 
 /** An origin that can be reached, and what to request from it. */
-export interface RegistryCheckInputs {
+export interface DoctorRegistryCheckInputs {
   readonly origin: OriginWithHostname
   readonly upstream: ProviderUpstream
   /** `NAMESPACE/TYPE`. If undefined, only service discovery is checked. */
@@ -22,13 +22,13 @@ export interface RegistryCheckInputs {
 }
 
 /** Checks discovery, a version list, one download's metadata, and the signed SHA256SUMS, as the mirror does. */
-export async function checkRegistryProtocol(
-  inputs: RegistryCheckInputs,
+export async function diagnoseRegistryProtocol(
+  inputs: DoctorRegistryCheckInputs,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
   const { origin, upstream, provider } = inputs
   const { hostname } = origin
-  const report = createFindingFactory(`origin ${hostname}: versions`)
+  const report = createDoctorFindingFactory(`origin ${hostname}: versions`)
   // If no provider is known, the response for hashicorp/null at least shows whether this is a registry.
   const address = parseProviderAddressText(`${hostname}/${provider ?? 'hashicorp/null'}`)
   const name = `${address.namespace}/${address.type}`
@@ -67,18 +67,18 @@ export async function checkRegistryProtocol(
 }
 
 async function checkRelease(
-  { origin, upstream, now }: RegistryCheckInputs,
+  { origin, upstream, now }: DoctorRegistryCheckInputs,
   { address, listed }: { address: ProviderAddress; listed: ListedProviderVersion },
   signal: AbortSignal,
 ): Promise<DoctorFinding> {
   const { hostname, settings } = origin
-  const report = createFindingFactory(`origin ${hostname}: download and signature`)
+  const report = createDoctorFindingFactory(`origin ${hostname}: download and signature`)
   const name = `${address.namespace}/${address.type} ${listed.version}`
   const usual = listed.platforms.find((each) => formatPlatform(each) === formatPlatform(USUAL_PLATFORM))
   const platform = usual ?? listed.platforms[0] ?? USUAL_PLATFORM
   try {
-    const timeout = AbortSignal.timeout(METADATA_TIMEOUT_MS)
-    const query: ProviderReleaseQuery = {
+    const timeout = AbortSignal.timeout(MIRROR_METADATA_RESPONSE_TIMEOUT_MS)
+    const query: UpstreamProviderReleaseQuery = {
       address,
       spelling: listed.spelling,
       platforms: [platform],

@@ -1,8 +1,8 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import { findConfigFile } from '../config/config-file.ts'
+import { findMirrorConfigFile } from '../config/config-file.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 const OTHERS = 0o007
 const FILE_PLACEHOLDER = /(?<!\$)\$\{file:([^}]+)\}/g
@@ -10,13 +10,13 @@ const FILE_PLACEHOLDER = /(?<!\$)\$\{file:([^}]+)\}/g
 const INLINE_SECRET = /^\s*(?:["']?(?:token|basic|linkKey|clientSecret)["']?)\s*:\s*["']?(?!\$\{)[^\s"'#]/m
 
 /** Whether other users of the machine can read files with secrets. */
-export async function checkSecretFilePermissions(
+export async function diagnoseSecretFilePermissions(
   { config, env }: DoctorContext,
   file: string | undefined,
   cwd: string,
 ): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory('secret files')
-  const source = resolve(cwd, file ?? findConfigFile(cwd))
+  const report = createDoctorFindingFactory('secret files')
+  const source = resolve(cwd, file ?? findMirrorConfigFile(cwd))
   const text = await readFile(source, 'utf8').catch(() => '')
   const directory = dirname(source)
   const { tls } = config.listen

@@ -19,20 +19,20 @@ import {
 import { invalidExportError } from '../server/store/export-entry.ts'
 import { findExportSignatureFiles, readExportSignatureFiles } from '../terraform/verify/signature-files.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
-const report = createFindingFactory('seed')
+const report = createDoctorFindingFactory('seed')
 const RETRY = 'Correct that, then send SIGHUP or restart the mirror.'
 
 /** Checks that `trustedExportKeys` can be read, and then checks the seed. */
-export async function checkSeedImport(context: DoctorContext, signal: AbortSignal): Promise<DoctorFinding[]> {
+export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSignal): Promise<DoctorFinding[]> {
   const { trustedExportKeys } = context.config
   try {
     if (trustedExportKeys !== undefined) await readTrustedExportKeys(trustedExportKeys)
   } catch (error) {
     if (!isMirrorError(error)) throw error
     return [
-      createFindingFactory('trusted keys').problem(
+      createDoctorFindingFactory('trusted keys').problem(
         error.message,
         'Until that is corrected, the mirror neither starts nor imports.',
       ),

@@ -4,14 +4,14 @@ import { connect } from 'node:tls'
 import { readCertificates } from '../base/net/ca-certificates.ts'
 import { toLocalConnectAddress } from '../config/address-schemas.ts'
 import type { DoctorContext } from './doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Checks that the running mirror serves the certificate in its certificate file. */
-export async function checkServedCertificate(
+export async function diagnoseServedCertificate(
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory('served certificate')
+  const report = createDoctorFindingFactory('served certificate')
   const { listen, stateDir } = context.config
   const { tls, host, port } = listen
   if (tls === 'off') return [report.skipped('listen.tls is off')]

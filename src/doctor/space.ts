@@ -2,18 +2,18 @@ import { stat, statfs } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import prettyBytes from 'pretty-bytes'
 import type { Config } from '../config/schema.ts'
-import { createFindingFactory, type DoctorFinding } from './finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** With less free space, even records and metadata soon cannot be written. */
 const LOW_BYTES = 500_000_000
 const LOW_INODES = 1_000
 
 /** Whether the disk of the data directory has room, and agrees with the limits of `archives`. */
-export async function checkDiskSpace({
+export async function diagnoseDiskSpace({
   dataDir,
   archives,
 }: Pick<Config, 'dataDir' | 'archives'>): Promise<readonly DoctorFinding[]> {
-  const report = createFindingFactory('space')
+  const report = createDoctorFindingFactory('space')
   const { bavail, blocks, bsize, files, ffree } = await statfs(await findNearestExisting(dataDir))
   const free = bavail * bsize
   const total = blocks * bsize

@@ -6,23 +6,23 @@ import {
 import { isNamePermittedByCa } from '../base/tls/certificate-names.ts'
 import { CERTIFICATE_RENEWAL_WINDOW_MS, issueServerCertificate } from '../base/tls/server-certificate.ts'
 import type { KubeClusterSnapshot } from './kubernetes/cluster.ts'
-import { decodeSecretValue, getNamespacedName, type SecretOrConfigMap } from './kubernetes/objects.ts'
+import { decodeKubeSecretValue, getNamespacedName, type SecretOrConfigMap } from './kubernetes/objects.ts'
 import type { KubeWriteRequest } from './kubernetes/write-queue.ts'
-import { type ListenerCertificate, parseListenerCertificate } from './listener-certificate.ts'
+import { type GatewayListenerCertificate, parseGatewayListenerCertificate } from './listener-certificate.ts'
 import type { GatewayControllerSettings } from './settings.ts'
 
 const REPLACE_CA_REMEDY = 'Remove the data of that Secret to get a new CA, which all clients must then trust'
 
 /** For each hostname, its certificate or a sentence that says why it has none. */
-export type CertificatesByHostname = ReadonlyMap<string, ListenerCertificate | string>
+export type GatewayCertificatesByHostname = ReadonlyMap<string, GatewayListenerCertificate | string>
 
 /**
  * Issues certificates for listeners. The replicas share the CA through a Secret, and the first to fill it wins. Each
  * replica keeps its own server certificates in memory, and replaces them every 30 days.
  */
-export class ListenerCertificateIssuer {
+export class GatewayCertificateIssuer {
   readonly #settings: GatewayControllerSettings
-  #issued: { secret: SecretOrConfigMap; at: number; certificates: CertificatesByHostname } | undefined
+  #issued: { secret: SecretOrConfigMap; at: number; certificates: GatewayCertificatesByHostname } | undefined
   /** Kept until the Secret is filled, so that the write queue recognizes a repeated write. */
   #newCa: Record<string, string> | undefined
 
@@ -35,7 +35,7 @@ export class ListenerCertificateIssuer {
     cluster: Pick<KubeClusterSnapshot, 'findSecretOrConfigMap'>,
     hostnames: readonly string[],
     now: Date,
-  ): Promise<{ certificates: CertificatesByHostname; writes: KubeWriteRequest[] }> {
+  ): Promise<{ certificates: GatewayCertificatesByHostname; writes: KubeWriteRequest[] }> {
     const failAll = (reason: string, ...writes: KubeWriteRequest[]) => ({
       certificates: new Map(hostnames.map((hostname) => [hostname, reason])),
       writes,
@@ -49,12 +49,16 @@ export class ListenerCertificateIssuer {
     return failAll('The certificate authority is being created', await this.#createCa(secret, now))
   }
 
-  async #issueAll(secret: SecretOrConfigMap, hostnames: readonly string[], now: Date): Promise<CertificatesByHostname> {
+  async #issueAll(
+    secret: SecretOrConfigMap,
+    hostnames: readonly string[],
+    now: Date,
+  ): Promise<GatewayCertificatesByHostname> {
     this.#newCa = undefined
     const last = this.#issued
     const isSameCa = JSON.stringify(last?.secret.data) === JSON.stringify(secret.data)
     const current = last && isSameCa && now.getTime() - last.at < CERTIFICATE_RENEWAL_WINDOW_MS ? last : undefined
-    const certificates = new Map<string, ListenerCertificate | string>()
+    const certificates = new Map<string, GatewayListenerCertificate | string>()
     for (const hostname of new Set(hostnames)) {
       certificates.set(hostname, current?.certificates.get(hostname) ?? (await issue(secret, hostname, now)))
     }
@@ -75,14 +79,21 @@ export class ListenerCertificateIssuer {
   }
 }
 
-async function issue(secret: SecretOrConfigMap, hostname: string, now: Date): Promise<ListenerCertificate | string> {
+async function issue(
+  secret: SecretOrConfigMap,
+  hostname: string,
+  now: Date,
+): Promise<GatewayListenerCertificate | string> {
   const describeProblem = (reason: string) =>
     `The CA in Secret ${getNamespacedName(secret)} ${reason}. ${REPLACE_CA_REMEDY}`
   try {
-    const ca = await parseCertificateAuthority(decodeSecretValue(secret, 'ca.key'), decodeSecretValue(secret, 'ca.crt'))
+    const ca = await parseCertificateAuthority(
+      decodeKubeSecretValue(secret, 'ca.key'),
+      decodeKubeSecretValue(secret, 'ca.crt'),
+    )
     const problem = findCaProblem(ca, hostname, now)
     if (problem !== undefined) return describeProblem(problem)
-    return parseListenerCertificate(await issueServerCertificate(ca, [hostname], now))
+    return parseGatewayListenerCertificate(await issueServerCertificate(ca, [hostname], now))
   } catch {
     return describeProblem('is not a certificate (ca.crt) with its P-256 key (ca.key)')
   }

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Log } from '../base/log.ts'
-import { ListenerCertificateIssuer } from './certificate-issuer.ts'
+import { GatewayCertificateIssuer } from './certificate-issuer.ts'
 import type { GatewayDataPlane } from './data-plane/data-plane.ts'
 import type { KubeApiClient } from './kubernetes/api-client.ts'
 import { type KubeClusterSnapshot, readKubeClusterSnapshot } from './kubernetes/cluster.ts'
 import { KubeWatchCache } from './kubernetes/watch-cache.ts'
 import { KubeWriteQueue } from './kubernetes/write-queue.ts'
-import { listHostnamesNeedingCertificates } from './reconcile/certificates.ts'
+import { listGatewayHostsNeedingCertificates } from './reconcile/certificates.ts'
 import { listManagedGateways } from './reconcile/gateway-classes.ts'
 import { planGatewayReconciliation, type ReconcilePlan } from './reconcile/reconcile.ts'
 import type { GatewayControllerSettings } from './settings.ts'
@@ -34,7 +34,7 @@ export class GatewayController implements AsyncDisposable {
   readonly #parts: GatewayControllerParts
   readonly #watchCache: KubeWatchCache
   readonly #writeQueue: KubeWriteQueue
-  readonly #certificateIssuer: ListenerCertificateIssuer
+  readonly #certificateIssuer: GatewayCertificateIssuer
   readonly #running: Promise<void>
   #change = Promise.withResolvers<void>()
   #isStopping = false
@@ -45,7 +45,7 @@ export class GatewayController implements AsyncDisposable {
     this.#parts = parts
     this.#watchCache = new KubeWatchCache({ client, log, onChange: () => this.#change.resolve() })
     this.#writeQueue = new KubeWriteQueue(client, log)
-    this.#certificateIssuer = new ListenerCertificateIssuer(settings)
+    this.#certificateIssuer = new GatewayCertificateIssuer(settings)
     this.#running = this.#run()
   }
 
@@ -90,7 +90,7 @@ export class GatewayController implements AsyncDisposable {
   async #plan(cluster: KubeClusterSnapshot): Promise<ReconcilePlan & Pick<KubeClusterSnapshot, 'missingCrds'>> {
     const { settings } = this.#parts
     const date = new Date()
-    const hostnames = listHostnamesNeedingCertificates(listManagedGateways(cluster, settings.controllerName))
+    const hostnames = listGatewayHostsNeedingCertificates(listManagedGateways(cluster, settings.controllerName))
     const generated = await this.#certificateIssuer.update(cluster, hostnames, date)
     const now = date.toISOString().replace(/\.\d+/, '')
     const { table, writes } = planGatewayReconciliation({ cluster, settings, generated: generated.certificates, now })

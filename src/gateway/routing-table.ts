@@ -1,8 +1,12 @@
-import type { HeaderModifierFilter, NameValuePair, RequestRedirectFilter } from './kubernetes/gateway-api.ts'
-import type { ListenerCertificate } from './listener-certificate.ts'
+import type {
+  GatewayHeaderModifierFilter,
+  GatewayNameValuePair,
+  GatewayRequestRedirectFilter,
+} from './kubernetes/gateway-api.ts'
+import type { GatewayListenerCertificate } from './listener-certificate.ts'
 
 /** Everything that the data plane needs, by the port on which the pod listens. */
-export type RoutingTable = ReadonlyMap<number, GatewayPortRouting>
+export type GatewayRoutingTable = ReadonlyMap<number, GatewayPortRouting>
 
 /** The listeners of one Gateway that share a port. */
 export interface GatewayPortRouting {
@@ -12,41 +16,41 @@ export interface GatewayPortRouting {
   readonly port: number
   readonly scheme: 'http' | 'https'
   /** By hostname pattern. */
-  readonly listeners: ReadonlyMap<string, VirtualHost>
+  readonly listeners: ReadonlyMap<string, GatewayVirtualHost>
 }
 
 /** One listener. An invalid listener has no matches, but other listeners still do not get its hostname. */
-export interface VirtualHost {
-  readonly certificate: ListenerCertificate | undefined
+export interface GatewayVirtualHost {
+  readonly certificate: GatewayListenerCertificate | undefined
   /** By hostname pattern of the route, in order of precedence. */
-  readonly matches: ReadonlyMap<string, readonly RouteMatchCriteria[]>
+  readonly matches: ReadonlyMap<string, readonly GatewayRouteMatchCriteria[]>
 }
 
 /** What a request must have for a rule to apply. */
-export interface RouteMatchCriteria {
+export interface GatewayRouteMatchCriteria {
   readonly isExact: boolean
   /** A prefix has no trailing slash, so the prefix `/` is empty. */
   readonly path: string
   readonly method: string | undefined
   /** With names in lower case. */
-  readonly headers: readonly NameValuePair[]
-  readonly queryParams: readonly NameValuePair[]
-  readonly rule: RouteRuleAction
+  readonly headers: readonly GatewayNameValuePair[]
+  readonly queryParams: readonly GatewayNameValuePair[]
+  readonly rule: GatewayRouteRuleAction
 }
 
 /** What happens to a request. Without a redirect and without backends, the response is 500. */
-export interface RouteRuleAction {
+export interface GatewayRouteRuleAction {
   /** `NAMESPACE/NAME`. */
   readonly route: string
-  readonly redirect?: RequestRedirectFilter | undefined
-  readonly headerModifier?: HeaderModifierFilter | undefined
-  readonly timeouts?: RouteTimeouts | undefined
+  readonly redirect?: GatewayRequestRedirectFilter | undefined
+  readonly headerModifier?: GatewayHeaderModifierFilter | undefined
+  readonly timeouts?: GatewayRouteTimeouts | undefined
   /** An invalid backend is undefined. It keeps its share of the requests, which get 500. */
-  readonly backends: readonly { readonly weight: number; readonly backend: RouteBackend | undefined }[]
+  readonly backends: readonly { readonly weight: number; readonly backend: GatewayRouteBackend | undefined }[]
 }
 
 /** Both limits last until the end of the response. `Infinity` means no limit. */
-export interface RouteTimeouts {
+export interface GatewayRouteTimeouts {
   /** For all attempts together. */
   readonly requestMs: number
   /** For each attempt. */
@@ -54,19 +58,19 @@ export interface RouteTimeouts {
 }
 
 /** The ready endpoints behind one port of a Service. */
-export interface RouteBackend {
-  readonly endpoints: readonly BackendEndpoint[]
-  readonly tls: BackendTlsSettings | undefined
+export interface GatewayRouteBackend {
+  readonly endpoints: readonly GatewayBackendEndpoint[]
+  readonly tls: GatewayBackendTlsSettings | undefined
 }
 
 /** An IP address and a port. */
-export interface BackendEndpoint {
+export interface GatewayBackendEndpoint {
   readonly host: string
   readonly port: number
 }
 
 /** How a backend proves its identity. Without `ca` (PEM), the public roots apply. */
-export interface BackendTlsSettings {
+export interface GatewayBackendTlsSettings {
   readonly servername: string
   readonly ca?: string
 }

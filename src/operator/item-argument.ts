@@ -1,4 +1,4 @@
-import { parseOrThrowUsageError, usageError } from '../command-line/command-error.ts'
+import { cliUsageError, parseOrThrowUsageError } from '../command-line/command-error.ts'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 import {
   ADDRESS_SYNTAX_BY_ITEM_KIND,
@@ -32,11 +32,12 @@ export const PLACEHOLDER_REGISTRY_HOST = parseHostname('registry.terraform.io')
  */
 export function parseItemArgument(args: readonly string[]): ItemArgument {
   const [address = '', version, platform, ...rest] = joinItemArguments(args).split(/\s+/)
-  if (rest.length > 0) throw usageError(`expected ADDRESS [VERSION [PLATFORM]], but got ${rest.length + 3} arguments`)
+  if (rest.length > 0)
+    throw cliUsageError(`expected ADDRESS [VERSION [PLATFORM]], but got ${rest.length + 3} arguments`)
   const item = { ...parseAddress(address), ...(version === undefined ? {} : { version }) }
   if (platform === undefined) return item
   if (!ADDRESS_SYNTAX_BY_ITEM_KIND[item.kind].hasPlatforms)
-    throw usageError(`${address} is a ${item.kind}, and ${item.kind}s have no platforms`)
+    throw cliUsageError(`${address} is a ${item.kind}, and ${item.kind}s have no platforms`)
   return { ...item, platform }
 }
 

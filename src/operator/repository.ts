@@ -1,5 +1,5 @@
 import { type CachedRepository, CachedRepositoryPage } from '../admin-api/inventory.ts'
-import { parseOrThrowUsageError, usageError } from '../command-line/command-error.ts'
+import { cliUsageError, parseOrThrowUsageError } from '../command-line/command-error.ts'
 import {
   formatRepositoryAddress,
   hasGitSourcePrefix,
@@ -18,7 +18,7 @@ export function parseRepositoryArgument(
 ): { address: string; version: string | undefined } | undefined {
   const [source = '', ref, ...rest] = args.join(' ').trim().split(/\s+/)
   if (!hasGitSourcePrefix(source)) return undefined
-  if (rest.length > 0) throw usageError('expected git::https://HOST/PATH [REF]')
+  if (rest.length > 0) throw cliUsageError('expected git::https://HOST/PATH [REF]')
   const address = formatRepositoryAddress(parseOrThrowUsageError(() => parseRepositoryFromGitSource(source)))
   return { address, version: ref ?? parseRepositoryModuleCall(source)?.ref }
 }
@@ -30,7 +30,7 @@ export function parseRepositoryArgument(
 export function parseRepositoryWithoutRef(args: readonly string[]): string | undefined {
   const named = parseRepositoryArgument(args)
   if (named?.version === undefined) return named?.address
-  throw usageError(`a git repository is one item with all its refs; write ${named.address}`)
+  throw cliUsageError(`a git repository is one item with all its refs; write ${named.address}`)
 }
 
 /**

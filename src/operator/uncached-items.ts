@@ -22,7 +22,7 @@ export async function isUncachedInHouseItemError(
 }
 
 /** Sends a request that needs a cached copy. If `args` name an uncached in-house version, fetches it and retries. */
-export async function warmAndRetryIfUncached<T>(
+export async function warmUncachedInHouseItemAndRetry<T>(
   client: AdminClient,
   args: readonly string[],
   send: () => Promise<T>,

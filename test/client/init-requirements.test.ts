@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { ExecSessionSettings } from '../../src/client/exec/session.ts'
 import { ExecTrafficRecorder } from '../../src/client/exec/traffic-recorder.ts'
 import { parseInitCommand } from '../../src/client/prepare/init-command.ts'
-import { readInitRequirements } from '../../src/client/prepare/init-requirements.ts'
+import { readFailedInitRequirements } from '../../src/client/prepare/init-requirements.ts'
 import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
 import type { TerraformOrTofu } from '../../src/terraform/protocol/client-configuration.ts'
 import { type FileContentsByPath, tempDirectoryWithFiles } from '../server/in-house/in-house-fixture.ts'
@@ -18,7 +18,8 @@ async function listRequirements(
   ...flags: string[]
 ): Promise<string[]> {
   const init = parseInitCommand(client, [client, `-chdir=${await tempDirectoryWithFiles(files)}`, 'init', ...flags], {})
-  const requirements = init && (await readInitRequirements(init, { env: {}, session }, new AbortController().signal))
+  const requirements =
+    init && (await readFailedInitRequirements(init, { env: {}, session }, new AbortController().signal))
   return requirements?.map(({ address, version }) => `${address} ${version}`) ?? []
 }
 
@@ -63,7 +64,7 @@ test.each([
   const directory = await tempDirectoryWithFiles({ ...MAIN, 'net.tf': call('net', 'acme/net/aws'), rc })
   const init = parseInitCommand('terraform', ['terraform', `-chdir=${directory}`, 'init'], {})
   const env = { TF_CLI_CONFIG_FILE: `${directory}/rc`, XDG_DATA_DIRS: directory }
-  const requirements = init && (await readInitRequirements(init, { env, session }, new AbortController().signal))
+  const requirements = init && (await readFailedInitRequirements(init, { env, session }, new AbortController().signal))
   expect(requirements?.[0]?.next).toHaveLength(count)
 })
 

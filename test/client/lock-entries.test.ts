@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
 import {
   createLockFileEntry,
-  PENDING_HASH_MARKER,
+  LOCK_FILE_PLACEHOLDER_HASH,
   readLockFileSnapshot,
   writePendingLockEntries,
 } from '../../src/client/prepare/lock-entries.ts'
@@ -38,7 +38,7 @@ test.each([
   {
     client: 'copies the entry without installing the provider',
     before: COMMENTED,
-    written: fileOf(`b 2.0.0 h1:two ${PENDING_HASH_MARKER}`, 'c 3.0.0 h1:three'),
+    written: fileOf(`b 2.0.0 h1:two ${LOCK_FILE_PLACEHOLDER_HASH}`, 'c 3.0.0 h1:three'),
     after: fileOf('c 3.0.0 h1:three'),
   },
 ])('the lock file is the same as without exec if the client $client', async ({ client, before, written, after }) => {

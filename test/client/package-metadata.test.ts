@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { MirrorConnection } from '../../src/client/mirror-connection.ts'
 import { createLockFileEntry } from '../../src/client/prepare/lock-entries.ts'
-import { fetchProviderPackageMetadata, verifyPackageSignature } from '../../src/client/prepare/package-metadata.ts'
+import { fetchPackageMetadataFromMirror, verifyPackageSignature } from '../../src/client/prepare/package-metadata.ts'
 import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
 import type { Version } from '../../src/terraform/protocol/versions/version.ts'
 import { startMirror } from '../fixtures/mirror-fixture.ts'
@@ -28,7 +28,7 @@ test.each([
     Buffer.from(path.endsWith('sums') ? `${DIGEST}  zip\n` : JSON.stringify(metadata))
   const env = { [given.variable]: 'true' }
   const request = { client: 'tofu', env, platform: 'linux_amd64', signal: new AbortController().signal } as const
-  const results = [fetchProviderPackageMetadata({ fetch } as MirrorConnection, entry, request)]
+  const results = [fetchPackageMetadataFromMirror({ fetch } as MirrorConnection, entry, request)]
   expect(await Promise.allSettled(results)).toMatchObject([{ status: given.isPrepared ? 'fulfilled' : 'rejected' }])
 })
 
@@ -40,7 +40,7 @@ test('verification fails if a listed signing key is unreadable, even if another 
   const signal = new AbortController().signal
   const signed = { ...entry, address: parseProviderAddressText(`${REGISTRY_HOST}/acme/tool`) }
   const request = { client: 'terraform', env: {}, platform: 'linux_amd64', signal } as const
-  const published = await fetchProviderPackageMetadata(connection, signed, request)
+  const published = await fetchPackageMetadataFromMirror(connection, signed, request)
   await verifyPackageSignature(connection, published, signal)
   const withJunk = { ...published, keys: ['junk', ...published.keys] }
   await expect(verifyPackageSignature(connection, withJunk, signal)).rejects.toThrow('unreadable')

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { listVersionPinConflicts, resolveProgramsToInstall } from '../../src/client/install/requested-programs.ts'
+import { listProgramVersionConflicts, resolveProgramsToInstall } from '../../src/client/install/requested-programs.ts'
 import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
 import { parseVersionOrThrow } from '../../src/terraform/protocol/versions/version.ts'
 import { newestMatchingVersion } from '../../src/terraform/protocol/versions/version-constraint.ts'
@@ -24,7 +24,7 @@ async function choose(files: Files, args = ['terraform'], ...versionFiles: strin
   )
   return requested.flatMap((each) => {
     const version = newestMatchingVersion(OFFERED, each.constraint)
-    return version ? [version, ...listVersionPinConflicts(each, version)] : []
+    return version ? [version, ...listProgramVersionConflicts(each, version)] : []
   })
 }
 

@@ -7,10 +7,10 @@ import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
-import { checkCliConfigFile, loadCliConfigFile } from '../../src/doctor/cli-config-check.ts'
+import { diagnoseCliConfigFile, loadCliConfigFile } from '../../src/doctor/cli-config-check.ts'
 import type { DoctorContext } from '../../src/doctor/doctor-context.ts'
 import { parseCliConfig } from '../../src/terraform/hcl/cli-config.ts'
-import { FileFault } from '../../src/terraform/hcl/file-fault.ts'
+import { HclFileError } from '../../src/terraform/hcl/hcl-file-error.ts'
 import { findClients } from '../clients.ts'
 import { requires } from '../prerequisites.ts'
 import { describeWithTestVectors, readJsonTestVector, readTestVector } from '../terraform/protocol/vectors.ts'
@@ -50,7 +50,7 @@ async function write(name: string, text: string | Buffer): Promise<string> {
 /** Doctor's findings about the file itself, without those about the mirror that it names. */
 async function examine(file: string, env: NodeJS.ProcessEnv = {}) {
   const read = await loadCliConfigFile(file, directory, { ...context, env })
-  const findings = await checkCliConfigFile(read, AbortSignal.timeout(30_000))
+  const findings = await diagnoseCliConfigFile(read, AbortSignal.timeout(30_000))
   const fileFindings = findings.filter(({ check }) => check === 'client file')
   const problems = fileFindings.filter(({ verdict }) => verdict === 'problem').map(({ text }) => text)
   const lines = fileFindings.map(({ verdict, text, remedy }) => `${verdict} ${text}. ${remedy}`)
@@ -67,12 +67,12 @@ async function readWith(program: string, text: string): Promise<{ verdict: strin
   return { verdict, line: line === undefined ? undefined : Number(line) }
 }
 
-function findFault(read: () => unknown): FileFault | undefined {
+function findFault(read: () => unknown): HclFileError | undefined {
   try {
     read()
     return undefined
   } catch (error) {
-    if (error instanceof FileFault) return error
+    if (error instanceof HclFileError) return error
     throw error
   }
 }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { formatDoctorFindings } from '../../src/doctor/command.ts'
-import { createFindingFactory } from '../../src/doctor/finding.ts'
+import { createDoctorFindingFactory } from '../../src/doctor/finding.ts'
 
 test.each(['at noon', 'at noon.'])('doctor puts exactly one period between the finding "%s" and its remedy', (text) => {
-  expect(formatDoctorFindings([createFindingFactory('clock').problem(text, 'Wait.')])).toContain('at noon. Wait.')
+  expect(formatDoctorFindings([createDoctorFindingFactory('clock').problem(text, 'Wait.')])).toContain('at noon. Wait.')
 })

@@ -4,7 +4,7 @@ import { rootCertificates } from 'node:tls'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
-import { checkGitVersionAndConfig } from '../../src/doctor/git-client.ts'
+import { diagnoseGitVersionAndConfig } from '../../src/doctor/git-client.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
@@ -75,7 +75,7 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
     now: () => new Date(),
     log: silentLog(),
   }
-  const findings = await checkGitVersionAndConfig(context, AbortSignal.timeout(30_000))
+  const findings = await diagnoseGitVersionAndConfig(context, AbortSignal.timeout(30_000))
   expect(findings.at(-1)).toMatchObject({ verdict, text: expect.stringMatching(message) })
   expect(JSON.stringify(findings)).not.toContain('planted')
 })

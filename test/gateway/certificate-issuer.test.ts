@@ -1,12 +1,12 @@
 import { X509Certificate } from 'node:crypto'
 import { expect, test } from 'vitest'
 import { DAY_MS } from '../../src/base/tls/x509-library.ts'
-import { ListenerCertificateIssuer } from '../../src/gateway/certificate-issuer.ts'
+import { GatewayCertificateIssuer } from '../../src/gateway/certificate-issuer.ts'
 import type { KubernetesResource } from '../deploy/kubernetes.ts'
 import { buildKubeResource, TEST_GATEWAY_SETTINGS } from './objects.ts'
 
 async function createIssuer() {
-  const issuer = new ListenerCertificateIssuer(TEST_GATEWAY_SETTINGS)
+  const issuer = new GatewayCertificateIssuer(TEST_GATEWAY_SETTINGS)
   const update = (hostname: string, data?: object, days = 0) =>
     issuer.update(
       { findSecretOrConfigMap: () => buildKubeResource('Secret', 'authority', { data }) },

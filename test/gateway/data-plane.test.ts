@@ -9,9 +9,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { createLog } from '../../src/base/log.ts'
 import { GatewayDataPlane } from '../../src/gateway/data-plane/data-plane.ts'
-import { LARGE_BODY_THRESHOLD_BYTES } from '../../src/gateway/data-plane/large-body.ts'
-import { parseListenerCertificate } from '../../src/gateway/listener-certificate.ts'
-import type { RouteRuleAction } from '../../src/gateway/routing-table.ts'
+import { GATEWAY_LARGE_BODY_THRESHOLD_BYTES } from '../../src/gateway/data-plane/large-body.ts'
+import { parseGatewayListenerCertificate } from '../../src/gateway/listener-certificate.ts'
+import type { GatewayRouteRuleAction } from '../../src/gateway/routing-table.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { createTestCa } from '../fixtures/tls-fixture.ts'
 import { createEchoHandler, fetchFullResponse, fetchRoutingOutcome, openHttpResponse, sha256OfStream } from './http.ts'
@@ -19,8 +19,8 @@ import { createEchoHandler, fetchFullResponse, fetchRoutingOutcome, openHttpResp
 const address = '127.0.0.1'
 const ca = await createTestCa()
 const pair = await ca.issue([address, 'backend'])
-const certificate = parseListenerCertificate({ certificate: pair.cert, key: pair.key })
-const BYTES = randomBytes(5 * LARGE_BODY_THRESHOLD_BYTES + 1)
+const certificate = parseGatewayListenerCertificate({ certificate: pair.cert, key: pair.key })
+const BYTES = randomBytes(5 * GATEWAY_LARGE_BODY_THRESHOLD_BYTES + 1)
 
 /** A data plane whose prefix `/a` leads to one backend. Both sides use the same scheme. */
 async function startProxy(handler: RequestListener = createEchoHandler('backend'), scheme: 'http' | 'https' = 'http') {
@@ -34,7 +34,7 @@ async function startProxy(handler: RequestListener = createEchoHandler('backend'
     createLog({ level: 'warn', format: 'json' }, { write: (line) => log.push(line) }),
   )
   const port = await freePort()
-  const setRule = (changes: Partial<RouteRuleAction>) => {
+  const setRule = (changes: Partial<GatewayRouteRuleAction>) => {
     const rule = { route: 'ns/route', backends: [{ weight: 1, backend }], ...changes }
     const matches = new Map([
       ['*', [{ isExact: false, path: '/a', method: undefined, headers: [], queryParams: [], rule }]],
@@ -245,8 +245,8 @@ describe.each(['http', 'https'] as const)('responses proxied over %s', (scheme) 
         0,
         1,
         70_000,
-        LARGE_BODY_THRESHOLD_BYTES - 1,
-        LARGE_BODY_THRESHOLD_BYTES,
+        GATEWAY_LARGE_BODY_THRESHOLD_BYTES - 1,
+        GATEWAY_LARGE_BODY_THRESHOLD_BYTES,
         BYTES.length - 7,
         BYTES.length,
       ].map((size) => BYTES.subarray(BYTES.length - size))

@@ -84,7 +84,7 @@ test('a watched Secret stays cached through a brief 403, and its watch stops whe
   await closed
 })
 
-test('an identical Kubernetes write is retried only after a backoff', async () => {
+test('a failed Kubernetes write is retried only after a backoff', async () => {
   await using api = await startApi()
   using writer = new KubeWriteQueue(api.client, api.log)
   const want = (resourceVersion: string) =>

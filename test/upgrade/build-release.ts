@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { PROJECT_ROOT } from '../../packaging/bundle.ts'
 import { tryOrUndefined } from '../../src/base/errors.ts'
-import { usageError } from '../../src/command-line/command-error.ts'
+import { cliUsageError } from '../../src/command-line/command-error.ts'
 
 /**
  * The full ID of a tag or commit.
@@ -15,10 +15,10 @@ export function resolveCommit(release: string): string {
   if (commit !== undefined) return commit
   const isShallow = git('--is-shallow-repository')
   if (isShallow === undefined)
-    throw usageError(
+    throw cliUsageError(
       `${release} is built from git history, which cannot be read here. Install git, and use your own clone.`,
     )
-  throw usageError(
+  throw cliUsageError(
     isShallow === 'true'
       ? `This shallow clone lacks ${release}. Run "git fetch --unshallow", or give actions/checkout "fetch-depth: 0".`
       : `This clone has no tag or commit ${release}. Check the name, or run "git fetch --tags".`,

@@ -3,7 +3,7 @@ import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { ConcurrencyLimit } from '../../src/base/concurrency/concurrency-limit.ts'
-import { CommandError, usageError } from '../../src/command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../src/command-line/command-error.ts'
 import { findPrograms } from '../clients.ts'
 import { IS_CI } from '../prerequisites.ts'
 import { temporaryRoot } from '../temp-root.ts'
@@ -41,11 +41,11 @@ await new Command('npm run test:upgrade --')
 async function compareReleases(names: readonly string[], { from, to }: { from: string; to?: string }): Promise<void> {
   const unknown = names.find((start) => !SCRIPTS.some(({ name }) => name.startsWith(start)))
   if (unknown !== undefined)
-    throw usageError(`No script begins with ${unknown}. They are: ${SCRIPTS.map(({ name }) => name).join(', ')}.`)
+    throw cliUsageError(`No script begins with ${unknown}. They are: ${SCRIPTS.map(({ name }) => name).join(', ')}.`)
   const scripts = SCRIPTS.filter(({ name }) => names.length === 0 || names.some((start) => name.startsWith(start)))
   const commit = resolveCommit(from)
   if (!releaseContainsCommit(commit, OLDEST_RELEASE))
-    throw usageError(`The scripts need ${OLDEST_RELEASE} or a later release.`)
+    throw cliUsageError(`The scripts need ${OLDEST_RELEASE} or a later release.`)
   console.log(`Comparing ${from} with ${to ?? 'the working tree'}…`)
   process.env.TMPDIR = temporaryRoot()
   await using scratch = await mkdtempDisposable(join(tmpdir(), 'upgrade-'))

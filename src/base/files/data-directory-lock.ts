@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { MirrorError } from '../errors.ts'
 import type { Log } from '../log.ts'
 import {
-  createLockHolder,
+  createDirectoryLockHolder,
   isLockFromCopiedDirectory,
   isLockHolderAlive,
   isLockHolderLocal,
@@ -16,7 +16,7 @@ import { fallbackIfFileMissing, getErrnoCode } from './storage-error.ts'
 
 const HEARTBEAT_MS = 10_000
 /** A process on another machine counts as gone after this time without a heartbeat. */
-export const LOCK_HEARTBEAT_TIMEOUT_MS = 45_000
+export const DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS = 45_000
 /** An incomplete lock file is still being written, or its writer was killed. */
 const INCOMPLETE_LOCK_TIMEOUT_MS = 2000
 /** A takeover needs milliseconds. After this time, its process was killed. */
@@ -69,7 +69,7 @@ export class DataDirectoryLock implements AsyncDisposable {
    */
   static async acquire(options: DataDirectoryLockOptions): Promise<DataDirectoryLock> {
     const file = join(options.directory, 'lock')
-    const thisProcess = await createLockHolder(randomUUID(), options.directory)
+    const thisProcess = await createDirectoryLockHolder(randomUUID(), options.directory)
     const text = `${JSON.stringify(thisProcess, null, 2)}\n`
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       await createLock(file, text)
@@ -173,10 +173,10 @@ async function isStale(
   const isLocal = isLockHolderLocal(holder, thisProcess)
   // The lock was copied, and its heartbeats go to the original directory. A share mounted twice looks the same.
   const isCopy = isLocal && isLockFromCopiedDirectory(holder, thisProcess)
-  const hasTimedOut = seen.ageMs > LOCK_HEARTBEAT_TIMEOUT_MS
+  const hasTimedOut = seen.ageMs > DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS
   if (isLocal && !isCopy ? !(await isLockHolderAlive(holder, thisProcess)) : hasTimedOut) return true
   const who = `process ${holder.pid} on ${holder.hostname} has been writing to it since ${holder.since}`
-  const again = `start again in ${LOCK_HEARTBEAT_TIMEOUT_MS / 1000} seconds`
+  const again = `start again in ${DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS / 1000} seconds`
   const advice = isCopy
     ? `If this directory is a copy of that process's directory, delete the lock file, or ${again}`
     : isLocal

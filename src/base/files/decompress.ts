@@ -16,7 +16,7 @@ export function isZstd(head: Buffer): boolean {
 }
 
 /** Whether gzip or zstd data comes next. */
-export async function isCompressed(reader: ByteReader): Promise<boolean> {
+export async function startsWithGzipOrZstd(reader: ByteReader): Promise<boolean> {
   const head = await reader.peek(4)
   return GZIP.test(head.toString('hex')) || isZstd(head)
 }

@@ -25,7 +25,7 @@ export type LockHolder = z.infer<typeof lockHolderSchema>
  * Describes this process, for a new lock on `directory`.
  * @throws plain system errors
  */
-export async function createLockHolder(token: string, directory: string): Promise<LockHolder> {
+export async function createDirectoryLockHolder(token: string, directory: string): Promise<LockHolder> {
   const bootId = await findBootId()
   const start = (await findProcess(process.pid))?.start
   return {

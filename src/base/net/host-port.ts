@@ -5,14 +5,14 @@
 export type HostPort = string
 
 /** The host and port that a URL connects to. */
-export function getHostPort(url: URL): HostPort {
+export function getUrlHostAndPort(url: URL): HostPort {
   return `${url.hostname}:${url.port || (url.protocol === 'http:' ? '80' : '443')}`
 }
 
 /** Normalizes a configured `host[:port]`. The default port is 443, so a name alone never covers plain http. */
 export function parseHostPort(host: string): HostPort {
   const url = URL.parse(`https://${host}/`)
-  return url === null ? host.toLowerCase() : getHostPort(url)
+  return url === null ? host.toLowerCase() : getUrlHostAndPort(url)
 }
 
 /** The host of a URL without the brackets of an IPv6 literal. */

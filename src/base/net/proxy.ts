@@ -1,7 +1,7 @@
 import { BlockList, isIP } from 'node:net'
 import { MirrorError } from '../errors.ts'
 import { formatBasicAuthHeader, percentDecode, stripUrlLogin } from './basic-auth.ts'
-import { getHostPort, getUnbracketedHostname, type HostPort } from './host-port.ts'
+import { getUnbracketedHostname, getUrlHostAndPort, type HostPort } from './host-port.ts'
 import { isLocalhostName } from './loopback.ts'
 import { parseSocksProxy, type SocksProxy } from './socks.ts'
 
@@ -56,7 +56,7 @@ function parseProxy(text: string | undefined): OutboundProxy | undefined {
   }
   const login = { user: percentDecode(url.username), password: percentDecode(url.password) }
   const authorization = login.user === '' ? undefined : formatBasicAuthHeader(login)
-  return { kind: 'http', url: stripUrlLogin(url), authority: getHostPort(url), authorization }
+  return { kind: 'http', url: stripUrlLogin(url), authority: getUrlHostAndPort(url), authorization }
 }
 
 type Bypass = (url: URL) => boolean
@@ -78,7 +78,7 @@ function parseBypassRule(entry: string): Bypass {
   const [, host = '', port] = /^(.*?)(?::(\d+))?$/.exec(entry) ?? []
   const name = host.replace(/^\[|\]$/g, '')
   const matchesHost = isIP(name) === 0 ? createSuffixRule(name) : createNetworkRule(name, isIP(name) === 4 ? 32 : 128)
-  return (url) => matchesHost(url) && (port === undefined || getHostPort(url).endsWith(`:${port}`))
+  return (url) => matchesHost(url) && (port === undefined || getUrlHostAndPort(url).endsWith(`:${port}`))
 }
 
 function createSuffixRule(name: string): Bypass {

@@ -10,7 +10,7 @@ const maps = new Map<string, SourceMap | undefined>()
  * Maps a stack trace from the bundle to the sources: `src/server/startup/server.ts:10:5`. Maps load only when a bug is
  * reported, whereas `--enable-source-maps` would cost every start 6 MB. Positions without a map stay unchanged.
  */
-export function applySourceMaps(stack: string): string {
+export function applySourceMapsToStackTrace(stack: string): string {
   return stack.replaceAll(BUNDLE_POSITION, (position: string, url: string, line: string, column: string) => {
     const origin = findMap(url)?.findOrigin(Number(line), Number(column))
     if (origin === undefined || !('fileName' in origin)) return position

@@ -5,10 +5,10 @@ import { buildCaNameConstraints, type CaNameConstraints } from './certificate-na
 import {
   createCertificateParameters,
   DAY_MS,
-  exportKeyPem,
   generateEcdsaKeyPair,
   importEcdsaSigningKey,
   loadX509Library,
+  tlsPrivateKeyToPem,
 } from './x509-library.ts'
 
 const LIFETIME_MS = 3650 * DAY_MS
@@ -58,7 +58,7 @@ export async function createCertificateAuthority(
     signingKey: KeyObject.from(keys.privateKey),
     permitted,
   }
-  return { authority, keyPem: `${await exportKeyPem(keys.privateKey)}${authority.certificate}` }
+  return { authority, keyPem: `${await tlsPrivateKeyToPem(keys.privateKey)}${authority.certificate}` }
 }
 
 /**

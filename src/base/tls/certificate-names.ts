@@ -32,7 +32,7 @@ export function listRequiredCertificateNames({
 }
 
 /** The machine's name as a certificate may carry it; undefined if it is no DNS name. */
-export function parseMachineName(text: string): string | undefined {
+export function parseHostnameForCertificate(text: string): string | undefined {
   const name = text.toLowerCase()
   const labels = name.split('.')
   const isValid = labels.every((label) => /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(label))

@@ -5,7 +5,7 @@ import { AtomicWriteDirectory } from '../files/atomic-write-directory.ts'
 import type { Log } from '../log.ts'
 import { AutomaticCertificate } from './automatic-certificate.ts'
 import { CertificateFileWatcher } from './certificate-files.ts'
-import { listRequiredCertificateNames, parseMachineName } from './certificate-names.ts'
+import { listRequiredCertificateNames, parseHostnameForCertificate } from './certificate-names.ts'
 
 const DAILY_MS = 86_400_000
 const POLL_MS = 2000
@@ -84,7 +84,7 @@ export async function openServerCertificateSource(
       content: 'what clients must trust is',
     }),
     names: listRequiredCertificateNames({ ...options, names }),
-    machineName: parseMachineName(options.machineName ?? hostname()),
+    machineName: parseHostnameForCertificate(options.machineName ?? hostname()),
     log,
     now: options.now ?? (() => new Date()),
     checkIntervalMs: options.checkIntervalMs ?? DAILY_MS,

@@ -7,10 +7,10 @@ import { normalizeCertificateName } from './certificate-names.ts'
 import {
   createCertificateParameters,
   DAY_MS,
-  exportKeyPem,
   generateEcdsaKeyPair,
   importEcdsaSigningKey,
   loadX509Library,
+  tlsPrivateKeyToPem,
 } from './x509-library.ts'
 
 /** The longest lifetime that browsers accept. */
@@ -59,7 +59,7 @@ export async function issueServerCertificate(
       await library.SubjectKeyIdentifierExtension.create(keys.publicKey),
     ],
   })
-  return { certificate: `${certificate.toString('pem')}\n`, key: await exportKeyPem(keys.privateKey) }
+  return { certificate: `${certificate.toString('pem')}\n`, key: await tlsPrivateKeyToPem(keys.privateKey) }
 }
 
 async function identifyEdition({ type, value }: Extension, { certificate }: CertificateAuthority): Promise<Extension> {
@@ -84,7 +84,7 @@ export async function createSelfSignedCertificate(address: string, now: Date): P
       new library.SubjectAlternativeNameExtension([{ type: 'ip', value: address }]),
     ],
   })
-  return { certificate: `${certificate.toString('pem')}\n`, key: await exportKeyPem(keys.privateKey) }
+  return { certificate: `${certificate.toString('pem')}\n`, key: await tlsPrivateKeyToPem(keys.privateKey) }
 }
 
 export interface CertificateRequirements {

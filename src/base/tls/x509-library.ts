@@ -25,7 +25,7 @@ export function importEcdsaSigningKey(key: KeyObject) {
 }
 
 /** PKCS #8 as PEM. */
-export async function exportKeyPem(key: CryptoKey): Promise<string> {
+export async function tlsPrivateKeyToPem(key: CryptoKey): Promise<string> {
   const { PemConverter } = await loadX509Library()
   return `${PemConverter.encode(await crypto.subtle.exportKey('pkcs8', key), 'PRIVATE KEY')}\n`
 }

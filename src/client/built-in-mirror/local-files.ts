@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { findCacheDirectory, findConfigDirectory } from '../user-directories.ts'
+import { findCacheDirectory, findUserConfigDirectory } from '../user-directories.ts'
 
 /** The exit code of a background process that found its data directory in use (`EX_TEMPFAIL`). */
 export const EXIT_DATA_DIRECTORY_IN_USE = 75
@@ -18,19 +18,19 @@ const localMirrorStateSchema = z.object({
   token: z.string(),
   /** PEM. TLS keeps another user from posing as the mirror at the port of a process that was killed. */
   ca: z.string(),
-  /** The `id` of its `LocalMirrorSettings`. */
+  /** The `id` of its `BuiltInMirrorSettings`. */
   settings: z.string(),
 })
-export type LocalMirrorState = z.infer<typeof localMirrorStateSchema>
+export type BuiltInMirrorState = z.infer<typeof localMirrorStateSchema>
 
 /**
  * The files of one background process. The main instance is in the cache directory itself. While that one is in use, a
  * command with other settings gets an extra instance, whose items are merged into the next instance that starts.
  */
-export type LocalMirrorInstancePaths = ReturnType<typeof getLocalMirrorInstancePaths>
+export type BuiltInMirrorInstancePaths = ReturnType<typeof getBuiltInMirrorInstancePaths>
 
 /** Without a name, the main instance. */
-export function getLocalMirrorInstancePaths(name?: string) {
+export function getBuiltInMirrorInstancePaths(name?: string) {
   const home = name === undefined ? findCacheDirectory() : join(findCacheDirectory(), 'extra', name)
   return {
     name,
@@ -47,21 +47,25 @@ export function getLocalMirrorInstancePaths(name?: string) {
  * All instances, running or not, with the main one first.
  * @throws plain system errors
  */
-export async function listLocalMirrorInstances(): Promise<[LocalMirrorInstancePaths, ...LocalMirrorInstancePaths[]]> {
+export async function listBuiltInMirrorInstances(): Promise<
+  [BuiltInMirrorInstancePaths, ...BuiltInMirrorInstancePaths[]]
+> {
   const entries = await fallbackIfFileMissing(readdir(join(findCacheDirectory(), 'extra'), { withFileTypes: true }), [])
   return [
-    getLocalMirrorInstancePaths(),
-    ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => getLocalMirrorInstancePaths(name)),
+    getBuiltInMirrorInstancePaths(),
+    ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => getBuiltInMirrorInstancePaths(name)),
   ]
 }
 
 /** The process may have ended since it wrote the state file. */
-export async function readLocalMirrorState({ state }: LocalMirrorInstancePaths): Promise<LocalMirrorState | undefined> {
+export async function readBuiltInMirrorState({
+  state,
+}: BuiltInMirrorInstancePaths): Promise<BuiltInMirrorState | undefined> {
   return localMirrorStateSchema.safeParse(parseJsonObject(await readFile(state, 'utf8').catch(() => ''))).data
 }
 
 /** The file may not exist. */
-export function getLocalMirrorConfigPath(): string {
-  const [usual, other] = [join(findConfigDirectory(), 'config.yaml'), join(findConfigDirectory(), 'config.yml')]
+export function getBuiltInMirrorConfigPath(): string {
+  const [usual, other] = [join(findUserConfigDirectory(), 'config.yaml'), join(findUserConfigDirectory(), 'config.yml')]
   return existsSync(usual) || !existsSync(other) ? usual : other
 }

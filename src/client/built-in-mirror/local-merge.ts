@@ -28,7 +28,7 @@ interface Merge {
  * @returns false if either directory has another version's format
  * @throws plain system errors
  */
-export async function mergeDataDirectory(from: string, to: string): Promise<boolean> {
+export async function mergeBuiltInMirrorDataDirectory(from: string, to: string): Promise<boolean> {
   for (const directory of [from, to]) {
     if (
       Number(await fallbackIfFileMissing(readFile(join(directory, 'format'), 'utf8'), DATA_FORMAT_VERSION)) !==
@@ -48,9 +48,11 @@ export async function mergeDataDirectory(from: string, to: string): Promise<bool
   return true
 }
 
-/** Like `mergeDataDirectory`, for a new directory that replaces `from`, and so also gets its sets of pins. */
-export async function copyDataDirectoryWithPins(from: string, to: string): Promise<void> {
-  if (!(await mergeDataDirectory(from, to))) throw new Error(`${from} has the format of another version`)
+/**
+ * Like `mergeBuiltInMirrorDataDirectory`, for a new directory that replaces `from`, and so also gets its sets of pins.
+ */
+export async function copyBuiltInMirrorDataWithPins(from: string, to: string): Promise<void> {
+  if (!(await mergeBuiltInMirrorDataDirectory(from, to))) throw new Error(`${from} has the format of another version`)
   await fallbackIfFileMissing(
     cp(join(from, 'state', 'records'), join(to, 'state', 'records'), { recursive: true }),
     undefined,

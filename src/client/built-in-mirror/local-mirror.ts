@@ -12,14 +12,14 @@ import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findCacheDirectory } from '../user-directories.ts'
 import {
+  type BuiltInMirrorInstancePaths,
+  type BuiltInMirrorState,
   EXIT_DATA_DIRECTORY_IN_USE,
-  getLocalMirrorInstancePaths,
-  type LocalMirrorInstancePaths,
-  type LocalMirrorState,
-  listLocalMirrorInstances,
-  readLocalMirrorState,
+  getBuiltInMirrorInstancePaths,
+  listBuiltInMirrorInstances,
+  readBuiltInMirrorState,
 } from './local-files.ts'
-import { type LocalMirrorSettings, readLocalMirrorSettings } from './local-settings.ts'
+import { type BuiltInMirrorSettings, readBuiltInMirrorSettings } from './local-settings.ts'
 
 /** A process that stops first gives its running downloads 30 seconds. */
 const WAIT_LIMIT_MS = 90_000
@@ -30,28 +30,28 @@ const STOP_POLL_MS = 100
 /**
  * Connects to a built-in mirror process with this command's settings, and to a new one if that process ends. The caller
  * disposes of the result.
- * @param registryTokens see `readLocalMirrorSettings`
+ * @param registryTokens see `readBuiltInMirrorSettings`
  * @throws MirrorError `CONFIGURATION` with the reason if it does not start; `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
-export async function connectToLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<MirrorConnection> {
+export async function connectToBuiltInMirror(registryTokens?: NodeJS.ProcessEnv): Promise<MirrorConnection> {
   const find = async (): Promise<MirrorEndpoint> => toEndpoint(await ensureLocalMirror(registryTokens))
   return new MirrorConnection(await find(), find)
 }
 
 /** Commands with equal settings share one process. A process with other settings is never stopped or waited for. */
-function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMirrorState> {
+function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<BuiltInMirrorState> {
   return withCacheDirectory('did not start in time', async (signal) => {
-    const settings = await readLocalMirrorSettings(registryTokens)
-    const running = await findRunning(await listLocalMirrorInstances(), settings)
+    const settings = await readBuiltInMirrorSettings(registryTokens)
+    const running = await findRunning(await listBuiltInMirrorInstances(), settings)
     if (running !== undefined) return running
     const startLockPath = join(findCacheDirectory(), 'locks', `start-${settings.id.slice(0, 16)}`)
     try {
       await using _startLock = await lockDirectory(startLockPath, signal)
       for (;;) {
         const mirror =
-          (await findRunning(await listLocalMirrorInstances(), settings)) ??
+          (await findRunning(await listBuiltInMirrorInstances(), settings)) ??
           (await startMainIfFree(settings, signal)) ??
-          (await start(getLocalMirrorInstancePaths(randomBytes(4).toString('hex')), settings, signal))
+          (await start(getBuiltInMirrorInstancePaths(randomBytes(4).toString('hex')), settings, signal))
         if (mirror !== undefined) return mirror
       }
     } finally {
@@ -65,23 +65,23 @@ function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMir
  * start new ones. Until this process ends, no other command stops the main instance.
  * @throws MirrorError `CONFIGURATION`, `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
-export function ensureMainLocalMirror(): Promise<LocalMirrorState> {
+export function ensureMainBuiltInMirror(): Promise<BuiltInMirrorState> {
   return withCacheDirectory('is still in use with other settings', async (signal) => {
-    const settings = await readLocalMirrorSettings()
+    const settings = await readBuiltInMirrorSettings()
     // Extra instances would keep serving purged items, and miss imported ones.
     process.once('exit', signalExtraInstancesToStop)
     while ((await tryLockDirectory(findControlLock())) === undefined) {
-      const running = await findRunning([getLocalMirrorInstancePaths()], settings)
+      const running = await findRunning([getBuiltInMirrorInstancePaths()], settings)
       if (running !== undefined) return running
       await sleep(STOP_POLL_MS, undefined, { signal })
     }
     let mirror =
-      (await listLocalMirrorInstances()).length === 1
-        ? await findRunning([getLocalMirrorInstancePaths()], settings)
+      (await listBuiltInMirrorInstances()).length === 1
+        ? await findRunning([getBuiltInMirrorInstancePaths()], settings)
         : undefined
     while (mirror === undefined) {
       await stopAll(signal)
-      mirror = await start(getLocalMirrorInstancePaths(), settings, signal)
+      mirror = await start(getBuiltInMirrorInstancePaths(), settings, signal)
     }
     return mirror
   })
@@ -91,19 +91,19 @@ export function ensureMainLocalMirror(): Promise<LocalMirrorState> {
  * Waits for any operator's command, stops all background processes, and leaves all items in the main instance.
  * @throws MirrorError `CONFIGURATION`, `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
-export async function stopLocalMirror(): Promise<void> {
-  if (!existsSync(getLocalMirrorInstancePaths().data) && (await listLocalMirrorInstances()).length === 1) return
+export async function stopBuiltInMirror(): Promise<void> {
+  if (!existsSync(getBuiltInMirrorInstancePaths().data) && (await listBuiltInMirrorInstances()).length === 1) return
   await withCacheDirectory('is still in use', async (signal) => {
     await using _control = await lockDirectory(findControlLock(), signal)
     await stopAll(signal)
   })
 }
 
-function toEndpoint({ url, ca, token }: LocalMirrorState): MirrorEndpoint {
+function toEndpoint({ url, ca, token }: BuiltInMirrorState): MirrorEndpoint {
   return { url: new URL(url), ca: [ca], getToken: async () => token }
 }
 
-export async function isLocalMirrorResponding(mirror: LocalMirrorState): Promise<boolean> {
+export async function isBuiltInMirrorResponding(mirror: BuiltInMirrorState): Promise<boolean> {
   using connection = new MirrorConnection(toEndpoint(mirror))
   return await connection.fetch('readyz', undefined, RESPONSE_LIMIT_MS).then(
     () => true,
@@ -130,28 +130,28 @@ function findControlLock(): string {
 }
 
 async function findRunning(
-  instances: readonly LocalMirrorInstancePaths[],
-  { id }: LocalMirrorSettings,
-): Promise<LocalMirrorState | undefined> {
+  instances: readonly BuiltInMirrorInstancePaths[],
+  { id }: BuiltInMirrorSettings,
+): Promise<BuiltInMirrorState | undefined> {
   for (const instance of instances) {
-    const mirror = await readLocalMirrorState(instance)
-    if (mirror?.settings === id && (await isLocalMirrorResponding(mirror))) return mirror
+    const mirror = await readBuiltInMirrorState(instance)
+    if (mirror?.settings === id && (await isBuiltInMirrorResponding(mirror))) return mirror
   }
   return undefined
 }
 
 async function stopAll(signal: AbortSignal): Promise<void> {
-  const { mergeLocalMirrorCaches } = await import('./local-data.ts')
-  const stop = async (instance: LocalMirrorInstancePaths): Promise<void> => {
+  const { mergeBuiltInMirrorCaches } = await import('./local-data.ts')
+  const stop = async (instance: BuiltInMirrorInstancePaths): Promise<void> => {
     // Repeated, because a process that is just starting writes its state file later.
     while (existsSync(instance.home)) {
       await rm(instance.state, { force: true })
       await using lock = await tryLockDirectory(instance.lock)
-      if (lock !== undefined && (instance.name !== undefined || (await mergeLocalMirrorCaches(instance)))) return
+      if (lock !== undefined && (instance.name !== undefined || (await mergeBuiltInMirrorCaches(instance)))) return
       await sleep(STOP_POLL_MS, undefined, { signal })
     }
   }
-  const [main, ...extra] = await listLocalMirrorInstances()
+  const [main, ...extra] = await listBuiltInMirrorInstances()
   await Promise.all([...extra.map(stop), rm(main.state, { force: true })])
   await stop(main)
 }
@@ -159,24 +159,24 @@ async function stopAll(signal: AbortSignal): Promise<void> {
 function signalExtraInstancesToStop(): void {
   try {
     for (const name of readdirSync(join(findCacheDirectory(), 'extra')))
-      rmSync(getLocalMirrorInstancePaths(name).state, { force: true })
+      rmSync(getBuiltInMirrorInstancePaths(name).state, { force: true })
   } catch {
     // There are none.
   }
 }
 
 async function startMainIfFree(
-  settings: LocalMirrorSettings,
+  settings: BuiltInMirrorSettings,
   signal: AbortSignal,
-): Promise<LocalMirrorState | undefined> {
+): Promise<BuiltInMirrorState | undefined> {
   await using control = await tryLockDirectory(findControlLock())
-  const unused = control && (await tryLockDirectory(getLocalMirrorInstancePaths().lock))
+  const unused = control && (await tryLockDirectory(getBuiltInMirrorInstancePaths().lock))
   await unused?.[Symbol.asyncDispose]()
-  return unused && (await start(getLocalMirrorInstancePaths(), settings, signal))
+  return unused && (await start(getBuiltInMirrorInstancePaths(), settings, signal))
 }
 
 /** Undefined if the data directory is in use after all, or if the new process was stopped immediately. */
-async function start(instance: LocalMirrorInstancePaths, { id, env }: LocalMirrorSettings, signal: AbortSignal) {
+async function start(instance: BuiltInMirrorInstancePaths, { id, env }: BuiltInMirrorSettings, signal: AbortSignal) {
   const { name, home, log } = instance
   await mkdir(home, { recursive: true, mode: 0o700 })
   await using output = await open(log, 'w', 0o600)
@@ -186,7 +186,7 @@ async function start(instance: LocalMirrorInstancePaths, { id, env }: LocalMirro
   const others = Array.from({ length: Math.max(2, ...inherited) - 2 }, (_, index) =>
     inherited.includes(index + 3) ? output.fd : ('ignore' as const),
   )
-  const before = await readLocalMirrorState(instance)
+  const before = await readBuiltInMirrorState(instance)
   const args = ['--max-semi-space-size=2', program, 'local', 'serve', ...(name === undefined ? [] : [name])]
   const child = spawn(process.execPath, args, {
     cwd: findCacheDirectory(),
@@ -198,7 +198,7 @@ async function start(instance: LocalMirrorInstancePaths, { id, env }: LocalMirro
   await once(child, 'spawn')
   child.unref()
   while (child.exitCode === null && child.signalCode === null) {
-    const mirror = await readLocalMirrorState(instance)
+    const mirror = await readBuiltInMirrorState(instance)
     if (mirror?.settings === id && mirror.token !== before?.token) return mirror
     await sleep(START_POLL_MS, undefined, { signal })
   }

@@ -17,15 +17,15 @@ import { startServer } from '../../server/startup/server.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { lockDirectory } from '../directory-lock.ts'
 import { readTfTokenVariables } from '../registry-tokens.ts'
-import { findCacheDirectory, findCacheSizeLimit } from '../user-directories.ts'
-import { mergeLocalMirrorCaches } from './local-data.ts'
+import { findCacheDirectory, findClientCacheSizeLimit } from '../user-directories.ts'
+import { mergeBuiltInMirrorCaches } from './local-data.ts'
 import {
+  type BuiltInMirrorInstancePaths,
+  type BuiltInMirrorState,
   EXIT_DATA_DIRECTORY_IN_USE,
-  getLocalMirrorConfigPath,
-  type LocalMirrorInstancePaths,
-  type LocalMirrorState,
-  listLocalMirrorInstances,
-  readLocalMirrorState,
+  getBuiltInMirrorConfigPath,
+  listBuiltInMirrorInstances,
+  readBuiltInMirrorState,
 } from './local-files.ts'
 
 const CHECK_MS = 250
@@ -43,7 +43,7 @@ const PUBLIC_GIT_HOSTS = ['github.com', 'gitlab.com', 'bitbucket.org']
  * @returns the exit code
  * @throws the same errors as `startServer`; plain system errors
  */
-export async function serveLocalMirror(instance: LocalMirrorInstancePaths, version: string): Promise<number> {
+export async function serveBuiltInMirror(instance: BuiltInMirrorInstancePaths, version: string): Promise<number> {
   const idleLimitMs = findIdleLimit()
   const settings = process.env.TERRAMIRROR_SETTINGS_ID ?? ''
   const token = randomBytes(32).toString('base64url')
@@ -52,17 +52,17 @@ export async function serveLocalMirror(instance: LocalMirrorInstancePaths, versi
     if (error.name !== 'AbortError') throw error
     return undefined
   })
-  if (lock === undefined || !(await mergeLocalMirrorCaches(instance))) return EXIT_DATA_DIRECTORY_IN_USE
+  if (lock === undefined || !(await mergeBuiltInMirrorCaches(instance))) return EXIT_DATA_DIRECTORY_IN_USE
   const stopping = new AbortController()
   const stop = (): void => stopping.abort()
   process.on('SIGTERM', stop).on('SIGINT', stop)
   const hasHadClients = watchConnections()
   const log = createLog(config.log, process.stderr)
   const server = await startServer({ config, impliesPrograms, version, log, onFatal: stop })
-  const isCurrent = async (): Promise<boolean> => (await readLocalMirrorState(instance))?.token === token
+  const isCurrent = async (): Promise<boolean> => (await readBuiltInMirrorState(instance))?.token === token
   const isIdleTooLong = async (idleMs: number): Promise<boolean> => {
     if (idleMs >= idleLimitMs || idleMs < MULTI_INSTANCE_IDLE_MS) return idleMs >= idleLimitMs
-    return (await listLocalMirrorInstances()).some(({ state }) => state !== instance.state && existsSync(state))
+    return (await listBuiltInMirrorInstances()).some(({ state }) => state !== instance.state && existsSync(state))
   }
   try {
     keepOwnCodeFilesOpen()
@@ -75,7 +75,7 @@ export async function serveLocalMirror(instance: LocalMirrorInstancePaths, versi
     const [url = '', adminUrl = ''] = [server.url, server.adminUrl].map((each) =>
       each?.replace('localhost', '127.0.0.1'),
     )
-    const state: LocalMirrorState = { pid: process.pid, url, adminUrl, token, ca, settings }
+    const state: BuiltInMirrorState = { pid: process.pid, url, adminUrl, token, ca, settings }
     await writeAtomically(instance.state, JSON.stringify(state), { mode: 0o600 })
     for (let idleMs = 0; !stopping.signal.aborted && (await isCurrent()) && !(await isIdleTooLong(idleMs)); ) {
       await sleep(CHECK_MS)
@@ -95,8 +95,8 @@ function findIdleLimit(): number {
 }
 
 /** The user's file can configure origins and policies, but not listeners or access. */
-async function loadLocalConfig({ data }: LocalMirrorInstancePaths, token: string) {
-  const file = getLocalMirrorConfigPath()
+async function loadLocalConfig({ data }: BuiltInMirrorInstancePaths, token: string) {
+  const file = getBuiltInMirrorConfigPath()
   const fixed = {
     listen: { host: '127.0.0.1', port: 0 },
     dataDir: data,
@@ -118,7 +118,7 @@ async function loadLocalConfig({ data }: LocalMirrorInstancePaths, token: string
       }
       impliesPrograms = !Object.hasOwn(settings, 'programs')
       // The other half is for unpacked providers. Progressive delivery lets them be unpacked while they arrive.
-      const archives = { maxSize: `${Math.floor(findCacheSizeLimit() / 2)}B`, delivery: 'progressive' }
+      const archives = { maxSize: `${Math.floor(findClientCacheSizeLimit() / 2)}B`, delivery: 'progressive' }
       const git = Object.fromEntries(PUBLIC_GIT_HOSTS.map((host) => [host, { include: ['**'] }]))
       const defaults = {
         git,

@@ -3,8 +3,8 @@ import { readFile, readlink, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import { getKernelBootId } from '../directory-lock.ts'
-import { findCacheDirectory, findCacheSizeLimit, findConfigDirectory } from '../user-directories.ts'
-import { getLocalMirrorConfigPath } from './local-files.ts'
+import { findCacheDirectory, findClientCacheSizeLimit, findUserConfigDirectory } from '../user-directories.ts'
+import { getBuiltInMirrorConfigPath } from './local-files.ts'
 
 /** The variables that change how the built-in mirror reaches origins. */
 const NETWORK_VARIABLES =
@@ -14,7 +14,7 @@ const SYSTEM_VARIABLES =
   /^(?:PATH|PATHEXT|LD_LIBRARY_PATH|TMPDIR|TZ|NODE_COMPILE_CACHE|MALLOC_ARENA_MAX|TERRAMIRROR_IDLE_TIMEOUT)$/i
 
 /** The settings that a command requires of a background process. */
-export interface LocalMirrorSettings {
+export interface BuiltInMirrorSettings {
   /** Equal for commands that may share a process. */
   readonly id: string
   /** The whole environment of that process. */
@@ -22,8 +22,10 @@ export interface LocalMirrorSettings {
 }
 
 /** `registryTokens` are `TF_TOKEN_*` variables for registries to serve in addition. The cache directory must exist. */
-export async function readLocalMirrorSettings(registryTokens: NodeJS.ProcessEnv = {}): Promise<LocalMirrorSettings> {
-  const file = getLocalMirrorConfigPath()
+export async function readBuiltInMirrorSettings(
+  registryTokens: NodeJS.ProcessEnv = {},
+): Promise<BuiltInMirrorSettings> {
+  const file = getBuiltInMirrorConfigPath()
   const decoded = tryDecodeTextFile(await readFile(file).catch(() => Buffer.alloc(0)))
   const text = 'text' in decoded ? decoded.text : decoded.problem
   const listPlaceholders = (kind: string): string[] =>
@@ -34,8 +36,8 @@ export async function readLocalMirrorSettings(registryTokens: NodeJS.ProcessEnv 
     ...pick([...select(NETWORK_VARIABLES), ...listPlaceholders('env')]),
     ...registryTokens,
     TERRAMIRROR_CACHE_DIR: findCacheDirectory(),
-    TERRAMIRROR_CACHE_SIZE: `${findCacheSizeLimit()}B`,
-    TERRAMIRROR_CONFIG_DIR: findConfigDirectory(),
+    TERRAMIRROR_CACHE_SIZE: `${findClientCacheSizeLimit()}B`,
+    TERRAMIRROR_CONFIG_DIR: findUserConfigDirectory(),
   }
   const facts = await Promise.all([
     // npm gives the files of every version the same modification time.

@@ -30,6 +30,6 @@ export const CLIENT_SIDE_SUBCOMMANDS: readonly LazyCommand[] = [
   {
     name: 'local',
     description: 'show or stop the built-in mirror of "terramirror exec"',
-    load: async () => (await import('./local.ts')).defineLocalMirrorCommand,
+    load: async () => (await import('./local.ts')).defineBuiltInMirrorCommand,
   },
 ]

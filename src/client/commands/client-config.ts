@@ -1,15 +1,15 @@
 import { type Command, Option } from 'commander'
 import { isLoopback } from '../../base/net/loopback.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
-import { usageError } from '../../command-line/command-error.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
-import { listConfigFiles } from '../../config/config-file.ts'
+import { listMirrorConfigFiles } from '../../config/config-file.ts'
 import type { Config } from '../../config/schema.ts'
 import {
   type CiJobAuthMethod,
   findCommonAudience,
   formatCiJobYaml,
-  listCiJobIdentities,
+  listConfiguredCiIdentities,
 } from '../../terraform/protocol/ci-job-yaml.ts'
 import { CI_SYSTEMS, type CiSystem } from '../../terraform/protocol/ci-system.ts'
 import {
@@ -23,8 +23,8 @@ import {
 } from '../../terraform/protocol/client-configuration.ts'
 import {
   formatGitClientConfiguration,
-  GIT_CONFIG_OUTPUT_FORMATS,
-  type GitConfigOutputFormat,
+  GIT_SETUP_SNIPPET_FORMATS,
+  type GitSetupSnippetFormat,
 } from '../../terraform/protocol/git-client-configuration.ts'
 import type { MirroredGitHosts } from '../../terraform/protocol/git-rules.ts'
 import { PROGRAM_NAMES } from '../../terraform/protocol/programs.ts'
@@ -59,7 +59,7 @@ interface Options extends ConfigCliOptions, CaTrustOptions {
   readonly mirror?: string
   readonly direct: boolean
   readonly baseUrl?: string
-  readonly git?: GitConfigOutputFormat
+  readonly git?: GitSetupSnippetFormat
   readonly programs?: true
   readonly job?: CiSystem
   readonly token?: string | true
@@ -95,7 +95,7 @@ export function addClientConfigCommand(program: Command): void {
     .option('--base-url <url>', 'the URL that clients use; default: publicUrl, otherwise this machine')
     .addOption(
       new Option('--git <where>', 'print a configuration for git instead, or add it to --job').choices(
-        GIT_CONFIG_OUTPUT_FORMATS,
+        GIT_SETUP_SNIPPET_FORMATS,
       ),
     )
     .addOption(
@@ -137,7 +137,7 @@ async function printConfiguration(options: Options): Promise<void> {
   const { protocol, hostname, username } = new URL(mirror.baseUrl)
   const hasCredentials = (options.token ?? options.jwt) !== undefined
   if (hasCredentials && protocol === 'http:' && !isLoopback(hostname)) {
-    throw usageError('the token would be sent unencrypted; give an https URL as --base-url')
+    throw cliUsageError('the token would be sent unencrypted; give an https URL as --base-url')
   }
   const text = format(options, mirror)
   process.stdout.write(text)
@@ -157,7 +157,7 @@ async function printConfiguration(options: Options): Promise<void> {
 
 function printInstallerConfiguration({ baseUrl, programs, hasPrivateCa, needsCredentials }: MirrorInfo): void {
   if (programs === undefined)
-    throw usageError('the mirror serves no programs; add "programs: {}", or pass its configuration with --config')
+    throw cliUsageError('the mirror serves no programs; add "programs: {}", or pass its configuration with --config')
   process.stdout.write(formatVersionManagerSetup(baseUrl, programs))
   const requirements = [needsCredentials && 'a token', hasPrivateCa && "the mirror's CA"].filter(Boolean).join(' and ')
   if (requirements)
@@ -168,7 +168,7 @@ function printInstallerConfiguration({ baseUrl, programs, hasPrivateCa, needsCre
 function getMirrorInfo(options: Options): Promise<MirrorInfo> {
   const { mirror, config, baseUrl, set } = options
   if (mirror !== undefined) return fetchMirrorInfo(mirror, options)
-  const isConfigured = (config ?? baseUrl ?? set[0] ?? listConfigFiles(process.cwd())[0]) !== undefined
+  const isConfigured = (config ?? baseUrl ?? set[0] ?? listMirrorConfigFiles(process.cwd())[0]) !== undefined
   const login = isConfigured || process.env.TERRAMIRROR_URL ? undefined : readLastLoginMirrorUrl()
   return login
     ? withDefaultMirrorHint(fetchMirrorInfo(login, options), '--mirror or --config names another.')
@@ -180,7 +180,7 @@ async function readMirrorInfo(options: Options): Promise<MirrorInfo> {
   const config = await loadConfigFromOptions(options)
   const baseUrl = given ?? configuredUrl(config)
   if (baseUrl === undefined) {
-    throw usageError('the URL of this mirror is unknown; give --base-url, or set publicUrl')
+    throw cliUsageError('the URL of this mirror is unknown; give --base-url, or set publicUrl')
   }
   const { listen, origins, git, auth } = config
   return {
@@ -190,7 +190,7 @@ async function readMirrorInfo(options: Options): Promise<MirrorInfo> {
     programs: config.programs && PROGRAM_NAMES,
     hasPrivateCa: listen.tls !== 'off' && 'auto' in listen.tls,
     needsCredentials: auth?.anonymous === 'refuse',
-    identities: auth === undefined ? [] : listCiJobIdentities(auth),
+    identities: auth === undefined ? [] : listConfiguredCiIdentities(auth),
   }
 }
 
@@ -216,13 +216,13 @@ async function fetchMirrorInfo(text: string, options: Options): Promise<MirrorIn
 
 function checkCombination({ protocol, direct, git, job, token, jwt }: Options): void {
   if (direct && protocol === 'host') {
-    throw usageError('--direct applies only to the network mirror; use it with --protocol mirror')
+    throw cliUsageError('--direct applies only to the network mirror; use it with --protocol mirror')
   }
-  if (job !== undefined && git !== undefined && git !== job) throw usageError(`with --job ${job}, use --git ${job}`)
+  if (job !== undefined && git !== undefined && git !== job) throw cliUsageError(`with --job ${job}, use --git ${job}`)
   const isForJob = job !== undefined || (git !== undefined && git !== 'gitconfig')
-  if (jwt !== undefined && !isForJob) throw usageError('only jobs have a JWT; add --job github, gitlab or pod')
+  if (jwt !== undefined && !isForJob) throw cliUsageError('only jobs have a JWT; add --job github, gitlab or pod')
   if (typeof token === 'string' && isForJob) {
-    throw usageError(
+    throw cliUsageError(
       'a job reads the token from its secrets, so that it is never committed; use --token without a value',
     )
   }
@@ -234,7 +234,7 @@ function format(options: Options, mirror: MirrorInfo): string {
   const common = { client, door, direct, baseUrl, hasPrivateCa, origins }
   const hosts = git === undefined ? {} : mirror.git
   if (git !== undefined && Object.keys(hosts).length === 0)
-    throw usageError(
+    throw cliUsageError(
       "the configuration has no git host; add a git section, or pass the mirror's configuration with --config",
     )
   // A JWT exists only while the job runs, so variables alone cannot give it to git.
@@ -251,7 +251,7 @@ function format(options: Options, mirror: MirrorInfo): string {
 function readToken({ token: given }: Options): string | undefined {
   const token = given === true ? process.env[TOKEN_ENV_VARIABLE]?.trim() || TOKEN_PLACEHOLDER : given
   if (token === undefined || isBearerToken(token)) return token
-  throw usageError(
+  throw cliUsageError(
     `${given === true ? TOKEN_ENV_VARIABLE : '--token'}: expected a token of letters, digits and -._~+/=`,
   )
 }
@@ -259,7 +259,7 @@ function readToken({ token: given }: Options): string | undefined {
 function readJobCredentials({ token, jwt }: Options, { identities, baseUrl }: MirrorInfo): CiJobAuthMethod | undefined {
   if (jwt === undefined) return token === undefined ? undefined : { kind: 'token' }
   const audience = jwt === true ? findCommonAudience(identities, baseUrl) : jwt
-  if (!audience) throw usageError('name the audience of one of auth.identities: --jwt AUDIENCE')
+  if (!audience) throw cliUsageError('name the audience of one of auth.identities: --jwt AUDIENCE')
   return { kind: 'jwt', audience }
 }
 
@@ -273,12 +273,12 @@ function configuredUrl({ publicUrl, listen }: Config): string | undefined {
 function readBaseUrl(text: string, flag: string, { protocol }: Options): string {
   const url = parseBaseUrl(text, flag)
   if (protocol !== 'host' && url.protocol === 'http:') {
-    throw usageError(
+    throw cliUsageError(
       `${flag}: clients reject a network mirror over plain http; give an https URL, or use --protocol host`,
     )
   }
   if (protocol !== 'mirror' && (url.username !== '' || url.password !== '')) {
-    throw usageError(
+    throw cliUsageError(
       `${flag}: clients reject a user and password in host blocks; leave them out, or use --protocol mirror`,
     )
   }

@@ -13,7 +13,7 @@ import { readProgramSigningKeys } from '../../terraform/verify/program-keys.ts'
 import { ExecSession } from '../exec/session.ts'
 import { installExecutable } from '../install/executable.ts'
 import {
-  assertExecutableReplaceable,
+  assertInstallTargetReplaceable,
   ensureInstallDirectory,
   findSearchPathProblem,
 } from '../install/install-directory.ts'
@@ -71,7 +71,7 @@ async function install(command: Command, args: readonly string[], options: Optio
   const directory = await ensureInstallDirectory(options.dir, env)
   const platform = parsePlatform(CURRENT_PLATFORM)
   for (const { program } of requested)
-    assertExecutableReplaceable(join(directory, executableName(program.name, platform)))
+    assertInstallTargetReplaceable(join(directory, executableName(program.name, platform)))
   using mirror = await retry(() => connectToMirrorForCommand(command))
   assertServed(requested, mirror)
   const { connection } = mirror

@@ -4,9 +4,9 @@ import type { Command } from 'commander'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { walkDirectories } from '../../command-line/directory-walk.ts'
-import { LocalDirectory } from '../../command-line/local-directory.ts'
+import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
 import { print, printJson, printNotice, withWaitNotice } from '../../command-line/terminal/output.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
@@ -83,7 +83,7 @@ export function defineLockCommand(command: Command): void {
 function readPlatforms(given: readonly string[]): string[] {
   const platforms = new Set(given.flatMap((each) => each.split(',')).map((each) => each.trim()))
   const wrong = [...platforms].find((each) => tryParsePlatform(each) === undefined)
-  if (wrong !== undefined) throw usageError(`--platform: expected OS_ARCH such as linux_amd64, not "${wrong}"`)
+  if (wrong !== undefined) throw cliUsageError(`--platform: expected OS_ARCH such as linux_amd64, not "${wrong}"`)
   return platforms.size === 0 ? [CURRENT_PLATFORM] : [...platforms]
 }
 
@@ -94,15 +94,15 @@ function findLockFiles(paths: readonly string[], exclude: readonly string[]): st
     const onSkipped = ({ file, reason }: { file: string; reason: string }) =>
       printNotice(`${join(top, file)}: ${reason}`)
     const isExcluded = (path: string) => isDownloadDirectory(top, path)
-    return [...walkDirectories(new LocalDirectory(top), { recursive: true, exclude, isExcluded, onSkipped })].flatMap(
-      ({ path, entries }) => {
-        const file = join(path, LOCK_FILE_NAME)
-        const kind = entries.find(({ name }) => name === LOCK_FILE_NAME)?.kind
-        if (kind === 'file') return [join(top, file)]
-        if (kind !== undefined) onSkipped({ file, reason: 'skipped, because it is not a file in this work tree' })
-        return []
-      },
-    )
+    return [
+      ...walkDirectories(new ConfinedLocalDirectory(top), { recursive: true, exclude, isExcluded, onSkipped }),
+    ].flatMap(({ path, entries }) => {
+      const file = join(path, LOCK_FILE_NAME)
+      const kind = entries.find(({ name }) => name === LOCK_FILE_NAME)?.kind
+      if (kind === 'file') return [join(top, file)]
+      if (kind !== undefined) onSkipped({ file, reason: 'skipped, because it is not a file in this work tree' })
+      return []
+    })
   })
   if (found.length === 0)
     throw new CommandError(`no ${LOCK_FILE_NAME} in or below ${paths.join(', ')}; "terraform init" creates it`)

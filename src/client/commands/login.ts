@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
-import { usageError } from '../../command-line/command-error.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 import { print, printNotice } from '../../command-line/terminal/output.ts'
 import { TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { findDefaultMirrorUrl } from '../login/default-mirror.ts'
@@ -60,8 +60,8 @@ export function defineLogoutCommand(command: Command): void {
 
 /** Also takes a host name, as `terraform login` does. */
 function readUrl(text = process.env.TERRAMIRROR_URL || findDefaultMirrorUrl()): URL {
-  if (!text) throw usageError("name the mirror's URL, such as https://mirror.example.com/, or set TERRAMIRROR_URL")
+  if (!text) throw cliUsageError("name the mirror's URL, such as https://mirror.example.com/, or set TERRAMIRROR_URL")
   const url = parseBaseUrl(text.includes('://') ? text : `https://${text}`, 'URL')
-  if (url.username + url.password !== '') throw usageError('URL: leave out the user and password')
+  if (url.username + url.password !== '') throw cliUsageError('URL: leave out the user and password')
   return url
 }

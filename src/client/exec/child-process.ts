@@ -24,7 +24,7 @@ type SignalProbe = ChildProcessByStdio<Writable, Readable, null>
  * kills the command. The command gets every other signal exactly once, because after a second one, Terraform exits
  * without saving its state.
  */
-export class CommandRunner implements Disposable {
+export class ExecChildProcessRunner implements Disposable {
   readonly #interrupted = new AbortController()
   readonly #ignoresHangup = wasHangupIgnored()
   #child: ChildProcess | undefined

@@ -1,9 +1,9 @@
 import { CommandError } from '../../command-line/command-error.ts'
 import { printCommandFailure } from '../../command-line/report-failure.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
-import { CommandRunner } from './child-process.ts'
+import { ExecChildProcessRunner } from './child-process.ts'
 import { propagateExitStatus } from './propagate-exit.ts'
-import { identifyTerraformClient, runTerraformThroughMirror } from './run-client.ts'
+import { identifyTerraformOrTofuBinary, runTerraformThroughMirror } from './run-client.ts'
 import { ExecSession, SAVED_NODE_OPTIONS_VARIABLE } from './session.ts'
 
 /**
@@ -15,10 +15,10 @@ const [directory, ...argv] = process.argv.slice(3)
 process.stderr.on('error', () => undefined)
 
 await propagateExitStatus(argv, async () => {
-  using runner = new CommandRunner()
+  using runner = new ExecChildProcessRunner()
   const { [SAVED_NODE_OPTIONS_VARIABLE]: nodeOptions, ...given } = process.env
   const env = nodeOptions === undefined ? given : { ...given, NODE_OPTIONS: nodeOptions }
-  const client = identifyTerraformClient(argv[0] ?? '')
+  const client = identifyTerraformOrTofuBinary(argv[0] ?? '')
   const session = await ExecSession.find(directory)
   if (!session) throw new CommandError('the "terramirror exec" that this command belongs to has ended')
   if (!client) return await (await import('./run-terragrunt.ts')).runTerragrunt(argv, { session, runner, env })

@@ -6,15 +6,20 @@ import { type TerraformOrTofu, TOKEN_ENV_VARIABLE } from '../../terraform/protoc
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { tfenvRemoteUrl } from '../../terraform/protocol/version-manager-setup.ts'
 import type { ConnectedMirror } from '../mirror-connection.ts'
-import { recordModuleSubdirectory } from '../prepare/module-directory.ts'
+import { recordExecModuleSubdirectory } from '../prepare/module-directory.ts'
 import { UnpackedProviderStore } from '../prepare/unpacked-provider-store.ts'
-import { findCacheDirectory, findCacheSizeLimit } from '../user-directories.ts'
-import { type CommandExitStatus, CommandRunner, findOnPath } from './child-process.ts'
+import { findCacheDirectory, findClientCacheSizeLimit } from '../user-directories.ts'
+import { type CommandExitStatus, ExecChildProcessRunner, findOnPath } from './child-process.ts'
 import { type CliRedirectionParts, redirectCliConfiguration } from './cli-configuration.ts'
 import { startLoopbackForwarder } from './forwarder.ts'
 import { type GitForwardingSettings, listGitRewriteRoutes } from './git-configuration.ts'
 import { writeGitInsteadOfRules, writeGitRemoteHelperRules } from './git-module-rules.ts'
-import { identifyTerraformClient, isDownloadingCommand, isTerragrunt, runTerraformThroughMirror } from './run-client.ts'
+import {
+  identifyTerraformOrTofuBinary,
+  isDownloadingCommand,
+  isTerragrunt,
+  runTerraformThroughMirror,
+} from './run-client.ts'
 import { EXEC_SESSION_VARIABLE, ExecSession, type ExecSessionSettings } from './session.ts'
 import { writeShims } from './shims.ts'
 import { ExecTrafficRecorder } from './traffic-recorder.ts'
@@ -40,7 +45,7 @@ export async function execThroughMirror(
 ): Promise<{ readonly exitStatus: CommandExitStatus; readonly traffic: ExecTrafficRecorder }> {
   const { connection, profile, isBuiltIn } = mirror
   const [program = '', ...args] = command
-  const client = identifyTerraformClient(program)
+  const client = identifyTerraformOrTofuBinary(program)
   const traffic = new ExecTrafficRecorder(options.name, { seesClient: client !== undefined })
   connection.onResponse = (...exchange) => traffic.recordResponse(...exchange)
   const isPattern = (origin: string): boolean => origin.startsWith('*.')
@@ -48,7 +53,7 @@ export async function execThroughMirror(
     traffic.recordBypass(`any use of ${pattern}`, 'name each host with --origin')
   }
   using forwarder = await startLoopbackForwarder(mirror, traffic)
-  using runner = new CommandRunner()
+  using runner = new ExecChildProcessRunner()
   await using opened = new AsyncDisposableStack()
 
   const { url, secret } = forwarder
@@ -65,7 +70,7 @@ export async function execThroughMirror(
     configVariable: { name, value: own[name] },
   }
   const session = await inTemporaryDirectory(() => ExecSession.create(settings, opened))
-  forwarder.onLocation = (...located) => recordModuleSubdirectory(session, ...located)
+  forwarder.onLocation = (...located) => recordExecModuleSubdirectory(session, ...located)
   const tfenv = profile.programs?.includes('terraform') && {
     TFENV_REMOTE: own.TFENV_REMOTE || tfenvRemoteUrl(settings.url),
   }
@@ -102,7 +107,7 @@ export async function execThroughMirror(
   if (isBuiltIn && traffic.downloads > 0) {
     // Unpacked providers get the space that the built-in mirror leaves.
     await new UnpackedProviderStore(findCacheDirectory())
-      .trim(findCacheSizeLimit())
+      .trim(findClientCacheSizeLimit())
       .catch((error: Error) => warn(error.message))
   }
   return { exitStatus, traffic }
@@ -155,7 +160,7 @@ async function writeFallbackConfiguration(
 
 /** The client that a command most likely starts. Terragrunt prefers OpenTofu. */
 function guessClient(program: string): TerraformOrTofu {
-  const chosen = isTerragrunt(program) ? identifyTerraformClient(process.env.TG_TF_PATH ?? '') : undefined
+  const chosen = isTerragrunt(program) ? identifyTerraformOrTofuBinary(process.env.TG_TF_PATH ?? '') : undefined
   return chosen ?? (findOnPath('tofu') && (isTerragrunt(program) || !findOnPath('terraform')) ? 'tofu' : 'terraform')
 }
 

@@ -21,7 +21,7 @@ import {
 } from '../../terraform/protocol/versions/version-constraint.ts'
 import { readSmallBody } from '../http-request.ts'
 import type { LoopbackForwarder } from './forwarder.ts'
-import { type ExecTrafficRecorder, type InitRequirement, mergeInitRequirements } from './traffic-recorder.ts'
+import { dedupeInitRequirements, type ExecFailedInitRequirement, type ExecTrafficRecorder } from './traffic-recorder.ts'
 
 const TIMEOUT_MS = 5_000
 const CONCURRENCY = 6
@@ -56,7 +56,7 @@ export async function explainInitFailure(
   }
   const limit = new ConcurrencyLimit(CONCURRENCY)
   const failures: unknown[] = []
-  const findCauses = async (requirements: readonly InitRequirement[]) => {
+  const findCauses = async (requirements: readonly ExecFailedInitRequirement[]) => {
     const found = requirements.map(async (requirement) => {
       const cause = await limit
         .run(() => findCause(requirement, get))
@@ -68,7 +68,7 @@ export async function explainInitFailure(
   const causes = await findCauses(traffic.listRequirements())
   // A client stops at a missing module, but the transfer that brings the module must bring the providers too.
   const needsTransfer = ({ cause }: { cause: string }): boolean => cause.includes('(NOT_CACHED, ')
-  const next = mergeInitRequirements(causes.filter(needsTransfer).flatMap((requirement) => requirement.next ?? []))
+  const next = dedupeInitRequirements(causes.filter(needsTransfer).flatMap((requirement) => requirement.next ?? []))
   causes.push(...(await findCauses(next)).filter(needsTransfer))
   // A constraint and the version that the client chose for it can have the same cause.
   for (const [first, ...others] of Map.groupBy(causes, ({ cause }) => cause.replace(/, request \S+\)$/, '')).values()) {
@@ -89,7 +89,7 @@ export async function explainInitFailure(
 
 /** Undefined if the mirror has the item for this caller. */
 async function findCause(
-  { address, version, directory, platform = '', hashes = [] }: InitRequirement,
+  { address, version, directory, platform = '', hashes = [] }: ExecFailedInitRequirement,
   get: GetJson,
 ): Promise<string | undefined> {
   const called = directory ? { directory } : {}

@@ -4,14 +4,14 @@ import { createServer, type IncomingHttpHeaders, type IncomingMessage, type Serv
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { parseJsonObject } from '../../base/json.ts'
-import { ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../terraform/protocol/client-profile.ts'
+import { GIT_ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../terraform/protocol/client-profile.ts'
 import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
 import { type ClientHttpRequest, readSmallBody } from '../http-request.ts'
 import { CLIENT_COMMAND_USER_AGENT, type ConnectedMirror } from '../mirror-connection.ts'
 import type { MirrorResponseStream } from '../resumable-response.ts'
-import { FORWARDER_SECRET_HEADER } from './git-configuration.ts'
-import { RegistryFallback } from './registry-fallback.ts'
-import { findRepositoryInRequestPath, GIT_INFO_REFS_PATTERN, parseModuleDownloadPath } from './request-paths.ts'
+import { GIT_FORWARDER_SECRET_HEADER } from './git-configuration.ts'
+import { ExecDirectRegistryFallback } from './registry-fallback.ts'
+import { findRepositoryInExecRequestPath, GIT_INFO_REFS_PATTERN, parseModuleDownloadPath } from './request-paths.ts'
 import type { ExecTrafficRecorder } from './traffic-recorder.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
@@ -24,7 +24,7 @@ const DOWNLOAD_METADATA = /^v1\/providers\/(?:[^/]+\/){4}download\/[^/]+\/[^/]+$
 export interface LoopbackForwarder extends Disposable {
   /** `http://127.0.0.1:PORT/`. */
   readonly url: string
-  /** A request needs this as its first path segment, or in `FORWARDER_SECRET_HEADER`. */
+  /** A request needs this as its first path segment, or in `GIT_FORWARDER_SECRET_HEADER`. */
   readonly secret: string
   /** Gets the location of each registry module before the client does. */
   onLocation?: (address: string, location: string) => Promise<void>
@@ -44,7 +44,7 @@ interface Exchange {
 
 interface ForwardParts {
   readonly mirror: ConnectedMirror
-  readonly fallback: RegistryFallback
+  readonly fallback: ExecDirectRegistryFallback
   readonly traffic: ExecTrafficRecorder
   readonly forwarder: LoopbackForwarder
 }
@@ -56,12 +56,12 @@ export async function startLoopbackForwarder(
 ): Promise<LoopbackForwarder> {
   const secret = randomBytes(24).toString('hex')
   const isSecret = (text: unknown): boolean => isSameSecret(text, secret)
-  const fallback = new RegistryFallback(mirror)
+  const fallback = new ExecDirectRegistryFallback(mirror)
   const server = createServer((incoming, outgoing) => {
     const [first = '', ...rest] = (incoming.url ?? '').slice(1).split('/')
     const isInPath = isSecret(first)
     // Git repeats the header for each condition that includes its rules.
-    if (!isInPath && !isSecret(incoming.headersDistinct[FORWARDER_SECRET_HEADER]?.[0]))
+    if (!isInPath && !isSecret(incoming.headersDistinct[GIT_FORWARDER_SECRET_HEADER]?.[0]))
       return void outgoing.writeHead(403, { connection: 'close' }).end()
     const path = (isInPath ? rest : [first, ...rest]).join('/')
     const base = `http://127.0.0.1:${incoming.socket.localPort}/${secret}/`
@@ -111,7 +111,7 @@ function getStatus({ statusCode = 502 }: MirrorResponseStream): number {
 
 /** Undefined unless this is a git request that must go to the host instead of the mirror. */
 function findGitBypass(path: string, { profile }: ConnectedMirror): { reason?: string } | undefined {
-  const repository = findRepositoryInRequestPath(path)
+  const repository = findRepositoryInExecRequestPath(path)
   if (!repository) return GIT_INFO_REFS_PATTERN.test(path) ? { reason: 'a mirror cannot serve that name' } : undefined
   if (!matchesRepositoryPatterns(profile.git[repository.host]?.include ?? [], repository)) return {}
   return path.endsWith('=git-receive-pack') ? { reason: 'a push' } : undefined
@@ -122,7 +122,7 @@ function redirectToGitHost(
   traffic: ExecTrafficRecorder,
   reason: string | undefined,
 ): void {
-  const repository = findRepositoryInRequestPath(path)
+  const repository = findRepositoryInExecRequestPath(path)
   traffic.recordBypass(
     repository ? `${repository.host}/${repository.path}` : path.replace(GIT_INFO_REFS_PATTERN, '$1/$2'),
     reason,
@@ -132,7 +132,7 @@ function redirectToGitHost(
 
 function requestFromMirror(
   { path, incoming, outgoing }: Exchange,
-  fallback: RegistryFallback,
+  fallback: ExecDirectRegistryFallback,
 ): Promise<MirrorResponseStream> {
   const clientGone = new AbortController()
   outgoing.once('close', () => outgoing.writableFinished || clientGone.abort())
@@ -170,8 +170,8 @@ async function handleErrorResponse(
   const { base, path, incoming, outgoing } = exchange
   const { mirror, fallback, traffic } = parts
   const text = await readSmallBody(response, new URL(base))
-  const code = String(response.headers[ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
-  if (findRepositoryInRequestPath(path) && (mirror.isBuiltIn || UNFETCHABLE_REPOSITORY_CODES.test(code)))
+  const code = String(response.headers[GIT_ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
+  if (findRepositoryInExecRequestPath(path) && (mirror.isBuiltIn || UNFETCHABLE_REPOSITORY_CODES.test(code)))
     return redirectToGitHost(exchange, traffic, 'the mirror cannot fetch it')
   const redirect = isFromClient(exchange) ? await fallback.findOriginRedirect(path, code) : undefined
   if (redirect !== undefined) {

@@ -4,7 +4,7 @@ import type { CallerAccessProfile } from '../../terraform/protocol/client-profil
 import { listGitUrlPrefixes } from '../../terraform/protocol/git-rules.ts'
 
 /** Git sends the secret in a header, because other users can read its URL in the process arguments. */
-export const FORWARDER_SECRET_HEADER = 'terramirror-forwarder'
+export const GIT_FORWARDER_SECRET_HEADER = 'terramirror-forwarder'
 
 /** URLs that begin with `prefix` may be served below `target`. */
 export interface GitRewriteRoute {
@@ -99,7 +99,7 @@ export function formatForwardingGitConfig(
       .filter(({ prefix }) => !prefix.startsWith('https:'))
       .map(({ prefix }) => formatGitSetting(`url.${prefix}.pushInsteadOf`, prefix)),
     formatGitSetting(`http.${url}.proxy`, proxy),
-    formatGitSetting(`http.${url}.extraHeader`, `${FORWARDER_SECRET_HEADER}: ${secret}`),
+    formatGitSetting(`http.${url}.extraHeader`, `${GIT_FORWARDER_SECRET_HEADER}: ${secret}`),
     // The mirror has no LFS objects. Without this file, Git LFS finds the host and the user's credentials as usual.
     ...[...filters].map(([key, command]) =>
       formatGitSetting(key, `export GIT_CONFIG_COUNT=${countSettings(env)}; ${command}`),

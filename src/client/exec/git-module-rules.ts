@@ -2,7 +2,7 @@ import { chmod, writeFile } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { MODULE_INSTALL_DIRECTORY_GLOBS, MODULE_WORK_TREE_GLOBS } from '../../terraform/protocol/git-rules.ts'
+import { INSTALLED_MODULE_CHECKOUT_GLOBS, MODULE_INSTALL_DIRECTORY_GLOBS } from '../../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../../terraform/protocol/git-version.ts'
 import {
   appendGitConfigParameters,
@@ -84,7 +84,7 @@ export async function writeGitInsteadOfRules(
 
 /** The entries that `writeGitRemoteHelperRules` adds to `GIT_CONFIG_PARAMETERS`, for modules and their submodules. */
 export function listModuleGitConfigIncludes({ gitHelperFile }: ExecSession, env: NodeJS.ProcessEnv): string[] {
-  return [...MODULE_WORK_TREE_GLOBS, ...inDataDirectory('modules/*', env)]
+  return [...INSTALLED_MODULE_CHECKOUT_GLOBS, ...inDataDirectory('modules/*', env)]
     .flatMap((tree) => [`${tree}/.git`, `${tree}/.git/modules/`])
     .map((directory) => `${includeKey(directory)}=${gitHelperFile}`)
 }

@@ -4,7 +4,7 @@ import { tryOrUndefined } from '../../base/errors.ts'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import {
   appendGitConfigParameters,
-  FORWARDER_SECRET_HEADER,
+  GIT_FORWARDER_SECRET_HEADER,
   type GitForwardingSettings,
   isGitProtocolAllowed,
   parseGitConfigList,
@@ -54,7 +54,7 @@ async function connectToForwarder(): Promise<string[] | undefined> {
   const target = await probeForwarderGitUrl(url, settings)
   if (target === undefined) return undefined
   const section = `http.${settings.url}`
-  const added = [`${section}.proxy=`, `${section}.extraHeader=${FORWARDER_SECRET_HEADER}: ${settings.secret}`]
+  const added = [`${section}.proxy=`, `${section}.extraHeader=${GIT_FORWARDER_SECRET_HEADER}: ${settings.secret}`]
   return [
     `export GIT_CONFIG_PARAMETERS=${shellQuote(appendGitConfigParameters(added, env))}`,
     startHelper('http', target),

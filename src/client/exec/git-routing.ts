@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
 import { REVALIDATE_GIT_REFS_HEADER } from '../../terraform/protocol/git-rules.ts'
-import { FORWARDER_SECRET_HEADER, type GitForwardingSettings } from './git-configuration.ts'
+import { GIT_FORWARDER_SECRET_HEADER, type GitForwardingSettings } from './git-configuration.ts'
 
 /*
  * Decides whether the mirror serves a call of git. The shim and the remote helper share this decision.
@@ -51,7 +51,7 @@ export async function probeForwarderGitUrl(url: string, settings: GitForwardingS
   const target = findForwarderGitUrl(url, settings)
   if (target === undefined) return undefined
   const headers = {
-    [FORWARDER_SECRET_HEADER]: settings.secret,
+    [GIT_FORWARDER_SECRET_HEADER]: settings.secret,
     'git-protocol': 'version=2',
     [REVALIDATE_GIT_REFS_HEADER]: 'true',
   }

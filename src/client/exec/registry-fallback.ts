@@ -5,7 +5,7 @@ import { ORIGIN_FALLBACK_CHECK_PATH } from '../../terraform/protocol/client-prof
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findServiceUrl } from '../../terraform/protocol/service-discovery.ts'
-import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
+import { connectToBuiltInMirror } from '../built-in-mirror/local-mirror.ts'
 import { type ClientHttpRequest, fetchFollowingRedirects } from '../http-request.ts'
 import type { ConnectedMirror, MirrorConnection } from '../mirror-connection.ts'
 import { formatTfTokenVariableName } from '../registry-tokens.ts'
@@ -23,7 +23,7 @@ const FALLBACK_ERROR_CODES = /^(?:UPSTREAM_(?!TOO_LARGE)\w+|STORAGE_\w+|MODULE_S
 const ORIGIN_LIMIT_MS = 5_000
 
 /** A response that sends the client to the files at their origin. */
-export interface RedirectToOrigin {
+export interface ExecFallbackRedirectToOrigin {
   /** The provider or module, for messages. */
   readonly name: string
   readonly status: number
@@ -32,7 +32,7 @@ export interface RedirectToOrigin {
 }
 
 /** Serves registry requests that the client could make without `exec`, but that the mirror cannot serve as it is. */
-export class RegistryFallback implements Disposable {
+export class ExecDirectRegistryFallback implements Disposable {
   readonly #mirror: ConnectedMirror
   /** By registry. Clients send their token only with some of their requests. */
   readonly #tokens = new Map<string, string>()
@@ -64,7 +64,7 @@ export class RegistryFallback implements Disposable {
    * redirected: the version still comes from the mirror's list, and the mirror must allow it. Undefined if the mirror's
    * error is final.
    */
-  async findOriginRedirect(path: string, code: string): Promise<RedirectToOrigin | undefined> {
+  async findOriginRedirect(path: string, code: string): Promise<ExecFallbackRedirectToOrigin | undefined> {
     if (!FALLBACK_ERROR_CODES.test(code)) return undefined
     const [, label, item, version, os, arch] = MODULE_LOCATION.exec(path) ?? PROVIDER_ARCHIVE.exec(path) ?? []
     if (label === undefined) return undefined
@@ -106,7 +106,7 @@ export class RegistryFallback implements Disposable {
   }
 
   async #connectWithToken(host: string): Promise<MirrorConnection> {
-    const connection = await connectToLocalMirror({
+    const connection = await connectToBuiltInMirror({
       [formatTfTokenVariableName(host as Hostname)]: this.#tokens.get(host),
     })
     connection.onResponse = this.#mirror.connection.onResponse

@@ -19,7 +19,7 @@ const REGISTRY_ITEM = /^v1\/(?:providers\/((?:[^/]+\/){2}[^/]+)|modules\/((?:[^/
 export const GIT_INFO_REFS_PATTERN = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?.*)?$/
 
 /** The version of a module or provider whose location a path requests; undefined for every other path. */
-export function parseVersionDownloadPath(
+export function parseRegistryDownloadPath(
   path: string,
 ): { address: string; version: string; platform: string } | undefined {
   const [, address, version = '', ...platform] = MODULE_LOCATION.exec(path) ?? PROVIDER_DOWNLOAD.exec(path) ?? []
@@ -34,7 +34,7 @@ export function parseModuleDownloadPath(path: string): string | undefined {
 }
 
 /** The repository of git's first request; undefined for every other path. */
-export function findRepositoryInRequestPath(path: string): RepositoryAddress | undefined {
+export function findRepositoryInExecRequestPath(path: string): RepositoryAddress | undefined {
   const [, host, name = ''] = GIT_INFO_REFS_PATTERN.exec(path) ?? []
   return host === undefined ? undefined : tryParseRepositoryAddress(host, decodePath(name))
 }
@@ -48,7 +48,7 @@ export function findItemAddressInRequestPath(path: string): string | undefined {
 
 /** The download that a path requests, as a line for `warm --from-file`. */
 export function requestPathToWarmListLine(path: string): string | undefined {
-  const repository = findRepositoryInRequestPath(path)
+  const repository = findRepositoryInExecRequestPath(path)
   if (repository !== undefined) return `module ${formatRepositoryAddress(repository)}`
   if (path.startsWith(PROGRAM_RELEASES_PATH)) return findProgramItem(path.slice(PROGRAM_RELEASES_PATH.length))
   const [, ...provider] = PROVIDER_ARCHIVE.exec(path) ?? []

@@ -7,7 +7,7 @@ import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { parseInitCommand } from '../prepare/init-command.ts'
 import { restoreLfsFiles } from '../prepare/lfs-modules.ts'
-import { type RunInitParts, runInit } from '../prepare/run-init.ts'
+import { type RunInitParts, runInitWithPreparedProviders } from '../prepare/run-init.ts'
 import { type CommandExitStatus, findOnPath } from './child-process.ts'
 import { redirectCliConfiguration } from './cli-configuration.ts'
 import { buildGitConfigIncludeEnv } from './git-configuration.ts'
@@ -22,7 +22,7 @@ export function isTerragrunt(program: string): boolean {
 }
 
 /** Goes by the program's name, which may end in a version. A `terraform` that links to `tofu` is OpenTofu. */
-export function identifyTerraformClient(program: string, searchPath?: string): TerraformOrTofu | undefined {
+export function identifyTerraformOrTofuBinary(program: string, searchPath?: string): TerraformOrTofu | undefined {
   const name = basename(program, '.exe').replace(/[-_]?v?\d+\.\d.*/, '')
   if (name !== 'terraform' && name !== 'tofu') return undefined
   const file = findOnPath(program, searchPath)
@@ -56,7 +56,7 @@ export async function runTerraformThroughMirror(
   const init = parseInitCommand(client, argv, env)
   try {
     if (init === undefined) return await runner.run(argv, env)
-    const exitStatus = await runInit(init, { ...parts, env })
+    const exitStatus = await runInitWithPreparedProviders(init, { ...parts, env })
     const { interrupted: signal } = runner
     if (signal.aborted) return exitStatus
     await restoreLfsFiles(init, { env: direct, signal, session, warn })

@@ -7,8 +7,8 @@ import { parseOrUndefined } from '../../base/errors.ts'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.ts'
-import { type CommandExitStatus, type CommandRunner, findOnPath } from './child-process.ts'
-import { identifyTerraformClient } from './run-client.ts'
+import { type CommandExitStatus, type ExecChildProcessRunner, findOnPath } from './child-process.ts'
+import { identifyTerraformOrTofuBinary } from './run-client.ts'
 import type { ExecSession } from './session.ts'
 import {
   hasUserTfTokenForLoopback,
@@ -33,7 +33,7 @@ interface Invocation {
  */
 export async function runTerragrunt(
   argv: readonly string[],
-  { session, runner, env: given }: { session: ExecSession; runner: CommandRunner; env: NodeJS.ProcessEnv },
+  { session, runner, env: given }: { session: ExecSession; runner: ExecChildProcessRunner; env: NodeJS.ProcessEnv },
 ): Promise<CommandExitStatus> {
   // A version manager searches the PATH for the real program too, and must not find the shim again.
   const path = given.PATH?.split(delimiter).filter((each) => each !== session.terragruntShim)
@@ -112,7 +112,7 @@ async function findClient(
   const program = chosen || configured[0] || (findOnPath('tofu', PATH) ? 'tofu' : 'terraform')
   return (
     (await identifyScript(findOnPath(program, PATH), restored)) ??
-    identifyTerraformClient(program, PATH) ??
+    identifyTerraformOrTofuBinary(program, PATH) ??
     (['tofu', 'terraform'] as const).find((name) => basename(program).includes(name))
   )
 }

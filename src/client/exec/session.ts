@@ -6,9 +6,9 @@ import { z } from 'zod'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
-import { type ConnectedMirror, completeMirrorHandshake, MirrorConnection } from '../mirror-connection.ts'
+import { type ConnectedMirror, fetchProfileAndFinishConnecting, MirrorConnection } from '../mirror-connection.ts'
 import { withoutGitConfigInclude } from './git-configuration.ts'
-import type { ClientRunReport } from './traffic-recorder.ts'
+import type { ExecInitRunSummary } from './traffic-recorder.ts'
 
 /** Names the session's directory in the environment of the command. */
 export const EXEC_SESSION_VARIABLE = 'TERRAMIRROR_SESSION'
@@ -83,7 +83,10 @@ export class ExecSession {
    * @throws the same errors as `MirrorConnection.fetchProfile`
    */
   openMirror(): Promise<ConnectedMirror> {
-    return completeMirrorHandshake(new MirrorConnection({ url: new URL(this.settings.url) }), this.settings.isBuiltIn)
+    return fetchProfileAndFinishConnecting(
+      new MirrorConnection({ url: new URL(this.settings.url) }),
+      this.settings.isBuiltIn,
+    )
   }
 
   get settingsFile(): string {
@@ -171,13 +174,13 @@ export class ExecSession {
     return result
   }
 
-  async addReport(report: ClientRunReport): Promise<void> {
+  async addReport(report: ExecInitRunSummary): Promise<void> {
     await appendFile(join(this.directory, 'reports'), `${JSON.stringify(report)}\n`)
   }
 
-  async readReports(): Promise<ClientRunReport[]> {
+  async readReports(): Promise<ExecInitRunSummary[]> {
     const text = await readFile(join(this.directory, 'reports'), 'utf8').catch(() => '')
-    return text.split('\n').flatMap((line) => (parseJsonObject(line) as ClientRunReport | undefined) ?? [])
+    return text.split('\n').flatMap((line) => (parseJsonObject(line) as ExecInitRunSummary | undefined) ?? [])
   }
 
   #getResultPath(key: string): string {

@@ -12,7 +12,7 @@ import { parseCliConfig } from '../../terraform/hcl/cli-config.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { fetchBuffered } from '../http-request.ts'
-import { recordTerragruntModule } from '../prepare/terragrunt-module.ts'
+import { rememberTerragruntModuleDownload } from '../prepare/terragrunt-module.ts'
 import { formatTfTokenVariableName, readTfTokenVariables } from '../registry-tokens.ts'
 import { isSameSecret } from './forwarder.ts'
 import { TFR_PROXY_TOKEN_PREFIX } from './registry-fallback.ts'
@@ -90,7 +90,7 @@ async function respond(
   const link = received['x-terraform-get']
   if (typeof link !== 'string') return void outgoing.writeHead(status, json).end(body)
   const [, address, version] = /^(.+)\/([^/]+)\/download$/.exec(path) ?? []
-  if (address && version) await recordTerragruntModule(session, { registry, address, version })
+  if (address && version) await rememberTerragruntModuleDownload(session, { registry, address, version })
   outgoing.writeHead(204, { 'x-terraform-get': /^\.{0,2}\//.test(link) ? new URL(link, forwarded).href : link }).end()
 }
 

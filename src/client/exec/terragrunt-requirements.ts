@@ -4,12 +4,12 @@ import { findClientByDefaultRegistry } from '../../terraform/protocol/default-re
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { parseInitCommand } from '../prepare/init-command.ts'
-import { filterProvidersNeedingMirror, toModuleRequirement } from '../prepare/init-requirements.ts'
+import { filterProvidersNeedingMirror, moduleCallToInitRequirement } from '../prepare/init-requirements.ts'
 import { readLockFileSnapshot } from '../prepare/lock-entries.ts'
 import { CURRENT_PLATFORM } from '../prepare/prepare-provider.ts'
 import type { ExecSession } from './session.ts'
 import { type TerragruntUnit, TFR_PLACEHOLDER_HOST } from './terragrunt-units.ts'
-import type { InitRequirement } from './traffic-recorder.ts'
+import type { ExecFailedInitRequirement } from './traffic-recorder.ts'
 
 interface Run {
   /** The registry of `tfr:///`, if it was redirected. */
@@ -24,11 +24,11 @@ interface Run {
  */
 export async function recordTerragruntRequirements(units: readonly TerragruntUnit[], run: Run): Promise<void> {
   const { registry = TFR_PLACEHOLDER_HOST, session } = run
-  const needs: InitRequirement[] = []
+  const needs: ExecFailedInitRequirement[] = []
   for (const { calls, directory } of units.filter((unit) => unit.calls.length > 0)) {
     const next = await listLockedProviders(directory, run)
     for (const { source, version, location } of calls) {
-      const module = toModuleRequirement(
+      const module = moduleCallToInitRequirement(
         { source: source.replace(TFR_PLACEHOLDER_HOST, registry), version },
         TFR_PLACEHOLDER_HOST,
       )
@@ -39,7 +39,10 @@ export async function recordTerragruntRequirements(units: readonly TerragruntUni
 }
 
 /** Without its source, a unit never gets to `init`, which would report these. */
-async function listLockedProviders(directory: string, { registry, session, env }: Run): Promise<InitRequirement[]> {
+async function listLockedProviders(
+  directory: string,
+  { registry, session, env }: Run,
+): Promise<ExecFailedInitRequirement[]> {
   const { path, entries = [] } = await readLockFileSnapshot(join(directory, LOCK_FILE_NAME))
   const client = (registry && findClientByDefaultRegistry(registry)) ?? 'tofu'
   const init = parseInitCommand(client, [client, `-chdir=${directory}`, 'init'], env)

@@ -6,13 +6,13 @@ import { CLIENT_COMMAND_USER_AGENT } from '../mirror-connection.ts'
 import {
   findItemAddressInRequestPath,
   getWarmListLineAddress,
-  parseVersionDownloadPath,
+  parseRegistryDownloadPath,
   requestPathToWarmListLine,
 } from './request-paths.ts'
 import { formatExecSummary, type RejectedMirrorRequest } from './summary.ts'
 
 /** A provider, module or repository that a failed client required. */
-export interface InitRequirement {
+export interface ExecFailedInitRequirement {
   /** The full address, or `git::https://HOST/PATH`. */
   readonly address: string
   /** A version, a constraint or a git ref. Empty for any release. */
@@ -21,7 +21,7 @@ export interface InitRequirement {
   /** The called directory of a module or repository. */
   readonly directory?: string
   /** The providers that the client would have requested from the mirror after this module. */
-  readonly next?: readonly InitRequirement[]
+  readonly next?: readonly ExecFailedInitRequirement[]
   /** The hashes in the lock file, if they may all be for other platforms. */
   readonly hashes?: readonly string[]
   /** Where the version is required, as `FILE:LINE`. */
@@ -29,7 +29,7 @@ export interface InitRequirement {
 }
 
 /** What happened around one `init`, or one run of Terragrunt. Items are lines for `warm --from-file`. */
-export interface ClientRunReport {
+export interface ExecInitRunSummary {
   /** Providers that were offered unpacked. `verifier` is the absolute path of a lock file, or else a phrase. */
   readonly prepared?: readonly { readonly item: string; readonly verifier: string }[]
   /** Why a provider was left to the client, as `ITEM, because REASON`. Only the reason if all providers were. */
@@ -43,7 +43,7 @@ export interface ClientRunReport {
   /** What cannot be redirected, each with its reason. */
   readonly bypassed?: readonly string[]
   /** Only if `init` or Terragrunt failed. */
-  readonly needs?: readonly InitRequirement[]
+  readonly needs?: readonly ExecFailedInitRequirement[]
 }
 
 /** What one command got from the mirror, and what it did not get. */
@@ -61,9 +61,9 @@ export class ExecTrafficRecorder {
   readonly #bypassed = new Set<string>()
   /** By message. */
   readonly #rejections = new Map<string, RejectedMirrorRequest>()
-  readonly #requirements: InitRequirement[] = []
+  readonly #requirements: ExecFailedInitRequirement[] = []
   /** The versions that clients requested, and that the mirror did not find. */
-  readonly #misses: InitRequirement[] = []
+  readonly #misses: ExecFailedInitRequirement[] = []
   /** Maps each explanation to the name of its item. */
   readonly #explanations = new Map<string, string>()
 
@@ -98,7 +98,7 @@ export class ExecTrafficRecorder {
 
   /** Records a client's request that got a 404. Terragrunt requests a module version without a list or `init`. */
   recordNotFound(path: string): void {
-    const requirement = parseVersionDownloadPath(path)
+    const requirement = parseRegistryDownloadPath(path)
     if (requirement) this.#misses.push(requirement)
   }
 
@@ -124,7 +124,7 @@ export class ExecTrafficRecorder {
     withLfs = [],
     bypassed = [],
     needs = [],
-  }: ClientRunReport): void {
+  }: ExecInitRunSummary): void {
     this.#requirements.push(...needs)
     for (const text of bypassed) this.recordBypass(text)
     for (const source of withLfs) this.recordBypass(source, 'for its Git LFS files')
@@ -151,7 +151,7 @@ export class ExecTrafficRecorder {
    * The distinct requirements that may have made the command fail. A client that failed for another reason, such as its
    * backend or a syntax error, has not requested its providers, or not yet their archives.
    */
-  listRequirements(): InitRequirement[] {
+  listRequirements(): ExecFailedInitRequirement[] {
     const missing = new Set([...this.#rejections.values()].flatMap(({ status, name }) => (status === 404 ? name : [])))
     const reported = this.#requirements
       // The mirror must not learn of a repository that git fetched from its host.
@@ -165,7 +165,7 @@ export class ExecTrafficRecorder {
           ? requirement
           : { ...requirement, hashes: [] },
       )
-    return mergeInitRequirements([...this.#misses, ...reported])
+    return dedupeInitRequirements([...this.#misses, ...reported])
   }
 
   listExplanations(): string[] {
@@ -192,8 +192,10 @@ export class ExecTrafficRecorder {
 }
 
 /** Merges duplicates. */
-export function mergeInitRequirements(requirements: readonly InitRequirement[]): InitRequirement[] {
-  const toKey = ({ address, version, directory = '', platform = '', hashes = [] }: InitRequirement) =>
+export function dedupeInitRequirements(
+  requirements: readonly ExecFailedInitRequirement[],
+): ExecFailedInitRequirement[] {
+  const toKey = ({ address, version, directory = '', platform = '', hashes = [] }: ExecFailedInitRequirement) =>
     `${getWarmListLineAddress(address)} ${version} ${directory} ${platform} ${hashes}`
   return [...Map.groupBy(requirements, toKey).values()].flatMap((same) =>
     same.slice(-1).map((requirement) => ({ ...requirement, next: same.flatMap(({ next = [] }) => next) })),

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { parseOrUndefined } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { parseCliConfig } from '../../terraform/hcl/cli-config.ts'
-import { FileFault } from '../../terraform/hcl/file-fault.ts'
+import { HclFileError } from '../../terraform/hcl/hcl-file-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
 import type { Hcl1Item } from '../../terraform/hcl/hcl1-tree.ts'
@@ -33,7 +33,7 @@ export async function readUserCliConfiguration(
       const items = parseHcl1(text).root.items.filter((item) => !isSet(item))
       merged.push(...items.map((item) => resolvePaths(item, dirname(file))))
     } catch (error) {
-      const reason = error instanceof FileFault ? `line ${error.line ?? 1} is not valid` : getErrnoCode(error)
+      const reason = error instanceof HclFileError ? `line ${error.line ?? 1} is not valid` : getErrnoCode(error)
       if (reason === undefined) throw error
       if (reason !== 'ENOENT' || file === findOverride(env)) warn(`ignoring the CLI configuration ${file} (${reason})`)
     }

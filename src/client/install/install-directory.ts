@@ -3,7 +3,7 @@ import { access, mkdir } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, resolve } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { findOnPath } from '../exec/child-process.ts'
 
 const COMMAND = 'terramirror'
@@ -13,7 +13,7 @@ const COMMAND = 'terramirror'
  * @throws CommandError if there is none that is writable
  */
 export async function ensureInstallDirectory(given: string | undefined, env: NodeJS.ProcessEnv): Promise<string> {
-  if (given === '') throw usageError('--dir is empty; name a directory, or omit the option')
+  if (given === '') throw cliUsageError('--dir is empty; name a directory, or omit the option')
   const found = given ?? findCommandDirectory(env)
   if (!found) throw new CommandError(`${COMMAND} is not on the PATH, so name a directory with --dir`)
   const directory = resolve(found)
@@ -33,7 +33,7 @@ export async function ensureInstallDirectory(given: string | undefined, env: Nod
  * tfenv, tfswitch and Homebrew select the version with a symbolic link.
  * @throws CommandError if `path` is a symbolic link or a directory
  */
-export function assertExecutableReplaceable(path: string): void {
+export function assertInstallTargetReplaceable(path: string): void {
   if (tryOrUndefined(() => statSync(path).isDirectory()))
     throw new CommandError(`${path} is a directory, so the program cannot have that name; choose another --dir`)
   const target = tryOrUndefined(() => readlinkSync(path))

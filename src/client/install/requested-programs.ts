@@ -1,5 +1,5 @@
 import { tryOrUndefined } from '../../base/errors.ts'
-import { CommandError, parseOrThrowUsageError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError, parseOrThrowUsageError } from '../../command-line/command-error.ts'
 import {
   findProgramByName,
   type MirroredProgram,
@@ -60,7 +60,7 @@ export async function resolveProgramsToInstall(
   const requested: ProgramToInstall[] = []
   for (const { program, text } of named.length > 0 ? named : pinned) {
     if (requested.some((each) => each.program === program))
-      throw usageError(`${program.name} is named twice, but a directory has room for one version`)
+      throw cliUsageError(`${program.name} is named twice, but a directory has room for one version`)
     const own = pins.filter((pin) => pin.program === program)
     if (text !== undefined) requested.push({ ...fromArgument(program, text), overruled: hasVersionFiles ? own : [] })
     else if (hasVersionFiles) requested.push(fromGivenFiles(program, own, versionFiles))
@@ -68,13 +68,13 @@ export async function resolveProgramsToInstall(
   }
   if (requested.length > 0) return requested
   const files = '.terraform-version, .opentofu-version, .terragrunt-version, mise.toml, .tool-versions'
-  throw usageError(
+  throw cliUsageError(
     `name a program, as in "terramirror install terraform"; none is pinned in this directory or above it in the repository (${files})`,
   )
 }
 
 /** A warning for each source that does not allow the version that was chosen. */
-export function listVersionPinConflicts(requested: ProgramToInstall, version: Version): string[] {
+export function listProgramVersionConflicts(requested: ProgramToInstall, version: Version): string[] {
   const { program, source = 'the argument', overruled = [], required } = requested
   const allows = (text: string) =>
     text !== 'latest' && tryOrUndefined(() => satisfiesConstraint(version, parseProgramConstraint(text)))
@@ -106,7 +106,7 @@ function parseProgramArgument(arg: string): ProgramArgument {
   const [, name = '', text] = /^([^@ ]*)(?:[@ ](.*))?$/s.exec(arg) ?? []
   const program = findProgramByName(name)
   if (program === undefined) {
-    throw usageError(`"${arg}": expected PROGRAM[@VERSION], where PROGRAM is one of ${PROGRAM_NAMES.join(', ')}`)
+    throw cliUsageError(`"${arg}": expected PROGRAM[@VERSION], where PROGRAM is one of ${PROGRAM_NAMES.join(', ')}`)
   }
   return { program, text: text?.trim() }
 }
@@ -136,7 +136,7 @@ function fromGivenFiles(
 ): ProgramToInstall {
   const [pin, ...overruled] = pins
   if (pin !== undefined) return { ...fromPin(pin), overruled }
-  throw usageError(`${program.name} is not pinned in ${versionFiles.join(' or ')}; add it there, or name a version`)
+  throw cliUsageError(`${program.name} is not pinned in ${versionFiles.join(' or ')}; add it there, or name a version`)
 }
 
 async function fromDefaultSources(
@@ -151,7 +151,7 @@ async function fromDefaultSources(
 
 function fromArgument(program: MirroredProgram, text: string): ProgramToInstall {
   if (!/\d|^latest$/.test(text))
-    throw usageError(`${program.name}: expected a version; quote a range: '${program.name}@~> 1.15.0'`)
+    throw cliUsageError(`${program.name}: expected a version; quote a range: '${program.name}@~> 1.15.0'`)
   return { program, text, constraint: parseOrThrowUsageError(() => parseProgramConstraint(text)) }
 }
 
@@ -165,10 +165,10 @@ function fromPin({ program, text, source, line }: ProgramVersionPin): ProgramToI
 function fromRequired(program: MirroredProgram, required: RequiredVersion | undefined): ProgramToInstall {
   const { name } = program
   const unpinned = `no ${getVersionPinFileName(program)}, mise.toml or .tool-versions in this directory or above it in the repository pins ${name}`
-  if (required === undefined) throw usageError(`${unpinned}; name a version, or use ${name}@latest`)
+  if (required === undefined) throw cliUsageError(`${unpinned}; name a version, or use ${name}@latest`)
   const { source, text, constraint } = required
   const reject = (problem: string) =>
-    usageError(`${unpinned}, and ${source} ${problem}, or name a version: ${name}@VERSION`)
+    cliUsageError(`${unpinned}, and ${source} ${problem}, or name a version: ${name}@VERSION`)
   if (constraint === undefined) throw reject('cannot be parsed; correct the syntax')
   if (lowestPossibleVersion(constraint) === undefined) throw reject(`("${text}") allows no version; correct it`)
   if (!hasUpperBound(constraint)) throw reject(`("${text}") has no upper bound; add one`)

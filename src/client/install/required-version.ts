@@ -5,7 +5,7 @@ import { tryReadTextFile } from '../../base/files/text-file.ts'
 import { EMPTY_EVALUATION_SCOPE } from '../../terraform/hcl/evaluation.ts'
 import { isOverrideFile, selectFilesForClient } from '../../terraform/hcl/file-names.ts'
 import { getBlocksOfType } from '../../terraform/hcl/hcl-body.ts'
-import { evaluateStringArgument } from '../../terraform/hcl/requirement-scan.ts'
+import { evaluateHclStringArgument } from '../../terraform/hcl/requirement-scan.ts'
 import { parseHclOrJson } from '../../terraform/hcl/source-tree.ts'
 import type { MirroredProgram } from '../../terraform/protocol/programs.ts'
 import {
@@ -48,7 +48,7 @@ function parseSettings(file: string, content: string): string[] {
   return getBlocksOfType(parseHclOrJson(file, content, { terraform: { labels: 0 } }), 'terraform').flatMap(
     ({ body }) => {
       const setting = body.attributes.get('required_version')
-      return (setting && evaluateStringArgument(setting, EMPTY_EVALUATION_SCOPE)) ?? []
+      return (setting && evaluateHclStringArgument(setting, EMPTY_EVALUATION_SCOPE)) ?? []
     },
   )
 }

@@ -24,7 +24,7 @@ import {
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import { listVersionPinConflicts, type ProgramToInstall } from './requested-programs.ts'
+import { listProgramVersionConflicts, type ProgramToInstall } from './requested-programs.ts'
 
 /** How many versions of a range are tried. Each may cost the mirror requests to the release site. */
 const MAX_CANDIDATES = 20
@@ -58,7 +58,7 @@ export async function findSignedProgramArchive(
   const exact = findExactVersionInConstraint(constraint)
   const version =
     exact && satisfiesConstraint(exact, constraint) ? exact : await chooseVersion(requested, connection, platform)
-  for (const conflict of listVersionPinConflicts(requested, version)) printNotice(`warning: ${conflict}`)
+  for (const conflict of listProgramVersionConflicts(requested, version)) printNotice(`warning: ${conflict}`)
   const name = `${program.name} ${version}`
   const directory = site + programReleaseDirectory(program, version)
   const sumsPath = directory + programChecksumsName(program, version)

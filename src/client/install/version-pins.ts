@@ -2,7 +2,7 @@ import { existsSync, readdirSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { tryReadTextFile } from '../../base/files/text-file.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import type { MirroredProgram, ProgramName } from '../../terraform/protocol/programs.ts'
 import { readTomlValues } from '../../terraform/protocol/toml-values.ts'
 import {
@@ -49,7 +49,7 @@ export async function readVersionFilePins(
   source: string,
   only: MirroredProgram | undefined,
 ): Promise<ProgramVersionPin[]> {
-  if (source === '') throw usageError('--version-file is empty; name a file, or omit the option')
+  if (source === '') throw cliUsageError('--version-file is empty; name a file, or omit the option')
   const content = await readText(source)
   const name = source.endsWith('.toml') ? 'mise.toml' : basename(source)
   const isKnown = listVersionPinFilePaths({}, () => undefined).includes(name)
@@ -58,7 +58,7 @@ export async function readVersionFilePins(
     if (pins.length > 0) return pins.map((pin) => ({ ...pin, source }))
   }
   const remedy = isKnown || only ? 'add a version to it' : 'if it has only a version, name one program as an argument'
-  throw usageError(`${source} pins no program; ${remedy}`)
+  throw cliUsageError(`${source} pins no program; ${remedy}`)
 }
 
 /**

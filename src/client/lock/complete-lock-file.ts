@@ -6,7 +6,7 @@ import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import { LOCK_FILE_NAME, parseLockFile } from '../../terraform/hcl/lock-file.ts'
 import { detectLockFileClient, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { PENDING_HASH_MARKER } from '../prepare/lock-entries.ts'
+import { LOCK_FILE_PLACEHOLDER_HASH } from '../prepare/lock-entries.ts'
 import { rewriteLockFile } from '../rewrite-lock-file.ts'
 import { checkLockEntryHashes, type LockFileCompletionOptions } from './check-entry-hashes.ts'
 import type { ProviderHashFetcher } from './provider-hash-fetcher.ts'
@@ -59,10 +59,10 @@ export async function addMissingLockFileHashes(
       entries.map(async (entry) => {
         const name = { address: formatProviderAddress(entry.address), version: entry.version }
         const completion = await checkLockEntryHashes(entry, fetcher, options)
-        if (entry.hashes.includes(PENDING_HASH_MARKER)) {
+        if (entry.hashes.includes(LOCK_FILE_PLACEHOLDER_HASH)) {
           const remedy = options.check ? 'run "terramirror lock" to remove it' : 'an update of the file removes it'
           completion.warnings.push(
-            `an interrupted "terramirror exec" left the hash "${PENDING_HASH_MARKER}"; ${remedy}`,
+            `an interrupted "terramirror exec" left the hash "${LOCK_FILE_PLACEHOLDER_HASH}"; ${remedy}`,
           )
         }
         return { entry, name, ...completion }
@@ -83,14 +83,14 @@ export async function addMissingLockFileHashes(
     const providers = completions.flatMap(({ name, missing }) =>
       missing.length > 0 ? [{ ...name, hashes: missing }] : [],
     )
-    const isPending = entries.some(({ hashes }) => hashes.includes(PENDING_HASH_MARKER))
+    const isPending = entries.some(({ hashes }) => hashes.includes(LOCK_FILE_PLACEHOLDER_HASH))
     if (providers.length === 0 && !isPending) return { ...result, status: 'complete' }
     if (options.check) return { ...result, status: 'incomplete', providers }
     // The mirror may have taken minutes.
     if (!bytes.equals(await readFile(file))) return fail(`${file} was changed in the meantime; run the command again`)
     const completed = completions.map(({ entry, missing }) => ({
       ...entry,
-      hashes: [...entry.hashes.filter((hash) => hash !== PENDING_HASH_MARKER), ...missing],
+      hashes: [...entry.hashes.filter((hash) => hash !== LOCK_FILE_PLACEHOLDER_HASH), ...missing],
     }))
     await rewriteLockFile(await realpath(file), formatLockFile(completed, detectLockFileClient(decoded.text, entries)))
     return { ...result, status: 'updated', providers }

@@ -9,8 +9,8 @@ import type { LockedProvider } from '../../terraform/hcl/lock-file.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { LockFileHashes } from '../../terraform/protocol/lock-file-hashes.ts'
-import { getLocalMirrorConfigPath } from '../built-in-mirror/local-files.ts'
-import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
+import { getBuiltInMirrorConfigPath } from '../built-in-mirror/local-files.ts'
+import { connectToBuiltInMirror } from '../built-in-mirror/local-mirror.ts'
 import { isRegistryOverriddenByHostBlock } from '../exec/cli-configuration.ts'
 import { ExecSession, type ExecSessionSettings } from '../exec/session.ts'
 import {
@@ -72,7 +72,7 @@ export class ProviderHashFetcher implements AsyncDisposable {
     this.#configuredTokens ??= readCliConfigurationTokens(process.env)
     const tokens = new Map([...(await this.#configuredTokens), ...readTfTokenVariables(process.env)])
     if (!tokens.has(hostname)) return this.#mirror.connection
-    this.#withTokens ??= connectToLocalMirror(
+    this.#withTokens ??= connectToBuiltInMirror(
       Object.fromEntries([...tokens].map(([host, token]) => [formatTfTokenVariableName(host), token])),
     )
     return await this.#withTokens
@@ -88,7 +88,7 @@ export class ProviderHashFetcher implements AsyncDisposable {
     } catch (error) {
       if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
       if (!this.#mirror.isBuiltIn || error.fields.detail !== 'ORIGIN_NOT_ALLOWED') throw error
-      const fix = `set ${formatTfTokenVariableName(hostname)}, or add the host to "origins" in ${getLocalMirrorConfigPath()}`
+      const fix = `set ${formatTfTokenVariableName(hostname)}, or add the host to "origins" in ${getBuiltInMirrorConfigPath()}`
       throw new MirrorError('UPSTREAM_STATUS', `the built-in mirror does not serve ${hostname}; ${fix}`, error.fields)
     }
   }

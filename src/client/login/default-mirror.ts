@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { readInstallSourceMirrorUrl } from '../../base/runtime/install-source-mirror.ts'
-import { findConfigDirectory } from '../user-directories.ts'
+import { findUserConfigDirectory } from '../user-directories.ts'
 import { writeOwnerOnlyFile } from './stored-login.ts'
 
 /** The base URL of the mirror to use if no flag or variable names one. Undefined for the built-in mirror. */
@@ -33,5 +33,5 @@ export function writeLoggedInMirrorUrls(urls: readonly string[]): Promise<void> 
 
 /** Not part of `login.json`, from which a renewal by an older release drops all keys that it does not know. */
 function findFile(): string {
-  return join(findConfigDirectory(), 'logins', 'default')
+  return join(findUserConfigDirectory(), 'logins', 'default')
 }

@@ -4,9 +4,9 @@ import { parseJsonObject } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import {
   AUDIENCE_OR_ISSUER_TYPO_MESSAGE,
-  IDENTITY_MISMATCH_MESSAGES,
-  LOGIN_SETTINGS_PATH,
-  LoginSettings,
+  OIDC_LOGIN_SETTINGS_PATH,
+  OIDC_NO_IDENTITY_MESSAGES,
+  OidcLoginSettings,
 } from '../../terraform/protocol/login.ts'
 import { assertSecureTokenTransport, isResponseFromAdminPort, sendFirstMirrorRequest } from '../connect-to-mirror.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
@@ -15,7 +15,7 @@ import { type CaTrustOptions, loadUserSpecifiedCa } from '../mirror-trust.ts'
 import { listLoggedInMirrorUrls, readLastLoginMirrorUrl, writeLoggedInMirrorUrls } from './default-mirror.ts'
 import { OidcLoginClient, type OidcTokenGrant } from './oidc-login-client.ts'
 import { listenForLoginRedirect } from './redirect-listener.ts'
-import { isSameAccount, LoginFile, type LoginToken, type StoredLogin } from './stored-login.ts'
+import { isSameAccount, LoginFile, type StoredLogin, type StoredLoginToken } from './stored-login.ts'
 
 const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
   darwin: ['open'],
@@ -34,7 +34,7 @@ export interface LoginOptions extends CaTrustOptions {
 }
 
 /** A login that the mirror has accepted. */
-export interface AcceptedLogin extends StoredLogin {
+export interface AcceptedCliLogin extends StoredLogin {
   readonly user: string
   readonly file: string
 }
@@ -47,7 +47,7 @@ type MatchedIdentity = Readonly<{ identity: string; rank: number; isStrict: bool
  * the mirror becomes the default.
  * @throws CommandError or MirrorError, with what to do about it
  */
-export async function logIn(url: URL, options: LoginOptions): Promise<AcceptedLogin> {
+export async function logIn(url: URL, options: LoginOptions): Promise<AcceptedCliLogin> {
   assertSecureTokenTransport(url)
   const file = new LoginFile(url)
   const ca = (await loadUserSpecifiedCa(url, options)) ?? (await file.read())?.ca
@@ -106,15 +106,15 @@ async function revoke(login: StoredLogin, url: URL, warn: (text: string) => void
 
 /** The token that matches the mirror's earliest identity. A claim such as `groups` may be in only one token. */
 async function findAcceptedToken(
-  tokens: readonly LoginToken[],
+  tokens: readonly StoredLoginToken[],
   mirror: MirrorEndpoint,
-  { issuer, audience, scopes }: Omit<LoginSettings, 'ports'>,
+  { issuer, audience, scopes }: Omit<OidcLoginSettings, 'ports'>,
   warn: (text: string) => void,
-): Promise<LoginToken & { identity: string }> {
+): Promise<StoredLoginToken & { identity: string }> {
   // By default, Entra ID's access tokens name another issuer. Only another identity can match them.
-  const isForeign = ({ token }: LoginToken): number => Number(readJwtClaims(token).iss !== issuer)
+  const isForeign = ({ token }: StoredLoginToken): number => Number(readJwtClaims(token).iss !== issuer)
   let failure: Error | undefined
-  let best: (MatchedIdentity & { token: LoginToken }) | undefined
+  let best: (MatchedIdentity & { token: StoredLoginToken }) | undefined
   for (const token of tokens.toSorted((a, b) => isForeign(a) - isForeign(b))) {
     try {
       const accepted = await fetchIdentity(token, mirror)
@@ -150,14 +150,14 @@ function checkRejection(rejection: Error, { rank, isStrict }: MatchedIdentity, w
 /** The rank of the earliest identity that a rejected token might have matched. */
 function findPossibleRank({ message, cause }: Error): number {
   const matchesNone =
-    !isMirrorError(cause) || Object.values(IDENTITY_MISMATCH_MESSAGES).some((reason) => message.includes(reason))
+    !isMirrorError(cause) || Object.values(OIDC_NO_IDENTITY_MESSAGES).some((reason) => message.includes(reason))
   return matchesNone
     ? Number.POSITIVE_INFINITY
     : Number.parseInt(message.split(`${AUDIENCE_OR_ISSUER_TYPO_MESSAGE}[`)[1] ?? '0', 10)
 }
 
 /** @throws if the mirror does not accept the token */
-async function fetchIdentity(token: LoginToken, mirror: MirrorEndpoint): Promise<MatchedIdentity> {
+async function fetchIdentity(token: StoredLoginToken, mirror: MirrorEndpoint): Promise<MatchedIdentity> {
   const user = getUserName(token)
   return await sendFirstMirrorRequest(
     { ...mirror, getToken: async () => token.token },
@@ -173,7 +173,7 @@ async function fetchIdentity(token: LoginToken, mirror: MirrorEndpoint): Promise
 }
 
 /** A further line for the message, if the token itself shows what is wrong. */
-function explainRejection({ token }: LoginToken, issuer: string): string {
+function explainRejection({ token }: StoredLoginToken, issuer: string): string {
   const { iss, hasgroups, _claim_names: omitted } = readJwtClaims(token)
   if (iss !== issuer) return `\nThe token's issuer is ${iss}, but the identity has ${issuer}. They must be identical.`
   if (token.length > USUAL_HEADER_LIMIT) {
@@ -183,20 +183,20 @@ function explainRejection({ token }: LoginToken, issuer: string): string {
   return "\nYou are in too many groups for the provider to list them. The mirror's operator can use app roles instead."
 }
 
-function getUserName({ token }: LoginToken): string {
+function getUserName({ token }: StoredLoginToken): string {
   const { email, preferred_username, sub } = readJwtClaims(token)
   return String(email ?? preferred_username ?? sub)
 }
 
-async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
+async function fetchSettings(endpoint: MirrorEndpoint): Promise<OidcLoginSettings> {
   using connection = new MirrorConnection(endpoint)
-  const body = await connection.fetch(LOGIN_SETTINGS_PATH).catch((error: unknown) => {
+  const body = await connection.fetch(OIDC_LOGIN_SETTINGS_PATH).catch((error: unknown) => {
     if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || isResponseFromAdminPort(error)) throw error
     // An older mirror requires credentials for a path that it does not know.
     if ([401, 404].includes(error.fields.upstreamStatus)) return ''
     throw error
   })
-  const { data } = LoginSettings.safeParse(parseJsonObject(body))
+  const { data } = OidcLoginSettings.safeParse(parseJsonObject(body))
   if (data !== undefined) return data
   const message = `${endpoint.url} offers no login. Check the URL, or ask the mirror's operator for a token or to set auth.login`
   throw new CommandError(message)
@@ -204,7 +204,7 @@ async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
 
 async function signIn(
   provider: OidcLoginClient,
-  ports: LoginSettings['ports'],
+  ports: OidcLoginSettings['ports'],
   { browser, notify }: LoginOptions,
 ): Promise<OidcTokenGrant> {
   const device = browser ? undefined : await provider.startDeviceFlow().catch((error: Error) => notify(error.message))

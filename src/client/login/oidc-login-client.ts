@@ -9,7 +9,7 @@ import { fetchBuffered, fetchFollowingRedirects } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { isTransientHttpError } from '../token-renewal.ts'
 import type { LoginRedirectListener } from './redirect-listener.ts'
-import type { LoginToken, StoredLogin } from './stored-login.ts'
+import type { StoredLogin, StoredLoginToken } from './stored-login.ts'
 
 const REQUEST_LIMIT_SECONDS = 15
 
@@ -21,12 +21,12 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/\(invalid_scope\)$/, 'change auth.login.scopes'],
 ]
 
-type ClientSettings = Omit<StoredLogin, keyof LoginToken | 'refreshToken'>
+type ClientSettings = Omit<StoredLogin, keyof StoredLoginToken | 'refreshToken'>
 
 /** What a provider has issued. */
 export interface OidcTokenGrant {
   /** The JWTs for the mirror, valid or not, access token first. Many access tokens are opaque or for another API. */
-  readonly tokens: readonly LoginToken[]
+  readonly tokens: readonly StoredLoginToken[]
   readonly refreshToken: string | undefined
 }
 

@@ -6,10 +6,10 @@ import { z } from 'zod'
 import { writeAtomically } from '../../base/files/replace-file.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { LoginSettings } from '../../terraform/protocol/login.ts'
+import { OidcLoginSettings } from '../../terraform/protocol/login.ts'
 import { lockDirectory } from '../directory-lock.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
-import { findConfigDirectory } from '../user-directories.ts'
+import { findUserConfigDirectory } from '../user-directories.ts'
 
 /** Longer than a renewal, which makes up to three requests to the provider. */
 const LOCK_LIMIT_MS = 60_000
@@ -22,11 +22,11 @@ const loginTokenSchema = z.object({
   /** Which of the provider's tokens this is. Older releases did not store it, and took the first with the audience. */
   kind: z.enum(['access_token', 'id_token']).optional(),
 })
-export type LoginToken = z.infer<typeof loginTokenSchema>
+export type StoredLoginToken = z.infer<typeof loginTokenSchema>
 
 const storedLoginSchema = z.object({
   // Older releases stored no scopes and parameters.
-  ...LoginSettings.omit({ ports: true }).partial({ scopes: true, parameters: true }).shape,
+  ...OidcLoginSettings.omit({ ports: true }).partial({ scopes: true, parameters: true }).shape,
   ...loginTokenSchema.shape,
   /** The identity that the mirror found at the sign-in. Older releases did not store it. */
   identity: z.string().optional(),
@@ -49,15 +49,16 @@ export class LoginFile {
 
   constructor(mirror: URL) {
     const name = `${toFileName(mirror.host)}-${hash('sha256', mirror.origin + mirror.pathname).slice(0, 8)}`
-    this.#directory = join(findConfigDirectory(), 'logins', name)
+    this.#directory = join(findUserConfigDirectory(), 'logins', name)
     this.path = join(this.#directory, 'login.json')
     this.#detailsPath = join(this.#directory, 'details.json')
   }
 
   /** How many mirrors with this host name have a login. */
   static countForHost(hostname: string): number {
-    return globSync(`${toFileName(hostname)}{,_*}-????????/login.json`, { cwd: join(findConfigDirectory(), 'logins') })
-      .length
+    return globSync(`${toFileName(hostname)}{,_*}-????????/login.json`, {
+      cwd: join(findUserConfigDirectory(), 'logins'),
+    }).length
   }
 
   /**

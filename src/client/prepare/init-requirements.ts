@@ -25,7 +25,7 @@ import {
 } from '../../terraform/protocol/versions/version-constraint.ts'
 import { DEFAULT_GIT_REF } from '../../terraform/protocol/warm-source.ts'
 import type { ExecSession } from '../exec/session.ts'
-import type { InitRequirement } from '../exec/traffic-recorder.ts'
+import type { ExecFailedInitRequirement } from '../exec/traffic-recorder.ts'
 import { createLocalSourceTree } from './declared-providers.ts'
 import type { ParsedInitCommand } from './init-command.ts'
 import { type InstalledModule, listInstalledModules } from './installed-items.ts'
@@ -48,11 +48,11 @@ interface RequirementParts {
  * modules that it still had to choose.
  * @throws the abort reason, or a timeout
  */
-export async function readInitRequirements(
+export async function readFailedInitRequirements(
   init: ParsedInitCommand,
   parts: RequirementParts,
   signal: AbortSignal,
-): Promise<InitRequirement[]> {
+): Promise<ExecFailedInitRequirement[]> {
   const { client, directory, dataDirectory } = init
   const { env, session } = parts
   const registry = DEFAULT_REGISTRIES[client]
@@ -64,11 +64,12 @@ export async function readInitRequirements(
   await scanRootModule({ tree, path: '' }, scan)
 
   const installed = await listInstalledModules(init.dataDirectory)
-  const copied = init.fromModule && toModuleRequirement({ source: init.fromModule, version: undefined }, registry)
-  const modules: InitRequirement[] = copied ? [copied] : []
+  const copied =
+    init.fromModule && moduleCallToInitRequirement({ source: init.fromModule, version: undefined }, registry)
+  const modules: ExecFailedInitRequirement[] = copied ? [copied] : []
   // Following a call appends the calls of its module.
   for (const call of scan.requirements.calls) {
-    const module = toModuleRequirement(call, registry)
+    const module = moduleCallToInitRequirement(call, registry)
     const recorded = installed.find((each) => isInstalledFor(call, each, registry))?.Dir
     const found =
       (await findUnrecordedModuleDirectory(call, { address: module?.address, dataDirectory, session })) ?? recorded
@@ -85,7 +86,7 @@ export async function readInitRequirements(
   const providers = (init.installsProviders ? listProviders(scan.requirements) : []).filter(
     (requirement) => requirement.hashes?.length || !present.some((each) => fulfills(each, requirement)),
   )
-  const locate = (requirement: InitRequirement): InitRequirement => ({
+  const locate = (requirement: ExecFailedInitRequirement): ExecFailedInitRequirement => ({
     ...requirement,
     places: requirement.places?.map((place) => join(directory, place)) ?? [],
   })
@@ -102,10 +103,10 @@ export async function readInitRequirements(
 
 /** Filters providers that a client has not requested yet down to those that it can get only from the mirror. */
 export async function filterProvidersNeedingMirror(
-  providers: readonly InitRequirement[],
+  providers: readonly ExecFailedInitRequirement[],
   init: ParsedInitCommand,
   { env, session }: RequirementParts,
-): Promise<InitRequirement[]> {
+): Promise<ExecFailedInitRequirement[]> {
   const text = await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8').catch(() => '')
   const sources = new ProviderInstallationSources(init, text, session.settings)
   return providers.flatMap((requirement) => {
@@ -115,10 +116,10 @@ export async function filterProvidersNeedingMirror(
 }
 
 /** Undefined unless it is a registry module or a repository. */
-export function toModuleRequirement(
+export function moduleCallToInitRequirement(
   { source, version = '' }: Pick<RemoteModuleCall, 'source' | 'version'>,
   registry: Hostname,
-): InitRequirement | undefined {
+): ExecFailedInitRequirement | undefined {
   const parsed = tryOrUndefined(() => parseRegistrySource(source, registry))
   if (parsed?.kind === 'registry')
     return { address: formatModuleAddress(parsed.address), version, directory: parsed.subfolder }
@@ -148,14 +149,17 @@ function isInstalledFor(
   )
 }
 
-function fulfills({ source, version: text, platform }: InstalledProvider, requirement: InitRequirement): boolean {
+function fulfills(
+  { source, version: text, platform }: InstalledProvider,
+  requirement: ExecFailedInitRequirement,
+): boolean {
   const version = parseVersion(text)
   if (source !== requirement.address || platform !== CURRENT_PLATFORM || version === undefined) return false
   return requirement.version === '' || satisfiesConstraint(version, parseVersionConstraint(requirement.version))
 }
 
 /** With `-upgrade`, the reader keeps the lock file out of `locked`. */
-function listProviders({ providers, locked }: InitRequirements): InitRequirement[] {
+function listProviders({ providers, locked }: InitRequirements): ExecFailedInitRequirement[] {
   const required = Map.groupBy(providers, ({ source }) => formatProviderAddress(source))
   const entries = new Map(locked.map((entry) => [formatProviderAddress(entry.address), entry]))
   return [...new Set([...required.keys(), ...entries.keys()])].flatMap((address) => {
@@ -181,6 +185,6 @@ function listProviders({ providers, locked }: InitRequirements): InitRequirement
   })
 }
 
-function formatLocations(all: readonly FileAndLine[]): Pick<InitRequirement, 'places'> {
+function formatLocations(all: readonly FileAndLine[]): Pick<ExecFailedInitRequirement, 'places'> {
   return { places: [...new Set(all.map(({ file, line }) => `${file}:${line}`))].slice(0, MAX_LOCATIONS) }
 }

@@ -78,7 +78,7 @@ export async function canExecuteInstalledProvider({ path }: InstalledProvider): 
  * Gives a provider its own writable files. Clients reinstall by overwriting, which would affect every root module that
  * shares a file, and fail while one of them runs it.
  */
-export async function replaceHardLinksWithCopies({ path }: InstalledProvider): Promise<void> {
+export async function replaceProviderHardLinksWithCopies({ path }: InstalledProvider): Promise<void> {
   // A link leads to a plugin cache or a filesystem mirror of the user's.
   if (!(await fallbackIfFileMissing(lstat(path), undefined))?.isDirectory()) return
   for (const name of await readdir(path, { recursive: true })) {
@@ -93,7 +93,7 @@ export async function replaceHardLinksWithCopies({ path }: InstalledProvider): P
 }
 
 /** Creates an empty filesystem mirror in `.terraform`, so that it is on the same file system as its destination. */
-export async function createStagingDirectory(dataDirectory: string): Promise<string> {
+export async function createProviderStagingDirectory(dataDirectory: string): Promise<string> {
   await mkdir(dataDirectory, { recursive: true })
   return await mkdtemp(join(dataDirectory, `${STAGING_PREFIX}${process.pid}-`))
 }

@@ -6,8 +6,8 @@ import { join, relative, resolve, sep } from 'node:path'
 import { promisify } from 'node:util'
 import { writeAtomically } from '../../base/files/replace-file.ts'
 import {
-  checksOutLfsFiles,
   hasLfsRule,
+  isGitLfsSmudgeEnabled,
   LIST_LFS_FILTERS_ARGS,
   MAX_LFS_POINTER_BYTES,
   parseLfsPointer,
@@ -16,8 +16,8 @@ import { readGitOutput } from '../exec/git-configuration.ts'
 import type { ExecSession } from '../exec/session.ts'
 import type { ParsedInitCommand } from './init-command.ts'
 import { listInstalledModules } from './installed-items.ts'
-import { createStagingDirectory, finalizeStagedProviders } from './installed-providers.ts'
-import { findRecordedTerragruntModule } from './terragrunt-module.ts'
+import { createProviderStagingDirectory, finalizeStagedProviders } from './installed-providers.ts'
+import { findTerragruntModuleDownload } from './terragrunt-module.ts'
 
 const FETCH_LIMIT_MS = 30 * 60_000
 
@@ -59,7 +59,8 @@ export async function restoreLfsFiles(
   for (const each of await listPackages(init, session)) {
     const pointers = await listPointers(each, init)
     if (pointers.length === 0) continue
-    if (!checksOutLfsFiles(readGitOutput(['config', ...LIST_LFS_FILTERS_ARGS], fetching.env), fetching.env)) continue
+    if (!isGitLfsSmudgeEnabled(readGitOutput(['config', ...LIST_LFS_FILTERS_ARGS], fetching.env), fetching.env))
+      continue
     try {
       const download = await downloadPackage(each, init, fetching)
       for (const pointer of pointers) await replacePointer(pointer, download)
@@ -79,7 +80,7 @@ async function listPackages(
   { directory, dataDirectory, fromModule }: ParsedInitCommand,
   session: ExecSession,
 ): Promise<Package[]> {
-  const unit = await findRecordedTerragruntModule(session, resolve(directory))
+  const unit = await findTerragruntModuleDownload(session, resolve(directory))
   const modules = (await listInstalledModules(dataDirectory)).flatMap(({ Key, Source, Version: version }) =>
     version ? [{ source: Source.replace(/\/\/.*/, ''), version, path: join(dataDirectory, 'modules', Key) }] : [],
   )
@@ -125,7 +126,7 @@ async function downloadPackage(
   { argv: [program = ''], dataDirectory }: ParsedInitCommand,
   { env, signal }: FetchOptions,
 ): Promise<string> {
-  const root = await createStagingDirectory(dataDirectory)
+  const root = await createProviderStagingDirectory(dataDirectory)
   // The client fails at the missing subdirectory, before it downloads the modules that this one calls.
   const call = { source: `${source}//terramirror-none`, version }
   await writeFile(join(root, 'main.tf.json'), JSON.stringify({ module: { lfs: call } }))

@@ -14,7 +14,7 @@ import { rewriteLockFile } from '../rewrite-lock-file.ts'
  * A hash of a scheme that no client knows. A client drops it when it installs the provider, sees that the entry has
  * changed, and writes the whole lock file exactly as it would have after finding the other hashes itself.
  */
-export const PENDING_HASH_MARKER = 'terramirror:pending'
+export const LOCK_FILE_PLACEHOLDER_HASH = 'terramirror:pending'
 
 export interface LockFileEntry {
   readonly address: ProviderAddress
@@ -72,7 +72,7 @@ export async function writePendingLockEntries(
   const written = formatLockFile(
     [
       ...before.filter((entry) => findIn(offered, entry) === undefined),
-      ...offered.map((entry) => ({ ...entry, hashes: [...entry.hashes, PENDING_HASH_MARKER] })),
+      ...offered.map((entry) => ({ ...entry, hashes: [...entry.hashes, LOCK_FILE_PLACEHOLDER_HASH] })),
     ],
     detectLockFileClient(text ?? '', offered),
   )
@@ -84,7 +84,7 @@ export async function writePendingLockEntries(
     const { text: now, entries: found } = await readLockFileSnapshot(path)
     if (now === undefined || found === undefined) return true
     const after = found.flatMap((entry) =>
-      entry.hashes.includes(PENDING_HASH_MARKER) ? (findIn(before, entry) ?? []) : [entry],
+      entry.hashes.includes(LOCK_FILE_PLACEHOLDER_HASH) ? (findIn(before, entry) ?? []) : [entry],
     )
     const hasLostHashes = offered.some((entry) => {
       const locked = findIn(before, entry)?.version
@@ -92,11 +92,11 @@ export async function writePendingLockEntries(
     })
     // Another `init` that shares `.terraform/providers` may have installed the provider first.
     const hasSkipped =
-      hasSucceeded && offered.some((entry) => findIn(found, entry)?.hashes.includes(PENDING_HASH_MARKER))
+      hasSucceeded && offered.some((entry) => findIn(found, entry)?.hashes.includes(LOCK_FILE_PLACEHOLDER_HASH))
     const isFinal = !hasLostHashes && !hasSkipped
     // A client does not write a file whose versions and hashes stay the same.
     if (!isFinal || isDeepStrictEqual(summarize(after), summarize(before))) await restoreLockFile({ path, text })
-    else if (found.some(({ hashes }) => hashes.includes(PENDING_HASH_MARKER)))
+    else if (found.some(({ hashes }) => hashes.includes(LOCK_FILE_PLACEHOLDER_HASH)))
       await rewriteLockFile(path, formatLockFile(after, detectLockFileClient(now, after)))
     return isFinal
   }

@@ -7,7 +7,11 @@ import type { ExecSession } from '../exec/session.ts'
 /** Finds installed modules that are not in `modules.json`. Terraform 1.15 does not write it if any module fails. */
 
 /** A registry may place a module in a directory of its package. */
-export async function recordModuleSubdirectory(session: ExecSession, address: string, location: string): Promise<void> {
+export async function recordExecModuleSubdirectory(
+  session: ExecSession,
+  address: string,
+  location: string,
+): Promise<void> {
   const { subfolder } = splitModuleSource(location)
   if (subfolder !== '') await session.storeResult(`directory of ${address}`, subfolder)
 }

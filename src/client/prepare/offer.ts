@@ -10,29 +10,34 @@ import { createCacheDirectory } from '../cache-directory.ts'
 import { readDeclaredProviders } from './declared-providers.ts'
 import type { ParsedInitCommand } from './init-command.ts'
 import {
-  createStagingDirectory,
+  createProviderStagingDirectory,
   finalizeStagedProviders,
   isSameProviderVersion,
   listInstalledProviders,
 } from './installed-providers.ts'
 import {
   formatLockFileAddress,
+  LOCK_FILE_PLACEHOLDER_HASH,
   type LockFileEntry,
   type LockFileSnapshot,
-  PENDING_HASH_MARKER,
   readLockFileSnapshot,
   writePendingLockEntries,
 } from './lock-entries.ts'
-import { CURRENT_PLATFORM, detectClientVersion, type PreparedProvider, prepareProvider } from './prepare-provider.ts'
+import {
+  CURRENT_PLATFORM,
+  detectClientVersion,
+  type ExecPreparedProvider,
+  prepareProviderForExec,
+} from './prepare-provider.ts'
 import { ProviderInstallationSources, withoutTerragruntPluginCache } from './provider-sources.ts'
-import { hasPipedVariableFile, runTrialInit, type TrialInitParts } from './trial-init.ts'
+import { type ExecTrialInitParts, hasPipedVariableFile, runExecTrialInit } from './trial-init.ts'
 import { UnpackedProviderStore } from './unpacked-provider-store.ts'
 import { findWrapperIncompatibility, mayBeTerraformWrapper } from './wrapper.ts'
 
 const PARALLEL_PROVIDERS = 6
 const PREPARE_LIMIT_MS = 30 * 60_000
 
-type OfferParts = Omit<TrialInitParts, 'lockFile' | 'sources'>
+type OfferParts = Omit<ExecTrialInitParts, 'lockFile' | 'sources'>
 
 /** The unpacked providers that are offered to one `init`. */
 export interface PreparedInit {
@@ -44,7 +49,7 @@ export interface PreparedInit {
   /** Why any other version is not expected. */
   readonly otherwise: string
   /** The expected providers that are prepared. */
-  readonly providers: readonly PreparedProvider[]
+  readonly providers: readonly ExecPreparedProvider[]
   readonly store: UnpackedProviderStore | undefined
   /** Leaves the lock file and `.terraform` as the client alone would have. False if that needs another run. */
   withdraw(hasSucceeded: boolean): Promise<boolean>
@@ -93,7 +98,7 @@ export async function prepareProvidersForInit(
         .run(async () => {
           const reason = sources.findOtherSource(entry.address)
           if (reason !== undefined) throw new Error(reason)
-          return await prepareProvider(entry, findInstalled(entry), parts)
+          return await prepareProviderForExec(entry, findInstalled(entry), parts)
         })
         .catch((error: Error) => void skipped.push(`${entry.source} ${entry.version}, because ${error.message}`)),
     ),
@@ -107,7 +112,7 @@ export async function prepareProvidersForInit(
   const completed = offered
     .filter(
       ({ entry, missingHashes }) =>
-        missingHashes.length > 0 || (canWriteLockFile && entry.hashes.includes(PENDING_HASH_MARKER)),
+        missingHashes.length > 0 || (canWriteLockFile && entry.hashes.includes(LOCK_FILE_PLACEHOLDER_HASH)),
     )
     .map(({ entry, missingHashes }) => ({ ...entry, hashes: [...entry.hashes, ...missingHashes] }))
   if (completed.length > 0) {
@@ -123,7 +128,7 @@ export async function prepareProvidersForInit(
   const config = `${env.TF_CLI_CONFIG_FILE}.prepared`
   if (offered.length > 0) {
     undo.defer(() => finalizeStagedProviders(init.dataDirectory))
-    const staging = await createStagingDirectory(init.dataDirectory)
+    const staging = await createProviderStagingDirectory(init.dataDirectory)
     await writeFile(config, sources.withFilesystemMirror(staging), { mode: 0o600 })
     const mayLink = session.settings.linkMode === 'link'
     for (const { entry, digest, manifest } of offered) {
@@ -152,7 +157,7 @@ export async function prepareProvidersForInit(
  */
 async function predictProviderVersions(
   init: ParsedInitCommand,
-  parts: TrialInitParts,
+  parts: ExecTrialInitParts,
   canWriteLockFile: boolean,
 ): Promise<Pick<PreparedInit, 'expected' | 'otherwise' | 'argv'> & { readonly clientVersion?: string | undefined }> {
   const { lockFile, sources, env } = parts
@@ -176,7 +181,7 @@ async function predictProviderVersions(
     return withoutTrial('it was not locked, and the client may be started by a wrapper or a version manager')
   if (await hasPipedVariableFile(init)) return withoutTrial('it was not locked, and a variable file is a pipe')
 
-  const { chosen, clientVersion, hasInstalledModules } = await runTrialInit(init, parts)
+  const { chosen, clientVersion, hasInstalledModules } = await runExecTrialInit(init, parts)
   const withHashes = chosen.map((entry) => locked.find((each) => isSameProviderVersion(each, entry)) ?? entry)
   return {
     expected: [...new Map([...withHashes, ...binding].map((entry) => [entry.source, entry])).values()],

@@ -4,7 +4,7 @@ import { TERRAFORM_CLIS, type TerraformOrTofu } from '../../terraform/protocol/c
 import { LockFileHashes } from '../../terraform/protocol/lock-file-hashes.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import { parseOpenPgpSigningKeys } from '../../terraform/verify/signing-keys.ts'
-import { type MirrorConnection, resolveRelativeLink } from '../mirror-connection.ts'
+import { type MirrorConnection, resolveMirrorResponseLink } from '../mirror-connection.ts'
 import type { LockFileEntry } from './lock-entries.ts'
 
 const downloadMetadataSchema = z.object({
@@ -45,7 +45,7 @@ export interface ProviderPackageMetadata {
  * Requests what the client would request before the archive, so the mirror's policy applies.
  * @throws Error if the mirror rejects it, or if the client might
  */
-export async function fetchProviderPackageMetadata(
+export async function fetchPackageMetadataFromMirror(
   connection: MirrorConnection,
   { address, version }: LockFileEntry,
   {
@@ -67,7 +67,7 @@ export async function fetchProviderPackageMetadata(
     throw new Error('it is not signed')
   if (isSigned && client === 'tofu' && env.OPENTOFU_ENFORCE_GPG_EXPIRATION === 'true')
     throw new Error('OPENTOFU_ENFORCE_GPG_EXPIRATION makes the client check its key')
-  const checksums = await connection.fetch(resolveRelativeLink(path, data.shasums_url), signal)
+  const checksums = await connection.fetch(resolveMirrorResponseLink(path, data.shasums_url), signal)
   const lines = checksums.toString().trimEnd().split('\n')
   // Clients treat any other line in ways of their own.
   if (!lines.every((line) => /^[\da-f]{64} {2}[^\s*]\S*$/.test(line)))
@@ -75,11 +75,11 @@ export async function fetchProviderPackageMetadata(
   if (!lines.includes(`${data.shasum}  ${data.filename}`)) throw new Error('its checksum is not in its SHA256SUMS')
   return {
     digest: data.shasum,
-    archive: resolveRelativeLink(path, data.download_url),
+    archive: resolveMirrorResponseLink(path, data.download_url),
     signedHashes: lines.map((line) => `zh:${line.slice(0, 64)}`),
     declaredHashes: isOwnRegistry ? Object.values(data.packages ?? {}).flatMap(({ hashes }) => hashes) : [],
     checksums,
-    signature: resolveRelativeLink(path, data.shasums_signature_url ?? ''),
+    signature: resolveMirrorResponseLink(path, data.shasums_signature_url ?? ''),
     keys: (keys?.gpg_public_keys ?? []).map((key) => key.ascii_armor),
   }
 }

@@ -4,17 +4,17 @@ import { promisify } from 'node:util'
 import { parseJsonObject } from '../../base/json.ts'
 import type { ExecSession } from '../exec/session.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import { findCacheSizeLimit } from '../user-directories.ts'
+import { findClientCacheSizeLimit } from '../user-directories.ts'
 import type { ParsedInitCommand } from './init-command.ts'
 import {
   canExecuteInstalledProvider,
   type InstalledProvider,
   isInstalledProviderUsable,
 } from './installed-providers.ts'
-import { type LockFileEntry, PENDING_HASH_MARKER } from './lock-entries.ts'
+import { LOCK_FILE_PLACEHOLDER_HASH, type LockFileEntry } from './lock-entries.ts'
 import {
   fetchKnownH1Hashes,
-  fetchProviderPackageMetadata,
+  fetchPackageMetadataFromMirror,
   fetchVerifiedH1Hash,
   type ProviderPackageMetadata,
   verifyPackageSignature,
@@ -27,7 +27,7 @@ const VERSION_LIMIT_MS = 10_000
 /** The platform of this machine in Go's names: `linux_amd64`. */
 export const CURRENT_PLATFORM = [process.platform, process.arch].map((name) => GO_NAMES[name] ?? name).join('_')
 
-export interface PrepareProviderParts {
+export interface PrepareProviderForExecParts {
   readonly init: ParsedInitCommand
   readonly env: NodeJS.ProcessEnv
   readonly session: ExecSession
@@ -40,7 +40,7 @@ export interface PrepareProviderParts {
 }
 
 /** A provider that is unpacked, and that matches its locked hashes or else its signature. */
-export interface PreparedProvider extends ProviderPackageMetadata {
+export interface ExecPreparedProvider extends ProviderPackageMetadata {
   readonly entry: LockFileEntry
   readonly manifest: UnpackedProviderManifest
   /** True if `.terraform` has it already, so that the client needs no offer. */
@@ -57,15 +57,15 @@ export interface PreparedProvider extends ProviderPackageMetadata {
  * Gets one provider into the store. Undefined if the client will accept what is in `.terraform`.
  * @throws Error with the reason if the provider must be left to the client
  */
-export async function prepareProvider(
+export async function prepareProviderForExec(
   entry: LockFileEntry,
   installed: InstalledProvider | undefined,
-  parts: PrepareProviderParts,
-): Promise<PreparedProvider | undefined> {
+  parts: PrepareProviderForExecParts,
+): Promise<ExecPreparedProvider | undefined> {
   const { init, env, session, connection, store, canWriteLockFile, signal } = parts
   const isLocked = (text: string): boolean => entry.hashes.includes(text)
   const request = { client: init.client, env, platform: CURRENT_PLATFORM, signal }
-  const metadata = await fetchProviderPackageMetadata(connection, entry, request)
+  const metadata = await fetchPackageMetadataFromMirror(connection, entry, request)
   const { digest } = metadata
   const stored = await store.find(digest)
   const hasHashes = entry.hashes.length > 0
@@ -76,7 +76,7 @@ export async function prepareProvider(
     verifier = await session.once(key, () => verifyPackageSignature(connection, metadata, signal), signal)
   }
   // The client rewrites an entry only when it installs the provider.
-  const mayKeep = installed !== undefined && hasHashes && !(canWriteLockFile && isLocked(PENDING_HASH_MARKER))
+  const mayKeep = installed !== undefined && hasHashes && !(canWriteLockFile && isLocked(LOCK_FILE_PLACEHOLDER_HASH))
   const isKept = mayKeep && (stored === undefined || (await isInstalledProviderUsable(installed, stored)))
   if (isKept && stored !== undefined && isLocked(stored.h1)) {
     return { ...metadata, entry, manifest: stored, isInstalled: true, isNew: false, missingHashes: [] }
@@ -119,12 +119,12 @@ export async function prepareProvider(
 async function download(
   { archive, digest }: ProviderPackageMetadata,
   work: string,
-  { connection, signal }: PrepareProviderParts,
+  { connection, signal }: PrepareProviderForExecParts,
 ): Promise<UnpackedProviderManifest> {
   const { unpackProvider } = await import('./unpack-provider.ts')
   const response = await connection.request(archive, { signal })
   if (response.statusCode !== 200) throw await connection.readRejection(response)
-  return await unpackProvider(response, { work, digest, maxBytes: findCacheSizeLimit(), signal }).finally(() =>
+  return await unpackProvider(response, { work, digest, maxBytes: findClientCacheSizeLimit(), signal }).finally(() =>
     response.destroy(),
   )
 }
@@ -133,7 +133,7 @@ async function findMissingHashes(
   entry: LockFileEntry,
   [h1 = '', ...signed]: readonly string[],
   { declaredHashes }: ProviderPackageMetadata,
-  { init, canWriteLockFile, getClientVersion }: PrepareProviderParts,
+  { init, canWriteLockFile, getClientVersion }: PrepareProviderForExecParts,
 ): Promise<string[]> {
   const isMissing = (text: string): boolean => !entry.hashes.includes(text)
   if (![h1, ...signed, ...declaredHashes].some(isMissing) || (init.isLockReadOnly && !isMissing(h1))) return []

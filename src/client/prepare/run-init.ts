@@ -2,22 +2,26 @@ import { join } from 'node:path'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { CommandExitStatus, CommandRunner } from '../exec/child-process.ts'
+import type { CommandExitStatus, ExecChildProcessRunner } from '../exec/child-process.ts'
 import type { ExecSession } from '../exec/session.ts'
 import type { ConnectedMirror } from '../mirror-connection.ts'
-import { findCacheSizeLimit } from '../user-directories.ts'
+import { findClientCacheSizeLimit } from '../user-directories.ts'
 import type { ParsedInitCommand } from './init-command.ts'
 import { listInstalledItems } from './installed-items.ts'
-import { isSameProviderVersion, listInstalledProviders, replaceHardLinksWithCopies } from './installed-providers.ts'
+import {
+  isSameProviderVersion,
+  listInstalledProviders,
+  replaceProviderHardLinksWithCopies,
+} from './installed-providers.ts'
 import { type LockFileEntry, readLockFileSnapshot } from './lock-entries.ts'
 import { prepareProvidersForInit } from './offer.ts'
-import { CURRENT_PLATFORM, type PreparedProvider } from './prepare-provider.ts'
+import { CURRENT_PLATFORM, type ExecPreparedProvider } from './prepare-provider.ts'
 
 export interface RunInitParts {
   readonly session: ExecSession
   /** Undefined if it cannot be reached. */
   readonly mirror: ConnectedMirror | undefined
-  readonly runner: CommandRunner
+  readonly runner: ExecChildProcessRunner
   readonly env: NodeJS.ProcessEnv
   readonly warn: (text: string) => void
 }
@@ -27,7 +31,7 @@ export interface RunInitParts {
  * to the client, and the session's report says why. `TF_CLI_CONFIG_FILE` in `env` names the redirected configuration.
  * @throws the system error if the client cannot be started
  */
-export async function runInit(
+export async function runInitWithPreparedProviders(
   init: ParsedInitCommand,
   parts: RunInitParts,
   { isRetry = false, prepare = parts.session.settings.prepare } = {},
@@ -51,13 +55,13 @@ export async function runInit(
   })
   if ((await offer?.withdraw(exitStatus === 0)) === false) {
     warn('the client did not install a prepared provider; running init again so that the lock file is complete')
-    return await runInit(init, parts, { prepare: false })
+    return await runInitWithPreparedProviders(init, parts, { prepare: false })
   }
   if (exitStatus !== 0 && !isRetry && !runner.interrupted.aborted) {
     const damaged = await Promise.all(providers.map(({ digest, manifest }) => store?.removeIfDamaged(digest, manifest)))
     if (damaged.includes(true)) {
       warn('a provider in the cache was damaged; replacing it and running init again')
-      return await runInit(init, parts, { isRetry: true })
+      return await runInitWithPreparedProviders(init, parts, { isRetry: true })
     }
   }
   const installed = exitStatus === 0 ? await listInstalled() : []
@@ -81,7 +85,7 @@ export async function runInit(
     hasFailed &&
       reportRequirements(init, parts).catch((error: Error) => warn(`cannot tell what init needed: ${error.message}`)),
     ...used.filter(({ isNew }) => !isNew).map((provider) => mirror?.connection.reportUse(provider.archive)),
-    providers.some(({ isNew }) => isNew) && store?.trim(findCacheSizeLimit()),
+    providers.some(({ isNew }) => isNew) && store?.trim(findClientCacheSizeLimit()),
     session.addReport({
       prepared: used
         .filter((each) => !each.isInstalled)
@@ -96,8 +100,8 @@ export async function runInit(
 }
 
 async function reportRequirements(init: ParsedInitCommand, { session, env, runner }: RunInitParts): Promise<void> {
-  const { readInitRequirements } = await import('./init-requirements.ts')
-  const needs = await readInitRequirements(init, { env, session }, runner.interrupted)
+  const { readFailedInitRequirements } = await import('./init-requirements.ts')
+  const needs = await readFailedInitRequirements(init, { env, session }, runner.interrupted)
   const addresses = needs.map(({ address }) => address)
   await session.addReport({ needs, bypassed: describeUnmirrored(addresses, session) })
 }
@@ -116,7 +120,7 @@ function describeUnmirrored(items: readonly string[], session: ExecSession): str
 /** The client may reinstall a version that it can choose and that was not prepared. */
 async function copyUnpreparedProviders(
   init: ParsedInitCommand,
-  prepared: readonly PreparedProvider[],
+  prepared: readonly ExecPreparedProvider[],
   { settings }: ExecSession,
 ): Promise<void> {
   const { entries = [] } = await readLockFileSnapshot(join(init.directory, LOCK_FILE_NAME))
@@ -124,7 +128,7 @@ async function copyUnpreparedProviders(
     const entry = entries.find(({ source }) => source === each.source)
     const isOutdated = !init.isUpgrade && entry !== undefined && !isSameProviderVersion(entry, each)
     const isLeftAlone = isOutdated || prepared.some(({ entry }) => isSameProviderVersion(entry, each))
-    if (!isLeftAlone || settings.linkMode === 'copy') await replaceHardLinksWithCopies(each)
+    if (!isLeftAlone || settings.linkMode === 'copy') await replaceProviderHardLinksWithCopies(each)
   }
 }
 

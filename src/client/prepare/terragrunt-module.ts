@@ -6,7 +6,7 @@ import type { ExecSession } from '../exec/session.ts'
 
 const DIRECTORY_NAME = /^[\w-]{27}$/
 
-export async function recordTerragruntModule(
+export async function rememberTerragruntModuleDownload(
   session: ExecSession,
   { registry, address, version }: { registry: string; address: string; version: string },
 ): Promise<void> {
@@ -17,7 +17,7 @@ export async function recordTerragruntModule(
 }
 
 /** The module that has come through this session and contains `path`. `directory` is the top of its package. */
-export async function findRecordedTerragruntModule(
+export async function findTerragruntModuleDownload(
   session: ExecSession,
   path: string,
 ): Promise<{ source: string; version: string; directory: string } | undefined> {

@@ -10,7 +10,7 @@ import { stripVTControlCharacters } from 'node:util'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { parseVersion } from '../../terraform/protocol/versions/version.ts'
-import type { CommandRunner } from '../exec/child-process.ts'
+import type { ExecChildProcessRunner } from '../exec/child-process.ts'
 import type { ExecSession } from '../exec/session.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import type { ParsedInitCommand } from './init-command.ts'
@@ -32,16 +32,16 @@ const MODULE_STATE = ['modules/modules.json', 'environment']
 
 type OnChoice = (entry: LockFileEntry, client: { readonly version: string; readonly platform: string }) => void
 
-export interface TrialInitParts {
+export interface ExecTrialInitParts {
   readonly lockFile: LockFileSnapshot
   readonly sources: ProviderInstallationSources
   readonly session: ExecSession
   readonly connection: MirrorConnection
-  readonly runner: CommandRunner
+  readonly runner: ExecChildProcessRunner
   readonly env: NodeJS.ProcessEnv
 }
 
-export interface TrialInitResult {
+export interface ExecTrialInitResult {
   /** The versions that the client would install from the mirror, without hashes. Empty if it failed before choosing. */
   readonly chosen: readonly LockFileEntry[]
   /** The same as from `detectClientVersion`. Undefined if the requests did not reveal it. */
@@ -56,7 +56,10 @@ export interface TrialInitResult {
  * if the data directory is new. Otherwise, it changes nothing there, and downloads missing modules for itself.
  * @throws plain system errors
  */
-export async function runTrialInit(init: ParsedInitCommand, parts: TrialInitParts): Promise<TrialInitResult> {
+export async function runExecTrialInit(
+  init: ParsedInitCommand,
+  parts: ExecTrialInitParts,
+): Promise<ExecTrialInitResult> {
   const { lockFile, sources, session, runner, env } = parts
   await using opened = new AsyncDisposableStack()
   const chosen: LockFileEntry[] = []
@@ -117,7 +120,7 @@ async function hasLostEntries({ path, entries: before = [] }: LockFileSnapshot):
 /** Resolves to the URL that takes the place of the mirror's `v1/providers/`. */
 async function startRegistry(
   onChoice: OnChoice,
-  { sources, connection, runner }: TrialInitParts,
+  { sources, connection, runner }: ExecTrialInitParts,
   opened: AsyncDisposableStack,
 ): Promise<string> {
   const base = `/${randomBytes(24).toString('hex')}/`

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { readFile, stat, writeFile } from 'node:fs/promises'
-import { type CommandRunner, findOnPath } from '../exec/child-process.ts'
+import { type ExecChildProcessRunner, findOnPath } from '../exec/child-process.ts'
 import { resolveWindowsCommand } from '../exec/windows-command.ts'
 import { isTerraformOrTofuBinary } from './client-binary.ts'
 import type { ParsedInitCommand } from './init-command.ts'
@@ -15,7 +15,7 @@ const MAX_SCRIPT_BYTES = 100_000
 const PROBE_LIMIT_MS = 30_000
 
 interface Probe {
-  readonly runner: CommandRunner
+  readonly runner: ExecChildProcessRunner
   readonly env: NodeJS.ProcessEnv
 }
 

@@ -1,11 +1,11 @@
 import { createInterface } from 'node:readline/promises'
-import { usageError } from '../command-error.ts'
+import { cliUsageError } from '../command-error.ts'
 import { sanitizeForTerminal } from './sanitize.ts'
 
 /** @throws CommandError (usage) if there is no terminal */
 export function assertCanPrompt(): void {
   if (process.stdin.isTTY && process.stderr.isTTY) return
-  throw usageError('cannot ask for confirmation without a terminal; add --yes')
+  throw cliUsageError('cannot ask for confirmation without a terminal; add --yes')
 }
 
 /** Asks a question on the terminal; only `y` and `yes` are a yes. */

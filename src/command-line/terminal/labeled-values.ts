@@ -1,8 +1,8 @@
 /** A label with one or several values. */
-export type LabeledValue = readonly [name: string, value: string | readonly string[] | undefined]
+export type TerminalLabeledValue = readonly [name: string, value: string | readonly string[] | undefined]
 
 /** Formats two columns, with one value per line. Omits labels whose value is undefined or an empty list. */
-export function formatLabeledValues(rows: readonly LabeledValue[]): string {
+export function formatTerminalLabeledValues(rows: readonly TerminalLabeledValue[]): string {
   const shown = rows.flatMap(([name, value]) => {
     const values = value === undefined ? [] : typeof value === 'string' ? [value] : value
     return values.length === 0 ? [] : [{ name, values }]

@@ -1,16 +1,16 @@
 import type { DoctorCheck } from '../check.ts'
 import type { DoctorContext } from '../doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from '../finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from '../finding.ts'
 import type { CliConfigMirrorRoute } from './client-credentials.ts'
-import type { ClientToken } from './client-token.ts'
-import { checkOidcIssuers, type OidcIssuerCheckResult } from './issuers.ts'
+import type { DoctorClientToken } from './client-token.ts'
+import { diagnoseOidcIssuers, type OidcIssuerCheckResult } from './issuers.ts'
 import { summarizePolicyAccess } from './policies.ts'
-import { detectAuthMode, probeMirrorWithToken, type TokenProbeInput } from './token-probe.ts'
-import { checkTokenAgainstConfig, checkTokenExpiry, isTokenRejectedByConfig } from './tokens.ts'
+import { type DoctorTokenProbeInput, detectAuthMode, runDoctorTokenProbe } from './token-probe.ts'
+import { diagnoseTokenAgainstConfig, diagnoseTokenExpiry, isTokenRejectedByConfig } from './tokens.ts'
 
 export interface DoctorAuthCheckInputs {
   /** From a file or the environment. */
-  readonly given: ClientToken | undefined
+  readonly given: DoctorClientToken | undefined
   /** From the configuration of a client. */
   readonly routes: readonly CliConfigMirrorRoute[]
   /** Where clients reach the mirror, if that is known. */
@@ -25,10 +25,10 @@ interface AuthCheckContext extends DoctorContext {
 /** The checks of tokens, identities and policies. They report nothing where none of those exist. */
 export function createDoctorAuthChecks(inputs: DoctorAuthCheckInputs, common: DoctorContext): DoctorCheck[] {
   let identities: Promise<readonly OidcIssuerCheckResult[]> | undefined
-  const context = { ...common, identities: () => (identities ??= checkOidcIssuers(common)) }
+  const context = { ...common, identities: () => (identities ??= diagnoseOidcIssuers(common)) }
   return [
     { name: 'policies', run: async () => summarizePolicyAccess(context) },
-    { name: 'tokens', run: async () => checkTokenExpiry(context) },
+    { name: 'tokens', run: async () => diagnoseTokenExpiry(context) },
     { name: 'identities', run: () => checkByConfiguration(inputs, context) },
     { name: 'token', run: (signal) => tryGivenToken(inputs, context, signal) },
     { name: 'client file', run: (signal) => tryRoutes(inputs.routes, context, signal) },
@@ -42,7 +42,7 @@ async function checkByConfiguration(
   const identities = await context.identities()
   const all = [given, ...routes.map(({ token }) => token)].filter((token) => token !== undefined)
   const tokens = uniqueBy(all, ({ value, isInPath }) => `${value} ${isInPath}`)
-  const tokenFindings = await Promise.all(tokens.map((token) => checkTokenAgainstConfig(token, identities, context)))
+  const tokenFindings = await Promise.all(tokens.map((token) => diagnoseTokenAgainstConfig(token, identities, context)))
   return [...identities.map(({ finding }) => finding), ...tokenFindings.flat()]
 }
 
@@ -53,7 +53,7 @@ async function tryGivenToken(
 ): Promise<DoctorFinding[]> {
   const { given: token, routes, clientUrl: mirror = routes[0]?.mirror } = inputs
   if (token === undefined) return []
-  const report = createFindingFactory(`token of ${token.source}`)
+  const report = createDoctorFindingFactory(`token of ${token.source}`)
   const mode = mirror && (await detectAuthMode(mirror, signal))
   if (!mirror || !mode)
     return [report.skipped("it was not tested against a running mirror; pass the mirror's URL with --base-url")]
@@ -74,20 +74,20 @@ async function tryRoutes(
     if (mode === 'optional') return []
     const text = `${location}: ${mirror.href} needs a token, and neither this file nor TF_TOKEN_… has one for ${label}`
     const remedy = `Add credentials "${label}", unless a credentials helper or credentials.tfrc.json provides them.`
-    return [createFindingFactory('client file').warning(text, remedy)]
+    return [createDoctorFindingFactory('client file').warning(text, remedy)]
   })
   return (await Promise.all(tried)).flat()
 }
 
 async function tryToken(
-  attempt: TokenProbeInput,
+  attempt: DoctorTokenProbeInput,
   context: AuthCheckContext,
   signal: AbortSignal,
 ): Promise<DoctorFinding> {
-  const { finding, login } = await probeMirrorWithToken(attempt, context, signal)
+  const { finding, login } = await runDoctorTokenProbe(attempt, context, signal)
   if (login === undefined || !(await isTokenRejectedByConfig(attempt.token, context.identities, context)))
     return finding
-  return createFindingFactory(finding.check).problem(
+  return createDoctorFindingFactory(finding.check).problem(
     `${finding.text}, although the configuration rejects it`,
     'The mirror runs with a different configuration: "terramirror stats" shows its last reload.',
   )

@@ -2,11 +2,11 @@ import { hash } from 'node:crypto'
 import { domainToASCII } from 'node:url'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import type { LoadedCliConfigFile } from '../cli-config-file.ts'
-import { createFindingFactory, type DoctorFinding } from '../finding.ts'
-import type { ClientToken } from './client-token.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from '../finding.ts'
+import type { DoctorClientToken } from './client-token.ts'
 import { readUrlToken, stripUrlCredentials } from './url-credentials.ts'
 
-const report = createFindingFactory('client file')
+const report = createDoctorFindingFactory('client file')
 
 /** A `network_mirror`, or a service of a `host` block, that points a client at a mirror. */
 export interface CliConfigMirrorRoute {
@@ -16,7 +16,7 @@ export interface CliConfigMirrorRoute {
   readonly location: string
   /** The host whose credentials clients send on this route. */
   readonly label: string
-  readonly token: ClientToken | undefined
+  readonly token: DoctorClientToken | undefined
 }
 
 /** The routes of a configuration, each with the token that clients send. */
@@ -46,7 +46,7 @@ export function findMirrorRoutesInCliConfig(file: LoadedCliConfigFile): CliConfi
 }
 
 /** Reports credentials that are not sent to the mirror, and mirror tokens that are sent to another host. */
-export function checkCliConfigCredentials(file: LoadedCliConfigFile): DoctorFinding[] {
+export function diagnoseCliConfigCredentials(file: LoadedCliConfigFile): DoctorFinding[] {
   const { origins, auth } = file.context.config
   const routes = findMirrorRoutesInCliConfig(file)
   const digests = Object.values(auth?.tokens ?? {}).map(({ sha256 }) => sha256)
@@ -76,7 +76,7 @@ function findStoredTokens({
   settings,
   formatLocation,
   context,
-}: LoadedCliConfigFile): (ClientToken & { readonly host: string })[] {
+}: LoadedCliConfigFile): (DoctorClientToken & { readonly host: string })[] {
   const variables = Object.entries(context.env).flatMap(([source, value]) => {
     const name = /^TF_TOKEN_(.+)/.exec(source)?.[1]?.replaceAll('__', '-').replaceAll('_', '.')
     return name && value ? [{ host: normalize(name), value, source }] : []

@@ -1,10 +1,10 @@
 import { resolve } from 'node:path'
 import { tryReadTextFile } from '../../base/files/text-file.ts'
 import { isBearerToken, TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
-import { createFindingFactory, type DoctorFinding } from '../finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from '../finding.ts'
 
 /** A static token or a JWT. */
-export interface ClientToken {
+export interface DoctorClientToken {
   /** No finding may contain it. */
   readonly value: string
   /** Where it was found: a file, `FILE:LINE` or a variable. */
@@ -16,14 +16,14 @@ export interface ClientToken {
 }
 
 /** Reads the token from `--token-file`, or else from the environment. Returns a finding if it is unusable. */
-export async function readTokenFromFileOrEnv(
+export async function readDoctorClientToken(
   file: string | undefined,
   cwd: string,
   env: NodeJS.ProcessEnv,
-): Promise<ClientToken | DoctorFinding | undefined> {
+): Promise<DoctorClientToken | DoctorFinding | undefined> {
   const source = file ?? TOKEN_ENV_VARIABLE
   const read = file === undefined ? { text: env[TOKEN_ENV_VARIABLE] ?? '' } : await tryReadTextFile(resolve(cwd, file))
-  const report = createFindingFactory('token')
+  const report = createDoctorFindingFactory('token')
   // The message omits the file name, because people pass the token itself by mistake.
   if ('problem' in read)
     return report.problem(`the file of --token-file ${read.problem}`, 'Pass a file that contains the token.')

@@ -3,11 +3,14 @@ import { join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
 import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
-import { OidcIssuerConnector, type OidcIssuerConnectorParts } from '../../server/access/oidc-issuer-connector.ts'
+import {
+  OidcVerifierAndLoginFactory,
+  type OidcVerifierAndLoginFactoryParts,
+} from '../../server/access/oidc-issuer-connector.ts'
 import { recordFilePath } from '../../server/store/disk/record-path.ts'
 import { JsonWebKeySet, parseJsonWithSchema } from '../../server/upstream/openid-issuer.ts'
 import type { DoctorContext } from '../doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from '../finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from '../finding.ts'
 import { openDoctorUpstreams } from '../origins.ts'
 
 const USE_FILE = 'Save the key set from the issuer\'s jwks_uri, and set "keys" of the identity to that file.'
@@ -21,12 +24,12 @@ export interface OidcIssuerCheckResult {
 }
 
 /** Loads each identity's keys as the mirror does. Makes no connections for a sealed mirror or with `--offline`. */
-export async function checkOidcIssuers(context: DoctorContext): Promise<OidcIssuerCheckResult[]> {
+export async function diagnoseOidcIssuers(context: DoctorContext): Promise<OidcIssuerCheckResult[]> {
   const { config, isOffline, log, now } = context
   const identities = config.auth?.identities ?? []
   if (identities.length === 0) return []
   await using upstreams = config.mode === 'sealed' || isOffline ? undefined : await openDoctorUpstreams(context)
-  const issuers = new OidcIssuerConnector({
+  const issuers = new OidcVerifierAndLoginFactory({
     upstreams,
     records: readOnlyRecords(config.stateDir),
     now: () => now().getTime(),
@@ -37,11 +40,11 @@ export async function checkOidcIssuers(context: DoctorContext): Promise<OidcIssu
 
 async function checkIssuer(
   config: OidcIdentityConfig,
-  issuers: OidcIssuerConnector,
+  issuers: OidcVerifierAndLoginFactory,
   context: DoctorContext,
 ): Promise<OidcIssuerCheckResult> {
   const { name, issuer, keys: file } = config
-  const report = createFindingFactory(`identity ${name}`)
+  const report = createDoctorFindingFactory(`identity ${name}`)
   const all = context.config.auth?.identities ?? []
   const stored = file === undefined ? await issuers.findStoredKeys(config, all) : undefined
   const fallBack = (finding: DoctorFinding) => ({ config, keys: stored, finding })
@@ -69,7 +72,7 @@ async function checkIssuer(
 }
 
 /** The real store would save fetched keys, and move a damaged record away. */
-function readOnlyRecords(stateDir: string): OidcIssuerConnectorParts['records'] {
+function readOnlyRecords(stateDir: string): OidcVerifierAndLoginFactoryParts['records'] {
   return {
     get: async (key) =>
       parseJsonWithSchema(

@@ -4,15 +4,15 @@ import { silentLog } from '../../base/log.ts'
 import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { findJwtClaim, findUnmatchedClaims, matchesIssuerAndAudience } from '../../server/access/claims.ts'
 import { IssuerKeyCache } from '../../server/access/issuer-key-cache.ts'
-import { type IdentityWithKeys, JwtVerifier } from '../../server/access/jwt-verifier.ts'
+import { JwtVerifier, type OidcIdentityWithIssuerKeys } from '../../server/access/jwt-verifier.ts'
 import { MAX_HEADER_BYTES } from '../../server/listener/malformed-requests.ts'
-import { OMITTED_CLAIM_MESSAGE } from '../../terraform/protocol/login.ts'
+import { JWT_LACKS_CLAIM_MESSAGE } from '../../terraform/protocol/login.ts'
 import type { DoctorContext } from '../doctor-context.ts'
-import type { DoctorFinding, FindingFactory } from '../finding.ts'
+import type { DoctorFinding, DoctorFindingFactory } from '../finding.ts'
 import type { OidcIssuerCheckResult } from './issuers.ts'
 
 /** The result of checking a token against the configuration, and the `auth` entry whose policy applies. */
-export interface TokenAccountMatch {
+export interface DoctorTokenAccountMatch {
   readonly finding: DoctorFinding
   readonly account?: { readonly policy?: string }
   /** True if the mirror would not treat its holder as anonymous either. */
@@ -23,12 +23,12 @@ export interface TokenAccountMatch {
  * Reports which identity a JWT matches, or why none does. Returns undefined if the token is not a JWT. Claims are
  * compared first, so a token that expired on its way to the operator still shows what its job would see.
  */
-export async function matchJwtToIdentity(
+export async function diagnoseJwtIdentityMatch(
   token: string,
   identities: readonly OidcIssuerCheckResult[],
   { config, now }: DoctorContext,
-  report: FindingFactory,
-): Promise<TokenAccountMatch | undefined> {
+  report: DoctorFindingFactory,
+): Promise<DoctorTokenAccountMatch | undefined> {
   const claims = tryOrUndefined(() => decodeJwt(token))
   if (claims === undefined) return undefined
   if (token.length >= MAX_HEADER_BYTES.withJwts) {
@@ -58,7 +58,7 @@ export async function matchJwtToIdentity(
   if (decision.result === 'yes') return { account, finding: report.ok(`${text}, and the JWT is valid`) }
   const error: MirrorError = decision.error
   const reason = error.is('TOKEN_REFUSED') ? `the JWT was rejected: ${error.fields.reason}` : 'the JWT has expired'
-  const remedy = reason.includes(OMITTED_CLAIM_MESSAGE)
+  const remedy = reason.includes(JWT_LACKS_CLAIM_MESSAGE)
     ? 'Have the issuer include the claim, or require another one, such as an app role.'
     : "Get a new JWT; check the clock and the issuer's keys."
   const finding = report.problem(`${text}, but ${reason}`, remedy)
@@ -66,7 +66,7 @@ export async function matchJwtToIdentity(
 }
 
 /** Reuses the loaded keys, so that the issuer is not contacted again. */
-function withLoadedKeys({ config, keys: known, finding }: OidcIssuerCheckResult): IdentityWithKeys {
+function withLoadedKeys({ config, keys: known, finding }: OidcIssuerCheckResult): OidcIdentityWithIssuerKeys {
   const load = async () => (known && finding.verdict !== 'warning' ? known : Promise.reject(new Error(finding.text)))
   const parts = { issuer: config.issuer, isFile: config.keys !== undefined, now: Date.now, log: silentLog() }
   return { config, keys: new IssuerKeyCache({ ...parts, known, load }) }

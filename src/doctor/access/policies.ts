@@ -3,15 +3,15 @@ import { getApplicablePolicies } from '../../server/access/policies.ts'
 import {
   findAddressPolicyViolations,
   formatPolicyViolation,
-  type IncludeExcludePatterns,
   type Policy,
+  type PolicyIncludeExcludePatterns,
 } from '../../server/policy/policy.ts'
 import { isOriginVisibleUnderPolicies } from '../../server/policy/visible-origin.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
 import type { DoctorContext } from '../doctor-context.ts'
-import { createFindingFactory, type DoctorFinding, type FindingFactory } from '../finding.ts'
+import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from '../finding.ts'
 
 /** Reports what each policy allows its callers to see. */
 export function summarizePolicyAccess(context: DoctorContext): DoctorFinding[] {
@@ -19,7 +19,7 @@ export function summarizePolicyAccess(context: DoctorContext): DoctorFinding[] {
   return [undefined, ...Object.keys(config.policies)].flatMap((name) => {
     const policy = getApplicablePolicies(config, name).at(-1)
     if (policy === undefined) return []
-    const report = createFindingFactory(policy.name)
+    const report = createDoctorFindingFactory(policy.name)
     const who = policy.enforce ? 'its callers' : 'it is not enforced, so its callers'
     return [report.ok(`${who} see ${summarize(name, context)}`)]
   })
@@ -28,11 +28,11 @@ export function summarizePolicyAccess(context: DoctorContext): DoctorFinding[] {
 /**
  * Reports what `who` would see under a named policy, or under the global policy alone, and checks each `--provider`.
  */
-export function describeCallerAccess(
+export function reportDoctorPolicyAccess(
   who: string,
   name: string | undefined,
   context: DoctorContext,
-  report: FindingFactory,
+  report: DoctorFindingFactory,
 ): DoctorFinding[] {
   const { config, providers } = context
   const providerFindings = providers.map((text) => {
@@ -74,7 +74,7 @@ function summarize(name: string | undefined, context: DoctorContext): string {
 
 function describeKind(policies: readonly Policy[], kind: 'providers' | 'modules' | 'git' | 'programs'): string {
   const noun = kind === 'git' ? 'git repositories' : kind
-  const selections = policies.map((policy): IncludeExcludePatterns<string> | undefined => policy[kind]).reverse()
+  const selections = policies.map((policy): PolicyIncludeExcludePatterns<string> | undefined => policy[kind]).reverse()
   if (selections.includes(undefined)) return `no ${noun}`
   const included = selections.flatMap((each) => each?.include?.join(', ') ?? []).join(' that are also in ')
   const excluded = selections.flatMap((each) => each?.exclude ?? []).join(', ')

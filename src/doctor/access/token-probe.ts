@@ -2,18 +2,18 @@ import { AUTHENTICATION_ERROR_CODES } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { isBearerToken } from '../../terraform/protocol/client-configuration.ts'
 import type { DoctorContext } from '../doctor-context.ts'
-import { createFindingFactory, type DoctorFinding } from '../finding.ts'
-import { parseProbeErrorResponse } from '../mirror-probe.ts'
+import { createDoctorFindingFactory, type DoctorFinding } from '../finding.ts'
+import { parseDoctorProbeErrorResponse } from '../mirror-probe.ts'
 import {
-  createProbeCredentials,
-  type ProbeCredentials,
-  type ProbeResponse,
-  sendProbeRequest,
+  createDoctorProbeCredentials,
+  type DoctorProbeCredentials,
+  type DoctorProbeResponse,
+  sendDoctorProbeRequest,
 } from '../probe-request.ts'
-import type { ClientToken } from './client-token.ts'
+import type { DoctorClientToken } from './client-token.ts'
 
 /** Whether a running mirror has `auth`, and whether it also serves callers without credentials. */
-export type MirrorAuthMode = 'none' | 'optional' | 'required'
+export type MirrorAuthRequirement = 'none' | 'optional' | 'required'
 
 /**
  * A path that needs credentials in each mode. A proxy might not forward the sign-in page, but it is the only path that
@@ -21,24 +21,24 @@ export type MirrorAuthMode = 'none' | 'optional' | 'required'
  */
 const GUARDED_PATHS = { required: 'providers/', optional: 'sign-in' }
 
-export interface TokenProbeInput {
+export interface DoctorTokenProbeInput {
   readonly mirror: URL
-  readonly mode: Exclude<MirrorAuthMode, 'none'>
-  readonly token: ClientToken
+  readonly mode: Exclude<MirrorAuthRequirement, 'none'>
+  readonly token: DoctorClientToken
 }
 
 /** `login` is set if the running mirror accepted the token. */
-export interface TokenProbeResult {
+export interface DoctorTokenProbeResult {
   readonly finding: DoctorFinding
-  readonly login?: ProbeCredentials
+  readonly login?: DoctorProbeCredentials
 }
 
 /** Sends requests without credentials. Undefined if nothing responds over https, which other checks report. */
-export async function detectAuthMode(mirror: URL, signal: AbortSignal): Promise<MirrorAuthMode | undefined> {
+export async function detectAuthMode(mirror: URL, signal: AbortSignal): Promise<MirrorAuthRequirement | undefined> {
   if (mirror.protocol !== 'https:') return undefined
   try {
     for (const mode of ['required', 'optional'] as const) {
-      if (isDenied(await sendProbeRequest(new URL(GUARDED_PATHS[mode], mirror), {}, signal))) return mode
+      if (isDenied(await sendDoctorProbeRequest(new URL(GUARDED_PATHS[mode], mirror), {}, signal))) return mode
     }
     return 'none'
   } catch {
@@ -47,18 +47,18 @@ export async function detectAuthMode(mirror: URL, signal: AbortSignal): Promise<
 }
 
 /** Tests a token against a mirror that has `auth`. */
-export async function probeMirrorWithToken(
-  { mirror, mode, token }: TokenProbeInput,
+export async function runDoctorTokenProbe(
+  { mirror, mode, token }: DoctorTokenProbeInput,
   context: DoctorContext,
   signal: AbortSignal,
-): Promise<TokenProbeResult> {
-  const report = createFindingFactory(`token of ${token.source}`)
+): Promise<DoctorTokenProbeResult> {
+  const report = createDoctorFindingFactory(`token of ${token.source}`)
   if (!isBearerToken(token.value)) {
     const remedy = 'Write the token itself; clients do not expand variables in their configuration.'
     return { finding: report.problem('it contains characters that are not valid in a token', remedy) }
   }
-  const login = await createProbeCredentials(`Bearer ${token.value}`, context)
-  const response = await sendProbeRequest(new URL(GUARDED_PATHS[mode], mirror), { login }, signal).catch(
+  const login = await createDoctorProbeCredentials(`Bearer ${token.value}`, context)
+  const response = await sendDoctorProbeRequest(new URL(GUARDED_PATHS[mode], mirror), { login }, signal).catch(
     (error: Error) => error,
   )
   if (response instanceof Error) {
@@ -67,7 +67,7 @@ export async function probeMirrorWithToken(
       finding: report.skipped(`it was not tested: there is no trusted connection to ${mirror.href} (${reason})`),
     }
   }
-  const { code, text } = parseProbeErrorResponse(response)
+  const { code, text } = parseDoctorProbeErrorResponse(response)
   if (response.status === 200 || code === 'ROUTE_NOT_FOUND')
     return { finding: report.ok(`${mirror.href} accepts it`), login }
   if (code !== 'CREDENTIALS_MISSING') {
@@ -91,7 +91,7 @@ export async function probeMirrorWithToken(
 }
 
 /** True if the mirror itself, not a proxy, denied the request because of its credentials. */
-function isDenied(response: ProbeResponse): boolean {
-  const { code } = parseProbeErrorResponse(response)
+function isDenied(response: DoctorProbeResponse): boolean {
+  const { code } = parseDoctorProbeErrorResponse(response)
   return AUTHENTICATION_ERROR_CODES.some((denial) => denial === code)
 }

@@ -2,18 +2,18 @@ import { hash } from 'node:crypto'
 import type { AuthConfig } from '../../config/auth-schema.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
 import type { DoctorContext } from '../doctor-context.ts'
-import { createFindingFactory, type DoctorFinding, type FindingFactory } from '../finding.ts'
-import type { ClientToken } from './client-token.ts'
+import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from '../finding.ts'
+import type { DoctorClientToken } from './client-token.ts'
 import type { OidcIssuerCheckResult } from './issuers.ts'
-import { matchJwtToIdentity, type TokenAccountMatch } from './jwt.ts'
-import { describeCallerAccess } from './policies.ts'
+import { type DoctorTokenAccountMatch, diagnoseJwtIdentityMatch } from './jwt.ts'
+import { reportDoctorPolicyAccess } from './policies.ts'
 
 const WARNING_DAYS = 14
 const CREATE_TOKEN_REMEDY = 'Create a new one: terramirror token NAME.'
 
 /** Reports client and admin tokens that have expired or will expire soon. */
-export function checkTokenExpiry({ config: { auth, admin }, now }: DoctorContext): DoctorFinding[] {
-  const report = createFindingFactory('tokens')
+export function diagnoseTokenExpiry({ config: { auth, admin }, now }: DoctorContext): DoctorFinding[] {
+  const report = createDoctorFindingFactory('tokens')
   const sections = { auth: auth?.tokens, admin: admin === 'off' ? undefined : admin.tokens }
   const tokens = Object.entries(sections).flatMap(([section, entries = {}]) =>
     Object.entries<{ expires?: number; revoked?: boolean }>(entries)
@@ -31,51 +31,52 @@ export function checkTokenExpiry({ config: { auth, admin }, now }: DoctorContext
 }
 
 /** Who the holder of a token is according to the configuration, and what that caller would see. */
-export async function checkTokenAgainstConfig(
-  token: ClientToken,
+export async function diagnoseTokenAgainstConfig(
+  token: DoctorClientToken,
   identities: readonly OidcIssuerCheckResult[],
   context: DoctorContext,
 ): Promise<DoctorFinding[]> {
   const { auth } = context.config
   if (auth === undefined) return []
-  const report = createFindingFactory(`token of ${token.source}`)
+  const report = createDoctorFindingFactory(`token of ${token.source}`)
   const listed = matchStaticToken(token, auth, context.now(), report)
-  const jwt = listed || token.isInPath ? undefined : await matchJwtToIdentity(token.value, identities, context, report)
-  const unknown: TokenAccountMatch = {
+  const jwt =
+    listed || token.isInPath ? undefined : await diagnoseJwtIdentityMatch(token.value, identities, context, report)
+  const unknown: DoctorTokenAccountMatch = {
     finding: report.problem('it is not in auth.tokens', CREATE_TOKEN_REMEDY),
     isRejected: context.config.strictAccess && token.value.startsWith(TOKEN_PREFIX),
   }
   const { finding, account, isRejected } = listed ?? jwt ?? unknown
   if (account !== undefined)
-    return [finding, ...describeCallerAccess(jwt ? 'this job' : 'its holder', account.policy, context, report)]
+    return [finding, ...reportDoctorPolicyAccess(jwt ? 'this job' : 'its holder', account.policy, context, report)]
   if (listed || isRejected || auth.anonymous === 'refuse') return [finding]
   return [
     token.isUnderOrigin ? report.skipped(`${finding.text}; it may be the origin's own token`) : finding,
-    ...describeCallerAccess('as an anonymous caller, its holder', auth.anonymous, context, report),
+    ...reportDoctorPolicyAccess('as an anonymous caller, its holder', auth.anonymous, context, report),
   ]
 }
 
 /** True if a mirror with this configuration would not accept the token in a header. */
 export async function isTokenRejectedByConfig(
-  { value, source }: ClientToken,
+  { value, source }: DoctorClientToken,
   identities: () => Promise<readonly OidcIssuerCheckResult[]>,
   context: DoctorContext,
 ): Promise<boolean> {
   const { auth } = context.config
   if (auth === undefined) return false
-  const report = createFindingFactory(source)
+  const report = createDoctorFindingFactory(source)
   const match =
     matchStaticToken({ value, source }, auth, context.now(), report) ??
-    (await matchJwtToIdentity(value, await identities(), context, report))
+    (await diagnoseJwtIdentityMatch(value, await identities(), context, report))
   return match === undefined || match.finding.verdict === 'problem'
 }
 
 function matchStaticToken(
-  token: ClientToken,
+  token: DoctorClientToken,
   auth: AuthConfig,
   now: Date,
-  report: FindingFactory,
-): TokenAccountMatch | undefined {
+  report: DoctorFindingFactory,
+): DoctorTokenAccountMatch | undefined {
   const digest = hash('sha256', token.value)
   const [name, account] = Object.entries(auth.tokens).find(([, { sha256 }]) => sha256 === digest) ?? []
   if (account === undefined) return undefined

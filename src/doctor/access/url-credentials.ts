@@ -1,11 +1,11 @@
 import { unescape as decodePercent } from 'node:querystring'
 import type { DoctorFinding } from '../finding.ts'
-import type { ClientToken } from './client-token.ts'
+import type { DoctorClientToken } from './client-token.ts'
 
 const PATH_TOKEN = /\/t\/([^/]+)\/$/
 
 /** The token in the path or the user-info of a base URL. */
-export function readUrlToken({ pathname, username, password }: URL, source: string): ClientToken | undefined {
+export function readUrlToken({ pathname, username, password }: URL, source: string): DoctorClientToken | undefined {
   const [, inPath] = PATH_TOKEN.exec(pathname) ?? []
   if (inPath !== undefined) return { value: inPath, source, isInPath: true }
   const value = decodePercent(password || username)

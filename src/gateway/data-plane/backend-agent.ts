@@ -1,7 +1,7 @@
 import { Agent, type ClientRequestArgs } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import type { BackendTlsSettings } from '../routing-table.ts'
+import type { GatewayBackendTlsSettings } from '../routing-table.ts'
 
 const CONNECT_TIMEOUT_MS = 5_000
 /** Shorter than the five seconds after which many servers close an idle connection. */
@@ -11,31 +11,31 @@ const KEEP_ALIVE_MS = 4_000
 const readBuffer = Buffer.allocUnsafeSlow(256 * 1024)
 
 /** Gets bytes that are valid only during the call. Returns false to leave them to the HTTP parser. */
-export type SocketReadInterceptor = (bytes: Buffer) => boolean
+export type GatewaySocketReadInterceptor = (bytes: Buffer) => boolean
 
-const interceptors = new WeakMap<Socket, SocketReadInterceptor>()
+const interceptors = new WeakMap<Socket, GatewaySocketReadInterceptor>()
 
-/** Offers all further bytes of a `BackendHttpAgent` connection to the interceptor first. */
-export function interceptSocketReads(socket: Socket, interceptor: SocketReadInterceptor): void {
+/** Offers all further bytes of a `GatewayBackendHttpAgent` connection to the interceptor first. */
+export function interceptGatewaySocketReads(socket: Socket, interceptor: GatewaySocketReadInterceptor): void {
   interceptors.set(socket, interceptor)
 }
 
-export interface BackendRequestOptions extends ClientRequestArgs {
-  readonly backendTls?: BackendTlsSettings | undefined
+export interface GatewayBackendRequestOptions extends ClientRequestArgs {
+  readonly backendTls?: GatewayBackendTlsSettings | undefined
 }
 
 /** The pool of connections to backends, with or without TLS. */
-export class BackendHttpAgent extends Agent {
+export class GatewayBackendHttpAgent extends Agent {
   constructor() {
     super({ keepAlive: true, timeout: KEEP_ALIVE_MS })
   }
 
   /** A connection is reused only under the policy by which it was verified. */
-  override getName({ host, port, backendTls }: BackendRequestOptions = {}): string {
+  override getName({ host, port, backendTls }: GatewayBackendRequestOptions = {}): string {
     return `${host} ${port} ${backendTls?.servername ?? ''} ${backendTls?.ca ?? ''}`
   }
 
-  override createConnection({ host, port, backendTls }: BackendRequestOptions): Socket {
+  override createConnection({ host, port, backendTls }: GatewayBackendRequestOptions): Socket {
     const callback = (length: number): boolean => {
       const bytes = readBuffer.subarray(0, length)
       return interceptors.get(socket)?.(bytes) || socket.push(Buffer.from(bytes))

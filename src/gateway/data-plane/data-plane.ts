@@ -1,6 +1,6 @@
 import type { Log } from '../../base/log.ts'
-import type { RoutingTable } from '../routing-table.ts'
-import { BackendHttpAgent } from './backend-agent.ts'
+import type { GatewayRoutingTable } from '../routing-table.ts'
+import { GatewayBackendHttpAgent } from './backend-agent.ts'
 import { GatewayPortServer } from './port-server.ts'
 import type { GatewayHandlerParts } from './request-handler.ts'
 
@@ -14,11 +14,11 @@ export class GatewayDataPlane {
   /** @param host the address to listen on; undefined for all */
   constructor(host: string | undefined, log: Log) {
     this.#host = host
-    this.#parts = { agent: new BackendHttpAgent(), log }
+    this.#parts = { agent: new GatewayBackendHttpAgent(), log }
   }
 
   /** Opens, updates and closes ports. A port that cannot be opened is tried again with the next table. */
-  async apply(table: RoutingTable): Promise<void> {
+  async apply(table: GatewayRoutingTable): Promise<void> {
     for (const [podPort, server] of this.#servers) {
       const port = table.get(podPort)
       if (port !== undefined && server.canServe(port)) {

@@ -1,9 +1,9 @@
 import { randomInt } from 'node:crypto'
 import { type IncomingMessage, type ServerResponse, request as sendRequest } from 'node:http'
-import type { BackendEndpoint, RouteBackend, RouteTimeouts } from '../routing-table.ts'
-import type { BackendHttpAgent, BackendRequestOptions } from './backend-agent.ts'
-import { type HeaderValuesByName, stripHopByHopHeaders } from './headers.ts'
-import { LARGE_BODY_THRESHOLD_BYTES, LargeBodyRelay } from './large-body.ts'
+import type { GatewayBackendEndpoint, GatewayRouteBackend, GatewayRouteTimeouts } from '../routing-table.ts'
+import type { GatewayBackendHttpAgent, GatewayBackendRequestOptions } from './backend-agent.ts'
+import { type GatewayHeaderValuesByName, stripHopByHopHeaders } from './headers.ts'
+import { GATEWAY_LARGE_BODY_THRESHOLD_BYTES, GatewayLargeBodyRelay } from './large-body.ts'
 
 const MAX_ATTEMPTS = 3
 /** A timer with a longer delay would fire immediately. */
@@ -12,13 +12,13 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 export class RouteTimeoutError extends Error {}
 
 /** A request on its way to a backend with at least one endpoint. */
-export interface ProxiedRequest {
+export interface GatewayProxiedRequest {
   readonly request: IncomingMessage
   readonly response: ServerResponse
-  readonly headers: HeaderValuesByName
-  readonly backend: RouteBackend
-  readonly agent: BackendHttpAgent
-  readonly timeouts: RouteTimeouts | undefined
+  readonly headers: GatewayHeaderValuesByName
+  readonly backend: GatewayRouteBackend
+  readonly agent: GatewayBackendHttpAgent
+  readonly timeouts: GatewayRouteTimeouts | undefined
 }
 
 /**
@@ -27,7 +27,7 @@ export interface ProxiedRequest {
  * @throws RouteTimeoutError, without a retry
  * @throws Error if no endpoint responds, or if the response is interrupted
  */
-export async function forwardToBackend(proxied: ProxiedRequest): Promise<void> {
+export async function forwardToGatewayBackend(proxied: GatewayProxiedRequest): Promise<void> {
   const { request, response, backend } = proxied
   const isRetryable = (request.method === 'GET' || request.method === 'HEAD') && !hasBody(request)
   const { requestMs = Infinity, backendRequestMs = Infinity } = proxied.timeouts ?? {}
@@ -35,7 +35,7 @@ export async function forwardToBackend(proxied: ProxiedRequest): Promise<void> {
   const first = randomInt(backend.endpoints.length)
   for (let attempt = 1; !request.socket.destroyed; attempt++) {
     try {
-      const endpoint = backend.endpoints[(first + attempt) % backend.endpoints.length] as BackendEndpoint
+      const endpoint = backend.endpoints[(first + attempt) % backend.endpoints.length] as GatewayBackendEndpoint
       return await send(proxied, endpoint, Math.min(backendRequestMs, deadline - performance.now()))
     } catch (error) {
       if (error instanceof RouteTimeoutError) throw error
@@ -44,10 +44,14 @@ export async function forwardToBackend(proxied: ProxiedRequest): Promise<void> {
   }
 }
 
-async function send(proxied: ProxiedRequest, endpoint: BackendEndpoint, timeoutMs: number): Promise<void> {
+async function send(
+  proxied: GatewayProxiedRequest,
+  endpoint: GatewayBackendEndpoint,
+  timeoutMs: number,
+): Promise<void> {
   const { request, response, headers, backend, agent } = proxied
   const { method, url: path, socket: client } = request
-  const options: BackendRequestOptions = { ...endpoint, agent, method, path, headers, backendTls: backend.tls }
+  const options: GatewayBackendRequestOptions = { ...endpoint, agent, method, path, headers, backendTls: backend.tls }
   const outgoing = sendRequest(options)
   // A response queued behind a pipelined one gets no event when the client disconnects. Only the socket does.
   const abort = () => outgoing.destroy()
@@ -88,7 +92,8 @@ function relay(backendResponse: IncomingMessage, response: ServerResponse): Prom
   const length = Number(backendResponse.headers['content-length'])
   const hasContent = response.req.method !== 'HEAD' && statusCode !== 204 && statusCode !== 304
   if (hasContent && backendResponse.readableLength === 0) response.flushHeaders()
-  if (hasContent && length >= LARGE_BODY_THRESHOLD_BYTES) new LargeBodyRelay(backendResponse, response, length)
+  if (hasContent && length >= GATEWAY_LARGE_BODY_THRESHOLD_BYTES)
+    new GatewayLargeBodyRelay(backendResponse, response, length)
   else backendResponse.pipe(response)
   return new Promise((resolve, reject) => {
     backendResponse.on('close', () =>

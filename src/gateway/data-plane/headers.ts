@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http'
-import type { HeaderModifierFilter } from '../kubernetes/gateway-api.ts'
+import type { GatewayHeaderModifierFilter } from '../kubernetes/gateway-api.ts'
 import type { GatewayPortRouting } from '../routing-table.ts'
 
 /** These describe one connection (RFC 9110, 7.6.1). */
@@ -9,15 +9,15 @@ const HOP_BY_HOP =
 const FORWARDING = /^(?:forwarded|x[-_]forwarded[-_].*|x[-_]real[-_]ip)$/
 
 /** Header values by name in lower case. */
-export type HeaderValuesByName = Record<string, string | string[]>
+export type GatewayHeaderValuesByName = Record<string, string | string[]>
 
 /** The headers of a message that a proxy passes on. */
-export function stripHopByHopHeaders({ headers, headersDistinct }: IncomingMessage): HeaderValuesByName {
+export function stripHopByHopHeaders({ headers, headersDistinct }: IncomingMessage): GatewayHeaderValuesByName {
   const named = headers.connection
     ?.toLowerCase()
     .split(',')
     .map((name) => name.trim())
-  const passed: HeaderValuesByName = Object.create(null)
+  const passed: GatewayHeaderValuesByName = Object.create(null)
   for (const [name, values = []] of Object.entries(headersDistinct)) {
     if (!HOP_BY_HOP.test(name) && !named?.includes(name)) passed[name] = values
   }
@@ -25,11 +25,11 @@ export function stripHopByHopHeaders({ headers, headersDistinct }: IncomingMessa
 }
 
 /** The headers for the backend. `X-Forwarded-For` has only the address of the connection, so a backend can trust it. */
-export function buildBackendHeaders(
+export function buildGatewayBackendHeaders(
   request: IncomingMessage,
   port: GatewayPortRouting,
-  modifier: HeaderModifierFilter = {},
-): HeaderValuesByName {
+  modifier: GatewayHeaderModifierFilter = {},
+): GatewayHeaderValuesByName {
   const headers = stripHopByHopHeaders(request)
   for (const name of Object.keys(headers)) if (FORWARDING.test(name)) delete headers[name]
   headers.host = request.headers.host ?? ''

@@ -1,9 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
-import { interceptSocketReads } from './backend-agent.ts'
+import { interceptGatewaySocketReads } from './backend-agent.ts'
 
 /** From this size on, bypassing the parser saves more than a new connection costs. */
-export const LARGE_BODY_THRESHOLD_BYTES = 2 * 1024 * 1024
+export const GATEWAY_LARGE_BODY_THRESHOLD_BYTES = 2 * 1024 * 1024
 
 const BUFFER_BYTES = 256 * 1024
 const MAX_IDLE_BUFFERS = 16
@@ -15,7 +15,7 @@ const idleBuffers: Buffer[] = []
  * which costs more than the encryption. So the bytes go from the socket into reused buffers instead. The parser never
  * sees the end of the body, so the connection to the backend is closed afterwards.
  */
-export class LargeBodyRelay {
+export class GatewayLargeBodyRelay {
   readonly #backend: Socket
   readonly #response: ServerResponse
   #remaining: number
@@ -29,7 +29,7 @@ export class LargeBodyRelay {
     this.#response = response
     this.#remaining = length
     backendResponse.on('data', (bytes: Buffer) => this.#append(bytes))
-    interceptSocketReads(this.#backend, (bytes) => {
+    interceptGatewaySocketReads(this.#backend, (bytes) => {
       // Bytes that are still on their way through the parser must not be overtaken.
       if (this.#backend.readableLength > 0 || backendResponse.readableLength > 0) return false
       this.#append(bytes)

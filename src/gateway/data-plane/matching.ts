@@ -1,11 +1,11 @@
 import type { IncomingMessage } from 'node:http'
-import { listMatchingHostPatterns } from '../hostnames.ts'
+import { listMatchingGatewayHostPatterns } from '../hostnames.ts'
 import type {
   GatewayPortRouting,
-  RouteBackend,
-  RouteMatchCriteria,
-  RouteRuleAction,
-  VirtualHost,
+  GatewayRouteBackend,
+  GatewayRouteMatchCriteria,
+  GatewayRouteRuleAction,
+  GatewayVirtualHost,
 } from '../routing-table.ts'
 
 const HOST = /^([\w.-]{1,254}|\[[\da-f:.]{2,45}\])(?::\d{0,5})?$/i
@@ -14,7 +14,7 @@ const DOT_SEGMENT = /(?:[/\\]|%2f|%5c)(?:\.|%2e){1,2}(?:$|[/\\;#]|%2f|%5c)/i
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2
 
 /** The parts of a request that routing uses. */
-export interface RequestUrlParts {
+export interface GatewayRequestUrlParts {
   /** In lower case, without a port. */
   readonly host: string
   /** As it was sent. */
@@ -24,7 +24,10 @@ export interface RequestUrlParts {
 }
 
 /** Undefined for a request that the gateway and a backend could understand differently. */
-export function parseRequestUrlForRouting({ url = '', headersDistinct }: IncomingMessage): RequestUrlParts | undefined {
+export function parseGatewayRequestUrl({
+  url = '',
+  headersDistinct,
+}: IncomingMessage): GatewayRequestUrlParts | undefined {
   const host = HOST.exec(headersDistinct.host?.join() ?? '')?.[1]
   const [path = ''] = url.split('?', 1)
   if (host === undefined || !path.startsWith('/') || DOT_SEGMENT.test(path)) return undefined
@@ -32,35 +35,38 @@ export function parseRequestUrlForRouting({ url = '', headersDistinct }: Incomin
 }
 
 /** The most specific listener for a host or a TLS server name. */
-export function findListenerForHost({ listeners }: GatewayPortRouting, host: string): VirtualHost | undefined {
-  return listMatchingHostPatterns(canonicalHost(host))
+export function findGatewayListenerForHost(
+  { listeners }: GatewayPortRouting,
+  host: string,
+): GatewayVirtualHost | undefined {
+  return listMatchingGatewayHostPatterns(canonicalHost(host))
     .map((pattern) => listeners.get(pattern))
     .find(Boolean)
 }
 
 /** The match with the highest precedence among the routes of one listener. */
-export function findRouteMatch(
-  listener: VirtualHost,
+export function findGatewayRouteMatch(
+  listener: GatewayVirtualHost,
   request: IncomingMessage,
-  target: RequestUrlParts,
-): RouteMatchCriteria | undefined {
+  target: GatewayRequestUrlParts,
+): GatewayRouteMatchCriteria | undefined {
   const query = new URLSearchParams(target.query)
-  const applies = (match: RouteMatchCriteria): boolean =>
+  const applies = (match: GatewayRouteMatchCriteria): boolean =>
     matchesPath(match, target.path) &&
     (match.method === undefined || match.method === request.method) &&
     match.headers.every(({ name, value }) => request.headersDistinct[name]?.join() === value) &&
     match.queryParams.every(({ name, value }) => query.get(name) === value)
-  for (const pattern of listMatchingHostPatterns(target.host)) {
+  for (const pattern of listMatchingGatewayHostPatterns(target.host)) {
     const match = listener.matches.get(pattern)?.find(applies)
     if (match !== undefined) return match
   }
   return undefined
 }
 
-const positions = new WeakMap<RouteRuleAction, number>()
+const positions = new WeakMap<GatewayRouteRuleAction, number>()
 
 /** Steps of the golden ratio spread even a few requests evenly, which random draws do not. */
-export function pickWeightedBackend(rule: RouteRuleAction): RouteBackend | undefined {
+export function pickWeightedBackend(rule: GatewayRouteRuleAction): GatewayRouteBackend | undefined {
   const position = ((positions.get(rule) ?? Math.random()) + GOLDEN_RATIO) % 1
   positions.set(rule, position)
   let rest = position * rule.backends.reduce((sum, { weight }) => sum + weight, 0)
@@ -71,7 +77,7 @@ export function pickWeightedBackend(rule: RouteRuleAction): RouteBackend | undef
   return undefined
 }
 
-function matchesPath(match: RouteMatchCriteria, path: string): boolean {
+function matchesPath(match: GatewayRouteMatchCriteria, path: string): boolean {
   return path === match.path || (!match.isExact && path[match.path.length] === '/' && path.startsWith(match.path))
 }
 

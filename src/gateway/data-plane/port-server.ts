@@ -4,10 +4,10 @@ import { createServer, type RequestListener, type Server } from 'node:http'
 import { Server as HttpsServer } from 'node:https'
 import type { Socket } from 'node:net'
 import type { SecureContextOptions, TlsOptions } from 'node:tls'
-import { ANY_HOST_PATTERN } from '../hostnames.ts'
-import type { ListenerCertificate } from '../listener-certificate.ts'
+import { GATEWAY_ANY_HOST_PATTERN } from '../hostnames.ts'
+import type { GatewayListenerCertificate } from '../listener-certificate.ts'
 import type { GatewayPortRouting } from '../routing-table.ts'
-import { findListenerForHost } from './matching.ts'
+import { findGatewayListenerForHost } from './matching.ts'
 import { type GatewayHandlerParts, handleGatewayRequest } from './request-handler.ts'
 
 /** Limits every wait for a client or a backend. The mirror is silent while it downloads and verifies an archive. */
@@ -23,7 +23,7 @@ export class GatewayPortServer {
   readonly #server: Server
   readonly #sockets = new Set<Socket>()
   #port: GatewayPortRouting
-  #defaultCertificate: ListenerCertificate | undefined
+  #defaultCertificate: GatewayListenerCertificate | undefined
 
   constructor(port: GatewayPortRouting, parts: GatewayHandlerParts) {
     this.#port = port
@@ -32,7 +32,7 @@ export class GatewayPortServer {
       void handleGatewayRequest(request, response, this.#port, parts)
     }
     const SNICallback: TlsOptions['SNICallback'] = (name, done) => {
-      const context = findListenerForHost(this.#port, name)?.certificate?.context
+      const context = findGatewayListenerForHost(this.#port, name)?.certificate?.context
       done(context ? null : new Error('no listener has a certificate for this name'), context)
     }
     const tls = { ...TLS, SNICallback, handshakeTimeout: HANDSHAKE_TIMEOUT_MS }
@@ -93,7 +93,7 @@ export class GatewayPortServer {
  * The certificate for clients that send no server name. There is none if the listeners use different key types: OpenSSL
  * keeps one certificate per key type, so the default would compete with the one that SNI selects.
  */
-function findDefaultCertificate({ listeners }: GatewayPortRouting): ListenerCertificate | undefined {
+function findDefaultCertificate({ listeners }: GatewayPortRouting): GatewayListenerCertificate | undefined {
   const keyTypes = new Set([...listeners.values()].flatMap(({ certificate }) => certificate?.keyType ?? []))
-  return keyTypes.size === 1 ? listeners.get(ANY_HOST_PATTERN)?.certificate : undefined
+  return keyTypes.size === 1 ? listeners.get(GATEWAY_ANY_HOST_PATTERN)?.certificate : undefined
 }

@@ -1,13 +1,18 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { TLSSocket } from 'node:tls'
 import type { Log } from '../../base/log.ts'
-import type { RequestRedirectFilter } from '../kubernetes/gateway-api.ts'
-import type { GatewayPortRouting, RouteMatchCriteria } from '../routing-table.ts'
-import type { BackendHttpAgent } from './backend-agent.ts'
-import { forwardToBackend, RouteTimeoutError } from './forward.ts'
-import { buildBackendHeaders } from './headers.ts'
-import type { RequestUrlParts } from './matching.ts'
-import { findListenerForHost, findRouteMatch, parseRequestUrlForRouting, pickWeightedBackend } from './matching.ts'
+import type { GatewayRequestRedirectFilter } from '../kubernetes/gateway-api.ts'
+import type { GatewayPortRouting, GatewayRouteMatchCriteria } from '../routing-table.ts'
+import type { GatewayBackendHttpAgent } from './backend-agent.ts'
+import { forwardToGatewayBackend, RouteTimeoutError } from './forward.ts'
+import { buildGatewayBackendHeaders } from './headers.ts'
+import type { GatewayRequestUrlParts } from './matching.ts'
+import {
+  findGatewayListenerForHost,
+  findGatewayRouteMatch,
+  parseGatewayRequestUrl,
+  pickWeightedBackend,
+} from './matching.ts'
 
 const GATEWAY_ERRORS = {
   badRequest: [400, 'The request needs one valid Host header, and a path without dot segments.'],
@@ -25,7 +30,7 @@ type GatewayErrorKind = keyof typeof GATEWAY_ERRORS
 const DEFAULT_PORTS = { http: 80, https: 443 }
 
 export interface GatewayHandlerParts {
-  readonly agent: BackendHttpAgent
+  readonly agent: GatewayBackendHttpAgent
   readonly log: Log
 }
 
@@ -52,13 +57,13 @@ async function route(
   port: GatewayPortRouting,
   { agent, log }: GatewayHandlerParts,
 ): Promise<GatewayErrorKind | undefined> {
-  const target = parseRequestUrlForRouting(request)
+  const target = parseGatewayRequestUrl(request)
   if (target === undefined) return 'badRequest'
-  const listener = findListenerForHost(port, target.host)
+  const listener = findGatewayListenerForHost(port, target.host)
   if (listener === undefined) return 'noRoute'
   const serverName = (request.socket as TLSSocket).servername || ''
-  if (port.scheme === 'https' && listener !== findListenerForHost(port, serverName)) return 'misdirected'
-  const match = findRouteMatch(listener, request, target)
+  if (port.scheme === 'https' && listener !== findGatewayListenerForHost(port, serverName)) return 'misdirected'
+  const match = findGatewayRouteMatch(listener, request, target)
   if (match === undefined) return 'noRoute'
 
   const { rule } = match
@@ -71,8 +76,8 @@ async function route(
   if (backend === undefined) return 'invalidRoute'
   if (backend.endpoints.length === 0) return 'noEndpoints'
   try {
-    const headers = buildBackendHeaders(request, port, rule.headerModifier)
-    await forwardToBackend({ request, response, backend, agent, headers, timeouts: rule.timeouts })
+    const headers = buildGatewayBackendHeaders(request, port, rule.headerModifier)
+    await forwardToGatewayBackend({ request, response, backend, agent, headers, timeouts: rule.timeouts })
     return undefined
   } catch (error) {
     const fields = { gateway: port.gateway, route: rule.route, reason: (error as Error).message }
@@ -83,9 +88,9 @@ async function route(
 
 /** The `Location` for a RequestRedirect filter. Parts that the filter omits come from the request and its listener. */
 function redirectLocation(
-  redirect: RequestRedirectFilter,
-  target: RequestUrlParts,
-  match: RouteMatchCriteria,
+  redirect: GatewayRequestRedirectFilter,
+  target: GatewayRequestUrlParts,
+  match: GatewayRouteMatchCriteria,
   listener: GatewayPortRouting,
 ): string {
   const scheme = redirect.scheme ?? listener.scheme

@@ -1,15 +1,15 @@
 import {
-  type BackendTlsPolicy,
   GATEWAY_API_GROUP,
   type Gateway,
   type GatewayClass,
-  type HttpRoute,
-  type ReferenceGrant,
+  type KubeBackendTlsPolicy,
+  type KubeHttpRoute,
+  type KubeReferenceGrant,
 } from './gateway-api.ts'
 import {
   type CustomResourceDefinition,
-  type EndpointSlice,
   getNamespacedName,
+  type KubeEndpointSlice,
   type KubeObject,
   type KubeService,
   type SecretOrConfigMap,
@@ -33,15 +33,15 @@ export interface KubeClusterSnapshot {
   readonly missingCrds: readonly string[]
   readonly gatewayClasses: readonly GatewayClass[]
   readonly gateways: readonly Gateway[]
-  readonly routes: readonly HttpRoute[]
-  readonly grants: readonly ReferenceGrant[]
-  readonly backendTlsPolicies: readonly BackendTlsPolicy[]
+  readonly routes: readonly KubeHttpRoute[]
+  readonly grants: readonly KubeReferenceGrant[]
+  readonly backendTlsPolicies: readonly KubeBackendTlsPolicy[]
   /** By name. */
   readonly namespaces: ReadonlyMap<string, KubeObject>
   /** By `NAMESPACE/NAME`. */
   readonly services: ReadonlyMap<string, KubeService>
   /** By `NAMESPACE/NAME` of their Service. */
-  readonly endpointSlices: ReadonlyMap<string, readonly EndpointSlice[]>
+  readonly endpointSlices: ReadonlyMap<string, readonly KubeEndpointSlice[]>
   /** The object, or a sentence that says why there is none. These kinds are only ever read by name. */
   findSecretOrConfigMap(kind: 'Secret' | 'ConfigMap', namespace: string, name: string): SecretOrConfigMap | string
 }
@@ -86,7 +86,7 @@ export function readKubeClusterSnapshot(
     missingCrds,
     namespaces: new Map(list('/api/v1', 'namespaces', []).map((each) => [each.metadata.name, each])),
     services: new Map(services.map((each) => [getNamespacedName(each), each])),
-    endpointSlices: Map.groupBy(list<EndpointSlice>('/apis/discovery.k8s.io/v1', 'endpointslices'), getServiceKey),
+    endpointSlices: Map.groupBy(list<KubeEndpointSlice>('/apis/discovery.k8s.io/v1', 'endpointslices'), getServiceKey),
     findSecretOrConfigMap(kind, dataNamespace, name) {
       const path = `/api/v1/namespaces/${dataNamespace}/${kind.toLowerCase()}s`
       const found = OBJECT_NAME.test(name) ? reader.find<SecretOrConfigMap>({ path, name }) : 'missing'
@@ -101,6 +101,6 @@ function findServedVersion({ spec, status }: CustomResourceDefinition): string |
   return ['v1', 'v1beta1'].find((candidate) => spec.versions.some(({ name, served }) => served && name === candidate))
 }
 
-function getServiceKey({ metadata }: EndpointSlice): string {
+function getServiceKey({ metadata }: KubeEndpointSlice): string {
   return `${metadata.namespace}/${metadata.labels?.['kubernetes.io/service-name']}`
 }

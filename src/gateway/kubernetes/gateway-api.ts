@@ -1,4 +1,4 @@
-import type { KubeObject, KubeStatusCondition, LabelSelector, StringMap } from './objects.ts'
+import type { KubeObject, KubeStatusCondition, KubeStringMap, LabelSelector } from './objects.ts'
 
 /* The fields of the Gateway API that the gateway reads. A field with a default in its CRD is not optional here. */
 
@@ -23,7 +23,7 @@ export interface GatewayListener {
   readonly port: number
   readonly protocol: string
   readonly hostname?: string
-  readonly tls?: { readonly certificateRefs?: readonly KubeObjectReference[]; readonly options?: StringMap }
+  readonly tls?: { readonly certificateRefs?: readonly KubeObjectReference[]; readonly options?: KubeStringMap }
   readonly allowedRoutes: {
     readonly kinds?: readonly { readonly group: string; readonly kind: string }[]
     readonly namespaces: { readonly from: string; readonly selector?: LabelSelector }
@@ -38,8 +38,8 @@ export interface Gateway extends KubeObject {
     readonly tls?: { readonly frontend?: unknown; readonly backend?: unknown }
     readonly infrastructure?: {
       readonly parametersRef?: KubeObjectReference
-      readonly labels?: StringMap
-      readonly annotations?: StringMap
+      readonly labels?: KubeStringMap
+      readonly annotations?: KubeStringMap
     }
   }
   readonly status?: {
@@ -48,25 +48,25 @@ export interface Gateway extends KubeObject {
   }
 }
 
-export interface NameValuePair {
+export interface GatewayNameValuePair {
   readonly name: string
   readonly value: string
 }
 
-export interface HttpRouteMatch {
+export interface KubeHttpRouteMatch {
   readonly path: { readonly type: string; readonly value: string }
   readonly method?: string
-  readonly headers?: readonly (NameValuePair & { readonly type: string })[]
-  readonly queryParams?: readonly (NameValuePair & { readonly type: string })[]
+  readonly headers?: readonly (GatewayNameValuePair & { readonly type: string })[]
+  readonly queryParams?: readonly (GatewayNameValuePair & { readonly type: string })[]
 }
 
-export interface HeaderModifierFilter {
-  readonly set?: readonly NameValuePair[]
-  readonly add?: readonly NameValuePair[]
+export interface GatewayHeaderModifierFilter {
+  readonly set?: readonly GatewayNameValuePair[]
+  readonly add?: readonly GatewayNameValuePair[]
   readonly remove?: readonly string[]
 }
 
-export interface RequestRedirectFilter {
+export interface GatewayRequestRedirectFilter {
   readonly statusCode: number
   readonly scheme?: 'http' | 'https'
   readonly hostname?: string
@@ -74,18 +74,18 @@ export interface RequestRedirectFilter {
   readonly path?: { readonly replaceFullPath?: string; readonly replacePrefixMatch?: string }
 }
 
-export interface HttpRouteFilter {
+export interface KubeHttpRouteFilter {
   readonly type: string
-  readonly requestHeaderModifier?: HeaderModifierFilter
-  readonly requestRedirect?: RequestRedirectFilter
+  readonly requestHeaderModifier?: GatewayHeaderModifierFilter
+  readonly requestRedirect?: GatewayRequestRedirectFilter
 }
 
-export interface HttpRouteRule {
-  readonly matches: readonly HttpRouteMatch[]
-  readonly filters?: readonly HttpRouteFilter[]
+export interface KubeHttpRouteRule {
+  readonly matches: readonly KubeHttpRouteMatch[]
+  readonly filters?: readonly KubeHttpRouteFilter[]
   readonly backendRefs?: readonly (KubeObjectReference & {
     readonly weight: number
-    readonly filters?: readonly HttpRouteFilter[]
+    readonly filters?: readonly KubeHttpRouteFilter[]
   })[]
   /** Durations such as `1m30s`. */
   readonly timeouts?: { readonly request?: string; readonly backendRequest?: string }
@@ -99,23 +99,23 @@ export interface RouteOrPolicyStatusEntry {
   readonly conditions: readonly KubeStatusCondition[]
 }
 
-export interface HttpRoute extends KubeObject {
+export interface KubeHttpRoute extends KubeObject {
   readonly spec: {
     readonly parentRefs?: readonly KubeObjectReference[]
     readonly hostnames?: readonly string[]
-    readonly rules: readonly HttpRouteRule[]
+    readonly rules: readonly KubeHttpRouteRule[]
   }
   readonly status?: { readonly parents?: readonly RouteOrPolicyStatusEntry[] }
 }
 
-export interface ReferenceGrant extends KubeObject {
+export interface KubeReferenceGrant extends KubeObject {
   readonly spec?: {
     readonly from: readonly { readonly group: string; readonly kind: string; readonly namespace: string }[]
     readonly to: readonly { readonly group: string; readonly kind: string; readonly name?: string }[]
   }
 }
 
-export interface BackendTlsPolicy extends KubeObject {
+export interface KubeBackendTlsPolicy extends KubeObject {
   readonly spec: {
     readonly targetRefs: readonly KubeObjectReference[]
     readonly validation: {

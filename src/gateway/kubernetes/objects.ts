@@ -1,6 +1,6 @@
 /** The fields of built-in Kubernetes objects that the gateway reads, validated and defaulted by the API server. */
 
-export type StringMap = Readonly<Record<string, string>>
+export type KubeStringMap = Readonly<Record<string, string>>
 
 export interface KubeObject {
   readonly metadata: {
@@ -11,8 +11,8 @@ export interface KubeObject {
     readonly generation?: number
     readonly creationTimestamp: string
     readonly deletionTimestamp?: string
-    readonly labels?: StringMap
-    readonly annotations?: StringMap
+    readonly labels?: KubeStringMap
+    readonly annotations?: KubeStringMap
   }
 }
 
@@ -26,7 +26,7 @@ export interface KubeStatusCondition {
 }
 
 export interface LabelSelector {
-  readonly matchLabels?: StringMap
+  readonly matchLabels?: KubeStringMap
   readonly matchExpressions?: readonly {
     readonly key: string
     readonly operator: string
@@ -46,7 +46,7 @@ export interface KubeService extends KubeObject {
   readonly spec: {
     readonly type: string
     readonly clusterIPs?: readonly string[]
-    readonly selector?: StringMap
+    readonly selector?: KubeStringMap
     readonly ports?: readonly KubeServicePort[]
   }
   readonly status?: {
@@ -54,7 +54,7 @@ export interface KubeService extends KubeObject {
   }
 }
 
-export interface EndpointSlice extends KubeObject {
+export interface KubeEndpointSlice extends KubeObject {
   readonly addressType: string
   readonly ports?: readonly { readonly name?: string; readonly port?: number }[] | null
   readonly endpoints?:
@@ -65,7 +65,7 @@ export interface EndpointSlice extends KubeObject {
 /** A Secret's values are in base64. */
 export interface SecretOrConfigMap extends KubeObject {
   readonly type?: string
-  readonly data?: StringMap
+  readonly data?: KubeStringMap
 }
 
 export interface CustomResourceDefinition extends KubeObject {
@@ -79,7 +79,7 @@ export function getNamespacedName({ metadata }: KubeObject): string {
 }
 
 /** Sorts in the order in which the Gateway API settles conflicts: by age, then by namespace and name. */
-export function sortByCreationTime<T extends KubeObject>(objects: readonly T[]): T[] {
+export function sortKubeObjectsByAge<T extends KubeObject>(objects: readonly T[]): T[] {
   return objects
     .map((object) => ({ object, rank: `${object.metadata.creationTimestamp} ${getNamespacedName(object)}` }))
     .sort((a, b) => (a.rank < b.rank ? -1 : 1))
@@ -87,14 +87,14 @@ export function sortByCreationTime<T extends KubeObject>(objects: readonly T[]):
 }
 
 /** The decoded value of a Secret's key. Empty if the key is missing. */
-export function decodeSecretValue(secret: SecretOrConfigMap, key: string): string {
+export function decodeKubeSecretValue(secret: SecretOrConfigMap, key: string): string {
   return Buffer.from(secret.data?.[key] ?? '', 'base64').toString()
 }
 
 /** True if the labels satisfy every part of the selector. An unknown operator matches nothing. */
 export function matchesLabelSelector(
   { matchLabels = {}, matchExpressions = [] }: LabelSelector,
-  labels: StringMap,
+  labels: KubeStringMap,
 ): boolean {
   if (Object.entries(matchLabels).some(([key, value]) => labels[key] !== value)) return false
   return matchExpressions.every(({ key, operator, values = [] }) => {

@@ -1,19 +1,24 @@
 import { X509Certificate } from 'node:crypto'
 import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
 import {
-  type BackendTlsPolicy,
   GATEWAY_API_GROUP,
   type Gateway,
+  type KubeBackendTlsPolicy,
   type KubeObjectReference,
   refersToKubeCoreKind,
 } from '../kubernetes/gateway-api.ts'
-import { getNamespacedName, type KubeService, type KubeServicePort, sortByCreationTime } from '../kubernetes/objects.ts'
-import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
-import type { BackendTlsSettings } from '../routing-table.ts'
-import { getReferencedNamespace } from './grants.ts'
-import type { ReconcileInput } from './reconcile-input.ts'
 import {
-  buildStatusCondition,
+  getNamespacedName,
+  type KubeService,
+  type KubeServicePort,
+  sortKubeObjectsByAge,
+} from '../kubernetes/objects.ts'
+import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
+import type { GatewayBackendTlsSettings } from '../routing-table.ts'
+import { getReferencedKubeNamespace } from './grants.ts'
+import type { GatewayReconcileInput } from './reconcile-input.ts'
+import {
+  buildKubeStatusCondition,
   type KubeStatusProblem,
   mergeRouteOrPolicyStatus,
   planKubeStatusWrite,
@@ -23,14 +28,14 @@ import {
 const MAX_ANCESTORS = 16
 
 interface Target {
-  readonly policy: BackendTlsPolicy
+  readonly policy: KubeBackendTlsPolicy
   /** `NAMESPACE/NAME`. */
   readonly service: string
   readonly portName: string | undefined
 }
 
 interface Validation {
-  readonly tls: BackendTlsSettings | 'invalid'
+  readonly tls: GatewayBackendTlsSettings | 'invalid'
   readonly rejection: KubeStatusProblem | undefined
   readonly referenceProblem: KubeStatusProblem | undefined
 }
@@ -40,19 +45,19 @@ interface Validation {
  * our routes.
  */
 export class BackendTlsPolicyResolver {
-  readonly #input: ReconcileInput
+  readonly #input: GatewayReconcileInput
   /** By Service, oldest policy first. */
   readonly #targets: ReadonlyMap<string, readonly Target[]>
-  readonly #validations = new Map<BackendTlsPolicy, Validation>()
+  readonly #validations = new Map<KubeBackendTlsPolicy, Validation>()
 
-  constructor(input: ReconcileInput) {
+  constructor(input: GatewayReconcileInput) {
     this.#input = input
-    const targets = sortByCreationTime(input.cluster.backendTlsPolicies).flatMap(listTargets)
+    const targets = sortKubeObjectsByAge(input.cluster.backendTlsPolicies).flatMap(listTargets)
     this.#targets = Map.groupBy(targets, ({ service }) => service)
   }
 
   /** Undefined for plain HTTP. An invalid policy must fail requests, and never fall back to plain HTTP. */
-  resolveTls(service: KubeService, port: KubeServicePort): BackendTlsSettings | 'invalid' | undefined {
+  resolveTls(service: KubeService, port: KubeServicePort): GatewayBackendTlsSettings | 'invalid' | undefined {
     const policy =
       this.#findWinner(getNamespacedName(service), port.name) ?? this.#findWinner(getNamespacedName(service), undefined)
     return policy && this.#validate(policy).tls
@@ -65,15 +70,15 @@ export class BackendTlsPolicyResolver {
       const targets = listTargets(policy)
       const present = policy.status?.ancestors ?? []
       const room = MAX_ANCESTORS - present.filter((each) => each.controllerName !== settings.controllerName).length
-      const gateways = sortByCreationTime([...new Set(targets.flatMap(({ service }) => gatewaysUsing(service)))])
+      const gateways = sortKubeObjectsByAge([...new Set(targets.flatMap(({ service }) => gatewaysUsing(service)))])
       const desired = gateways.slice(0, room).map(({ metadata: { namespace, name } }) => {
         const { rejection, referenceProblem } = this.#validate(policy)
         const targetProblem = targets.map((target) => this.#findTargetProblem(target)).find(Boolean)
         return {
           ancestorRef: { group: GATEWAY_API_GROUP, kind: 'Gateway', namespace, name },
           conditions: [
-            buildStatusCondition('Accepted', targetProblem ?? rejection),
-            buildStatusCondition('ResolvedRefs', referenceProblem),
+            buildKubeStatusCondition('Accepted', targetProblem ?? rejection),
+            buildKubeStatusCondition('ResolvedRefs', referenceProblem),
           ],
         }
       })
@@ -83,7 +88,7 @@ export class BackendTlsPolicyResolver {
     })
   }
 
-  #findWinner(service: string, portName: string | undefined): BackendTlsPolicy | undefined {
+  #findWinner(service: string, portName: string | undefined): KubeBackendTlsPolicy | undefined {
     return this.#targets.get(service)?.find((target) => target.portName === portName)?.policy
   }
 
@@ -97,20 +102,20 @@ export class BackendTlsPolicyResolver {
     return { reason: 'Conflicted', message: `The policy ${winner?.metadata.name} already applies to ${service}` }
   }
 
-  #validate(policy: BackendTlsPolicy): Validation {
+  #validate(policy: KubeBackendTlsPolicy): Validation {
     const validation = this.#validations.get(policy) ?? validate(this.#input.cluster, policy)
     this.#validations.set(policy, validation)
     return validation
   }
 }
 
-function listTargets(policy: BackendTlsPolicy): Target[] {
+function listTargets(policy: KubeBackendTlsPolicy): Target[] {
   return policy.spec.targetRefs
     .filter((each) => refersToKubeCoreKind(each, 'Service'))
     .map((each) => ({ policy, service: `${policy.metadata.namespace}/${each.name}`, portName: each.sectionName }))
 }
 
-function validate(cluster: KubeClusterSnapshot, policy: BackendTlsPolicy): Validation {
+function validate(cluster: KubeClusterSnapshot, policy: KubeBackendTlsPolicy): Validation {
   const { hostname, caCertificateRefs = [], wellKnownCACertificates, subjectAltNames = [] } = policy.spec.validation
   const results = caCertificateRefs.map((reference) => readCaCertificate(cluster, policy, reference))
   const ca = results.filter((each) => typeof each === 'string').join('\n')
@@ -127,14 +132,14 @@ function validate(cluster: KubeClusterSnapshot, policy: BackendTlsPolicy): Valid
 
 function readCaCertificate(
   cluster: KubeClusterSnapshot,
-  policy: BackendTlsPolicy,
+  policy: KubeBackendTlsPolicy,
   reference: KubeObjectReference,
 ): string | KubeStatusProblem {
   const { kind, name } = reference
   if (!refersToKubeCoreKind(reference, 'ConfigMap'))
     return { reason: 'InvalidKind', message: `${kind} ${name} is not a ConfigMap` }
   const reason = 'InvalidCACertificateRef'
-  const configMap = cluster.findSecretOrConfigMap('ConfigMap', getReferencedNamespace(reference, policy), name)
+  const configMap = cluster.findSecretOrConfigMap('ConfigMap', getReferencedKubeNamespace(reference, policy), name)
   if (typeof configMap === 'string') return { reason, message: configMap }
   const pem = configMap.data?.['ca.crt'] ?? ''
   try {

@@ -1,31 +1,31 @@
 import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
-import { type HttpRoute, type KubeObjectReference, refersToKubeCoreKind } from '../kubernetes/gateway-api.ts'
-import type { EndpointSlice, KubeServicePort } from '../kubernetes/objects.ts'
-import type { BackendEndpoint, RouteBackend } from '../routing-table.ts'
+import { type KubeHttpRoute, type KubeObjectReference, refersToKubeCoreKind } from '../kubernetes/gateway-api.ts'
+import type { KubeEndpointSlice, KubeServicePort } from '../kubernetes/objects.ts'
+import type { GatewayBackendEndpoint, GatewayRouteBackend } from '../routing-table.ts'
 import type { BackendTlsPolicyResolver } from './backend-tls.ts'
-import { findMissingReferenceGrant, getReferencedNamespace } from './grants.ts'
+import { findMissingReferenceGrant, getReferencedKubeNamespace } from './grants.ts'
 import type { KubeStatusProblem } from './status.ts'
 
 const UNSUPPORTED_PROTOCOLS = ['kubernetes.io/h2c', 'kubernetes.io/ws', 'kubernetes.io/wss']
 
 /** A valid reference to a Service. `backend` is undefined if its BackendTLSPolicy is invalid. */
-export interface ResolvedBackendRef {
+export interface ResolvedKubeBackendRef {
   /** `NAMESPACE/NAME`. */
   readonly service: string
-  readonly backend: RouteBackend | undefined
+  readonly backend: GatewayRouteBackend | undefined
 }
 
-export type BackendRefResolver = (
-  route: HttpRoute,
+export type KubeBackendRefResolver = (
+  route: KubeHttpRoute,
   reference: KubeObjectReference,
-) => ResolvedBackendRef | KubeStatusProblem
+) => ResolvedKubeBackendRef | KubeStatusProblem
 
 /** A resolver for one reconciliation. Routes to the same port of a Service share one list of endpoints. */
-export function createBackendRefResolver(
+export function createKubeBackendRefResolver(
   cluster: KubeClusterSnapshot,
   policies: BackendTlsPolicyResolver,
-): BackendRefResolver {
-  const endpointsByPort = new Map<KubeServicePort, BackendEndpoint[]>()
+): KubeBackendRefResolver {
+  const endpointsByPort = new Map<KubeServicePort, GatewayBackendEndpoint[]>()
   return (route, reference) => {
     const { kind, name } = reference
     if (!refersToKubeCoreKind(reference, 'Service'))
@@ -33,7 +33,7 @@ export function createBackendRefResolver(
     const missingGrant = findMissingReferenceGrant(cluster, 'HTTPRoute', route, reference)
     if (missingGrant) return missingGrant
 
-    const key = `${getReferencedNamespace(reference, route)}/${name}`
+    const key = `${getReferencedKubeNamespace(reference, route)}/${name}`
     const problem = (reason: string, text: string) => ({ reason, message: `Service ${key} ${text}` })
     const service = cluster.services.get(key)
     if (service === undefined) return problem('BackendNotFound', 'does not exist')
@@ -53,7 +53,10 @@ export function createBackendRefResolver(
 }
 
 /** A slice has the pods' port numbers, so only the port name links it to the Service's port. */
-function listReadyEndpoints(slices: readonly EndpointSlice[], servicePort: KubeServicePort): BackendEndpoint[] {
+function listReadyEndpoints(
+  slices: readonly KubeEndpointSlice[],
+  servicePort: KubeServicePort,
+): GatewayBackendEndpoint[] {
   return slices.flatMap(({ addressType, ports, endpoints }) => {
     const port = ports?.find(({ name = '' }) => name === (servicePort.name ?? ''))?.port
     if (port === undefined || addressType === 'FQDN') return []

@@ -1,9 +1,14 @@
 import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
 import type { Gateway, GatewayClass } from '../kubernetes/gateway-api.ts'
-import { sortByCreationTime } from '../kubernetes/objects.ts'
+import { sortKubeObjectsByAge } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
-import type { ReconcileInput } from './reconcile-input.ts'
-import { buildStatusCondition, type KubeStatusProblem, mergeStatusConditions, planKubeStatusWrite } from './status.ts'
+import type { GatewayReconcileInput } from './reconcile-input.ts'
+import {
+  buildKubeStatusCondition,
+  type KubeStatusProblem,
+  mergeStatusConditions,
+  planKubeStatusWrite,
+} from './status.ts'
 
 const TESTED_RELEASES = ['v1.6', 'v1.7']
 
@@ -43,15 +48,15 @@ export const PARAMETERS_REF_UNSUPPORTED: KubeStatusProblem = {
 export function listManagedGateways(cluster: KubeClusterSnapshot, controllerName: string): Gateway[] {
   const accepted = listManagedClasses(cluster, controllerName).filter(({ spec }) => spec.parametersRef === undefined)
   const names = new Set(accepted.map(({ metadata }) => metadata.name))
-  return sortByCreationTime(cluster.gateways.filter(({ spec }) => names.has(spec.gatewayClassName)))
+  return sortKubeObjectsByAge(cluster.gateways.filter(({ spec }) => names.has(spec.gatewayClassName)))
 }
 
 /** The writes that update the status of this controller's classes. */
-export function planGatewayClassStatusWrites(input: ReconcileInput): KubeWriteRequest[] {
+export function planGatewayClassStatusWrites(input: GatewayReconcileInput): KubeWriteRequest[] {
   return listManagedClasses(input.cluster, input.settings.controllerName).flatMap((each) => {
     const desired = [
-      buildStatusCondition('Accepted', each.spec.parametersRef && PARAMETERS_REF_UNSUPPORTED),
-      buildStatusCondition('SupportedVersion', findVersionProblem(input.cluster)),
+      buildKubeStatusCondition('Accepted', each.spec.parametersRef && PARAMETERS_REF_UNSUPPORTED),
+      buildKubeStatusCondition('SupportedVersion', findVersionProblem(input.cluster)),
     ]
     const conditions = mergeStatusConditions(input, each, desired, each.status?.conditions)
     return planKubeStatusWrite('gatewayclasses', each, { conditions, supportedFeatures: SUPPORTED_FEATURES })

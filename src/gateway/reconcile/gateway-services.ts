@@ -1,12 +1,12 @@
 import { hash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import type { Gateway } from '../kubernetes/gateway-api.ts'
-import { getNamespacedName, type KubeService, type StringMap } from '../kubernetes/objects.ts'
+import { getNamespacedName, type KubeService, type KubeStringMap } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import type { GatewayControllerSettings } from '../settings.ts'
 import type { GatewayAddressStatus, ValidatedGateway } from './gateways.ts'
 import { PodPortAllocator } from './pod-ports.ts'
-import type { ReconcileInput } from './reconcile-input.ts'
+import type { GatewayReconcileInput } from './reconcile-input.ts'
 
 const CONTROLLER = 'terramirror.dev/controller'
 const GATEWAY = 'terramirror.dev/gateway'
@@ -28,7 +28,7 @@ export interface PlannedGatewayService extends GatewayAddressStatus {
 
 /** Plans one Service for each Gateway, in the gateway's own namespace, and deletes those whose Gateway is gone. */
 export function planGatewayServices(
-  input: ReconcileInput,
+  input: GatewayReconcileInput,
   gateways: readonly ValidatedGateway[],
 ): { services: PlannedGatewayService[]; writes: KubeWriteRequest[] } {
   const { namespace, controllerName } = input.settings
@@ -48,7 +48,7 @@ export function planGatewayServices(
 }
 
 function planService(
-  { cluster, settings }: ReconcileInput,
+  { cluster, settings }: GatewayReconcileInput,
   gateway: ValidatedGateway,
   podPorts: PodPortAllocator,
 ): PlannedGatewayService {
@@ -119,7 +119,7 @@ function planServiceWrite(
 }
 
 /** A merge patch that sets the desired keys and removes our other keys. Undefined if nothing changes. */
-function diff(present: StringMap, desired: StringMap, ownKeys: readonly string[] = []): object | undefined {
+function diff(present: KubeStringMap, desired: KubeStringMap, ownKeys: readonly string[] = []): object | undefined {
   const changed = [...ownKeys, ...Object.keys(desired)].filter((key) => present[key] !== desired[key])
   return changed.length === 0 ? undefined : Object.fromEntries(changed.map((key) => [key, desired[key] ?? null]))
 }

@@ -4,8 +4,13 @@ import type { KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import { PARAMETERS_REF_UNSUPPORTED } from './gateway-classes.ts'
 import { type ValidatedGatewayListener, validateGatewayListener } from './listeners.ts'
-import type { ReconcileInput } from './reconcile-input.ts'
-import { buildStatusCondition, type KubeStatusProblem, mergeStatusConditions, planKubeStatusWrite } from './status.ts'
+import type { GatewayReconcileInput } from './reconcile-input.ts'
+import {
+  buildKubeStatusCondition,
+  type KubeStatusProblem,
+  mergeStatusConditions,
+  planKubeStatusWrite,
+} from './status.ts'
 
 /** The limit of `status.addresses` in the CRD. */
 const MAX_ADDRESSES = 16
@@ -23,21 +28,24 @@ export interface GatewayAddressStatus {
   readonly pending: KubeStatusProblem | undefined
 }
 
-export function validateGateway(input: ReconcileInput, object: Gateway): ValidatedGateway {
+export function validateGateway(input: GatewayReconcileInput, object: Gateway): ValidatedGateway {
   const problem = findUnsupportedField(object)
   const listeners = object.spec.listeners.map((listener) => validateGatewayListener(input, object, listener, problem))
   return { object, problem, listeners }
 }
 
 export function planGatewayStatusWrite(
-  input: ReconcileInput,
+  input: GatewayReconcileInput,
   gateway: ValidatedGateway,
   { addresses, pending }: GatewayAddressStatus,
   countRoutes: (listener: ValidatedGatewayListener) => number,
 ): KubeWriteRequest[] {
   const { object, problem, listeners } = gateway
   const invalid = { reason: 'Invalid', message: problem?.message ?? 'No listener is valid' }
-  const programmed = buildStatusCondition('Programmed', listeners.some((each) => each.isProgrammed) ? pending : invalid)
+  const programmed = buildKubeStatusCondition(
+    'Programmed',
+    listeners.some((each) => each.isProgrammed) ? pending : invalid,
+  )
   return planKubeStatusWrite('gateways', object, {
     addresses: addresses
       .slice(0, MAX_ADDRESSES)
@@ -67,7 +75,7 @@ function findUnsupportedField({ spec }: Gateway): KubeStatusProblem | undefined 
 
 function acceptedCondition({ problem, listeners }: ValidatedGateway): KubeStatusCondition {
   const invalid = listeners.filter((each) => !each.isProgrammed).map(({ spec }) => spec.name)
-  if (problem || invalid.length === 0) return buildStatusCondition('Accepted', problem)
+  if (problem || invalid.length === 0) return buildKubeStatusCondition('Accepted', problem)
   const status = listeners.some((each) => each.isAccepted) ? 'True' : 'False'
   return { type: 'Accepted', status, reason: 'ListenersNotValid', message: `Invalid listeners: ${invalid.join(', ')}` }
 }

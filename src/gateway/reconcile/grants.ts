@@ -3,7 +3,7 @@ import { GATEWAY_API_GROUP, type KubeObjectReference } from '../kubernetes/gatew
 import type { KubeObject } from '../kubernetes/objects.ts'
 import type { KubeStatusProblem } from './status.ts'
 
-export function getReferencedNamespace(reference: KubeObjectReference, owner: KubeObject): string {
+export function getReferencedKubeNamespace(reference: KubeObjectReference, owner: KubeObject): string {
   return reference.namespace ?? owner.metadata.namespace ?? ''
 }
 
@@ -18,7 +18,7 @@ export function findMissingReferenceGrant(
   reference: KubeObjectReference,
 ): KubeStatusProblem | undefined {
   const source = owner.metadata.namespace
-  const target = getReferencedNamespace(reference, owner)
+  const target = getReferencedKubeNamespace(reference, owner)
   if (source === target) return undefined
   const { group, kind, name } = reference
   const isGranted = cluster.grants.some(

@@ -1,10 +1,15 @@
-import { ANY_HOST_PATTERN, hostPatternsOverlap } from '../hostnames.ts'
+import { GATEWAY_ANY_HOST_PATTERN, gatewayHostPatternsOverlap } from '../hostnames.ts'
 import { GATEWAY_API_GROUP, type Gateway, type GatewayListener } from '../kubernetes/gateway-api.ts'
 import type { KubeStatusCondition } from '../kubernetes/objects.ts'
-import type { ListenerCertificate } from '../listener-certificate.ts'
-import { INVALID_TLS_CONFIG_REASON, resolveListenerCertificate } from './certificates.ts'
-import type { ReconcileInput } from './reconcile-input.ts'
-import { buildStatusCondition, buildWarningCondition, isKubeStatusProblem, type KubeStatusProblem } from './status.ts'
+import type { GatewayListenerCertificate } from '../listener-certificate.ts'
+import { GATEWAY_INVALID_TLS_CONFIG_REASON, resolveGatewayListenerCertificate } from './certificates.ts'
+import type { GatewayReconcileInput } from './reconcile-input.ts'
+import {
+  buildKubeStatusCondition,
+  buildKubeWarningCondition,
+  isKubeStatusProblem,
+  type KubeStatusProblem,
+} from './status.ts'
 
 const PROTOCOLS = ['HTTP', 'HTTPS']
 const HTTP_ROUTE = { group: GATEWAY_API_GROUP, kind: 'HTTPRoute' }
@@ -16,14 +21,14 @@ export interface ValidatedGatewayListener {
   /** An accepted listener gets a port. Only a programmed one serves routes. */
   readonly isAccepted: boolean
   readonly isProgrammed: boolean
-  readonly certificate: ListenerCertificate | undefined
+  readonly certificate: GatewayListenerCertificate | undefined
   readonly supportedKinds: readonly (typeof HTTP_ROUTE)[]
   readonly conditions: readonly KubeStatusCondition[]
 }
 
 /** `gatewayProblem` is set if the listener's whole Gateway is rejected. */
 export function validateGatewayListener(
-  input: ReconcileInput,
+  input: GatewayReconcileInput,
   gateway: Gateway,
   spec: GatewayListener,
   gatewayProblem: KubeStatusProblem | undefined,
@@ -38,23 +43,26 @@ export function validateGatewayListener(
     : { reason: 'InvalidRouteKinds', message: 'Only HTTPRoute is supported' }
   const supportedKinds = isSupported && kinds.some(isHttpRoute) ? [HTTP_ROUTE] : []
 
-  const certificate = spec.protocol === 'HTTPS' ? resolveListenerCertificate(input, gateway, spec) : undefined
+  const certificate = spec.protocol === 'HTTPS' ? resolveGatewayListenerCertificate(input, gateway, spec) : undefined
   const tlsProblem = isKubeStatusProblem(certificate) ? certificate : undefined
-  const configProblem = tlsProblem?.reason === INVALID_TLS_CONFIG_REASON ? tlsProblem : undefined
+  const configProblem = tlsProblem?.reason === GATEWAY_INVALID_TLS_CONFIG_REASON ? tlsProblem : undefined
   const blocker = gatewayProblem ?? rejection ?? tlsProblem ?? (supportedKinds.length === 0 ? kindProblem : undefined)
   return {
     spec,
-    hostname: spec.hostname ?? ANY_HOST_PATTERN,
+    hostname: spec.hostname ?? GATEWAY_ANY_HOST_PATTERN,
     isAccepted: !gatewayProblem && !rejection,
     isProgrammed: !blocker,
     certificate: isKubeStatusProblem(certificate) ? undefined : certificate,
     supportedKinds,
     conditions: [
-      buildStatusCondition('Accepted', rejection),
-      buildStatusCondition('ResolvedRefs', configProblem ? kindProblem : (tlsProblem ?? kindProblem)),
-      buildStatusCondition('Programmed', configProblem ?? (blocker && { reason: 'Invalid', message: blocker.message })),
-      ...buildWarningCondition('Conflicted', conflict),
-      ...buildWarningCondition('OverlappingTLSConfig', rejection ? undefined : findOverlap(gateway, spec)),
+      buildKubeStatusCondition('Accepted', rejection),
+      buildKubeStatusCondition('ResolvedRefs', configProblem ? kindProblem : (tlsProblem ?? kindProblem)),
+      buildKubeStatusCondition(
+        'Programmed',
+        configProblem ?? (blocker && { reason: 'Invalid', message: blocker.message }),
+      ),
+      ...buildKubeWarningCondition('Conflicted', conflict),
+      ...buildKubeWarningCondition('OverlappingTLSConfig', rejection ? undefined : findOverlap(gateway, spec)),
     ],
   }
 }
@@ -71,9 +79,9 @@ function findConflict(gateway: Gateway, listener: GatewayListener): KubeStatusPr
 
 function findOverlap(gateway: Gateway, listener: GatewayListener): KubeStatusProblem | undefined {
   if (listener.protocol !== 'HTTPS') return undefined
-  const own = listener.hostname ?? ANY_HOST_PATTERN
-  const other = othersOnPort(gateway, listener).find(({ hostname = ANY_HOST_PATTERN }) =>
-    hostPatternsOverlap(hostname, own),
+  const own = listener.hostname ?? GATEWAY_ANY_HOST_PATTERN
+  const other = othersOnPort(gateway, listener).find(({ hostname = GATEWAY_ANY_HOST_PATTERN }) =>
+    gatewayHostPatternsOverlap(hostname, own),
   )
   return other && { reason: 'OverlappingHostnames', message: `The hostname overlaps with listener ${other.name}` }
 }

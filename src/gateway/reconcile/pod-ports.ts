@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { type KubeService, sortByCreationTime } from '../kubernetes/objects.ts'
+import { type KubeService, sortKubeObjectsByAge } from '../kubernetes/objects.ts'
 
 /** Unprivileged, and below the ports that Linux picks for outgoing connections. */
 const FIRST_PORT = 10_000
@@ -14,7 +14,7 @@ export class PodPortAllocator {
   readonly #taken = new Set<number>()
 
   constructor(services: readonly KubeService[]) {
-    for (const { metadata, spec } of sortByCreationTime(services)) {
+    for (const { metadata, spec } of sortKubeObjectsByAge(services)) {
       for (const { port, targetPort } of spec.ports ?? []) {
         if (typeof targetPort !== 'number' || targetPort < FIRST_PORT || this.#taken.has(targetPort)) continue
         this.#assigned.set(`${metadata.name}:${port}`, targetPort)

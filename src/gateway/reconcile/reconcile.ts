@@ -1,32 +1,37 @@
-import { getNamespacedName, sortByCreationTime } from '../kubernetes/objects.ts'
+import { getNamespacedName, sortKubeObjectsByAge } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
-import type { GatewayPortRouting, RouteMatchCriteria, RoutingTable, VirtualHost } from '../routing-table.ts'
+import type {
+  GatewayPortRouting,
+  GatewayRouteMatchCriteria,
+  GatewayRoutingTable,
+  GatewayVirtualHost,
+} from '../routing-table.ts'
 import { BackendTlsPolicyResolver } from './backend-tls.ts'
-import { createBackendRefResolver } from './backends.ts'
+import { createKubeBackendRefResolver } from './backends.ts'
 import { listManagedGateways, planGatewayClassStatusWrites } from './gateway-classes.ts'
 import { type PlannedGatewayService, planGatewayServices } from './gateway-services.ts'
 import { planGatewayStatusWrite, validateGateway } from './gateways.ts'
 import type { ValidatedGatewayListener } from './listeners.ts'
-import type { ReconcileInput } from './reconcile-input.ts'
-import { attachRouteToListeners, type RouteAttachment } from './routes.ts'
+import type { GatewayReconcileInput } from './reconcile-input.ts'
+import { attachRouteToListeners, type GatewayRouteAttachment } from './routes.ts'
 
 /** What to serve, and what to change in the cluster. */
 export interface ReconcilePlan {
-  readonly table: RoutingTable
+  readonly table: GatewayRoutingTable
   /** Empty when the cluster has converged. */
   readonly writes: readonly KubeWriteRequest[]
 }
 
 /** Computes the plan from the input alone, without I/O. Replicas that see the same objects get the same plan. */
-export function planGatewayReconciliation(input: ReconcileInput): ReconcilePlan {
+export function planGatewayReconciliation(input: GatewayReconcileInput): ReconcilePlan {
   const { cluster, settings } = input
   const gateways = listManagedGateways(cluster, settings.controllerName).map((each) => validateGateway(input, each))
   const { services, writes: serviceWrites } = planGatewayServices(input, gateways)
 
   const policies = new BackendTlsPolicyResolver(input)
-  const resolveBackend = createBackendRefResolver(cluster, policies)
+  const resolveBackend = createKubeBackendRefResolver(cluster, policies)
   const gatewaysByKey = new Map(gateways.map((gateway) => [getNamespacedName(gateway.object), gateway]))
-  const routes = sortByCreationTime(cluster.routes).map((route) =>
+  const routes = sortKubeObjectsByAge(cluster.routes).map((route) =>
     attachRouteToListeners(input, route, gatewaysByKey, resolveBackend),
   )
 
@@ -50,8 +55,8 @@ export function planGatewayReconciliation(input: ReconcileInput): ReconcilePlan 
 
 function buildTable(
   services: readonly PlannedGatewayService[],
-  attachments: ReadonlyMap<ValidatedGatewayListener, readonly RouteAttachment[]>,
-): RoutingTable {
+  attachments: ReadonlyMap<ValidatedGatewayListener, readonly GatewayRouteAttachment[]>,
+): GatewayRoutingTable {
   const table = new Map<number, GatewayPortRouting>()
   for (const { gateway, ports } of services) {
     for (const { port, targetPort } of ports) {
@@ -69,9 +74,9 @@ function buildTable(
 
 function buildVirtualHost(
   listener: ValidatedGatewayListener,
-  attachments: readonly RouteAttachment[] = [],
-): VirtualHost {
-  const matches = new Map<string, RouteMatchCriteria[]>()
+  attachments: readonly GatewayRouteAttachment[] = [],
+): GatewayVirtualHost {
+  const matches = new Map<string, GatewayRouteMatchCriteria[]>()
   for (const { hostnames, rules } of listener.isProgrammed ? attachments : []) {
     for (const hostname of hostnames) {
       const list = matches.get(hostname) ?? []
@@ -84,7 +89,7 @@ function buildVirtualHost(
 }
 
 /** Sorting is stable, so a tie goes to the older route, and within a route to the earlier rule. */
-function byPrecedence(a: RouteMatchCriteria, b: RouteMatchCriteria): number {
+function byPrecedence(a: GatewayRouteMatchCriteria, b: GatewayRouteMatchCriteria): number {
   return (
     Number(b.isExact) - Number(a.isExact) ||
     b.path.length - a.path.length ||

@@ -1,17 +1,22 @@
-import { hostPatternsOverlap } from '../hostnames.ts'
+import { gatewayHostPatternsOverlap } from '../hostnames.ts'
 import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
-import { GATEWAY_API_GROUP, type Gateway, type HttpRoute, type KubeObjectReference } from '../kubernetes/gateway-api.ts'
+import {
+  GATEWAY_API_GROUP,
+  type Gateway,
+  type KubeHttpRoute,
+  type KubeObjectReference,
+} from '../kubernetes/gateway-api.ts'
 import { matchesLabelSelector } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
-import type { BackendRefResolver } from './backends.ts'
+import type { KubeBackendRefResolver } from './backends.ts'
 import type { ValidatedGateway } from './gateways.ts'
-import { getReferencedNamespace } from './grants.ts'
+import { getReferencedKubeNamespace } from './grants.ts'
 import type { ValidatedGatewayListener } from './listeners.ts'
-import type { ReconcileInput } from './reconcile-input.ts'
-import { type CompiledRouteRule, compileRouteRule } from './rules.ts'
+import type { GatewayReconcileInput } from './reconcile-input.ts'
+import { type CompiledGatewayRouteRule, compileGatewayRouteRule } from './rules.ts'
 import {
-  buildStatusCondition,
-  buildWarningCondition,
+  buildKubeStatusCondition,
+  buildKubeWarningCondition,
   isKubeStatusProblem,
   type KubeStatusProblem,
   mergeRouteOrPolicyStatus,
@@ -19,33 +24,33 @@ import {
 } from './status.ts'
 
 /** A route on a listener. */
-export interface RouteAttachment {
+export interface GatewayRouteAttachment {
   readonly gateway: Gateway
   readonly listener: ValidatedGatewayListener
   readonly hostnames: readonly string[]
-  readonly rules: readonly CompiledRouteRule[]
+  readonly rules: readonly CompiledGatewayRouteRule[]
   /** False if no rule is supported. Its requests then get 500 instead of reaching another route. */
   readonly isAccepted: boolean
 }
 
 /** Attaches a route to the listeners of our `gateways` (by `NAMESPACE/NAME`), and plans the write of its status. */
 export function attachRouteToListeners(
-  input: ReconcileInput,
-  route: HttpRoute,
+  input: GatewayReconcileInput,
+  route: KubeHttpRoute,
   gateways: ReadonlyMap<string, ValidatedGateway>,
-  resolveBackend: BackendRefResolver,
-): { attachments: RouteAttachment[]; writes: KubeWriteRequest[] } {
+  resolveBackend: KubeBackendRefResolver,
+): { attachments: GatewayRouteAttachment[]; writes: KubeWriteRequest[] } {
   const parents = (route.spec.parentRefs ?? []).flatMap((parentRef) => {
-    const gateway = gateways.get(`${getReferencedNamespace(parentRef, route)}/${parentRef.name}`)
+    const gateway = gateways.get(`${getReferencedKubeNamespace(parentRef, route)}/${parentRef.name}`)
     if (gateway === undefined || parentRef.group !== GATEWAY_API_GROUP || parentRef.kind !== 'Gateway') return []
     return { parentRef, gateway: gateway.object, selected: selectListeners(input.cluster, route, parentRef, gateway) }
   })
   const rules =
-    parents.length === 0 ? [] : route.spec.rules.map((rule) => compileRouteRule(route, rule, resolveBackend))
+    parents.length === 0 ? [] : route.spec.rules.map((rule) => compileGatewayRouteRule(route, rule, resolveBackend))
   const unsupported = rules.every((rule) => rule.unsupported) ? rules[0]?.unsupported : undefined
 
   // Two parentRefs can select the same listener.
-  const attachments = new Map<ValidatedGatewayListener, RouteAttachment>()
+  const attachments = new Map<ValidatedGatewayListener, GatewayRouteAttachment>()
   for (const { gateway, selected } of parents) {
     for (const listener of isKubeStatusProblem(selected) ? [] : selected) {
       const hostnames = hostnamesOn(listener, route)
@@ -56,9 +61,9 @@ export function attachRouteToListeners(
   const entries = parents.map(({ parentRef, selected }) => {
     const rejection = isKubeStatusProblem(selected) ? selected : unsupported
     const conditions = [
-      buildStatusCondition('Accepted', rejection),
-      buildStatusCondition('ResolvedRefs', rules.find((rule) => rule.referenceProblem)?.referenceProblem),
-      ...buildWarningCondition('PartiallyInvalid', rejection ? undefined : describeDroppedRules(rules)),
+      buildKubeStatusCondition('Accepted', rejection),
+      buildKubeStatusCondition('ResolvedRefs', rules.find((rule) => rule.referenceProblem)?.referenceProblem),
+      ...buildKubeWarningCondition('PartiallyInvalid', rejection ? undefined : describeDroppedRules(rules)),
     ]
     return { parentRef, conditions }
   })
@@ -68,7 +73,7 @@ export function attachRouteToListeners(
 
 function selectListeners(
   cluster: KubeClusterSnapshot,
-  route: HttpRoute,
+  route: KubeHttpRoute,
   { sectionName, port }: KubeObjectReference,
   gateway: ValidatedGateway,
 ): ValidatedGatewayListener[] | KubeStatusProblem {
@@ -89,7 +94,7 @@ function allows(
   cluster: KubeClusterSnapshot,
   gateway: Gateway,
   listener: ValidatedGatewayListener,
-  { metadata }: HttpRoute,
+  { metadata }: KubeHttpRoute,
 ): boolean {
   if (listener.supportedKinds.length === 0) return false
   const { from, selector } = listener.spec.allowedRoutes.namespaces
@@ -99,12 +104,14 @@ function allows(
   return from === 'Selector' && selector !== undefined && labels !== undefined && matchesLabelSelector(selector, labels)
 }
 
-function hostnamesOn({ hostname }: ValidatedGatewayListener, { spec }: HttpRoute): string[] {
-  return spec.hostnames?.length ? spec.hostnames.filter((each) => hostPatternsOverlap(each, hostname)) : [hostname]
+function hostnamesOn({ hostname }: ValidatedGatewayListener, { spec }: KubeHttpRoute): string[] {
+  return spec.hostnames?.length
+    ? spec.hostnames.filter((each) => gatewayHostPatternsOverlap(each, hostname))
+    : [hostname]
 }
 
 /** The specification prescribes the first two words. */
-function describeDroppedRules(rules: readonly CompiledRouteRule[]): KubeStatusProblem | undefined {
+function describeDroppedRules(rules: readonly CompiledGatewayRouteRule[]): KubeStatusProblem | undefined {
   const dropped = rules.flatMap(({ unsupported }, index) =>
     unsupported ? `Dropped Rule spec.rules[${index}]: ${unsupported.message}` : [],
   )

@@ -1,17 +1,22 @@
-import type { HttpRoute, HttpRouteMatch, HttpRouteRule, NameValuePair } from '../kubernetes/gateway-api.ts'
+import type {
+  GatewayNameValuePair,
+  KubeHttpRoute,
+  KubeHttpRouteMatch,
+  KubeHttpRouteRule,
+} from '../kubernetes/gateway-api.ts'
 import { getNamespacedName } from '../kubernetes/objects.ts'
-import type { RouteMatchCriteria, RouteRuleAction } from '../routing-table.ts'
-import type { BackendRefResolver } from './backends.ts'
+import type { GatewayRouteMatchCriteria, GatewayRouteRuleAction } from '../routing-table.ts'
+import type { KubeBackendRefResolver } from './backends.ts'
 import { isKubeStatusProblem, type KubeStatusProblem } from './status.ts'
 
 const FILTERS = ['RequestHeaderModifier', 'RequestRedirect']
 const FIELDS = ['name', 'matches', 'filters', 'backendRefs', 'timeouts']
 const UNIT_MS: Readonly<Record<string, number>> = { h: 3_600_000, m: 60_000, s: 1000, ms: 1 }
-const EVERY_REQUEST: HttpRouteMatch = { path: { type: 'PathPrefix', value: '/' } }
+const EVERY_REQUEST: KubeHttpRouteMatch = { path: { type: 'PathPrefix', value: '/' } }
 
 /** A rule of a route, in the form of the routing table. */
-export interface CompiledRouteRule {
-  readonly matches: readonly RouteMatchCriteria[]
+export interface CompiledGatewayRouteRule {
+  readonly matches: readonly GatewayRouteMatchCriteria[]
   /** `NAMESPACE/NAME` of its Services. */
   readonly services: readonly string[]
   readonly unsupported: KubeStatusProblem | undefined
@@ -22,16 +27,16 @@ export interface CompiledRouteRule {
  * A rule that needs an unsupported feature is dropped, so that it takes no requests from other routes. If it has a
  * filter, it returns 500 instead, because skipping a filter could skip authentication.
  */
-export function compileRouteRule(
-  route: HttpRoute,
-  spec: HttpRouteRule,
-  resolveBackend: BackendRefResolver,
-): CompiledRouteRule {
+export function compileGatewayRouteRule(
+  route: KubeHttpRoute,
+  spec: KubeHttpRouteRule,
+  resolveBackend: KubeBackendRefResolver,
+): CompiledGatewayRouteRule {
   const { filters = [], backendRefs = [], timeouts } = spec
   const unsupported = findUnsupported(spec)
   const references = backendRefs.map((each) => ({ weight: each.weight, target: resolveBackend(route, each) }))
   const targets = references.map(({ target }) => target)
-  const rule: RouteRuleAction = unsupported
+  const rule: GatewayRouteRuleAction = unsupported
     ? { route: getNamespacedName(route), backends: [] }
     : {
         route: getNamespacedName(route),
@@ -59,7 +64,7 @@ export function compileRouteRule(
   }
 }
 
-function findUnsupported(spec: HttpRouteRule): KubeStatusProblem | undefined {
+function findUnsupported(spec: KubeHttpRouteRule): KubeStatusProblem | undefined {
   const problem = (reason: string, what: string) => ({ reason, message: `${what} is not supported` })
   const filter = spec.filters?.find(({ type }) => !FILTERS.includes(type))
   if (filter) return problem('IncompatibleFilters', `The filter ${filter.type}`)
@@ -78,14 +83,14 @@ function parseTimeout(duration = ''): number {
   return parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (UNIT_MS[unit] ?? 0), 0) || Infinity
 }
 
-function isSupportedMatch({ path, headers = [], queryParams = [] }: HttpRouteMatch): boolean {
+function isSupportedMatch({ path, headers = [], queryParams = [] }: KubeHttpRouteMatch): boolean {
   return [path, ...headers, ...queryParams].every(({ type }) => type === 'Exact' || type === 'PathPrefix')
 }
 
 function toMatch(
-  { path, method, headers = [], queryParams = [] }: HttpRouteMatch,
-  rule: RouteRuleAction,
-): RouteMatchCriteria {
+  { path, method, headers = [], queryParams = [] }: KubeHttpRouteMatch,
+  rule: GatewayRouteRuleAction,
+): GatewayRouteMatchCriteria {
   const isExact = path.type === 'Exact'
   return {
     isExact,
@@ -97,6 +102,6 @@ function toMatch(
   }
 }
 
-function isFirstOfName({ name }: NameValuePair, index: number, all: readonly NameValuePair[]): boolean {
+function isFirstOfName({ name }: GatewayNameValuePair, index: number, all: readonly GatewayNameValuePair[]): boolean {
   return all.findIndex((each) => each.name === name) === index
 }

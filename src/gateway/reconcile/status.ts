@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { GATEWAY_API_GROUP, type RouteOrPolicyStatusEntry } from '../kubernetes/gateway-api.ts'
 import type { KubeObject, KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
-import type { ReconcileInput } from './reconcile-input.ts'
+import type { GatewayReconcileInput } from './reconcile-input.ts'
 
 /** Conditions of these types are removed when they no longer apply. All other types belong to someone else. */
 const OWN_TYPES = new Set([
@@ -26,18 +26,18 @@ export function isKubeStatusProblem(value: object | undefined): value is KubeSta
 }
 
 /** A condition that is true unless there is a problem. */
-export function buildStatusCondition(type: string, problem: KubeStatusProblem | undefined): KubeStatusCondition {
+export function buildKubeStatusCondition(type: string, problem: KubeStatusProblem | undefined): KubeStatusCondition {
   return problem ? { type, status: 'False', ...problem } : { type, status: 'True', reason: type, message: '' }
 }
 
 /** A condition that exists only while there is a problem, such as `Conflicted`. */
-export function buildWarningCondition(type: string, problem: KubeStatusProblem | undefined): KubeStatusCondition[] {
+export function buildKubeWarningCondition(type: string, problem: KubeStatusProblem | undefined): KubeStatusCondition[] {
   return problem ? [{ type, status: 'True', ...problem }] : []
 }
 
 /** Updates the present conditions, keeping their order. `lastTransitionTime` moves only when a status flips. */
 export function mergeStatusConditions(
-  input: ReconcileInput,
+  input: GatewayReconcileInput,
   object: KubeObject,
   desired: readonly KubeStatusCondition[],
   present: readonly KubeStatusCondition[] = [],
@@ -55,7 +55,7 @@ export function mergeStatusConditions(
 
 /** Updates our entries in `parents` or `ancestors`. Other controllers' entries keep their content and position. */
 export function mergeRouteOrPolicyStatus(
-  input: ReconcileInput,
+  input: GatewayReconcileInput,
   object: KubeObject,
   desired: readonly Omit<RouteOrPolicyStatusEntry, 'controllerName'>[],
   present: readonly RouteOrPolicyStatusEntry[] = [],

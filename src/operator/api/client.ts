@@ -16,7 +16,7 @@ import { CommandError } from '../../command-line/command-error.ts'
 import { EXPECTED_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
 import {
   ADMIN_API_RELATIVE_PATH,
-  explainConnectionError,
+  explainAdminConnectionError,
   explainResponseNotFromAdminApi,
   MirrorUnreachableError,
   toAdminApiError,
@@ -251,7 +251,7 @@ export class AdminClient {
       idleTimeoutMs,
     }
     return await sendHttpRequest(target, request).catch((error: TransportError) => {
-      throw explainConnectionError(error, address, trust)
+      throw explainAdminConnectionError(error, address, trust)
     })
   }
 
@@ -260,7 +260,7 @@ export class AdminClient {
     const { address, trust } = this.#parts
     const bytes = await readResponseBody(response, MAX_BODY_BYTES).catch((error: Error) => {
       if (error instanceof RangeError) throw new CommandError(`the response from ${this.name} is too large`)
-      throw explainConnectionError(error, address, trust)
+      throw explainAdminConnectionError(error, address, trust)
     })
     return parseJson(bytes) ?? bytes.toString()
   }

@@ -72,7 +72,7 @@ const RAISE_LIMIT =
   'raise its size limit for request bodies (nginx: client_max_body_size; ingress-nginx: the annotation proxy-body-size)'
 
 /** Describes a failed connection, with the address and what to do. */
-export function explainConnectionError(
+export function explainAdminConnectionError(
   error: TransportError,
   address: AdminServerAddress,
   { trusted }: AdminTlsTrust,

@@ -2,8 +2,8 @@ import type { Agent } from 'node:http'
 import { type Command, Option } from 'commander'
 import { isMirrorError } from '../../base/errors.ts'
 import { createHttpAgent, getProxyEnvForUrl, sendHttpRequest } from '../../base/net/http-transport.ts'
-import { ensureMainLocalMirror } from '../../client/built-in-mirror/local-mirror.ts'
-import { usageError } from '../../command-line/command-error.ts'
+import { ensureMainBuiltInMirror } from '../../client/built-in-mirror/local-mirror.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
 import { printNotice, withWaitNotice } from '../../command-line/terminal/output.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
@@ -60,7 +60,7 @@ export async function createAdminClient(command: Command, options: AdminCommandO
   const { server, local, token, tokenFile, caFile } = options
   if (local) {
     const notice = 'Waiting for the built-in mirror to finish the work of other commands…'
-    const mirror = await withWaitNotice(notice, ensureMainLocalMirror())
+    const mirror = await withWaitNotice(notice, ensureMainBuiltInMirror())
     return new AdminClient({
       // Node.js warns about an IP address as the name of a TLS server.
       address: { ...parseAdminServerAddress(mirror.adminUrl), serverName: 'localhost' },
@@ -70,7 +70,7 @@ export async function createAdminClient(command: Command, options: AdminCommandO
     })
   }
   if (options.mirror !== undefined && server === undefined) {
-    throw usageError('--mirror only selects a login; name the admin API with --server, such as https://HOST:8444/')
+    throw cliUsageError('--mirror only selects a login; name the admin API with --server, such as https://HOST:8444/')
   }
   const given = server === undefined ? undefined : parseAdminServerAddress(server)
   const hasToken = Boolean(token ?? tokenFile ?? process.env[ADMIN_TOKEN_VARIABLE])

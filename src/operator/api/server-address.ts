@@ -1,7 +1,7 @@
 import { isIP } from 'node:net'
 import { getUnbracketedHostname } from '../../base/net/host-port.ts'
 import { isLocalhostName } from '../../base/net/loopback.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { toLocalConnectAddress } from '../../config/address-schemas.ts'
 import type { Config } from '../../config/schema.ts'
 
@@ -28,15 +28,15 @@ export function parseAdminServerAddress(text: string): AdminServerAddress {
   if (text.startsWith('unix:')) return socketAddress(text.slice('unix:'.length).replace(/^\/\/(?=\/)/, ''), false)
   const url = URL.parse(text)
   if (url === null || !/^https?:$/.test(url.protocol) || url.search !== '' || url.hash !== '') {
-    throw usageError('--server: expected https://HOST:PORT/ or unix:PATH')
+    throw cliUsageError('--server: expected https://HOST:PORT/ or unix:PATH')
   }
   if (url.username !== '' || url.password !== '') {
-    throw usageError('--server: remove the user and password, and pass the token with --token-file FILE')
+    throw cliUsageError('--server: remove the user and password, and pass the token with --token-file FILE')
   }
   const isSecure = url.protocol === 'https:'
   const host = getUnbracketedHostname(url)
   if (!isSecure && !isLocalhostName(host)) {
-    throw usageError('--server: the token would be sent unencrypted over plain http; give an https URL')
+    throw cliUsageError('--server: the token would be sent unencrypted over plain http; give an https URL')
   }
   const basePath = url.pathname.replace(/\/?(admin\/api\/v1\/?)?$/, '/')
   const port = url.port === '' ? (isSecure ? 443 : 80) : Number(url.port)
@@ -73,7 +73,7 @@ export function getConfiguredAdminAddress({ admin, listen }: Pick<Config, 'admin
 }
 
 function socketAddress(path: string, isConfigured: boolean): AdminServerAddress {
-  if (path === '') throw usageError('--server: expected the path of a socket after unix:')
+  if (path === '') throw cliUsageError('--server: expected the path of a socket after unix:')
   const socket = { isSecure: false, target: { socketPath: path }, serverName: 'localhost', basePath: '/' }
   return { name: `unix:${path}`, ...socket, isOurs: true, isConfigured }
 }

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { tryReadTextFile } from '../../base/files/text-file.ts'
 import type { MirrorCredentials } from '../../client/credentials.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
 import type { AdminServerAddress } from './server-address.ts'
@@ -51,7 +51,7 @@ async function readToken(
 ): Promise<MirrorCredentials> {
   const read = await tryReadTextFile(file)
   if ('text' in read) return toCredentials(read.text.trim(), source)
-  if (read.errno === undefined) throw usageError(`${source} ${read.problem}`)
+  if (read.errno === undefined) throw cliUsageError(`${source} ${read.problem}`)
   throw new CommandError(isGenerated ? explain(read.errno, file) : `no token: ${source} ${read.problem}`)
 }
 
@@ -67,5 +67,5 @@ function explain(errno: string, file: string): string {
 
 function toCredentials(token: string, source: string): MirrorCredentials {
   if (/^[\x21-\x7e]+$/.test(token)) return { getToken: async () => token, source }
-  throw usageError(`${source}: expected a token of printable ASCII characters without spaces`)
+  throw cliUsageError(`${source}: expected a token of printable ASCII characters without spaces`)
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { type ConnectionOptions, checkServerIdentity, type PeerCertificate } from 'node:tls'
 import { listDefaultRootCas, readCaFile } from '../../base/net/ca-certificates.ts'
 import { readInstallSourceMirrorCa } from '../../base/runtime/install-source-mirror.ts'
-import { usageError } from '../../command-line/command-error.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { readMirrorPrivateCa } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
@@ -33,7 +33,7 @@ export async function loadAdminTlsTrust(
   const given =
     caFile === undefined
       ? []
-      : await readCaFile(caFile).catch((error: Error) => Promise.reject(usageError(`--ca-file: ${error.message}`)))
+      : await readCaFile(caFile).catch((error: Error) => Promise.reject(cliUsageError(`--ca-file: ${error.message}`)))
   if (!address.isSecure) return { trusted: '', options: {} }
   // The variable is meant for the clients' listener, so it only adds to what is trusted.
   const variable =

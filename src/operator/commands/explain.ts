@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { type ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
-import { usageError } from '../../command-line/command-error.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { describeVerificationMethod } from '../authentication-text.ts'
@@ -39,7 +39,8 @@ async function explain(command: Command, args: readonly string[], options: Optio
 
 function parseAddressAndVersion(args: readonly string[]): { address: string; version: string | undefined } {
   const { version, ...address } = parseItemArgument(args)
-  if ('platform' in address) throw usageError('a version is explained with all its platforms; leave the platform out')
+  if ('platform' in address)
+    throw cliUsageError('a version is explained with all its platforms; leave the platform out')
   return { address: formatItemArgument(address), version }
 }
 

@@ -6,7 +6,7 @@ import { MirrorStatistics } from '../../admin-api/inventory.ts'
 import { formatExportSigner } from '../../admin-api/transfer.ts'
 import { pluralize } from '../../base/plural.ts'
 import { redactInput } from '../../base/redaction.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import { parseDuration } from '../../config/units.ts'
@@ -18,9 +18,9 @@ import { unpackProviderMirrorDirectory } from '../mirror-directory.ts'
 import {
   type ExportSigningOptions,
   prepareExportSigning,
-  warnOfLeftoverSignatureFiles,
+  warnOfLeftoverExportSignatures,
 } from '../transfer/export-signing.ts'
-import { type OutputStreamWriter, openOutputFileOrStdout } from '../transfer/output.ts'
+import { type ExportOutputWriter, openOutputFileOrStdout } from '../transfer/output.ts'
 
 /** If the tar goes to one of these, the summary must not go to standard output. */
 const STANDARD_OUTPUT = ['-', '/dev/stdout', '/dev/fd/1']
@@ -81,12 +81,12 @@ async function exportTo(command: Command, file: string, options: Options & { arg
   // Older mirrors have no `layout` parameter, and an export does not need it.
   const layout = options.layout === 'mirror' ? 'mirror' : undefined
   const isPiped = STANDARD_OUTPUT.includes(file)
-  if (isPiped && layout) throw usageError('--layout mirror writes a directory: give its path')
-  if (isPiped && json) throw usageError('--json uses standard output, so write the tar to a file')
-  if (isPiped && process.stdout.isTTY) throw usageError('cannot write a tar to a terminal: name a file, or pipe it')
+  if (isPiped && layout) throw cliUsageError('--layout mirror writes a directory: give its path')
+  if (isPiped && json) throw cliUsageError('--json uses standard output, so write the tar to a file')
+  if (isPiped && process.stdout.isTTY) throw cliUsageError('cannot write a tar to a terminal: name a file, or pipe it')
   if (layout && options.signKey !== undefined)
-    throw usageError('a directory cannot be signed; leave out --layout mirror')
-  const output: OutputStreamWriter = layout
+    throw cliUsageError('a directory cannot be signed; leave out --layout mirror')
+  const output: ExportOutputWriter = layout
     ? (bytes) => unpackProviderMirrorDirectory(file, bytes)
     : await openOutputFileOrStdout(isPiped ? '-' : file)
   const signing = await prepareExportSigning(isPiped ? '-' : file, options)
@@ -95,7 +95,7 @@ async function exportTo(command: Command, file: string, options: Options & { arg
   const prefix = await resolveItemNamePrefix(client, args, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
   const { items, bytes, sha256 } = await receive(client, { query, write, quiet, strict })
-  if (!isPiped && !layout) await warnOfLeftoverSignatureFiles(file, signing?.file)
+  if (!isPiped && !layout) await warnOfLeftoverExportSignatures(file, signing?.file)
   const signed = signing && { signature: signing.file, signer: signing.signer }
   if (json) return await printJson({ file, items, bytes, ...(layout ? {} : { sha256 }), ...signed })
   const summary = layout
@@ -112,7 +112,7 @@ function receive(
     write,
     quiet,
     strict,
-  }: { query: AdminQueryParams; write: OutputStreamWriter; quiet: boolean; strict: boolean },
+  }: { query: AdminQueryParams; write: ExportOutputWriter; quiet: boolean; strict: boolean },
 ): Promise<{ items: number; bytes: number; sha256: string }> {
   // A response that is not read to its end would keep the process waiting for it.
   const cancel = new AbortController()

@@ -12,7 +12,7 @@ import {
   SIGNED_IMPORT_TIMEOUT_MS,
 } from '../../admin-api/transfer.ts'
 import { WantedList } from '../../admin-api/wanted.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { collectRepeatedOption, readTextFileOrStdin } from '../../command-line/text-files.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
@@ -68,7 +68,9 @@ export function defineImportCommand(command: Command): void {
 
 async function importAll(command: Command, files: readonly string[], options: Options): Promise<void> {
   if (options.signature !== undefined && files.length > 1)
-    throw usageError('--signature is for one export; to import several, put each signature beside its file as FILE.asc')
+    throw cliUsageError(
+      '--signature is for one export; to import several, put each signature beside its file as FILE.asc',
+    )
   const lockFiles = await Promise.all(options.lockFile.map(readTextFileOrStdin))
   const uploads = await Promise.all(files.map((file) => openUpload(file, lockFiles)))
   const client = await createAdminClient(command, options)

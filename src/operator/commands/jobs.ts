@@ -1,8 +1,8 @@
 import { type Command, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import { countFailedItems } from '../../admin-api/job-failure.ts'
+import { countFailedJobItems } from '../../admin-api/job-failure.ts'
 import { Job, type JobItem, JobItemOutcome, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
-import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
+import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printRaw } from '../../command-line/terminal/output.ts'
 import { formatByteProgress } from '../../command-line/terminal/progress.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
@@ -34,7 +34,7 @@ const jobColumns: readonly TextTableColumn<Job>[] = [
   { title: 'CREATED', cell: ({ createdAt }) => formatTimeAgo(createdAt) },
   { title: 'ITEMS', align: 'right', cell: ({ progress }) => `${progress.done}/${progress.total}` },
   { title: 'BYTES', align: 'right', cell: ({ progress }) => prettyBytes(progress.bytes) },
-  { title: 'FAILED', align: 'right', cell: (job) => String(countFailedItems(job)) },
+  { title: 'FAILED', align: 'right', cell: (job) => String(countFailedJobItems(job)) },
 ]
 
 const itemColumns: readonly TextTableColumn<JobItem>[] = [
@@ -95,7 +95,7 @@ async function show(command: Command, id: string, options: ShowOptions): Promise
 
 function formatJob(job: Job): string {
   const { id, kind, state, reason, createdAt, startedAt, finishedAt, progress } = job
-  return formatLabeledValues([
+  return formatTerminalLabeledValues([
     ['job', `${id}, ${kind}, ${state}`],
     ['reason', reason],
     ['created', createdAt],

@@ -11,7 +11,7 @@ import {
   type UncachedInHouseModule,
   type UncachedInHousePackage,
 } from '../../admin-api/inventory.ts'
-import { usageError } from '../../command-line/command-error.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
@@ -106,7 +106,7 @@ export function defineListCommand(command: Command): void {
 async function list(command: Command, text: string | undefined, options: Options): Promise<void> {
   const { modules, origin, namespace, type, name, limit, cursor, all, json } = options
   if (name !== undefined && !modules)
-    throw usageError('--name is for modules; add --modules, or use --type for providers')
+    throw cliUsageError('--name is for modules; add --modules, or use --type for providers')
   const client = await createAdminClient(command, options)
   const query = {
     scope: getFleetScopeParam(options),

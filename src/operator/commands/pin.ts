@@ -3,8 +3,8 @@ import prettyBytes from 'pretty-bytes'
 import { z } from 'zod'
 import { PinSet, PinSetPage } from '../../admin-api/changes.ts'
 import { pluralize } from '../../base/plural.ts'
-import { usageError } from '../../command-line/command-error.ts'
-import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
+import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { collectRepeatedOption, readTextFileOrStdin } from '../../command-line/text-files.ts'
@@ -60,7 +60,7 @@ async function setPins(
   { name, items, options }: { name: string; items: readonly string[]; options: SetOptions },
 ): Promise<void> {
   const { lockFile, job: jobs, json } = options
-  if (items.length + lockFile.length + jobs.length === 0) throw usageError('name the items to pin')
+  if (items.length + lockFile.length + jobs.length === 0) throw cliUsageError('name the items to pin')
   const lockFiles = await Promise.all(lockFile.map(readTextFileOrStdin))
   const body = {
     items: items.map((item) => parseRepositoryWithoutRef([item]) ?? formatItemArgument(parseItemArgument([item]))),
@@ -80,7 +80,7 @@ function defineShow(command: Command): void {
   ]).action(async (name: string, options: AdminCommandOptions) => {
     const client = await createAdminClient(command, options)
     const set = await client.request({ path: ['pins', name], schema: PinSet })
-    const details = formatLabeledValues([
+    const details = formatTerminalLabeledValues([
       ['name', set.name],
       ['updated', `${set.updatedAt} (${formatTimeAgo(set.updatedAt)})`],
       ['includes', describe(set)],

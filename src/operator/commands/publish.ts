@@ -3,7 +3,7 @@ import { createGzip } from 'node:zlib'
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { PublishResult } from '../../admin-api/publish.ts'
-import { CommandError, parseOrThrowUsageError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError, parseOrThrowUsageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
@@ -61,7 +61,7 @@ export function definePublishCommand(command: Command): void {
 async function publish(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { files, address, version, isModule } = parseArguments(args)
   if (!isModule && options.include.length + options.exclude.length > 0) {
-    throw usageError('--include and --exclude are for modules; for a provider, name the files to publish')
+    throw cliUsageError('--include and --exclude are for modules; for a provider, name the files to publish')
   }
   await using resources = new AsyncDisposableStack()
   const release = await (isModule
@@ -130,17 +130,19 @@ function parseArguments(args: readonly string[]) {
   const [beforeLast = '', last = ''] = args.slice(-2)
   const tagged = /\/(v?\d+\.\d[^/]*)$/.exec(last)?.[1]
   if (tagged !== undefined && isAddress(beforeLast)) {
-    throw usageError(`${last} is not a version; pass only the end of the tag, ${tagged} (in a shell, "\${TAG##*/}")`)
+    throw cliUsageError(`${last} is not a version; pass only the end of the tag, ${tagged} (in a shell, "\${TAG##*/}")`)
   }
   // Tags usually begin with a v.
   const version = files.at(-1)?.includes('/') ? undefined : files.pop()?.replace(/^v(?=\d)/, '')
   const address = files.pop() ?? ''
   if (files.length === 0 || !isAddress(address)) {
-    throw usageError('name the files, then HOST/NAMESPACE/TYPE for a provider, or HOST/NAMESPACE/NAME/SYSTEM VERSION')
+    throw cliUsageError(
+      'name the files, then HOST/NAMESPACE/TYPE for a provider, or HOST/NAMESPACE/NAME/SYSTEM VERSION',
+    )
   }
   const { kind } = parseOrThrowUsageError(() => parseFullItemAddress(address))
   if (version !== undefined) parseOrThrowUsageError(() => parseItemVersionOrThrow(kind, version))
-  else if (kind === 'module') throw usageError(`a module needs a version: ${address} 1.2.0`)
+  else if (kind === 'module') throw cliUsageError(`a module needs a version: ${address} 1.2.0`)
   return { files, address, version, isModule: kind === 'module' }
 }
 

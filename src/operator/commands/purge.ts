@@ -3,7 +3,7 @@ import prettyBytes from 'pretty-bytes'
 import { PurgeResult } from '../../admin-api/changes.ts'
 import { API_PATH_SEGMENT_BY_KIND } from '../../admin-api/inventory.ts'
 import { pluralize } from '../../base/plural.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
@@ -72,10 +72,10 @@ export function definePurgeCommand(command: Command): void {
 
 async function purge(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { unpinned, unusedFor, dryRun } = options
-  if (args.length === 0 && !unpinned) throw usageError('name the item to purge, or pass --unpinned')
+  if (args.length === 0 && !unpinned) throw cliUsageError('name the item to purge, or pass --unpinned')
   if (unpinned || dryRun) {
     // An unset variable in a script must not widen the selection.
-    if (args.some((word) => word.trim() === '')) throw usageError('an argument is empty; name an item or a prefix')
+    if (args.some((word) => word.trim() === '')) throw cliUsageError('an argument is empty; name an item or a prefix')
     if (!options.yes && !dryRun) assertCanPrompt()
     const prefix = unpinned
       ? args.join(' ')
@@ -135,7 +135,7 @@ async function choosePath(
   const isFleet = cached.replica !== undefined
   // One replica does not know from which origins the others have cached the item.
   if (isFleet && item.origin === undefined) {
-    throw usageError(
+    throw cliUsageError(
       `in a fleet, name the origin too, as in ${formatItemArgument({ ...item, origin: 'registry.terraform.io' })}`,
     )
   }

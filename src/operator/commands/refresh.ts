@@ -1,12 +1,12 @@
 import type { Command } from 'commander'
 import { RefreshResult } from '../../admin-api/changes.ts'
-import { usageError } from '../../command-line/command-error.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { parseRepositoryArgument } from '../repository.ts'
-import { warmAndRetryIfUncached } from '../uncached-items.ts'
+import { warmUncachedInHouseItemAndRetry } from '../uncached-items.ts'
 
 /** Includes all retries against a slow origin. */
 const TIMEOUT_MS = 300_000
@@ -42,7 +42,7 @@ export function defineRefreshCommand(command: Command): void {
 async function refresh(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { accept, json } = options
   const { version, address } = parseRepositoryArgument(args) ?? parseAddressAndVersion(args)
-  if (accept && version === undefined) throw usageError('--accept is for one version; name it')
+  if (accept && version === undefined) throw cliUsageError('--accept is for one version; name it')
   const body = { address, ...(version === undefined ? {} : { version }), accept }
   const client = await createAdminClient(command, options)
   const send = () =>
@@ -55,7 +55,7 @@ async function refresh(command: Command, args: readonly string[], options: Optio
       ...(hasGitSourcePrefix(address) && !json ? {} : { alsoStatus: 409 }),
       timeoutMs: TIMEOUT_MS,
     })
-  const result = await warmAndRetryIfUncached(client, args, send)
+  const result = await warmUncachedInHouseItemAndRetry(client, args, send)
   await (json ? printJson(result) : print(formatResult(result)))
   if (result.outcome === 'changed') process.exitCode = 1
 }
@@ -66,7 +66,7 @@ async function refresh(command: Command, args: readonly string[], options: Optio
  */
 function parseAddressAndVersion(args: readonly string[]): { address: string; version?: string | undefined } {
   const { version, ...item } = parseItemArgument(args)
-  if ('platform' in item) throw usageError('a version is refreshed with all its platforms; leave the platform out')
+  if ('platform' in item) throw cliUsageError('a version is refreshed with all its platforms; leave the platform out')
   return { address: formatItemArgument(item), version }
 }
 

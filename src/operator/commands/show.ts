@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import type { CachedModule, CachedPackage, CachedRepository, UncachedInHouseItem } from '../../admin-api/inventory.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { formatLabeledValues, type LabeledValue } from '../../command-line/terminal/labeled-values.ts'
+import { formatTerminalLabeledValues, type TerminalLabeledValue } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
@@ -74,7 +74,7 @@ function formatRepository(repository: CachedRepository): string {
   const moves = movedTags.map(
     ({ tag, cached, offered }) => `${tag}: ${cached ?? 'nothing'} is cached, ${offered ?? 'nothing'} is offered`,
   )
-  return formatLabeledValues([
+  return formatTerminalLabeledValues([
     ['item', item],
     ['size', `${prettyBytes(size)} (${size} bytes)`],
     ['release tags', String(releaseTags)],
@@ -84,7 +84,7 @@ function formatRepository(repository: CachedRepository): string {
 }
 
 function formatPackage(cached: CachedPackage): string {
-  return formatLabeledValues([
+  return formatTerminalLabeledValues([
     ['item', cached.item],
     ['file', `${cached.filename}, ${prettyBytes(cached.size)} (${cached.size} bytes)`],
     ['sha-256', cached.digest],
@@ -99,7 +99,7 @@ function formatModule(cached: CachedModule): string {
   const { calls } = cached
   const name = ({ source, version }: { source: string; version: string | null }) =>
     version === null ? source : `${source} ${version}`
-  return formatLabeledValues([
+  return formatTerminalLabeledValues([
     ['item', cached.item],
     ['size', `${prettyBytes(cached.size)} (${cached.size} bytes)`],
     ['sha-256', cached.digest],
@@ -113,7 +113,7 @@ function formatModule(cached: CachedModule): string {
 }
 
 function formatUncached({ item, size, publishedAt, pins }: UncachedInHouseItem): string {
-  return formatLabeledValues([
+  return formatTerminalLabeledValues([
     ['item', item],
     ['size', `${prettyBytes(size)} (${size} bytes)`],
     ['published', formatTimestamp(publishedAt)],
@@ -126,7 +126,7 @@ function formatTimestamp(time: string | null): string {
   return time === null ? 'never' : `${time} (${formatTimeAgo(time)})`
 }
 
-function usageRows(cached: CachedPackage | CachedModule | CachedRepository): LabeledValue[] {
+function usageRows(cached: CachedPackage | CachedModule | CachedRepository): TerminalLabeledValue[] {
   const { cachedAt, lastUsedAt, hits, pins } = cached
   return [
     ['first seen', 'firstSeenAt' in cached ? formatTimestamp(cached.firstSeenAt) : undefined],

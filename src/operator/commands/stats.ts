@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { type FleetStatistics, MirrorStatistics } from '../../admin-api/inventory.ts'
-import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
+import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { TextTable } from '../../command-line/terminal/table.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
@@ -32,7 +32,7 @@ function formatStatistics(statistics: MirrorStatistics): string {
   const outcomes = Object.entries(answers).map(([outcome, count]) => `${count} ${outcome}`)
   const cached = (kind: MirrorStatistics['packages']) =>
     `${kind.count ?? 'not counted yet'}${kind.bytes === null ? '' : `, ${prettyBytes(kind.bytes)}`}`
-  const summary = formatLabeledValues([
+  const summary = formatTerminalLabeledValues([
     [
       'replica',
       statistics.replica && `${statistics.replica}; all figures are for this replica, not for the fleet (see --fleet)`,
@@ -59,7 +59,7 @@ function formatStatistics(statistics: MirrorStatistics): string {
 
 function formatFleet({ indexedAt, maxSize, top, ...totals }: FleetStatistics): string {
   const bytes = Object.values(totals).reduce((sum, total) => sum + total.bytes, 0)
-  const summary = formatLabeledValues([
+  const summary = formatTerminalLabeledValues([
     ['bucket', `${prettyBytes(bytes)} ${maxSize === null ? '(no limit set)' : `of ${prettyBytes(maxSize)}`}`],
     ['listed', `${indexedAt} (${formatTimeAgo(indexedAt)})`],
     ...Object.entries(totals).map(([kind, total]) => [kind, `${total.count}, ${prettyBytes(total.bytes)}`] as const),

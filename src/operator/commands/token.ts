@@ -1,8 +1,8 @@
 import { hash, randomBytes } from 'node:crypto'
 import { type Command, Option } from 'commander'
 import { Document } from 'yaml'
-import { usageError } from '../../command-line/command-error.ts'
-import { OPERATOR_ROLES, operatorNameSchema, publishPatternSchema } from '../../config/admin-schema.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
+import { adminOperatorNameSchema, OPERATOR_ROLES, publishPatternSchema } from '../../config/admin-schema.ts'
 import { tokenExpirySchema, tokenNameSchema } from '../../config/token-schema.ts'
 import { parseDuration } from '../../config/units.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
@@ -61,22 +61,22 @@ export function addTokenCommand(program: Command): void {
     )
     .addHelpText('after', EXAMPLES)
     .action((name: string | undefined, options: Options) => {
-      if (options.key && name !== undefined) throw usageError('--key takes no name')
-      if (!options.key && name === undefined) throw usageError('give the token a name: terramirror token NAME')
+      if (options.key && name !== undefined) throw cliUsageError('--key takes no name')
+      if (!options.key && name === undefined) throw cliUsageError('give the token a name: terramirror token NAME')
       const text = name === undefined ? randomBytes(RANDOM_BYTES).toString('hex') : createToken(name, options)
       process.stdout.write(`${text}\n`)
     })
 }
 
 function createToken(name: string, { policy, expires, inPath, role, address: addresses, json }: Options): string {
-  const { error } = (role === undefined ? tokenNameSchema() : operatorNameSchema()).safeParse(name)
-  if (error !== undefined) throw usageError(`the name of the token: ${error.issues[0]?.message}`)
+  const { error } = (role === undefined ? tokenNameSchema() : adminOperatorNameSchema()).safeParse(name)
+  if (error !== undefined) throw cliUsageError(`the name of the token: ${error.issues[0]?.message}`)
   const wrongPolicy = tokenNameSchema().optional().safeParse(policy).error
-  if (wrongPolicy !== undefined) throw usageError(`--policy: ${wrongPolicy.issues[0]?.message}`)
+  if (wrongPolicy !== undefined) throw cliUsageError(`--policy: ${wrongPolicy.issues[0]?.message}`)
   if ((role === 'publish') !== (addresses !== undefined))
-    throw usageError('--role publish and --address must be used together')
+    throw cliUsageError('--role publish and --address must be used together')
   const wrongAddress = publishPatternSchema().array().optional().safeParse(addresses).error
-  if (wrongAddress !== undefined) throw usageError(`--address: ${wrongAddress.issues[0]?.message}`)
+  if (wrongAddress !== undefined) throw cliUsageError(`--address: ${wrongAddress.issues[0]?.message}`)
   const token = TOKEN_PREFIX + randomBytes(RANDOM_BYTES).toString('base64url')
   const section = role === undefined ? 'auth' : 'admin'
   const end = expires === undefined ? undefined : readExpiry(expires)
@@ -97,7 +97,7 @@ function readExpiry(text: string): string {
   const fromNow = new Date(Date.now() + (parseDuration(text) ?? Number.NaN))
   const value = Number.isNaN(fromNow.getTime()) ? text : fromNow.toISOString().replace(/\.\d+Z$/, 'Z')
   const { data: end, error } = tokenExpirySchema().safeParse(value)
-  if (end === undefined) throw usageError(`--expires: ${error?.issues[0]?.message}, or a time from now such as 90d`)
-  if (end <= Date.now()) throw usageError(`--expires: ${text} is not in the future`)
+  if (end === undefined) throw cliUsageError(`--expires: ${error?.issues[0]?.message}, or a time from now such as 90d`)
+  if (end <= Date.now()) throw cliUsageError(`--expires: ${text} is not in the future`)
   return value
 }

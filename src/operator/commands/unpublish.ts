@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import { UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
-import { listFetchHistoryCaveats } from '../../admin-api/usage-caveats.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { listUsageHistoryCaveats } from '../../admin-api/usage-caveats.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
-import { formatLabeledValues } from '../../command-line/terminal/labeled-values.ts'
+import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
@@ -81,7 +81,7 @@ async function unpublish(command: Command, args: readonly string[], options: Opt
 function parseArguments(args: readonly string[]): { address: string; version: string } {
   const { version, platform, ...item } = parseItemArgument(args)
   if (item.origin === undefined || version === undefined || platform !== undefined) {
-    throw usageError('name one whole version with its host, as in tf.acme.example/team/network/aws 1.2.0')
+    throw cliUsageError('name one whole version with its host, as in tf.acme.example/team/network/aws 1.2.0')
   }
   // Tags usually begin with a v.
   return { address: formatItemArgument(item), version: version.replace(/^v(?=\d)/, '') }
@@ -94,13 +94,13 @@ function formatPreview(preview: UnpublishPreview): string {
       `${caller}${project ? ` (${project})` : ''}, ${formatTimeAgo(lastFetchedAt)}`,
   )
   const nobody = recording ? 'no download is recorded' : 'unknown, because history.callers is off'
-  return formatLabeledValues([
+  return formatTerminalLabeledValues([
     ['version', `${address} ${version}`],
     ['unpublished', unpublishedAt === null ? undefined : formatTimeAgo(unpublishedAt)],
     ['copies', copies],
     ['pinned by', pins.length === 0 ? undefined : `${pins.join(', ')}; pins do not protect it`],
     ['fetched by', callers.length === 0 ? nobody : callers],
-    ['history', coverage && listFetchHistoryCaveats({ ...coverage, similar: [] }, formatTimeAgo)],
+    ['history', coverage && listUsageHistoryCaveats({ ...coverage, similar: [] }, formatTimeAgo)],
   ])
 }
 

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import { type FetchHistoryEntry, FetchHistoryResponse } from '../../admin-api/usage.ts'
-import { listFetchHistoryCaveats } from '../../admin-api/usage-caveats.ts'
+import { type UsageHistoryEntry, UsageHistoryResponse } from '../../admin-api/usage.ts'
+import { listUsageHistoryCaveats } from '../../admin-api/usage-caveats.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
@@ -14,7 +14,7 @@ const EXAMPLES = [
   'terramirror usage --caller acme/shop       what a repository uses',
 ]
 
-const columns: readonly TextTableColumn<FetchHistoryEntry>[] = [
+const columns: readonly TextTableColumn<UsageHistoryEntry>[] = [
   { title: 'ITEM', cell: ({ item }) => item },
   { title: 'LAST FETCHED BY', cell: ({ caller }) => caller },
   { title: 'PROJECT', cell: ({ project }) => project ?? '' },
@@ -38,7 +38,7 @@ export function defineUsageCommand(command: Command): void {
       const request = (limit: number) => ({
         path: ['usage'],
         query: { address, version, caller, limit },
-        schema: FetchHistoryResponse,
+        schema: UsageHistoryResponse,
       })
       const { recording, coverage } = await client.request(request(1))
       if (!recording)
@@ -46,7 +46,7 @@ export function defineUsageCommand(command: Command): void {
       const empty = 'no recorded fetch matches'
       await printPaginatedList(client.pages(request(500)), { json, all: true, columns, empty, extra: { coverage } })
       if (coverage !== undefined && !json)
-        for (const line of listFetchHistoryCaveats(coverage, formatTime)) printNotice(line)
+        for (const line of listUsageHistoryCaveats(coverage, formatTime)) printNotice(line)
     },
   )
 }

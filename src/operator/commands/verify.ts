@@ -5,7 +5,7 @@ import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '..
 import { resolveItemNamePrefix } from '../cached-items.ts'
 import { printDetachedJob, printJobResult } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
-import { warmAndRetryIfUncached } from '../uncached-items.ts'
+import { warmUncachedInHouseItemAndRetry } from '../uncached-items.ts'
 
 const EXAMPLES = [
   'terramirror verify                                   everything cached',
@@ -40,7 +40,7 @@ async function verify(command: Command, args: readonly string[], options: Option
   const client = await createAdminClient(command, options)
   const prefix = await resolveItemNamePrefix(client, args)
   const body = { prefix, repair, ...(rate === undefined ? {} : { rate }) }
-  const job = await warmAndRetryIfUncached(client, args, () =>
+  const job = await warmUncachedInHouseItemAndRetry(client, args, () =>
     client.request({ method: 'POST', path: ['verify'], body, schema: Job }),
   )
   if (detach) return printDetachedJob(job, options)

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { z } from 'zod'
 import { WantedList } from '../../admin-api/wanted.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
@@ -21,7 +21,7 @@ export function defineWantedCommand(command: Command): void {
   addAdminOptions(command, EXAMPLES).action(
     async (options: AdminCommandOptions & { clear: boolean; dismiss: string[] }) => {
       const dismissed = options.dismiss.map((line) => line.trim())
-      if (options.clear && dismissed.length > 0) throw usageError('use either --clear or --dismiss')
+      if (options.clear && dismissed.length > 0) throw cliUsageError('use either --clear or --dismiss')
       const client = await createAdminClient(command, options)
       const list = await client.request({ path: ['wanted'], schema: WantedList })
       const unknown = dismissed.find((line) => !list.items.some((item) => item.line === line))

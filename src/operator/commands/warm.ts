@@ -3,8 +3,8 @@ import prettyBytes from 'pretty-bytes'
 import { PinSet } from '../../admin-api/changes.ts'
 import { findJobFailure, findWarmPlanFailure } from '../../admin-api/job-failure.ts'
 import { type Job, JobWithItems } from '../../admin-api/jobs.ts'
-import { WarmPlan, type WarmPlanItem, type WarmRequest, WarmStartedResponse } from '../../admin-api/warm.ts'
-import { type ExitCode, usageError } from '../../command-line/command-error.ts'
+import { type WarmDryRunItem, WarmDryRunResponse, type WarmRequest, WarmStartedResponse } from '../../admin-api/warm.ts'
+import { cliUsageError, type ExitCode } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { TextTable, type TextTableColumn } from '../../command-line/terminal/table.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
@@ -114,10 +114,10 @@ function collectClient(client: string, earlier: readonly string[] = []): readonl
 async function warm(command: Command, args: readonly string[], options: Options): Promise<void> {
   const { dryRun, detach, pin, quiet } = options
   if (pin !== undefined && (dryRun || detach))
-    throw usageError('--pin waits for the job to finish, so it cannot be combined with --dry-run or --detach')
-  if (dryRun && detach) throw usageError('--dry-run starts no job, so it cannot be combined with --detach')
+    throw cliUsageError('--pin waits for the job to finish, so it cannot be combined with --dry-run or --detach')
+  if (dryRun && detach) throw cliUsageError('--dry-run starts no job, so it cannot be combined with --detach')
   if (options.strict && detach)
-    throw usageError('--strict waits for the job to finish, so it cannot be combined with --detach')
+    throw cliUsageError('--strict waits for the job to finish, so it cannot be combined with --detach')
   const request = await buildWarmRequest({ ...options, args })
   const client = await createAdminClient(command, options)
   if (dryRun) {
@@ -149,7 +149,7 @@ async function formatCached(client: AdminClient, { id, outcomes }: Job): Promise
   return lines.join('') + (isCut ? `  and ${count - items.length} more: terramirror jobs show ${id} --all\n` : '')
 }
 
-const planColumns: readonly TextTableColumn<WarmPlanItem>[] = [
+const planColumns: readonly TextTableColumn<WarmDryRunItem>[] = [
   { title: 'OUTCOME', cell: ({ outcome }) => (outcome === 'held' ? 'cached' : outcome) },
   { title: 'SIZE', align: 'right', cell: ({ size }) => (size === undefined ? '?' : prettyBytes(size)) },
   { title: 'ITEM', cell: ({ item }) => item },
@@ -161,15 +161,15 @@ async function printPlan(client: AdminClient, body: WarmRequest, options: Option
     method: 'POST',
     path: ['warm'],
     body,
-    schema: WarmPlan,
+    schema: WarmDryRunResponse,
     timeoutMs: PLAN_TIMEOUT_MS,
   })
   await (options.json ? printJson(plan) : print(formatPlan(plan) + formatWarmCoverage(plan.coverage)))
   return findWarmPlanFailure(plan, options) === undefined ? 0 : 1
 }
 
-function formatPlan({ items, bytes, unknownSizes }: WarmPlan): string {
-  const count = (expected: WarmPlanItem['outcome']) => items.filter(({ outcome }) => outcome === expected).length
+function formatPlan({ items, bytes, unknownSizes }: WarmDryRunResponse): string {
+  const count = (expected: WarmDryRunItem['outcome']) => items.filter(({ outcome }) => outcome === expected).length
   const rest = items.length - count('fetch') - count('held')
   const sizes = [bytes > 0 ? prettyBytes(bytes) : '', unknownSizes > 0 ? `${unknownSizes} of unknown size` : '']
   const size = sizes.filter(Boolean).join(' and ')

@@ -3,7 +3,7 @@ import { printNotice } from '../../command-line/terminal/output.ts'
 import { formatByteProgress, formatRateAndEta } from '../../command-line/terminal/progress.ts'
 import { TransferRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
 import type { JobProgressDisplay } from './job-display.ts'
-import { formatJobItemResult, isFailedOrRepaired } from './progress-text.ts'
+import { formatJobItemResult, isJobItemFailedOrRepaired } from './progress-text.ts'
 
 const MIN_INTERVAL_MS = 1_000
 const MAX_INTERVAL_MS = 10_000
@@ -44,7 +44,7 @@ export class PlainTextJobProgress implements JobProgressDisplay {
   }
 
   reportItem(item: JobItem): void {
-    if (!isFailedOrRepaired(item) || this.#reportedItems.has(item.item)) return
+    if (!isJobItemFailedOrRepaired(item) || this.#reportedItems.has(item.item)) return
     this.#reportedItems.add(item.item)
     this.#write(formatJobItemResult(this.#kind, item))
   }

@@ -4,7 +4,7 @@ import { formatByteProgress, formatProgressBar, formatRateAndEta } from '../../c
 import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
 import { TransferRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
 import type { JobProgressDisplay } from './job-display.ts'
-import { formatJobItemResult, isFailedOrRepaired } from './progress-text.ts'
+import { formatJobItemResult, isJobItemFailedOrRepaired } from './progress-text.ts'
 
 const CLEAR_REST_OF_LINE = '\u001b[K'
 
@@ -38,7 +38,7 @@ export class JobProgressBars implements JobProgressDisplay {
   }
 
   reportItem(item: JobItem): void {
-    if (!isFailedOrRepaired(item) || this.#reportedItems.has(item.item)) return
+    if (!isJobItemFailedOrRepaired(item) || this.#reportedItems.has(item.item)) return
     this.#reportedItems.add(item.item)
     this.printMessage(formatJobItemResult(this.#job?.kind ?? 'warm', item))
   }

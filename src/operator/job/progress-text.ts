@@ -31,7 +31,7 @@ export function isFailedOutcome(outcome: JobItemOutcome | null): boolean {
   return outcome === 'notPublished' || outcome === 'refused' || outcome === 'failed'
 }
 
-export function isFailedOrRepaired({ outcome, reason }: JobItem): boolean {
+export function isJobItemFailedOrRepaired({ outcome, reason }: JobItem): boolean {
   return isFailedOutcome(outcome) || (outcome === 'done' && reason !== undefined)
 }
 

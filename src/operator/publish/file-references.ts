@@ -1,18 +1,18 @@
 import { posix } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { MAX_HCL_FILE_LENGTH } from '../../terraform/hcl/file-fault.ts'
 import {
-  createPathMatcher,
+  createModuleFilePathMatcher,
   extractPathModuleReferences,
   type FileReferenceCandidate,
   PATH_MODULE_MARKER,
 } from '../../terraform/hcl/file-references.ts'
+import { MAX_HCL_FILE_LENGTH } from '../../terraform/hcl/hcl-file-error.ts'
 import { isTfOrTofuFile, type ModulePackageFiles } from '../../terraform/hcl/module-check.ts'
-import { getParentPath, joinSourcePath } from '../../terraform/hcl/source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath } from '../../terraform/hcl/source-tree.ts'
 import { listPathPrefixes } from './module-selection.ts'
 
 /** Why the module may use a file. */
-export interface ModuleFileReference {
+export interface FileUsageInModuleCode {
   /** `FILE:LINE`, or only the file. */
   readonly location: string
   /** True for a path that begins with `path.module` and matches no published file. A bare name is not enough. */
@@ -69,7 +69,7 @@ const OPEN_PATH = new RegExp(`${PATH_MODULE_MARKER}(?!/[^*])`)
 export async function findFilesReferencedByModule(
   texts: readonly FileReferenceCandidate[],
   contents: ReleasePaths,
-): Promise<Map<string, ModuleFileReference>> {
+): Promise<Map<string, FileUsageInModuleCode>> {
   const scanner = new ReferenceScanner(texts, contents)
   for (const each of texts) scanner.scanTerraformText(each)
   // The loop also visits the files that it adds.
@@ -93,7 +93,7 @@ async function readSearchableText(path: string, files: ModulePackageFiles): Prom
 /** Collects the files that the scanned texts refer to. */
 class ReferenceScanner {
   /** By the path of the referenced file. */
-  readonly references = new Map<string, ModuleFileReference & Mention>()
+  readonly references = new Map<string, FileUsageInModuleCode & Mention>()
   readonly #files: ModulePackageFiles
   readonly #damaged: ReadonlySet<string>
   readonly #findPaths: (pattern: string) => string[]
@@ -109,16 +109,18 @@ class ReferenceScanner {
     this.#findPaths = createPathFinder([...files.keys(), ...missing])
     this.#outputs = texts
       .filter(({ isOutput, text }) => isOutput && !text.startsWith('*'))
-      .map(({ file, text }) => joinSourcePath(getParentPath(file), text.replace(PATH_MODULE_MARKER, '.')))
+      .map(({ file, text }) => joinSourceTreePath(getSourceTreeParentPath(file), text.replace(PATH_MODULE_MARKER, '.')))
       .filter(isSpecific)
-    this.#outputMatchers = this.#outputs.map(createPathMatcher)
+    this.#outputMatchers = this.#outputs.map(createModuleFilePathMatcher)
     this.#modulesExposingPath = new Set(
-      texts.filter(({ text, isCertain }) => !isCertain && OPEN_PATH.test(text)).map(({ file }) => getParentPath(file)),
+      texts
+        .filter(({ text, isCertain }) => !isCertain && OPEN_PATH.test(text))
+        .map(({ file }) => getSourceTreeParentPath(file)),
     )
   }
 
   scanTerraformText({ file, line, text, isCertain }: FileReferenceCandidate): void {
-    const module = getParentPath(file)
+    const module = getSourceTreeParentPath(file)
     const mention = { location: `${file}:${line}`, module }
     for (const pattern of extractPathModuleReferences(text, module))
       this.#addMatches(pattern, { ...mention, isCertain })
@@ -129,8 +131,9 @@ class ReferenceScanner {
   /** Scans a script or any other file that `module` may use. */
   scanReferencedFile(path: string, content: string, module: string): void {
     const wholeFile = { location: path, module }
-    if (getParentPath(path) !== module) this.#addDamagedBelow(getParentPath(path), wholeFile)
-    for (const glob of content.match(/\*\.\w+/g) ?? []) this.#addDamagedBelow(joinSourcePath(module, glob), wholeFile)
+    if (getSourceTreeParentPath(path) !== module) this.#addDamagedBelow(getSourceTreeParentPath(path), wholeFile)
+    for (const glob of content.match(/\*\.\w+/g) ?? [])
+      this.#addDamagedBelow(joinSourceTreePath(module, glob), wholeFile)
     if (content.includes('\0')) return
 
     const knowsDirectory = this.#modulesExposingPath.has(module) || OWN_DIRECTORY.test(content)
@@ -139,13 +142,13 @@ class ReferenceScanner {
     for (const [index, line] of content.split('\n').entries()) {
       const mention = { location: `${path}:${index + 1}`, module }
       const names = extractPathNames(line, knowsDirectory).filter(isInput)
-      this.#addNames(getParentPath(path), names, mention)
+      this.#addNames(getSourceTreeParentPath(path), names, mention)
       this.#addNames(module, knowsDirectory ? names : names.filter((name) => name.includes('/')), mention)
     }
   }
 
   #addNames(directory: string, names: readonly string[], mention: Mention): void {
-    for (const name of names) this.#addMatches(joinSourcePath(directory, name), { ...mention, isName: true })
+    for (const name of names) this.#addMatches(joinSourceTreePath(directory, name), { ...mention, isName: true })
   }
 
   #addMatches(pattern: string, mention: Mention): void {
@@ -167,7 +170,7 @@ class ReferenceScanner {
   /** Tools such as Helm and Ansible read files that nothing names. */
   #addDamagedBelow(pattern: string, mention: Mention): void {
     for (const path of this.#damaged) {
-      const isBelow = pattern === '' || path.startsWith(`${pattern}/`) || createPathMatcher(pattern)(path)
+      const isBelow = pattern === '' || path.startsWith(`${pattern}/`) || createModuleFilePathMatcher(pattern)(path)
       if (isBelow && !this.references.has(path)) this.references.set(path, { ...mention, isNeeded: false })
     }
   }
@@ -209,7 +212,7 @@ function createPathFinder(paths: readonly string[]): (pattern: string) => string
     const leadsInto = (path: string) =>
       posix.matchesGlob(path.slice(0, -1), pattern.split('/', path.split('/').length - 1).join('/'))
     return [
-      ...(below.get(literal) ?? []).map(({ path }) => path).filter(createPathMatcher(pattern)),
+      ...(below.get(literal) ?? []).map(({ path }) => path).filter(createModuleFilePathMatcher(pattern)),
       ...unknown.filter((path) => (path.startsWith(literal) || literal.startsWith(path)) && leadsInto(path)),
     ]
   }

@@ -97,7 +97,7 @@ async function readIndex(
  * Compares the tag with the commit `until`, or else with the files on disk.
  * @throws Error if git fails
  */
-export function listFilesChangedSinceTag(cwd: string, tag: string, ...until: string[]): Promise<string[]> {
+export function listFilesDifferingFromGitTag(cwd: string, tag: string, ...until: string[]): Promise<string[]> {
   const options = ['--name-only', '--no-renames', '--relative', '--ignore-submodules=untracked']
   return git({ cwd }, ['diff', ...options, `refs/tags/${tag}`, ...until, '--'])
 }

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import ignore from 'ignore'
-import { usageError } from '../../command-line/command-error.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 
 /** Takes the relative path of a file, or that of a directory with a final slash. */
 export type FilePathMatcher = (path: string) => boolean
@@ -36,7 +36,7 @@ export function createTerraformignoreMatcher(text: string): FilePathMatcher {
     try {
       return { excludes: negation === '', expression: compile(pattern) }
     } catch {
-      throw usageError(`.terraformignore:${index + 1}: ${line.trim()} is not a valid pattern`)
+      throw cliUsageError(`.terraformignore:${index + 1}: ${line.trim()} is not a valid pattern`)
     }
   })
   const matches: FilePathMatcher = (path) => {

@@ -1,15 +1,15 @@
 import { Readable } from 'node:stream'
 import { isMirrorError } from '../../base/errors.ts'
 import { readFirstChunk } from '../../base/files/first-chunk.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
-import { checkModulePackage, isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
-import { getParentPath, joinSourcePath } from '../../terraform/hcl/source-tree.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
+import { isTfOrTofuFile, validateModuleCode } from '../../terraform/hcl/module-check.ts'
+import { getSourceTreeParentPath, joinSourceTreePath } from '../../terraform/hcl/source-tree.ts'
 import { resolveModuleTreeLinks } from '../../terraform/module-archive/tree-links.ts'
 import { MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../../terraform/protocol/git-lfs.ts'
 import { findCommonDirectoryPrefix } from '../../terraform/protocol/release-files.ts'
 import { findFilesReferencedByModule } from './file-references.ts'
 import {
-  createIncludeExcludeMatcher,
+  createPublishFileMatcher,
   formatPathListMessage,
   listPathPrefixes,
   type ModuleFileSelection,
@@ -18,7 +18,11 @@ import {
   type PublishFilePatterns,
   selectFilesToPublish,
 } from './module-selection.ts'
-import { LOCAL_UNPACK_LIMITS, type LocalModuleFileEntry, openModuleDirectoryOrArchive } from './module-source.ts'
+import {
+  type LocalModuleFileEntry,
+  openModuleDirectoryOrArchive,
+  PUBLISH_COMMAND_UNPACK_LIMITS,
+} from './module-source.ts'
 import {
   type FileToPublish,
   type PathExcludedFromPublish,
@@ -42,11 +46,11 @@ export async function prepareModuleUpload(
   options: ModulePublishOptions,
   resources: AsyncDisposableStack,
 ): Promise<ReleaseToPublish> {
-  if (others.length > 0) throw usageError('a module is one directory or one archive')
+  if (others.length > 0) throw cliUsageError('a module is one directory or one archive')
   try {
     return await readRelease(path, options, resources)
   } catch (error) {
-    if (isMirrorError(error) && error.is('MODULE_INVALID')) throw usageError(`${path}: ${error.fields.reason}`)
+    if (isMirrorError(error) && error.is('MODULE_INVALID')) throw cliUsageError(`${path}: ${error.fields.reason}`)
     if (error instanceof Error && 'syscall' in error) return await wrapFileReadError(path, Promise.reject(error))
     throw error
   }
@@ -64,7 +68,7 @@ async function readRelease(
   const chosen = selection.entries.filter(({ path }) => reasons.get(path) === undefined)
   const isAbsent = (path: string) => listPathPrefixes(`${path}/`).some((each) => selection.absent.includes(each))
   const dangling = chosen.filter(
-    (each) => each.kind === 'link' && isAbsent(joinSourcePath(getParentPath(each.path), each.target)),
+    (each) => each.kind === 'link' && isAbsent(joinSourceTreePath(getSourceTreeParentPath(each.path), each.target)),
   )
   const { files, errors } = layOut(chosen.filter((each) => !dangling.includes(each)))
   const absent = [
@@ -82,7 +86,7 @@ async function readRelease(
   const known = [...reasons.keys(), ...selection.absent]
   const unmatched = (option: keyof PublishFilePatterns): string[] =>
     options[option]
-      .filter((pattern) => !pattern.startsWith('!') && !known.some(createIncludeExcludeMatcher([pattern])))
+      .filter((pattern) => !pattern.startsWith('!') && !known.some(createPublishFileMatcher([pattern])))
       .map((pattern) => `--${option} ${pattern} matches no file. Patterns are relative to the module.`)
   return {
     files,
@@ -115,7 +119,7 @@ async function checkFiles(
 ) {
   const leftOut = [...reasons.keys()].filter((path) => reasons.get(path) !== undefined)
   const missing = [...leftOut.map((path) => path.replace(/\/$/, '')), ...absent]
-  const module = await checkModulePackage(files, { leftOut: missing })
+  const module = await validateModuleCode(files, { leftOut: missing })
   const faults = new Map([...absent.map((path) => [path, ABSENT] as const), ...(await findLfsPointersAndCrlf(files))])
   const damaged = new Set(faults.keys())
   const uses = await findFilesReferencedByModule(await module.listTexts(), { files, missing, damaged })
@@ -132,7 +136,7 @@ async function checkFiles(
   const findReferrer = (path: string): string | undefined => {
     const isConfiguration = path.endsWith('/')
       ? module.isCallable(path.slice(0, -1), !hasRoot && damaged.has(path))
-      : isTfOrTofuFile(path) && module.isCallable(getParentPath(path), damaged.has(path))
+      : isTfOrTofuFile(path) && module.isCallable(getSourceTreeParentPath(path), damaged.has(path))
     return isConfiguration ? 'Terraform' : uses.get(path)?.location
   }
   const errors = [...module.errors]
@@ -188,7 +192,7 @@ function layOut(entries: readonly LocalModuleFileEntry[]): { files: Map<string, 
   const usable = entries.filter((entry) => entry.kind !== 'other')
   const layout =
     usable.length > 0
-      ? resolveModuleTreeLinks(usable, { limits: LOCAL_UNPACK_LIMITS, stripTopDirectory: false })
+      ? resolveModuleTreeLinks(usable, { limits: PUBLISH_COMMAND_UNPACK_LIMITS, stripTopDirectory: false })
       : undefined
   const files = new Map<string, FileToPublish>()
   if (findCommonDirectoryPrefix([...(layout?.files.keys() ?? [])]) !== '') {

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { join, posix, relative, sep } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer, text } from 'node:stream/consumers'
-import { LocalDirectory } from '../../command-line/local-directory.ts'
+import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
 import { decodeTextFile } from '../../command-line/text-files.ts'
 import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
 import { isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
@@ -10,7 +10,7 @@ import {
   findGitTagsForVersion,
   type GitCheckoutStatus,
   hasGitTags,
-  listFilesChangedSinceTag,
+  listFilesDifferingFromGitTag,
   readGitCheckoutStatus,
   readUntrustedCheckoutStatus,
 } from './git-checkout.ts'
@@ -94,10 +94,10 @@ export async function selectFilesToPublish(
   const [[, rules = ''] = []] = await readTexts(source, (path) => path === '.terraformignore')
   const isInTerraformignore = createTerraformignoreMatcher(rules)
   const git = await queryGit(source)
-  const isIncluded = createIncludeExcludeMatcher(include)
-  const isExcluded = createIncludeExcludeMatcher(exclude)
+  const isIncluded = createPublishFileMatcher(include)
+  const isExcluded = createPublishFileMatcher(exclude)
   // Including a directory does not include the secrets in it.
-  const isNamed = createIncludeExcludeMatcher(
+  const isNamed = createPublishFileMatcher(
     include.map((each) => posix.basename(each)).filter((name) => /\w/.test(name)),
   )
   const reasonToLeaveOut = (path: string): string | undefined => {
@@ -164,13 +164,13 @@ export async function selectFilesToPublish(
  * module's.
  */
 async function compareWithTag(directory: string, options: ModulePublishOptions) {
-  const { top, workTree } = new LocalDirectory(directory)
+  const { top, workTree } = new ConfinedLocalDirectory(directory)
   const compare = async (name: string) => {
     const isCertain = top === workTree && name.replace(/^v/, '') === options.version
     return {
       name,
-      changed: await listFilesChangedSinceTag(top, name),
-      committed: isCertain ? await listFilesChangedSinceTag(top, name, 'HEAD') : [],
+      changed: await listFilesDifferingFromGitTag(top, name),
+      committed: isCertain ? await listFilesDifferingFromGitTag(top, name, 'HEAD') : [],
     }
   }
   const tags = await findGitTagsForVersion(top, options)
@@ -183,7 +183,7 @@ async function compareWithTag(directory: string, options: ModulePublishOptions) 
 }
 
 /** Matches what these arguments of `--include` or `--exclude` name. */
-export function createIncludeExcludeMatcher(patterns: readonly string[]): FilePathMatcher {
+export function createPublishFileMatcher(patterns: readonly string[]): FilePathMatcher {
   return createGitignoreMatcher([
     ['', patterns.map((pattern) => pattern.replace(/^\.\/|^\.$/, '/').replace(/^\/$/, '*')).join('\n')],
   ])
@@ -215,7 +215,7 @@ async function restoreGitAttributes(
 
 async function queryGit(source: ModuleDirectoryOrArchive): Promise<GitView> {
   if (source.directory === undefined) return await viewOfArchive(source)
-  const local = new LocalDirectory(source.directory)
+  const local = new ConfinedLocalDirectory(source.directory)
   const byIgnoreFiles = async (...warnings: string[]): Promise<GitView> => {
     const isIgnored = await readGitignores(source, local)
     return {
@@ -280,7 +280,7 @@ async function viewOfArchive(source: ModuleDirectoryOrArchive): Promise<GitView>
  */
 async function readGitignores(
   source: ModuleDirectoryOrArchive,
-  local: LocalDirectory | undefined,
+  local: ConfinedLocalDirectory | undefined,
 ): Promise<FilePathMatcher> {
   const own = await readTexts(source, (path) => posix.basename(path) === '.gitignore')
   const below = (prefix: string) =>

@@ -23,7 +23,7 @@ export interface ModuleDirectoryOrArchive {
 }
 
 /** These only protect this machine. The mirror has its own limits. */
-export const LOCAL_UNPACK_LIMITS = { files: 1_000_000, unpackedBytes: 20e9, downloadBytes: 20e9 }
+export const PUBLISH_COMMAND_UNPACK_LIMITS = { files: 1_000_000, unpackedBytes: 20e9, downloadBytes: 20e9 }
 
 /**
  * The files of an archive can be read until `resources` is disposed of.
@@ -72,7 +72,7 @@ async function openArchive(path: string, resources: AsyncDisposableStack): Promi
       path,
       spoolPath,
       declaredFormat: undefined,
-      limits: LOCAL_UNPACK_LIMITS,
+      limits: PUBLISH_COMMAND_UNPACK_LIMITS,
     })
     const spool = resources.use(await open(spoolPath))
     async function* read(start: number, end: number): AsyncGenerator<Uint8Array> {

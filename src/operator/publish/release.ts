@@ -1,7 +1,7 @@
 import { Readable } from 'node:stream'
 import { packTar, type TarInputFile } from '../../base/files/tar.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import type { ModuleCheckFindings } from '../../terraform/hcl/module-check.ts'
+import type { ModuleCodeValidationFindings } from '../../terraform/hcl/module-check.ts'
 
 export interface FileToPublish {
   readonly size: number
@@ -18,7 +18,7 @@ export interface PathExcludedFromPublish {
 }
 
 /** One version as it would be published, and what is wrong with it. */
-export interface ReleaseToPublish extends ModuleCheckFindings {
+export interface ReleaseToPublish extends ModuleCodeValidationFindings {
   /** By path. */
   readonly files: ReadonlyMap<string, FileToPublish>
   readonly leftOut: readonly PathExcludedFromPublish[]

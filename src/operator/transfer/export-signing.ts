@@ -4,14 +4,14 @@ import { Readable } from 'node:stream'
 import type { PrivateKey, SecretKeyPacket, Subkey } from 'openpgp'
 import type { ExportSigner } from '../../admin-api/transfer.ts'
 import { getErrorMessage } from '../../base/errors.ts'
-import { CommandError, usageError } from '../../command-line/command-error.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { readTextFileOrStdin } from '../../command-line/text-files.ts'
-import { readKeyFile } from '../../terraform/verify/key-files.ts'
+import { readOpenPgpKeyFile } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
 import { findExportSignatureFiles } from '../../terraform/verify/signature-files.ts'
 import { createStreamSigner } from '../../terraform/verify/stream-signature.ts'
-import { type OutputStreamWriter, openOutputFileOrStdout } from './output.ts'
+import { type ExportOutputWriter, openOutputFileOrStdout } from './output.ts'
 
 export interface ExportSigningOptions {
   readonly signKey?: string
@@ -25,7 +25,7 @@ export interface ExportSigningSession {
   readonly file: string
   readonly signer: Pick<ExportSigner, 'fingerprint' | 'userId'>
   /** Signs what `write` writes, and then writes the signature. */
-  wrapWriter(write: OutputStreamWriter): OutputStreamWriter
+  wrapWriter(write: ExportOutputWriter): ExportOutputWriter
 }
 
 /**
@@ -39,15 +39,15 @@ export async function prepareExportSigning(
 ): Promise<ExportSigningSession | undefined> {
   if (signKey === undefined) {
     if ((signature ?? passphraseFile) !== undefined)
-      throw usageError('--signature and --passphrase-file need --sign-key')
+      throw cliUsageError('--signature and --passphrase-file need --sign-key')
     return undefined
   }
   const isFile = tar !== '-' && ((await stat(tar).catch(() => undefined))?.isFile() ?? true)
   if (!isFile && signature === undefined)
-    throw usageError('the tar is not written to a file, so name one for the signature with --signature')
+    throw cliUsageError('the tar is not written to a file, so name one for the signature with --signature')
   const file = signature ?? `${tar}.asc`
   if (file === '-' || [tar, signKey].some((other) => resolve(other) === resolve(file)))
-    throw usageError(`the signature cannot be written to ${file}; name a file of its own with --signature`)
+    throw cliUsageError(`the signature cannot be written to ${file}; name a file of its own with --signature`)
   const writeSignature = await openOutputFileOrStdout(file)
   const { key, part } = await findSigningKey(signKey)
   await unlock(part.keyPacket as SecretKeyPacket, signKey, passphraseFile)
@@ -69,7 +69,7 @@ export async function prepareExportSigning(
 }
 
 /** Warns about signature files next to a new export, other than `current`. They are the user's files, so they stay. */
-export async function warnOfLeftoverSignatureFiles(tar: string, current: string | undefined): Promise<void> {
+export async function warnOfLeftoverExportSignatures(tar: string, current: string | undefined): Promise<void> {
   for (const file of await findExportSignatureFiles(tar)) {
     if (current === undefined || resolve(file) !== resolve(current))
       printNotice(`warning: ${file} is left from an earlier export; replace or delete it`)
@@ -104,7 +104,7 @@ async function findSigningKey(file: string): Promise<{ key: PrivateKey; part: Pr
 
 async function readPrivateKeys(file: string): Promise<PrivateKey[]> {
   const { openpgp } = await loadOpenPgp()
-  const text = await readKeyFile(file, '--sign-key')
+  const text = await readOpenPgpKeyFile(file, '--sign-key')
   const blocks = text.match(/-----BEGIN PGP PRIVATE KEY BLOCK-----.*?-----END PGP PRIVATE KEY BLOCK-----/gs)
   const reading = blocks?.map((armoredKeys) => openpgp.readPrivateKeys({ armoredKeys })) ?? [
     openpgp.readPrivateKeys({ binaryKeys: Buffer.from(text, 'latin1') }),
@@ -119,7 +119,7 @@ async function readPrivateKeys(file: string): Promise<PrivateKey[]> {
 async function unlock(secret: SecretKeyPacket, file: string, passphraseFile: string | undefined): Promise<void> {
   if (secret.isDecrypted()) return
   if (passphraseFile === undefined)
-    throw usageError(`the key in ${file} has a passphrase; pass it with --passphrase-file`)
+    throw cliUsageError(`the key in ${file} has a passphrase; pass it with --passphrase-file`)
   // As in gpg, the first line is the passphrase.
   const [passphrase = ''] = (await readTextFileOrStdin(passphraseFile)).split(/\r?\n/)
   await secret.decrypt(passphrase).catch((cause: unknown) => {

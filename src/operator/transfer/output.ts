@@ -8,14 +8,14 @@ import { CommandError } from '../../command-line/command-error.ts'
  * Writes the whole stream.
  * @throws CommandError, or any error from `bytes`
  */
-export type OutputStreamWriter = (bytes: AsyncIterable<Uint8Array>) => Promise<void>
+export type ExportOutputWriter = (bytes: AsyncIterable<Uint8Array>) => Promise<void>
 
 /**
  * Opens the destination of a large output, or standard output for `-`. A regular file is written atomically, a link is
  * followed, and a pipe or device is written directly.
  * @throws CommandError for a directory
  */
-export async function openOutputFileOrStdout(name: string): Promise<OutputStreamWriter> {
+export async function openOutputFileOrStdout(name: string): Promise<ExportOutputWriter> {
   if (name === '-') return withErrorMessage(name, (bytes) => pipeline(bytes, process.stdout, { end: false }))
   const path = await realpath(name).catch(() => name)
   const stats = await stat(path).catch(() => undefined)
@@ -26,7 +26,7 @@ export async function openOutputFileOrStdout(name: string): Promise<OutputStream
   )
 }
 
-function withErrorMessage(name: string, write: OutputStreamWriter): OutputStreamWriter {
+function withErrorMessage(name: string, write: ExportOutputWriter): ExportOutputWriter {
   return async (bytes) => {
     try {
       await write(bytes)

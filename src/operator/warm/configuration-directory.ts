@@ -2,18 +2,18 @@ import { posix } from 'node:path'
 import type { UncoveredDependency } from '../../admin-api/jobs.ts'
 import type { WarmCheckoutInfo, WarmRequest } from '../../admin-api/warm.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
-import { usageError } from '../../command-line/command-error.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 import { type DirectoryWalkOptions, walkDirectories } from '../../command-line/directory-walk.ts'
-import { LocalDirectory } from '../../command-line/local-directory.ts'
+import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { InitRequirements, startRequirementScan } from '../../terraform/hcl/requirement-scan.ts'
 import { ROOT_CONFIG_FILE_KINDS, scanRootRequirements } from '../../terraform/hcl/root-requirements.ts'
-import { getParentPath, joinSourcePath, SourceTree } from '../../terraform/hcl/source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath, SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { AutoLoadedTfvars } from '../../terraform/hcl/variable-files.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import { listVersionPinFilePaths } from '../../terraform/protocol/version-files.ts'
 import { findVarFilesIgnoredByWarm } from './ignored-var-files.ts'
-import { RecordingFileReader } from './recording-file-reader.ts'
+import { WarmInputCollector } from './warm-input-collector.ts'
 
 /** The API takes 10,000 files and 32 MB. The rest of the request needs room too. */
 const MAX_FILES = 10_000
@@ -46,10 +46,10 @@ export async function scanDirectoryForWarm(
     ...options
   }: Omit<DirectoryWalkOptions, 'onSkipped'> & { readonly environment: Readonly<Record<string, string>> },
 ): Promise<Pick<WarmRequest, 'configuration' | 'configurationRoots' | 'checkout'>> {
-  const local = new LocalDirectory(directory)
+  const local = new ConfinedLocalDirectory(directory)
   const notCovered: UncoveredDependency[] = []
   const candidates = findCandidates(local, { ...options, onSkipped: (skipped) => notCovered.push(skipped) })
-  const recorded = new RecordingFileReader(local, environment)
+  const recorded = new WarmInputCollector(local, environment)
   const read = await readCandidates(candidates, recorded, local)
   for (const { path } of candidates.slice(read.length)) {
     const reason = `not read: one request is limited to ${MAX_FILES} files and ${MAX_BYTES / 1_000_000} MB`
@@ -57,15 +57,15 @@ export async function scanDirectoryForWarm(
   }
   const required = listRequired(read)
   for (const [path, gap] of recorded.skipped) {
-    const fails = recorded.skippedConfiguration.has(path) && required.has(getParentPath(path))
+    const fails = recorded.skippedConfiguration.has(path) && required.has(getSourceTreeParentPath(path))
     notCovered.push(fails ? { ...gap, item: path } : gap)
   }
   const roots = chooseRoots(read.filter(({ path }) => recorded.listed.get(path) !== undefined))
   if (roots.length === 0) {
     const [skipped] = notCovered
-    if (skipped !== undefined) throw usageError(`${posix.join(directory, skipped.file)}: ${skipped.reason}`)
+    if (skipped !== undefined) throw cliUsageError(`${posix.join(directory, skipped.file)}: ${skipped.reason}`)
     const where = options.recursive ? 'in it or below it' : 'in it'
-    throw usageError(
+    throw cliUsageError(
       `${directory} has no Terraform configuration: no .tf, .tofu, Terragrunt, Stack or lock file ${where}`,
     )
   }
@@ -98,7 +98,7 @@ export async function scanDirectoryForWarm(
   }
 }
 
-function findCandidates(local: LocalDirectory, options: DirectoryWalkOptions): Candidate[] {
+function findCandidates(local: ConfinedLocalDirectory, options: DirectoryWalkOptions): Candidate[] {
   const candidates: Candidate[] = []
   for (const { path, entries } of walkDirectories(local, options)) {
     const files = entries.filter(({ isDirectory }) => !isDirectory)
@@ -113,7 +113,11 @@ function findCandidates(local: LocalDirectory, options: DirectoryWalkOptions): C
 }
 
 /** Reads one candidate after the other, as long as their files fit into a request. */
-async function readCandidates(candidates: readonly Candidate[], recorded: RecordingFileReader, local: LocalDirectory) {
+async function readCandidates(
+  candidates: readonly Candidate[],
+  recorded: WarmInputCollector,
+  local: ConfinedLocalDirectory,
+) {
   const tree = new SourceTree(recorded.files)
   const read: ReadCandidate[] = []
   for (const candidate of candidates) {
@@ -131,12 +135,12 @@ async function readCandidates(candidates: readonly Candidate[], recorded: Record
     const called = kinds.has('terragruntUnit') || kinds.has('terragruntStack') ? requirements.called : []
     for (const directory of [path, ...called]) {
       const variables = AutoLoadedTfvars.of({ tree, path: directory }, recorded.listed.get(directory) ?? []).redacted()
-      if (variables !== undefined) recorded.record(joinSourcePath(directory, 'terraform.tfvars'), variables)
+      if (variables !== undefined) recorded.record(joinSourceTreePath(directory, 'terraform.tfvars'), variables)
     }
     recorded.recordUsedVariables()
     if (recorded.texts.size > MAX_FILES || recorded.bytes > MAX_BYTES) {
       if (read.length === 0)
-        throw usageError(
+        throw cliUsageError(
           `${posix.join(local.top, path)} has or references more than ${MAX_FILES} configuration files or 30 MB`,
         )
       for (const late of [...recorded.texts.keys()].slice(before)) recorded.texts.delete(late)
@@ -151,17 +155,17 @@ async function readCandidates(candidates: readonly Candidate[], recorded: Record
 /** Version managers look in a directory and in those above it. A mirror that serves no programs ignores these files. */
 function recordVersionFiles(
   candidates: readonly Candidate[],
-  recorded: RecordingFileReader,
-  local: LocalDirectory,
+  recorded: WarmInputCollector,
+  local: ConfinedLocalDirectory,
 ): void {
   const visited = new Set<string>()
   for (let { path } of candidates) {
-    for (; !visited.has(path) && local.contains(path); path = joinSourcePath(path, '..')) {
+    for (; !visited.has(path) && local.contains(path); path = joinSourceTreePath(path, '..')) {
       visited.add(path)
       const list = (below: string) =>
-        tryOrUndefined(() => local.list(joinSourcePath(path, below)).map(({ name }) => name))
+        tryOrUndefined(() => local.list(joinSourceTreePath(path, below)).map(({ name }) => name))
       const files = listVersionPinFilePaths(process.env, list)
-        .map((name) => joinSourcePath(path, name))
+        .map((name) => joinSourceTreePath(path, name))
         .filter((file) => local.find(file)?.kind === 'file')
       for (const file of files) if (recorded.texts.size < MAX_FILES) recorded.recordVersionFile(file)
       if (posix.join(local.top, path) === '/') break
@@ -170,10 +174,10 @@ function recordVersionFiles(
 }
 
 /** The units of a stack may be in other repositories, and include any `.hcl` file from its directory upward. */
-function readSharedFiles(stack: string, recorded: RecordingFileReader, local: LocalDirectory): void {
-  for (let path = stack; local.contains(path); path = joinSourcePath(path, '..')) {
+function readSharedFiles(stack: string, recorded: WarmInputCollector, local: ConfinedLocalDirectory): void {
+  for (let path = stack; local.contains(path); path = joinSourceTreePath(path, '..')) {
     for (const { name } of local.list(path))
-      if (/^[^.].*\.hcl$/.test(name)) recorded.files.read(joinSourcePath(path, name))
+      if (/^[^.].*\.hcl$/.test(name)) recorded.files.read(joinSourceTreePath(path, name))
     if (posix.join(local.top, path) === '/') return
   }
 }
@@ -199,7 +203,7 @@ function chooseRoots(candidates: readonly ReadCandidate[]): ReadCandidate[] {
 function listOptional(
   all: readonly Candidate[],
   roots: readonly ReadCandidate[],
-  recorded: RecordingFileReader,
+  recorded: WarmInputCollector,
 ): string[] {
   if (!all.some(({ isPlain }) => isPlain)) return []
   const isTopPlain = all.some(({ path, isPlain }) => path === '' && isPlain)

@@ -2,17 +2,17 @@ import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { UncoveredDependency } from '../../admin-api/jobs.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
-import type { LocalDirectory, LocalDirectoryEntry } from '../../command-line/local-directory.ts'
-import { MAX_HCL_FILE_LENGTH } from '../../terraform/hcl/file-fault.ts'
+import type { ConfinedLocalDirectory, ConfinedLocalDirectoryEntry } from '../../command-line/local-directory.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
-import { joinSourcePath, parseHclOrJson } from '../../terraform/hcl/source-tree.ts'
+import { MAX_HCL_FILE_LENGTH } from '../../terraform/hcl/hcl-file-error.ts'
+import { joinSourceTreePath, parseHclOrJson } from '../../terraform/hcl/source-tree.ts'
 
 /**
  * Finds the files for `-var-file`, such as `prod.tfvars` or `env/prod.tfvars`, that set a variable used in one of this
  * root's module sources. We cannot know whether `init` gets such a file, and its values are not sent.
  */
 export function findVarFilesIgnoredByWarm(
-  local: LocalDirectory,
+  local: ConfinedLocalDirectory,
   root: string,
   names: readonly string[],
 ): UncoveredDependency[] {
@@ -29,23 +29,23 @@ export function findVarFilesIgnoredByWarm(
   )
 }
 
-function listFiles(local: LocalDirectory, root: string): string[] {
+function listFiles(local: ConfinedLocalDirectory, root: string): string[] {
   // The search for roots reports a directory that cannot be read.
-  const list = (directory: string): LocalDirectoryEntry[] => tryOrUndefined(() => local.list(directory)) ?? []
+  const list = (directory: string): ConfinedLocalDirectoryEntry[] => tryOrUndefined(() => local.list(directory)) ?? []
   const below = list(root)
     .filter(({ kind, name }) => kind === 'directory' && !name.startsWith('.'))
-    .map(({ name }) => joinSourcePath(root, name))
+    .map(({ name }) => joinSourceTreePath(root, name))
     .filter((directory) => !list(directory).some(({ name }) => getTerraformFileKind(name) === 'module'))
   return [root, ...below].flatMap((directory) =>
     list(directory)
       .filter(({ kind, name }) => kind === 'file' && /\.tfvars(?:\.json)?$/.test(name))
       .filter(({ name }) => directory !== root || getTerraformFileKind(name) !== 'variables')
-      .map(({ name }) => joinSourcePath(directory, name)),
+      .map(({ name }) => joinSourceTreePath(directory, name)),
   )
 }
 
 /** None if the file is unreadable or invalid, as templates and encrypted files are. */
-function readSettings({ top }: LocalDirectory, file: string): { name: string; line: number }[] {
+function readSettings({ top }: ConfinedLocalDirectory, file: string): { name: string; line: number }[] {
   try {
     if (statSync(join(top, file)).size > MAX_HCL_FILE_LENGTH) return []
     const { attributes } = parseHclOrJson(file, readFileSync(join(top, file), 'utf8'), {})

@@ -1,12 +1,12 @@
 import { posix } from 'node:path'
 import { WarmRequest } from '../../admin-api/warm.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { usageError } from '../../command-line/command-error.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
 import { readTextFileOrStdin } from '../../command-line/text-files.ts'
 import { getTerraformFileKind, isTofuFile } from '../../terraform/hcl/file-names.ts'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
-import { parseWarmArguments, parseWarmList, parseWarmSource } from '../../terraform/protocol/warm-source.ts'
+import { parseWarmArguments, parseWarmList, parseWarmRequestItem } from '../../terraform/protocol/warm-source.ts'
 import { scanDirectoryForWarm } from './configuration-directory.ts'
 
 export interface WarmCommandArguments {
@@ -34,7 +34,7 @@ export async function buildWarmRequest(options: WarmCommandArguments): Promise<W
   try {
     return await readWarmArguments(options)
   } catch (error) {
-    throw isMirrorError(error) && error.is('REQUEST_INVALID') ? usageError(error.message) : error
+    throw isMirrorError(error) && error.is('REQUEST_INVALID') ? cliUsageError(error.message) : error
   }
 }
 
@@ -44,9 +44,9 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
   const clients = [...new Set(options.for)]
   const directories = args.filter(isDirectory)
   const [directory] = directories
-  if (directories.length > 1) throw usageError('name one directory at a time, or their parent directory')
+  if (directories.length > 1) throw cliUsageError('name one directory at a time, or their parent directory')
   if (directory === undefined && (!recursive || exclude.length + env.length > 0))
-    throw usageError('--no-recursive, --exclude and --env need a directory')
+    throw cliUsageError('--no-recursive, --exclude and --env need a directory')
   const configuration =
     directory === undefined
       ? {}
@@ -55,7 +55,7 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
   const named = [parseWarmArguments(args.filter((word) => !isDirectory(word))), ...lists]
   const request = {
     providers: named.flatMap((each) => each.providers),
-    modules: [...modules.map(parseWarmSource), ...named.flatMap((each) => each.modules)],
+    modules: [...modules.map(parseWarmRequestItem), ...named.flatMap((each) => each.modules)],
     lockFiles: await Promise.all(lockFile.map(readTextFileOrStdin)),
     ...guardAgainstOlderMirrors(configuration, options),
     ...(clients.length > 1 ? { clients } : clients.length === 1 ? { client: clients[0] } : {}),
@@ -65,13 +65,13 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
   }
   const isEmpty = [request.providers, request.modules, request.lockFiles].every((list) => list.length === 0)
   if (isEmpty && directory === undefined) {
-    if (fromFile.length > 0) throw usageError(`nothing to warm: there are no items in ${fromFile.join(', ')}`)
-    throw usageError('nothing to warm: name providers, a directory (./), --module, --lock-file or --from-file')
+    if (fromFile.length > 0) throw cliUsageError(`nothing to warm: there are no items in ${fromFile.join(', ')}`)
+    throw cliUsageError('nothing to warm: name providers, a directory (./), --module, --lock-file or --from-file')
   }
   const parsed = WarmRequest.safeParse(request)
   if (parsed.success) return parsed.data
   const [issue] = parsed.error.issues
-  throw usageError(`${issue?.path.join('.')}: ${issue?.message}`)
+  throw cliUsageError(`${issue?.path.join('.')}: ${issue?.message}`)
 }
 
 /**
@@ -102,7 +102,7 @@ function readEnvironment(assignments: readonly string[]): Record<string, string>
   return Object.fromEntries(
     assignments.map((assignment) => {
       const [, name, value] = /^([^=]+)=(.*)$/s.exec(assignment) ?? []
-      if (name === undefined || value === undefined) throw usageError('--env: expected NAME=VALUE')
+      if (name === undefined || value === undefined) throw cliUsageError('--env: expected NAME=VALUE')
       return [name, value]
     }),
   )
@@ -110,14 +110,14 @@ function readEnvironment(assignments: readonly string[]): Record<string, string>
 
 function readPlatforms(platforms: readonly string[]): string[] {
   if (platforms.includes('all')) {
-    if (platforms.length > 1) throw usageError('--platform all cannot be combined with other platforms')
+    if (platforms.length > 1) throw cliUsageError('--platform all cannot be combined with other platforms')
     return ['*']
   }
   for (const platform of platforms) {
     try {
       parsePlatform(platform)
     } catch (error) {
-      throw isMirrorError(error) ? usageError(`--platform: ${error.message}, e.g. linux_amd64, or all`) : error
+      throw isMirrorError(error) ? cliUsageError(`--platform: ${error.message}, e.g. linux_amd64, or all`) : error
     }
   }
   return [...platforms]

@@ -4,13 +4,13 @@ import * as oidc from 'openid-client'
 import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import { isMirrorError, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { getTokenHolderName } from '../../base/token-holder.ts'
+import { getOidcTokenHolderName } from '../../base/token-holder.ts'
 import type { LoginConfig, OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { CLOCK_SKEW_SECONDS, claimMatchesLoosely, OFFLINE_ACCESS_SCOPE } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
 import type { BrowserLogin, PendingSignIn, SessionOwnerIdentity, SignedInUser } from './caller-authenticator.ts'
-import { getIdentityMatchRules } from './claims.ts'
+import { getOidcIssuerAudienceAndClaims } from './claims.ts'
 import type { JwtVerifier } from './jwt-verifier.ts'
 
 const FETCH_TIMEOUT_MS = 20_000
@@ -47,7 +47,7 @@ export class OidcBrowserLogin implements BrowserLogin {
 
   constructor(parts: BrowserLoginParts) {
     this.#parts = parts
-    const rules = parts.candidates.map(getIdentityMatchRules)
+    const rules = parts.candidates.map(getOidcIssuerAudienceAndClaims)
     // The first match wins, so a change to an earlier identity also decides whether a person still belongs to this one.
     this.accounts = parts.candidates.map((identity, index) => ({
       name: identity.name,
@@ -128,7 +128,7 @@ export class OidcBrowserLogin implements BrowserLogin {
 function toSignInError(error: Error, issuer: string): MirrorError {
   if (isMirrorError(error) && error.is('TOKEN_REFUSED')) {
     const { holder = {}, reason } = error.fields
-    const message = `this mirror does not accept your account: ${reason}; ask its operator about ${getTokenHolderName(holder)} and this request id`
+    const message = `this mirror does not accept your account: ${reason}; ask its operator about ${getOidcTokenHolderName(holder)} and this request id`
     return new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)
   }
   const known = [error, error.cause].find((each) => isMirrorError(each))

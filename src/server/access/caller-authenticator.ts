@@ -1,8 +1,8 @@
 import type { MirrorError } from '../../base/errors.ts'
 import type { JsonObject } from '../../base/json.ts'
-import type { TokenHolder } from '../../base/token-holder.ts'
+import type { OidcTokenHolder } from '../../base/token-holder.ts'
 import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
-import type { LoginSettings } from '../../terraform/protocol/login.ts'
+import type { OidcLoginSettings } from '../../terraform/protocol/login.ts'
 import type { CallerView } from '../mirror/view.ts'
 
 export interface RequestCredentials {
@@ -68,7 +68,7 @@ export interface CallerAuthenticator {
 
 /** What the mirror advertises to clients about how people sign in. */
 export interface LoginServiceAdvertiser {
-  readonly settings: LoginSettings
+  readonly settings: OidcLoginSettings
   /** The `login.v1` service. Undefined until the issuer has responded once. Never rejects. */
   findService(): Promise<JsonObject | undefined>
 }
@@ -76,7 +76,7 @@ export interface LoginServiceAdvertiser {
 /** The first identity that a JWT matches, and whom the JWT was issued to. */
 export interface IdentityMatch {
   readonly identity: OidcIdentityConfig
-  readonly holder: TokenHolder
+  readonly holder: OidcTokenHolder
   /** Why the earlier identities do not match. Only for operators. */
   readonly mismatches?: readonly string[]
 }
@@ -98,7 +98,7 @@ export interface PendingSignIn {
 /** A person whom the OIDC provider has signed in. */
 export interface SignedInUser {
   readonly account: SessionOwnerIdentity
-  readonly holder: TokenHolder
+  readonly holder: OidcTokenHolder
 }
 
 /** How browsers sign in at the OIDC provider. */

@@ -1,15 +1,19 @@
 import type { JWTPayload } from 'jose'
-import type { TokenHolder } from '../../base/token-holder.ts'
+import type { OidcTokenHolder } from '../../base/token-holder.ts'
 import { isClaimAlwaysIssued } from '../../config/auth-rules.ts'
 import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 import { claimMatchesLoosely } from '../../terraform/protocol/login.ts'
 
 /** Unless the result is yes, `mismatch` says why, for operators. `missing` names a claim that the token lacks. */
-export type ClaimsMatch = Readonly<{ result: 'yes' | 'no' | 'undecided'; mismatch?: string; missing?: string }>
+export type OidcClaimsMatchResult = Readonly<{
+  result: 'yes' | 'no' | 'undecided'
+  mismatch?: string
+  missing?: string
+}>
 
 /** Compares the issuer, the audience and the claims of a token with an identity. */
-export function matchClaims(identity: OidcIdentityConfig, claims: JWTPayload, isStrict = false): ClaimsMatch {
+export function matchClaims(identity: OidcIdentityConfig, claims: JWTPayload, isStrict = false): OidcClaimsMatchResult {
   const { name, issuer, audience, admin } = identity
   // Some providers mark every email address as unverified, so only an admin role requires verification.
   const verified = admin && trustsUnverifiedEmail(identity, claims) && { email_verified: 'true' }
@@ -41,7 +45,7 @@ export function hasMisspelledIssuerOrAudience(identity: OidcIdentityConfig, clai
 }
 
 /** The settings that an identity's links and sessions are bound to. */
-export function getIdentityMatchRules({ issuer, audience, claims }: OidcIdentityConfig): unknown[] {
+export function getOidcIssuerAudienceAndClaims({ issuer, audience, claims }: OidcIdentityConfig): unknown[] {
   return [issuer, audience, Object.entries(claims).sort()]
 }
 
@@ -89,7 +93,7 @@ const USER_CLAIMS = ['email', 'preferred_username', 'upn', 'unique_name']
 const MAX_NAME_LENGTH = 300
 
 /** Whom a token was issued to. */
-export function getTokenHolder(claims: unknown): TokenHolder {
+export function getOidcTokenHolder(claims: unknown): OidcTokenHolder {
   const findText = (names: readonly string[]): string =>
     toPrintableName(
       names.map((name) => findJwtClaim(claims, name)).find((value) => typeof value === 'string' && value !== ''),

@@ -16,7 +16,7 @@ import { type CallerView, findIfVisibleToCaller } from '../mirror/view.ts'
 import { getApplicablePolicies } from './policies.ts'
 
 /** The origins, repositories and programs that a caller may use, by the current configuration. */
-export function createClientProfile(config: Config, view: CallerView): CallerAccessProfile {
+export function createCallerAccessProfile(config: Config, view: CallerView): CallerAccessProfile {
   const policies = [undefined, ...Object.keys(config.policies)].flatMap((name) => getApplicablePolicies(config, name))
   const policyPatterns = [...new Set(policies.flatMap(({ git }) => git?.include ?? []))]
   const git = Object.entries(config.git).flatMap(([host, settings]) => {
@@ -57,7 +57,7 @@ export function createClientProfile(config: Config, view: CallerView): CallerAcc
  * checksums, but cannot detect that a module has changed.
  * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
  */
-export async function allowsDirectDownload(
+export async function mayClientFallBackToOrigin(
   view: CallerView,
   item: ItemVersion,
   { config, moduleStore, fleet }: { config: Config; moduleStore: ModuleStore; fleet: FleetModuleSync | undefined },

@@ -2,7 +2,7 @@ import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import { getErrorMessage, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { getTokenHolderName, type TokenHolder } from '../../base/token-holder.ts'
+import { getOidcTokenHolderName, type OidcTokenHolder } from '../../base/token-holder.ts'
 import type { AuthConfig, OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
 import type { CallerView } from '../mirror/view.ts'
@@ -13,7 +13,7 @@ import type {
   RequestCredentials,
   SessionOwnerIdentity,
 } from './caller-authenticator.ts'
-import { getIdentityMatchRules } from './claims.ts'
+import { getOidcIssuerAudienceAndClaims } from './claims.ts'
 import type { JwtVerifier } from './jwt-verifier.ts'
 import type { LinkSigner } from './signed-links.ts'
 
@@ -31,7 +31,9 @@ export interface CredentialAuthenticatorParts {
   /** Undefined if no OIDC identities are configured. */
   readonly jwtVerifier: JwtVerifier | undefined
   /** Who a session's cookie belongs to, if it is valid. */
-  readonly findSession: (cookie: string) => { owner: SessionOwnerIdentity; holder: TokenHolder | undefined } | undefined
+  readonly findSession: (
+    cookie: string,
+  ) => { owner: SessionOwnerIdentity; holder: OidcTokenHolder | undefined } | undefined
   readonly now: () => number
   readonly log: Log
 }
@@ -65,7 +67,10 @@ export class CredentialAuthenticator implements CallerAuthenticator {
       this.#tokens.set(token.sha256, this.#addAccount({ ...token, name, fingerprint: token.sha256 }, token.policy))
     }
     for (const each of auth.identities)
-      this.#addAccount({ name: each.name, fingerprint: JSON.stringify(getIdentityMatchRules(each)) }, each.policy)
+      this.#addAccount(
+        { name: each.name, fingerprint: JSON.stringify(getOidcIssuerAudienceAndClaims(each)) },
+        each.policy,
+      )
   }
 
   identify({
@@ -136,12 +141,12 @@ export class CredentialAuthenticator implements CallerAuthenticator {
     if (fields.holder === undefined) return this.anonymous
     // If the job then cannot find an item, the operator searches for its project.
     return ignoreToken(this.anonymous, {
-      project: getTokenHolderName(fields.holder),
+      project: getOidcTokenHolderName(fields.holder),
       ignoredToken: getErrorMessage(cause),
     })
   }
 
-  #createIdentityCaller({ name, issuer }: OidcIdentityConfig, holder: TokenHolder): RequestCaller {
+  #createIdentityCaller({ name, issuer }: OidcIdentityConfig, holder: OidcTokenHolder): RequestCaller {
     const caller = this.#accounts.get(name)?.caller
     if (caller === undefined) throw new Error(`there is no identity ${name}`)
     const view = { ...caller.view, id: `${caller.view.id} ${JSON.stringify(holder)}` }

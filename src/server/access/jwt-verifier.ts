@@ -7,16 +7,16 @@ import {
   AUDIENCE_OR_ISSUER_TYPO_MESSAGE,
   CLOCK_SKEW_SECONDS,
   claimMatchesLoosely,
-  IDENTITY_MISMATCH_MESSAGES,
-  OMITTED_CLAIM_MESSAGE,
+  JWT_LACKS_CLAIM_MESSAGE,
+  OIDC_NO_IDENTITY_MESSAGES,
 } from '../../terraform/protocol/login.ts'
 import type { JwtDecision } from './caller-authenticator.ts'
 import {
-  type ClaimsMatch,
-  getTokenHolder,
+  getOidcTokenHolder,
   hasMisspelledIssuerOrAudience,
   matchClaims,
   matchesIssuerAndAudience,
+  type OidcClaimsMatchResult,
   trustsUnverifiedEmail,
 } from './claims.ts'
 import type { IssuerKeyCache, JwtSignatureFailure } from './issuer-key-cache.ts'
@@ -31,20 +31,24 @@ const MISSING_CLAIMS =
   'a JWT lacks claims that earlier identities require; if it should match one of them, have the issuer put these claims into its tokens'
 
 /** A configured identity with the keys of its source. */
-export interface IdentityWithKeys {
+export interface OidcIdentityWithIssuerKeys {
   readonly config: OidcIdentityConfig
   readonly keys: IssuerKeyCache
 }
 
 /** An identity of a token's issuer. `failure` is set if its source did not verify the token. */
-type Candidate = IdentityWithKeys & ClaimsMatch & { rank: number; failure?: JwtSignatureFailure | undefined }
+type Candidate = OidcIdentityWithIssuerKeys &
+  OidcClaimsMatchResult & { rank: number; failure?: JwtSignatureFailure | undefined }
 
 /** Verifies the JWTs of jobs, pods and people, and matches them to the configured identities. */
 export class JwtVerifier {
-  readonly #identities: readonly IdentityWithKeys[]
+  readonly #identities: readonly OidcIdentityWithIssuerKeys[]
   readonly #parts
 
-  constructor(identities: readonly IdentityWithKeys[], parts: { now: () => number; isStrict?: boolean; log?: Log }) {
+  constructor(
+    identities: readonly OidcIdentityWithIssuerKeys[],
+    parts: { now: () => number; isStrict?: boolean; log?: Log },
+  ) {
     this.#identities = identities
     this.#parts = parts
   }
@@ -82,8 +86,8 @@ export class JwtVerifier {
     const hasIssuer = candidates.some(({ config }) => config.issuer === claims.iss)
     const isOurs = misspelled.length > 0 || (this.#parts.isStrict && (hasIssuer || isForUs))
     const reason = addressed
-      ? IDENTITY_MISMATCH_MESSAGES.claims
-      : IDENTITY_MISMATCH_MESSAGES[hasIssuer ? 'audience' : 'issuer']
+      ? OIDC_NO_IDENTITY_MESSAGES.claims
+      : OIDC_NO_IDENTITY_MESSAGES[hasIssuer ? 'audience' : 'issuer']
     return { result: isOurs ? 'undecided' : 'no', error: reject(reason) }
   }
 
@@ -115,13 +119,13 @@ export class JwtVerifier {
     if (failure) return failure.outage ?? reject(failure.reason)
     if (((claims.nbf ?? 0) - CLOCK_SKEW_SECONDS) * 1_000 > now) return reject('it is not valid yet')
     if (getExpiryTime(claims, config) <= now)
-      return new MirrorError('TOKEN_EXPIRED', EXPIRED, { holder: getTokenHolder(claims) })
-    return result === 'undecided' ? reject(`${OMITTED_CLAIM_MESSAGE} "${missing}"`) : undefined
+      return new MirrorError('TOKEN_EXPIRED', EXPIRED, { holder: getOidcTokenHolder(claims) })
+    return result === 'undecided' ? reject(`${JWT_LACKS_CLAIM_MESSAGE} "${missing}"`) : undefined
   }
 
   #accept(identity: OidcIdentityConfig, earlier: Candidate[], claims: JWTPayload): JwtDecision {
     const { now, log } = this.#parts
-    const holder = getTokenHolder(claims)
+    const holder = getOidcTokenHolder(claims)
     const missingClaims = [...new Set(earlier.flatMap(({ missing }) => missing ?? []))]
     if (trustsUnverifiedEmail(identity, claims)) log?.warn({ caller: identity.name, ...holder }, UNVERIFIED_EMAIL)
     if (missingClaims.length > 0) log?.info({ caller: identity.name, ...holder, missingClaims }, MISSING_CLAIMS)
@@ -145,7 +149,7 @@ function jwtRejectedError(reason: string, candidates: Candidate[], claims: JWTPa
   return new MirrorError(
     'TOKEN_REFUSED',
     message,
-    { reason, ...(isVerified && { holder: getTokenHolder(claims) }) },
+    { reason, ...(isVerified && { holder: getOidcTokenHolder(claims) }) },
     cause,
   )
 }

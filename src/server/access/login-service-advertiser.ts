@@ -2,7 +2,11 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import type { Log } from '../../base/log.ts'
 import { isFresh } from '../../base/runtime/age.ts'
 import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
-import { buildLoginDiscoveryEntry, type LoginEndpoints, type LoginSettings } from '../../terraform/protocol/login.ts'
+import {
+  buildLoginDiscoveryEntry,
+  type OidcLoginEndpoints,
+  type OidcLoginSettings,
+} from '../../terraform/protocol/login.ts'
 import type { LoginServiceAdvertiser } from './caller-authenticator.ts'
 
 const FRESH_MS = 3_600_000
@@ -12,21 +16,21 @@ const RETRY_MS = 60_000
 const WAIT_MS = 3_000
 
 export interface LoginServiceAdvertiserParts {
-  readonly fetchEndpoints: () => Promise<LoginEndpoints>
+  readonly fetchEndpoints: () => Promise<OidcLoginEndpoints>
   readonly now: () => number
   readonly log: Log
 }
 
 /** Advertises how to sign in as an identity. The last known endpoints stay in use while its issuer is unreachable. */
 export function createLoginServiceAdvertiser(
-  login: Omit<LoginSettings, 'issuer' | 'audience'>,
+  login: Omit<OidcLoginSettings, 'issuer' | 'audience'>,
   { issuer, audience }: OidcIdentityConfig,
   { fetchEndpoints, now, log }: LoginServiceAdvertiserParts,
 ): LoginServiceAdvertiser {
   // Anyone can read these settings, so they are picked explicitly.
   const { clientId, publicClientSecret, scopes, parameters, ports } = login
   const settings = { issuer, audience, clientId, publicClientSecret, scopes, parameters, ports }
-  let endpoints: LoginEndpoints | undefined
+  let endpoints: OidcLoginEndpoints | undefined
   let fetching: Promise<unknown> | undefined
   let fetchedAt = 0
   const refresh = async (): Promise<void> => {

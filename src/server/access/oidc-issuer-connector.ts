@@ -13,7 +13,7 @@ import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchIssuerKeys, fetchLoginEndpoints, JsonWebKeySet, parseJsonWithSchema } from '../upstream/openid-issuer.ts'
 import type { BrowserLogin, LoginServiceAdvertiser } from './caller-authenticator.ts'
 import { IssuerKeyCache } from './issuer-key-cache.ts'
-import { type IdentityWithKeys, JwtVerifier } from './jwt-verifier.ts'
+import { JwtVerifier, type OidcIdentityWithIssuerKeys } from './jwt-verifier.ts'
 import { createLoginServiceAdvertiser } from './login-service-advertiser.ts'
 
 const FETCH_TIMEOUT_MS = 20_000
@@ -30,7 +30,7 @@ export interface FleetIssuerKeys {
   share(key: RecordKey, keys: JsonWebKeySet): void
 }
 
-export interface OidcIssuerConnectorParts {
+export interface OidcVerifierAndLoginFactoryParts {
   /** Undefined if the mirror is sealed. */
   readonly upstreams: Connections | undefined
   /** Keeps fetched keys, so that a mirror can restart while an issuer is down. */
@@ -41,11 +41,11 @@ export interface OidcIssuerConnectorParts {
 }
 
 /** Connects identities with the keys of their issuers. Fetched keys outlive a reload. */
-export class OidcIssuerConnector {
-  readonly #parts: OidcIssuerConnectorParts
+export class OidcVerifierAndLoginFactory {
+  readonly #parts: OidcVerifierAndLoginFactoryParts
   readonly #fetched = new Map<string, IssuerKeyCache>()
 
-  constructor(parts: OidcIssuerConnectorParts) {
+  constructor(parts: OidcVerifierAndLoginFactoryParts) {
     this.#parts = parts
   }
 
@@ -54,7 +54,7 @@ export class OidcIssuerConnector {
    * @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED`
    */
   async createVerifier(all: readonly OidcIdentityConfig[], isStrict = false): Promise<JwtVerifier> {
-    const identities: IdentityWithKeys[] = []
+    const identities: OidcIdentityWithIssuerKeys[] = []
     for (const config of all) {
       const sibling = identities.find((each) => getIdentityKeySource(each.config) === getIdentityKeySource(config))
       if (config.keys === undefined) await readConnection(config, all)

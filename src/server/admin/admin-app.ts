@@ -22,7 +22,7 @@ import { createPinRoutes } from './pin-routes.ts'
 import { createPublishRoutes } from './publish-routes.ts'
 import { createPurgeUnpinnedRoutes } from './purge-unpinned-routes.ts'
 import { createRepositoryRoutes } from './repository-routes.ts'
-import { limitConcurrentTransfers, limitRequestBodies } from './request-limits.ts'
+import { limitConcurrentAdminTransfers, limitRequestBodies } from './request-limits.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 import { createExportImportRoutes } from './transfer-routes.ts'
 import { createUnpublishRoutes } from './unpublish-routes.ts'
@@ -54,9 +54,9 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminHonoEnv> 
     enforceRole,
   )
   app.use(except([`${ADMIN_API_BASE_PATH}/import`, PUBLISH_PATH], limitRequestBodies()))
-  app.use(PUBLISH_PATH, limitConcurrentTransfers('uploads to publish', 2))
-  app.use(`${ADMIN_API_BASE_PATH}/import`, limitConcurrentTransfers('imports', 2))
-  app.use(`${ADMIN_API_BASE_PATH}/export`, limitConcurrentTransfers('exports', 4))
+  app.use(PUBLISH_PATH, limitConcurrentAdminTransfers('uploads to publish', 2))
+  app.use(`${ADMIN_API_BASE_PATH}/import`, limitConcurrentAdminTransfers('imports', 2))
+  app.use(`${ADMIN_API_BASE_PATH}/export`, limitConcurrentAdminTransfers('exports', 4))
   for (const routes of [
     createJobRoutes({ ...parts, base: ADMIN_API_BASE_PATH }),
     createWarmRoutes({ ...parts, base: ADMIN_API_BASE_PATH }),

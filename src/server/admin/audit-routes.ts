@@ -3,7 +3,7 @@ import { type AuditLogLine, AuditPage, AuditQuery } from '../../admin-api/audit.
 import type { AdminHonoEnv } from './admin-env.ts'
 import { searchAuditLog } from './audit-search.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
-import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
 const list = defineAdminRoute({
   method: 'get',
@@ -17,7 +17,7 @@ const list = defineAdminRoute({
 
 /** The audit log: `/audit`. */
 export function createAuditRoutes(parts: Parameters<typeof searchAuditLog>[0]): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(list, async (context) => {
     const { cursor, limit, ...filters } = context.req.valid('query')
     const { coverage, ...page } = await searchAuditLog(parts, { ...filters, ...toPaginationOptions({ cursor, limit }) })

@@ -21,7 +21,7 @@ import { splitVersionFromAddress } from './named-item.ts'
 import type { AdminOperations } from './operations.ts'
 import {
   asMutable,
-  createAdminRouter,
+  createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
@@ -95,7 +95,7 @@ type Parts = Pick<AdminOperations, 'purge' | 'refresh'>
 
 /** The routes that change the cache: `DELETE /packages`, `DELETE /modules`, `/refresh`. */
 export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   const remove = (
     change: AdminHonoEnv['Variables']['change'],
     scope: ItemSelector,

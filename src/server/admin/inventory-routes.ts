@@ -2,14 +2,14 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import type { z } from 'zod'
 import { ExplainQuery, ExplainResult } from '../../admin-api/explain.ts'
 import {
+  CachedModuleListQuery,
   CachedModulePage,
+  CachedPackageListQuery,
   CachedPackagePage,
   MirrorStatistics,
-  ModuleListQuery,
+  MirrorStatisticsQuery,
   type OriginState,
   OriginStateList,
-  PackageListQuery,
-  StatisticsQuery,
 } from '../../admin-api/inventory.ts'
 import { HiddenItemsQuery, type PolicyHiddenItem, PolicyHiddenItemPage } from '../../admin-api/policy.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
@@ -21,7 +21,7 @@ import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import {
   asMutable,
-  createAdminRouter,
+  createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonResponse,
   ERROR_RESPONSE_SPEC,
@@ -36,7 +36,7 @@ const packages = defineAdminRoute({
   operationId: 'listPackages',
   summary: 'The cached archives of providers, by name.',
   tags,
-  request: { query: PackageListQuery },
+  request: { query: CachedPackageListQuery },
   responses: { 200: defineJsonResponse(CachedPackagePage, 'A page of packages.'), default: ERROR_RESPONSE_SPEC },
 })
 
@@ -46,7 +46,7 @@ const modules = defineAdminRoute({
   operationId: 'listModules',
   summary: 'The cached versions of modules, by name.',
   tags,
-  request: { query: ModuleListQuery },
+  request: { query: CachedModuleListQuery },
   responses: { 200: defineJsonResponse(CachedModulePage, 'A page of modules.'), default: ERROR_RESPONSE_SPEC },
 })
 
@@ -58,7 +58,7 @@ const statistics = defineAdminRoute({
   operationId: 'showStatistics',
   summary: 'Cache size, usage, and the traffic saved.',
   tags,
-  request: { query: StatisticsQuery },
+  request: { query: MirrorStatisticsQuery },
   responses: { 200: defineJsonResponse(MirrorStatistics, 'The statistics.'), default: ERROR_RESPONSE_SPEC },
 })
 
@@ -92,7 +92,7 @@ const hidden = defineAdminRoute({
   responses: { 200: defineJsonResponse(PolicyHiddenItemPage, 'A page of items.'), default: ERROR_RESPONSE_SPEC },
 })
 
-type ListQuery = z.output<typeof PackageListQuery | typeof ModuleListQuery>
+type ListQuery = z.output<typeof CachedPackageListQuery | typeof CachedModuleListQuery>
 type Parts = Pick<
   AdminOperations,
   'replica' | 'fleet' | 'cacheListing' | 'withInHouseItems' | 'statistics' | 'origins' | 'explain' | 'policy'
@@ -100,9 +100,10 @@ type Parts = Pick<
 
 /** What is cached, and why: `/packages`, `/modules`, `/stats`, `/origins`, `/explain`, `/policy`. */
 export function createInventoryRoutes(parts: Parts): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   const scope = parts.replica === undefined ? {} : { replica: parts.replica }
-  const fleetFor = (query: z.output<typeof StatisticsQuery>) => (query.scope === 'fleet' ? parts.fleet : undefined)
+  const fleetFor = (query: z.output<typeof MirrorStatisticsQuery>) =>
+    query.scope === 'fleet' ? parts.fleet : undefined
   const list = async (kind: ItemKind, query: ListQuery, signal: AbortSignal) => {
     const selection = toListingQuery(lowercaseFilters(kind, query))
     const shared = await fleetFor(query)?.list(kind, selection, signal)

@@ -10,7 +10,7 @@ import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import {
   asMutable,
-  createAdminRouter,
+  createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
@@ -88,7 +88,7 @@ export type JobRouteParts = Pick<AdminOperations, 'jobs' | 'verify'> & {
 
 /** `/jobs`, and `/verify`, which starts a job. */
 export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRouteParts): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(list, async (context) => {
     return context.json(toPaginatedResponse<Job>(await jobs.list(toPaginationOptions(context.req.valid('query')))), 200)
   })

@@ -12,10 +12,10 @@ import { ApiErrorBody, itemVerificationMethodSchema } from '../../admin-api/comm
 import { ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
 import { CachedModule, CachedPackage, MirrorStatistics, OriginState } from '../../admin-api/inventory.ts'
 import { Job, JobEvent, JobItem } from '../../admin-api/jobs.ts'
-import { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
+import { WarmDryRunResponse, WarmRequest } from '../../admin-api/warm.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import {
-  createAdminRouter,
+  createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonResponse,
   ERROR_RESPONSE_SPEC,
@@ -30,7 +30,7 @@ const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
   JobItem,
   JobEvent,
   WarmRequest,
-  WarmPlan,
+  WarmPlan: WarmDryRunResponse,
   VerifyRequest,
   HeldPackage: CachedPackage,
   HeldModule: CachedModule,
@@ -62,7 +62,7 @@ const route = defineAdminRoute({
 
 /** `/openapi.json`: all routes of the app, made from the schemas that validate the requests. */
 export function createOpenApiRoutes(app: OpenAPIHono<AdminHonoEnv>, version: string): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   let document: ReturnType<typeof describeApp> | undefined
   routes.openapi(route, (context) => {
     document ??= describeApp(app, version)

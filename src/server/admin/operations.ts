@@ -23,7 +23,7 @@ import type { PolicyHiddenItem } from '../../admin-api/policy.ts'
 import type { PublishResult, UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
 import type { ExportSigner, ImportItemResult } from '../../admin-api/transfer.ts'
 import type { WantedItem } from '../../admin-api/wanted.ts'
-import type { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
+import type { WarmDryRunResponse, WarmRequest } from '../../admin-api/warm.ts'
 import type { ItemKind, ItemSelector, ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
@@ -69,7 +69,7 @@ export interface AdminOperations {
   readonly replica?: string | undefined
   readonly jobs: JobOperations
   readonly warm: {
-    plan(request: WarmRequest, signal: AbortSignal): Promise<DeepReadonly<WarmPlan>>
+    plan(request: WarmRequest, signal: AbortSignal): Promise<DeepReadonly<WarmDryRunResponse>>
     start(request: WarmRequest): Promise<DeepReadonly<Job>>
   }
   readonly verify: { start(request: VerifyRequest): Promise<DeepReadonly<Job>> }

@@ -1,7 +1,7 @@
 import { hash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { getTokenHolderName } from '../../base/token-holder.ts'
+import { getOidcTokenHolderName } from '../../base/token-holder.ts'
 import type { AddressPattern } from '../../terraform/protocol/address-pattern.ts'
 import { EXPECTED_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
 import type { IdentityMatch, JwtDecision } from '../access/caller-authenticator.ts'
@@ -30,7 +30,7 @@ export interface StaticTokenOperator extends AdminOperator {
 }
 
 /** Operators by name, as in `admin.tokens`. */
-export type OperatorsByName = Readonly<Record<string, Omit<StaticTokenOperator, 'name'>>>
+export type AdminOperatorsByName = Readonly<Record<string, Omit<StaticTokenOperator, 'name'>>>
 
 /** The token that has all rights. */
 export interface MainAdminToken {
@@ -64,7 +64,7 @@ export class OperatorAuthenticator {
   }
 
   /** Replaces all named operators, and the main token if one is given, from the next request on. */
-  replace(named: OperatorsByName, main?: MainAdminToken): void {
+  replace(named: AdminOperatorsByName, main?: MainAdminToken): void {
     if (main !== undefined) this.#main = mainOperator(main)
     this.#named = Object.entries(named).map(([name, operator]) => ({ ...operator, name }))
   }
@@ -110,7 +110,7 @@ export class OperatorAuthenticator {
       if (verified.result !== 'yes') throw verified.error
       const { identity, holder, mismatches = [] } = verified
       const cause = mismatches.length === 0 ? undefined : new Error(mismatches.join('; '))
-      const name = getTokenHolderName(holder)
+      const name = getOidcTokenHolderName(holder)
       const message = `${name} matches the identity ${identity.name}, which has no admin role${cause ? "; the mirror's log says why no earlier identity matches" : ''}`
       return (
         identityToOperator(verified) ?? {
@@ -125,7 +125,7 @@ export class OperatorAuthenticator {
       const { holder } = error.fields
       return {
         refusal: error.code === 'TOKEN_EXPIRED' ? 'expired' : 'wrong',
-        ...(holder && { name: getTokenHolderName(holder) }),
+        ...(holder && { name: getOidcTokenHolderName(holder) }),
         error: new MirrorError('UNAUTHORIZED', error.message, {}, error.cause),
       }
     }
@@ -135,7 +135,11 @@ export class OperatorAuthenticator {
 /** Returns undefined if the identity has no admin role. */
 export function identityToOperator({ identity: { name, admin }, holder }: IdentityMatch): AdminOperator | undefined {
   return (
-    admin && { ...admin, name: getTokenHolderName(holder) || name, oidc: { identity: name, subject: holder.subject } }
+    admin && {
+      ...admin,
+      name: getOidcTokenHolderName(holder) || name,
+      oidc: { identity: name, subject: holder.subject },
+    }
   )
 }
 

@@ -15,7 +15,7 @@ export function toPaginationOptions({ cursor, limit }: PageQuery): PaginationOpt
 }
 
 /** Like `toPaginatedResponse`, for a page of the bucket's contents. */
-export function toPaginatedBucketResponse<Item>(page: CursorPage<Item> & { readonly indexedAt: string }) {
+export function toFleetInventoryPageResponse<Item>(page: CursorPage<Item> & { readonly indexedAt: string }) {
   return { ...toPaginatedResponse<Item>(page as CursorPage<DeepReadonly<Item>>), indexedAt: page.indexedAt }
 }
 

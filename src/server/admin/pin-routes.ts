@@ -7,7 +7,7 @@ import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import {
   asMutable,
-  createAdminRouter,
+  createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
@@ -60,7 +60,7 @@ const unpin = defineAdminRoute({
 
 /** Pin sets: `/pins`. */
 export function createPinRoutes({ pins }: Pick<AdminOperations, 'pins'>): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(listPins, async (context) => {
     return context.json(
       toPaginatedResponse<PinSet>(await pins.list(toPaginationOptions(context.req.valid('query')))),

@@ -12,7 +12,7 @@ import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import { describeOperatorRoleSource, getRequestOperator } from './operators.ts'
 import { enforceMinimumUploadRate } from './request-limits.ts'
-import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 import { streamRequestBody } from './transfer-routes.ts'
 
 const publishing = defineAdminRoute({
@@ -32,7 +32,7 @@ const publishing = defineAdminRoute({
 
 /** `/publish`, the only route that the role `publish` allows. */
 export function createPublishRoutes(parts: Pick<AdminOperations, 'publish'>): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(publishing, async (context) => {
     const { incoming } = context.env
     const query = context.req.valid('query')

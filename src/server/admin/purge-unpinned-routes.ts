@@ -7,7 +7,7 @@ import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { disableIdleTimeout } from './request-limits.ts'
 import {
-  createAdminRouter,
+  createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
@@ -33,7 +33,7 @@ export function createPurgeUnpinnedRoutes({
   cleanup,
   stopping,
 }: Pick<AdminOperations, 'cleanup'> & { readonly stopping: AbortSignal }): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(route, async (context) => {
     const request = context.req.valid('json')
     const { prefix, unusedFor, dryRun } = request

@@ -1,12 +1,18 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult } from '../../admin-api/changes.ts'
-import { type CachedRepository, CachedRepositoryPage, RepositoryListQuery } from '../../admin-api/inventory.ts'
+import { type CachedRepository, CachedRepositoryListQuery, CachedRepositoryPage } from '../../admin-api/inventory.ts'
 import { formatRepositoryAddress, parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
-import { toPaginatedBucketResponse, toPaginatedResponse, toPaginationOptions } from './paging.ts'
-import { asMutable, createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { toFleetInventoryPageResponse, toPaginatedResponse, toPaginationOptions } from './paging.ts'
+import {
+  asMutable,
+  createEmptyAdminRouter,
+  defineAdminRoute,
+  defineJsonResponse,
+  ERROR_RESPONSE_SPEC,
+} from './route.ts'
 
 const list = defineAdminRoute({
   method: 'get',
@@ -14,7 +20,7 @@ const list = defineAdminRoute({
   operationId: 'listRepositories',
   summary: 'The cached git repositories, by name.',
   tags: ['stock'],
-  request: { query: RepositoryListQuery },
+  request: { query: CachedRepositoryListQuery },
   responses: { 200: defineJsonResponse(CachedRepositoryPage, 'A page of repositories.'), default: ERROR_RESPONSE_SPEC },
 })
 
@@ -35,12 +41,15 @@ export function createRepositoryRoutes({
   replica,
   fleet,
 }: Pick<AdminOperations, 'repositories' | 'replica' | 'fleet'>): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(list, async (context) => {
     const { scope, cursor, limit, ...filters } = context.req.valid('query')
     const query = { ...filters, ...toPaginationOptions({ cursor, limit }) }
     if (scope === 'fleet' && fleet !== undefined)
-      return context.json(toPaginatedBucketResponse(await fleet.listRepositories(query, context.req.raw.signal)), 200)
+      return context.json(
+        toFleetInventoryPageResponse(await fleet.listRepositories(query, context.req.raw.signal)),
+        200,
+      )
     const page = await repositories.list(query)
     return context.json(
       { ...toPaginatedResponse<CachedRepository>(page), ...(replica !== undefined && { replica }) },

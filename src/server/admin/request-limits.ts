@@ -57,7 +57,7 @@ export function disableIdleTimeout({ socket }: IncomingMessage): void {
 }
 
 /** Lets `total` transfers run at a time, each until its handler has returned and its response has ended. */
-export function limitConcurrentTransfers(name: string, total: number): MiddlewareHandler<AdminHonoEnv> {
+export function limitConcurrentAdminTransfers(name: string, total: number): MiddlewareHandler<AdminHonoEnv> {
   const budget = new ResourceBudget({ name: `${name} (${total} at a time)`, total, maxWaitMs: TRANSFER_WAIT_MS })
   return async ({ env: { outgoing } }, next) => {
     const share = await budget.acquire()

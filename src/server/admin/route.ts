@@ -7,7 +7,7 @@ import { zodIssuesToRequestError } from './request-problems.ts'
 const PARTS: Readonly<Record<string, 'body' | 'query' | 'path'>> = { json: 'body', query: 'query', param: 'path' }
 
 /** Creates an empty router. A request that fails a route's schemas is rejected with all validation errors. */
-export function createAdminRouter(): OpenAPIHono<AdminHonoEnv> {
+export function createEmptyAdminRouter(): OpenAPIHono<AdminHonoEnv> {
   return new OpenAPIHono<AdminHonoEnv>({
     defaultHook: (result) => {
       if (!result.success) throw zodIssuesToRequestError(PARTS[result.target] ?? 'body', result.error.issues)

@@ -15,7 +15,7 @@ import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
-import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
 const TAR = 'application/x-tar'
 /** Reverse proxies often allow only 4 kB of headers. */
@@ -69,7 +69,7 @@ const importing = defineAdminRoute({
 
 /** Transfers between mirrors: `/export`, `/import`. */
 export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' | 'import'>): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(exporting, async (context) => {
     const { since, ...selection } = context.req.valid('query')
     const { raw } = context.req

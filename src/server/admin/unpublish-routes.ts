@@ -8,7 +8,7 @@ import {
 } from '../../terraform/protocol/item-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
-import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
 const previewing = defineAdminRoute({
   method: 'get',
@@ -36,7 +36,7 @@ const unpublishing = defineAdminRoute({
 
 /** `/unpublish`. The role `publish` does not allow it, so that a leaked CI token cannot destroy releases. */
 export function createUnpublishRoutes({ unpublish }: Pick<AdminOperations, 'unpublish'>): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(previewing, async (context) => {
     return context.json(await unpublish.preview(parseItemVersion(context.req.valid('query'))), 200)
   })

@@ -1,9 +1,9 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
-import { type FetchHistoryEntry, FetchHistoryQueryParams, FetchHistoryResponse } from '../../admin-api/usage.ts'
+import { type UsageHistoryEntry, UsageHistoryQueryParams, UsageHistoryResponse } from '../../admin-api/usage.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
-import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 
 const list = defineAdminRoute({
   method: 'get',
@@ -11,8 +11,8 @@ const list = defineAdminRoute({
   operationId: 'listUsage',
   summary: 'Which callers fetched which versions, the most recent first. In a fleet, from all replicas.',
   tags: ['stock'],
-  request: { query: FetchHistoryQueryParams },
-  responses: { 200: defineJsonResponse(FetchHistoryResponse, 'A page of fetches.'), default: ERROR_RESPONSE_SPEC },
+  request: { query: UsageHistoryQueryParams },
+  responses: { 200: defineJsonResponse(UsageHistoryResponse, 'A page of fetches.'), default: ERROR_RESPONSE_SPEC },
 })
 
 /** Who uses what: `/usage`. */
@@ -20,13 +20,13 @@ export function createUsageRoutes({
   activity,
   replica,
 }: Pick<AdminOperations, 'activity' | 'replica'>): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(list, async (context) => {
     const { cursor, limit, ...filters } = context.req.valid('query')
     const { coverage, ...page } = await activity.listFetches({ ...filters, ...toPaginationOptions({ cursor, limit }) })
     const recording = activity.recordsCallers
     const covered = recording && { coverage: { ...coverage, isFleet: replica !== undefined } }
-    return context.json({ ...toPaginatedResponse<FetchHistoryEntry>(page), recording, ...covered }, 200)
+    return context.json({ ...toPaginatedResponse<UsageHistoryEntry>(page), recording, ...covered }, 200)
   })
   return routes
 }

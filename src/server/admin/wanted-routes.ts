@@ -3,7 +3,7 @@ import { ClearWantedRequest, WantedList } from '../../admin-api/wanted.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import {
-  createAdminRouter,
+  createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
@@ -33,7 +33,7 @@ const clear = defineAdminRoute({
 
 /** The wanted list: `/wanted`. */
 export function createWantedRoutes({ wanted }: Pick<AdminOperations, 'wanted'>): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openapi(list, async (context) => context.json({ items: await wanted.list(context.req.raw.signal) }, 200))
   routes.openapi(clear, async (context) => {
     await wanted.clear(context.req.valid('json').lines)

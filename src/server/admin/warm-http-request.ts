@@ -4,7 +4,7 @@ import { WarmQuery, WarmRequest } from '../../admin-api/warm.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
-import { parseWarmSource } from '../../terraform/protocol/warm-source.ts'
+import { parseWarmRequestItem } from '../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from './request-problems.ts'
 
 const JSON_TYPE = /^application\/(?:[a-z.-]+\+)?json\s*(?:;|$)/i
@@ -80,6 +80,6 @@ function splitSource<Entry extends { source: string; version: string }>(entry: E
   const separator = hasGitSourcePrefix(entry.source) ? /^(?:(?!(?<!:)\/\/|\?)\S)+\s/ : /[@\s]/
   const hasVersion = separator.test(entry.source)
   return hasVersion && entry.version === 'latest'
-    ? { ...entry, ...tryOrUndefined(() => parseWarmSource(entry.source)) }
+    ? { ...entry, ...tryOrUndefined(() => parseWarmRequestItem(entry.source)) }
     : entry
 }

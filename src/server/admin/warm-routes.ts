@@ -5,8 +5,8 @@ import type { DeepReadonly } from '../../admin-api/common.ts'
 import { findJobFailure, findWarmPlanFailure } from '../../admin-api/job-failure.ts'
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
 import {
+  WarmDryRunResponse,
   WarmFailureResponse,
-  WarmPlan,
   WarmQuery,
   WarmRequest,
   WarmResult,
@@ -24,7 +24,7 @@ import { getRequestOperator } from './operators.ts'
 import { toPaginatedResponse } from './paging.ts'
 import { disableIdleTimeout } from './request-limits.ts'
 import { createInvalidRequestError } from './request-problems.ts'
-import { createAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
 import { readWarmHttpRequest } from './warm-http-request.ts'
 
 /** A job can wait an hour for each rate limit. */
@@ -47,7 +47,7 @@ const warm = defineAdminRoute({
     },
   },
   responses: {
-    200: defineJsonResponse(WarmPlan, 'With `dryRun`: what would be fetched.'),
+    200: defineJsonResponse(WarmDryRunResponse, 'With `dryRun`: what would be fetched.'),
     201: defineJsonResponse(WarmResult, 'With `wait`: the new job, which has succeeded; `Location` is its path.'),
     202: defineJsonResponse(WarmStartedResponse, 'The new job; `Location` is its path.'),
     422: defineJsonResponse(
@@ -68,7 +68,7 @@ export type WarmRouteParts = Pick<AdminOperations, 'jobs' | 'warm' | 'pins'> & {
 
 /** `/warm`. It validates its own input, because the body need not be JSON. */
 export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEnv> {
-  const routes = createAdminRouter()
+  const routes = createEmptyAdminRouter()
   routes.openAPIRegistry.registerPath(warm)
   routes.post(warm.path, async (context) => {
     const { wait, strict, ...request } = await readWarmHttpRequest(context.req)

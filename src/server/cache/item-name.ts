@@ -11,13 +11,13 @@ import { formatProviderAddress, type ProviderAddress } from '../../terraform/pro
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 
 /** One version of a provider. */
-export interface ReleaseId {
+export interface ProviderReleaseId {
   readonly address: ProviderAddress
   readonly version: Version
 }
 
 /** One version of a provider for one platform: what a client installs. */
-export interface PackageId extends ReleaseId {
+export interface PackageId extends ProviderReleaseId {
   readonly platform: Platform
 }
 
@@ -28,7 +28,7 @@ export interface ModuleVersionId {
 }
 
 /** The name of a release: `registry.terraform.io/hashicorp/aws 5.100.0`. */
-export function formatReleaseId({ address, version }: ReleaseId): string {
+export function formatReleaseId({ address, version }: ProviderReleaseId): string {
   return `${formatProviderAddress(address)} ${version}`
 }
 

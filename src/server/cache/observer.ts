@@ -37,7 +37,7 @@ export interface DiskSpaceObserver {
   rejectedForSpace(): void
 }
 
-export type ObservedJobState = 'queued' | 'running' | 'done' | 'failed' | 'cancelled'
+export type JobStateForMetrics = 'queued' | 'running' | 'done' | 'failed' | 'cancelled'
 
 /** The progress of jobs. */
 export interface JobObserver {
@@ -46,8 +46,8 @@ export interface JobObserver {
    */
   jobStateChanged(change: {
     readonly kind: 'warm' | 'verify'
-    readonly from?: ObservedJobState | undefined
-    readonly to: ObservedJobState
+    readonly from?: JobStateForMetrics | undefined
+    readonly to: JobStateForMetrics
   }): void
   /** One item of a job has finished. Not called again for items that finished before a restart. */
   jobItemSettled(item: {

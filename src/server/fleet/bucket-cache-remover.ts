@@ -10,7 +10,7 @@ import { parseSha256OrThrow, type Sha256 } from '../../terraform/protocol/packag
 import { blobObjectName } from '../store/bucket/bucket-blobs.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
 import type { FleetAdaptersByItemKind, FleetParts } from './fleet-parts.ts'
-import { getReferencedBlobs } from './record-summary.ts'
+import { getBucketRecordBlobDigests } from './record-summary.ts'
 
 const ForgottenRecordSchema = z.union([z.object({ record: z.null() }), z.object({ release: z.null() })])
 
@@ -80,7 +80,7 @@ export class BucketCacheRemover {
       const state = await store.records.inspect(key)
       if (state === undefined || ForgottenRecordSchema.safeParse(state.content).success) continue
       const summary = kind.summarize(state.content, { key, writtenAt: state.generation })
-      found.push({ address, digests: summary === undefined ? [] : getReferencedBlobs(summary) })
+      found.push({ address, digests: summary === undefined ? [] : getBucketRecordBlobDigests(summary) })
     }
     return found
   }

@@ -6,10 +6,10 @@ import { parseItemName } from '../cache/item-name.ts'
 import {
   type BucketBlobObject,
   blobObjectName,
-  isSpareBlobCopy,
-  MIN_ORPHAN_BLOB_AGE_MS,
+  isSpareBucketBlobObject,
+  MIN_BUCKET_ORPHAN_BLOB_AGE_MS,
 } from '../store/bucket/bucket-blobs.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import type { BucketIndex } from './bucket-index.ts'
 import type { BucketIndexCache } from './bucket-index-cache.ts'
 import type { FleetAdaptersByItemKind, FleetParts } from './fleet-parts.ts'
@@ -46,7 +46,7 @@ export class BucketCleanup {
    */
   async deleteBlobs(released: Iterable<string> = []) {
     const { store, indexCache, shutdown: signal, log } = this.#parts
-    const orphanedBefore = store.bucket.now() - MIN_ORPHAN_BLOB_AGE_MS
+    const orphanedBefore = store.bucket.now() - MIN_BUCKET_ORPHAN_BLOB_AGE_MS
     const blobs = await store.retryPolicy.retryUntilOutageTimeout(() => Array.fromAsync(store.blobs.list()))
     let { index } = await indexCache.current()
     if (!index.isComplete)
@@ -70,7 +70,7 @@ export class BucketCleanup {
       )
     }
     const kept = findKept([...objects.values()])
-    const candidates = [...objects.values()].filter((object) => !kept.has(object) || isSpareBlobCopy(object))
+    const candidates = [...objects.values()].filter((object) => !kept.has(object) || isSpareBucketBlobObject(object))
     const names = await store.blobs.delete(candidates, async () => {
       index = (await indexCache.current()).index
       const needed = findKept(candidates)
@@ -157,7 +157,7 @@ export class BucketCleanup {
     for (const [kind, items] of Map.groupBy(names, (name) => parseItemName(name)?.kind)) {
       const evictAll = () =>
         forEachConcurrently(items, { concurrency: CONCURRENCY, signal }, async (item) => {
-          await store.retryPolicy.retryUntilOutageTimeout(() => evict(item)).catch(skipInvalidRecord)
+          await store.retryPolicy.retryUntilOutageTimeout(() => evict(item)).catch(skipInvalidBucketRecord)
           log.info({ item }, 'evicted an item from the bucket')
         })
       const versions = [...new Set(items.map((name) => name.split(' ', 2).join(' ')))]

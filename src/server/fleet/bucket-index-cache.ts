@@ -2,7 +2,7 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
-import { BucketIndex, type RecordSummarizersByKind } from './bucket-index.ts'
+import { BucketIndex, type BucketRecordSummarizersByKind } from './bucket-index.ts'
 import type { FleetParts } from './fleet-parts.ts'
 import type { SharedUsageTracker } from './shared-usage.ts'
 
@@ -22,7 +22,7 @@ export interface TimestampedBucketIndex {
 /** Decides when the index of the bucket is loaded, updated and dropped. It costs nothing until it is used. */
 export class BucketIndexCache {
   readonly #store: FleetStore
-  readonly #summarizers: RecordSummarizersByKind
+  readonly #summarizers: BucketRecordSummarizersByKind
   readonly #usage: SharedUsageTracker
   readonly #shutdown: AbortSignal
   readonly #serial = new KeyedMutex()
@@ -34,7 +34,7 @@ export class BucketIndexCache {
 
   constructor(
     { store, shutdown }: Pick<FleetParts, 'store' | 'shutdown'>,
-    summarizers: RecordSummarizersByKind,
+    summarizers: BucketRecordSummarizersByKind,
     usage: SharedUsageTracker,
   ) {
     this.#store = store

@@ -6,7 +6,7 @@ import type { CursorPage } from '../cache/cursor-page.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import { CachedItemIndex, type CachedItemQuery } from '../cache/inventory/item-index.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
-import { type BucketRecordSnapshot, skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { type BucketRecordSnapshot, skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type {
   BucketInventoryRow,
@@ -25,7 +25,7 @@ const MIN_UNSAVED = 200
 const ChunkSchema = z.array(z.tuple([z.array(z.string()), z.string(), z.string()]))
 
 /** Must cover every kind of record that references blobs. A blob that no such record references is deleted. */
-export type RecordSummarizersByKind = { readonly [K in BucketItemKind]: BucketRecordSummarizer<K> }
+export type BucketRecordSummarizersByKind = { readonly [K in BucketItemKind]: BucketRecordSummarizer<K> }
 
 interface Entry {
   readonly etag: string
@@ -46,14 +46,14 @@ export class BucketIndex {
   /** How long the last `update` took to list the records, in milliseconds. */
   listingMs = 0
   readonly #store: FleetStore
-  readonly #summarizers: RecordSummarizersByKind
+  readonly #summarizers: BucketRecordSummarizersByKind
   /** By key, joined with NUL. */
   readonly #entries = new Map<string, Entry>()
   /** `otherBlobs` of the records that have any. */
   readonly #otherBlobs = new Map<string, readonly string[]>()
   #unsaved = 0
 
-  constructor(store: FleetStore, summarizers: RecordSummarizersByKind) {
+  constructor(store: FleetStore, summarizers: BucketRecordSummarizersByKind) {
     this.#store = store
     this.#summarizers = summarizers
   }
@@ -151,7 +151,7 @@ export class BucketIndex {
   async #load(): Promise<void> {
     const { records } = this.#store
     for (const { key } of await records.list(SAVED_INDEX_KEY)) {
-      for (const [recordKey, etag, text] of (await records.read(key, ChunkSchema).catch(skipInvalidRecord)) ?? [])
+      for (const [recordKey, etag, text] of (await records.read(key, ChunkSchema).catch(skipInvalidBucketRecord)) ?? [])
         this.#set(recordKey, { etag, text })
     }
   }

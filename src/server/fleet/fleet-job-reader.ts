@@ -6,7 +6,7 @@ import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent } from '../ope
 import { JobItemList } from '../operations/jobs/job-items.ts'
 import { parseJobJournalItems } from '../operations/jobs/job-journal.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import { readJobJournalChunks, SharedJobRecord } from './shared-journal.ts'
 
 const CONCURRENT_READS = 16
@@ -40,7 +40,7 @@ export class FleetJobReader {
       async ({ key, etag }) => {
         const known = before.get(key.join('/'))
         if (known?.etag === etag) return void seen.set(key.join('/'), known)
-        const read = await records.read(key, SharedJobRecord).catch(skipInvalidRecord)
+        const read = await records.read(key, SharedJobRecord).catch(skipInvalidBucketRecord)
         seen.set(key.join('/'), {
           etag,
           since: performance.now(),

@@ -44,7 +44,7 @@ export interface FleetParts {
   readonly log: Log
 }
 
-export interface VersionPurgeOptions {
+export interface FleetVersionPurgeOptions {
   readonly forget: boolean
   /** With `forget`, replicas remove pinned copies too. */
   readonly overrulesPins?: boolean
@@ -62,7 +62,7 @@ export interface SharedVersionOperations {
   pull(version: Version): Promise<unknown>
   exchange(version: Version): Promise<unknown>
   accept<T>(version: Version, refresh: () => Promise<T>): Promise<T>
-  purge(version: Version, purge: VersionPurgeOptions): Promise<boolean>
+  purge(version: Version, purge: FleetVersionPurgeOptions): Promise<boolean>
   /** Forgets the record of the address itself. Returns true if there was one. */
   forget?(): Promise<boolean>
   /** Makes sure that the bucket has a cached item. */

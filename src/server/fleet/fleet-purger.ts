@@ -10,7 +10,7 @@ import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import type { CachePurger } from '../operations/maintenance/purge.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
-import type { FleetAdaptersByItemKind, FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
+import type { FleetAdaptersByItemKind, FleetParts, FleetVersionPurgeOptions } from './fleet-parts.ts'
 
 export interface FleetPurgerParts extends Pick<FleetParts, 'store' | 'sharedPins'> {
   readonly kinds: FleetAdaptersByItemKind
@@ -62,7 +62,7 @@ export class FleetPurger {
     await store.changes.poll()
     await this.#parts.sharedPins.readAll()
     const [removed, pinned] = [new Set<string>(), new Set<string>()]
-    const selectItem: VersionPurgeOptions['selectItem'] = ({ name, digest, size }) => {
+    const selectItem: FleetVersionPurgeOptions['selectItem'] = ({ name, digest, size }) => {
       if (platform !== undefined && !name.endsWith(` ${formatPlatform(platform)}`)) return false
       const isPinned = pins.isPinned(name)
       ;(isPinned ? pinned : removed).add(name)
@@ -87,7 +87,7 @@ export class FleetPurger {
   }
 
   /** False if the fleet knows no version in the scope. */
-  async #purgeVersions(scope: ItemSelector, purge: VersionPurgeOptions): Promise<boolean> {
+  async #purgeVersions(scope: ItemSelector, purge: FleetVersionPurgeOptions): Promise<boolean> {
     const { store, kinds } = this.#parts
     const shared = dispatchByItemKind(kinds, scope)
     const listVersions = async () =>

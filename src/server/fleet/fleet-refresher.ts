@@ -14,20 +14,20 @@ import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
 import type { FleetAdaptersByItemKind, FleetParts } from './fleet-parts.ts'
-import { getReferencedBlobs } from './record-summary.ts'
+import { getBucketRecordBlobDigests } from './record-summary.ts'
 
-export interface FleetRefresherParts extends Pick<FleetParts, 'store' | 'sources'> {
+export interface FleetWideItemRefresherParts extends Pick<FleetParts, 'store' | 'sources'> {
   readonly kinds: FleetAdaptersByItemKind
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
   readonly defaultHost: Hostname
 }
 
 /** Refreshes for all replicas. Lists are not shared, so each replica queries the origin for its own. */
-export class FleetRefresher implements ChangeFeedFollower {
-  readonly #parts: FleetRefresherParts
+export class FleetWideItemRefresher implements ChangeFeedFollower {
+  readonly #parts: FleetWideItemRefresherParts
   readonly #local: Pick<CachedItemRefresher, 'refresh'>
 
-  constructor(parts: FleetRefresherParts, local: Pick<CachedItemRefresher, 'refresh'>) {
+  constructor(parts: FleetWideItemRefresherParts, local: Pick<CachedItemRefresher, 'refresh'>) {
     this.#parts = parts
     this.#local = local
     parts.store.changes.follow('list', this)
@@ -76,6 +76,6 @@ export class FleetRefresher implements ChangeFeedFollower {
   async #readReferencedBlobs(kind: ItemKind, key: RecordKey): Promise<string[]> {
     const state = await this.#parts.store.records.inspect(key)
     const summary = state && this.#parts.kinds[kind].summarize(state.content, { key, writtenAt: state.generation })
-    return summary === undefined ? [] : getReferencedBlobs(summary)
+    return summary === undefined ? [] : getBucketRecordBlobDigests(summary)
   }
 }

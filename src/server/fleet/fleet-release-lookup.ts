@@ -1,10 +1,10 @@
 import { LRUCache } from 'lru-cache'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { formatReleaseId, type ReleaseId } from '../cache/item-name.ts'
+import { formatReleaseId, type ProviderReleaseId } from '../cache/item-name.ts'
 import { chooseOriginOrBucketError } from '../mirror/fleet-failure.ts'
 import type { FleetReleaseSync } from '../mirror/providers/provider-fleet.ts'
-import { addCacheValidityDeadline, type CacheResult, type RequestContext } from '../mirror/request-context.ts'
+import { addResponseCacheDeadline, type RequestContext, type ValueWithCacheOutcome } from '../mirror/request-context.ts'
 import { isBucketFailure } from '../store/bucket/bucket.ts'
 import type { ReleaseBucketSync, ReleaseBucketSyncParts } from './release-sync.ts'
 
@@ -30,10 +30,10 @@ export class FleetReleaseLookup implements FleetReleaseSync {
   }
 
   async syncAndLookUp<T>(
-    id: ReleaseId,
+    id: ProviderReleaseId,
     context: RequestContext,
-    lookUp: () => Promise<CacheResult<T>>,
-  ): Promise<CacheResult<T>> {
+    lookUp: () => Promise<ValueWithCacheOutcome<T>>,
+  ): Promise<ValueWithCacheOutcome<T>> {
     const { providerStore, store, sources } = this.#parts
     const name = formatReleaseId(id)
     const { release, frozen } = await providerStore.find(id)
@@ -45,7 +45,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
     const until = performance.now() + store.timing.syncEvery
     const isRecent = release !== undefined && !isInvalidated && this.#recent.has(name)
     const wasRead = isRecent || (await this.#tryPull(id, { isFrozen }))
-    let first: CacheResult<T>
+    let first: ValueWithCacheOutcome<T>
     try {
       first = await lookUp()
     } catch (error) {
@@ -55,38 +55,38 @@ export class FleetReleaseLookup implements FleetReleaseSync {
         .withTimeout(context.deadline.remainingMs(), () => this.#pull(id))
         .catch((failure: unknown) => Promise.reject(chooseOriginOrBucketError(error, failure)))
       if (!isShared) throw error
-      return addCacheValidityDeadline(until, await lookUp())
+      return addResponseCacheDeadline(until, await lookUp())
     }
-    if (wasRead || (isFrozen && !needsBucket)) return addCacheValidityDeadline(until, first)
+    if (wasRead || (isFrozen && !needsBucket)) return addResponseCacheDeadline(until, first)
     // Try the bucket again: by now, the origin may have different bytes than the fleet serves.
     const late = await store.retryPolicy
       .retryWithin(() => this.#pull(id), context.deadline.remainingMs())
       .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
-    if (!isBucketFailure(late)) return addCacheValidityDeadline(until, late ? await lookUp() : first)
+    if (!isBucketFailure(late)) return addResponseCacheDeadline(until, late ? await lookUp() : first)
     this.#unread.set(name, true)
     return { value: first.value, outcome: 'stale', reason: late }
   }
 
-  invalidate(id: ReleaseId): true {
+  invalidate(id: ProviderReleaseId): true {
     this.#invalidated.set(formatReleaseId(id), true)
     return true
   }
 
-  checked(id: ReleaseId): void {
+  checked(id: ProviderReleaseId): void {
     this.#parts.store.retryPolicy.runInBackground(`compare ${formatReleaseId(id)} with the bucket`, this.#exchange(id))
   }
 
-  hasArchive(id: ReleaseId, platform: string): boolean {
+  hasArchive(id: ProviderReleaseId, platform: string): boolean {
     return this.#unread.has(formatReleaseId(id)) || this.#sync.storedPlatforms(id).includes(platform)
   }
 
   /** False if the bucket was not read. */
-  async #tryPull(id: ReleaseId, cached: { isFrozen: boolean }): Promise<boolean> {
+  async #tryPull(id: ProviderReleaseId, cached: { isFrozen: boolean }): Promise<boolean> {
     const pulling = this.#parts.store.retryPolicy.tryOnce(() => this.#pull(id))
     return (await pulling.catch((error: unknown) => skipUnusable(error, cached))) !== undefined
   }
 
-  async #pull(id: ReleaseId): Promise<boolean> {
+  async #pull(id: ProviderReleaseId): Promise<boolean> {
     const name = formatReleaseId(id)
     const isShared = await this.#pulls.run(name, () => this.#sync.pull(id)).done
     this.#recent.set(name, true)
@@ -95,7 +95,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
   }
 
   /** A queued exchange will see all new changes, so one running and one queued exchange are enough. */
-  async #exchange(id: ReleaseId): Promise<void> {
+  async #exchange(id: ProviderReleaseId): Promise<void> {
     const name = formatReleaseId(id)
     const count = (): number => this.#exchanges.get(name) ?? 0
     if ((await this.#parts.providerStore.find(id)).frozen === undefined || count() >= 2) return

@@ -9,20 +9,20 @@ import {
 import type { RepositoryFetchRequest, RepositorySource } from '../mirror/repositories/repository-source.ts'
 import type { RepositoryUpdater } from '../mirror/repositories/repository-updater.ts'
 import { notCachedError } from '../mirror/upstreams.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import type {
   IncomingGitBundle,
   ReleaseTagCommits,
   RepositoryUpdateOptions,
   RepositoryUpdateResult,
 } from '../upstream/git-repository-store.ts'
-import { GitBundleRemover } from './git-bundle-remover.ts'
+import { BucketGitBundleRemover } from './git-bundle-remover.ts'
 import { SharedGitBundleStore } from './shared-bundles.ts'
 import {
-  EMPTY_REPOSITORY_RECORD,
+  EMPTY_SHARED_REPOSITORY_RECORD,
   type FleetRepositorySourceParts,
+  fleetRecordHasAllReleaseTags,
   GIT_CHANGE_FEED_TOPIC,
-  hasAllReleaseTags,
   purgeSharedRepository,
   SharedGitTagStore,
   type SharedRepositoryRecord,
@@ -50,13 +50,13 @@ export class FleetRepositorySource implements RepositorySource {
   readonly #parts: FleetRepositorySourceParts
   readonly #sharedTags: SharedGitTagStore
   readonly #bundles: SharedGitBundleStore
-  readonly #bundleRemover: GitBundleRemover
+  readonly #bundleRemover: BucketGitBundleRemover
   readonly #listings = new SingleFlight<string[]>()
 
   constructor(parts: FleetRepositorySourceParts) {
     this.#parts = parts
     this.#sharedTags = new SharedGitTagStore(parts)
-    this.#bundleRemover = new GitBundleRemover(parts.store, parts.shutdown)
+    this.#bundleRemover = new BucketGitBundleRemover(parts.store, parts.shutdown)
     this.#bundles = new SharedGitBundleStore(parts, this.#sharedTags, this.#bundleRemover)
   }
 
@@ -67,7 +67,7 @@ export class FleetRepositorySource implements RepositorySource {
   follow(updates: RepositoryUpdater): void {
     const { store, space } = this.#parts
     const syncAll = async (): Promise<void> => {
-      for (const { address } of await space.list()) await updates.sync(address).catch(skipInvalidRecord)
+      for (const { address } of await space.list()) await updates.sync(address).catch(skipInvalidBucketRecord)
     }
     // In the background, because a running clone must not delay other changes.
     store.changes.follow(GIT_CHANGE_FEED_TOPIC, {
@@ -95,7 +95,7 @@ export class FleetRepositorySource implements RepositorySource {
   }
 
   async isShared(address: RepositoryAddress): Promise<boolean> {
-    return (await this.#sharedTags.read(address).catch(skipInvalidRecord)) !== EMPTY_REPOSITORY_RECORD
+    return (await this.#sharedTags.read(address).catch(skipInvalidBucketRecord)) !== EMPTY_SHARED_REPOSITORY_RECORD
   }
 
   async listShared(host: string, { isRequired }: { readonly isRequired: boolean }): Promise<string[]> {
@@ -172,7 +172,7 @@ export class FleetRepositorySource implements RepositorySource {
   ): Promise<SharedRepositoryRecord> {
     const { store, gitStore } = this.#parts
     if (request.accepted !== undefined)
-      return (await this.#read(address, signal).catch(skipInvalidRecord)) ?? EMPTY_REPOSITORY_RECORD
+      return (await this.#read(address, signal).catch(skipInvalidBucketRecord)) ?? EMPTY_SHARED_REPOSITORY_RECORD
     if (request.by === 'operator' || !(await gitStore.has(address))) return await this.#read(address, signal)
     const seen = await store.retryPolicy.retryWithin(() => this.#sharedTags.read(address))
     await this.#apply(address, seen)
@@ -230,7 +230,7 @@ export class FleetRepositorySource implements RepositorySource {
   /** Applies what other replicas have recorded. */
   async #apply(address: RepositoryAddress, seen: SharedRepositoryRecord): Promise<void> {
     await this.#applyPurge(address, seen)
-    if (seen !== EMPTY_REPOSITORY_RECORD) await this.#parts.renames.write(address, seen.renamedTo)
+    if (seen !== EMPTY_SHARED_REPOSITORY_RECORD) await this.#parts.renames.write(address, seen.renamedTo)
   }
 
   /** Returns the freed bytes. A pinned copy stays, and goes back into the bucket. */
@@ -246,7 +246,7 @@ export class FleetRepositorySource implements RepositorySource {
     const { store, tags } = this.#parts
     const add = (): Promise<SharedRepositoryRecord> => this.#sharedTags.add(address, proposed, { seen, accepted })
     const record =
-      accepted === undefined && hasAllReleaseTags(seen, proposed)
+      accepted === undefined && fleetRecordHasAllReleaseTags(seen, proposed)
         ? seen
         : await store.retryPolicy.retryUntilOutageTimeout(add, signal)
     const releases = new Map([...proposed, ...(await this.#sharedTags.merge(address, record))])

@@ -11,7 +11,7 @@ const BundleReferenceSchema = z.object({ bundle: z.object({ digest: z.string() }
  * Deletes git bundles from the bucket. Bundles are replaced often, so it reads only the records of repositories, not
  * the whole index.
  */
-export class GitBundleRemover {
+export class BucketGitBundleRemover {
   readonly #store: FleetStore
   readonly #shutdown: AbortSignal
   /** The bundle digest in each record, or an empty string. By record name and ETag. */

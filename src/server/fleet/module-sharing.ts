@@ -3,7 +3,7 @@ import { ModuleRecord } from '../mirror/modules/module-record.ts'
 import { toModuleListingRow } from '../operations/kinds/module/module-rows.ts'
 import type { FleetItemKindAdapter, FleetParts } from './fleet-parts.ts'
 import { type ModuleBucketSync, SharedModuleRecord, sharedModuleKeyPrefix } from './module-sync.ts'
-import { type BucketRecordSummary, EMPTY_RECORD_SUMMARY } from './record-summary.ts'
+import { type BucketRecordSummary, EMPTY_BUCKET_RECORD_SUMMARY } from './record-summary.ts'
 import { SharedVersionLists } from './shared-versions.ts'
 
 /** Modules in the bucket: one record for each version. */
@@ -31,7 +31,7 @@ function summarizeModule(content: unknown): BucketRecordSummary<'module'> | unde
   const shared = SharedModuleRecord.safeParse(content).data
   if (shared === undefined) return undefined
   const { record, purged } = shared
-  if (record === null || purged) return EMPTY_RECORD_SUMMARY
+  if (record === null || purged) return EMPTY_BUCKET_RECORD_SUMMARY
   const row = toModuleListingRow({ address: parseModuleAddressText(record.address), version: record.version }, record)
   return { rows: [{ ...row, calls: null }], otherBlobs: record.earlier.map(({ digest }) => digest) }
 }

@@ -7,13 +7,13 @@ import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../cache/item-name.ts'
 import { hasFrozenModuleChanged } from '../mirror/modules/module-change.ts'
 import type { ProposedModuleRecord } from '../mirror/modules/module-fleet.ts'
-import { listModuleContentSnapshots, ModuleRecord } from '../mirror/modules/module-record.ts'
+import { listCachedModuleContents, ModuleRecord } from '../mirror/modules/module-record.ts'
 import type { ModuleStore } from '../mirror/modules/module-store.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
-import type { FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
-import { assertNotPurgedDuringFetch, PurgedAtSchema, PurgeTracker } from './purged-at.ts'
+import type { FleetParts, FleetVersionPurgeOptions } from './fleet-parts.ts'
+import { assertNotPurgedDuringFetch, FleetPurgeTracker, PurgedAtSchema } from './purged-at.ts'
 
 /** A module version in the bucket. It is written after its archive. */
 export const SharedModuleRecord = z.object({
@@ -41,7 +41,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
   readonly #parts: ModuleBucketSyncParts
   /** So that an older state of a record is never applied after a newer one. */
   readonly #serial = new KeyedMutex()
-  readonly #purges = new PurgeTracker()
+  readonly #purges = new FleetPurgeTracker()
 
   constructor(parts: ModuleBucketSyncParts) {
     this.#parts = parts
@@ -142,7 +142,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
         )
         if (own?.record) await this.#ensureStored(id, own.record)
       })
-    await this.pull(id).catch((error: unknown) => skipInvalidRecord(error) ?? overrule())
+    await this.pull(id).catch((error: unknown) => skipInvalidBucketRecord(error) ?? overrule())
     const result = await refresh()
     await overrule()
     return result
@@ -152,7 +152,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
    * Purges a version from the bucket and this replica. With `forget`, it also replaces an invalid record. Returns false
    * if the version is unknown.
    */
-  purge(id: ModuleVersionId, { forget, overrulesPins, selectItem }: VersionPurgeOptions): Promise<boolean> {
+  purge(id: ModuleVersionId, { forget, overrulesPins, selectItem }: FleetVersionPurgeOptions): Promise<boolean> {
     const { store, moduleStore } = this.#parts
     return this.#runSerially(id, async () => {
       const own = (await moduleStore.find(id)) ?? null
@@ -162,7 +162,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
         if (overrulesPins) return { ...FORGOTTEN_MODULE, purged: false, purgedAt: store.bucket.now() }
         if (current?.record === null) return undefined
         const shared = current ?? { record: own, purged: false, overrules: false }
-        const states = shared.purged ? [] : listModuleContentSnapshots(shared.record ?? undefined)
+        const states = shared.purged ? [] : listCachedModuleContents(shared.record ?? undefined)
         if (!states.every((state) => selectItem({ name: formatModuleVersionId(id), ...state }))) return undefined
         const purgedAt = shared.purged ? shared.purgedAt : store.bucket.now()
         return { ...(forget ? FORGOTTEN_MODULE : shared), purged: true, purgedAt }
@@ -183,7 +183,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
     const { moduleStore } = this.#parts
     for await (const address of moduleStore.modules()) {
       for (const version of await moduleStore.cachedVersions(address))
-        await this.exchange({ address, version }).catch(skipInvalidRecord)
+        await this.exchange({ address, version }).catch(skipInvalidBucketRecord)
     }
   }
 
@@ -214,7 +214,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
     earlierDigest?: Sha256,
   ): Promise<ModuleRecord | undefined> {
     const { store, moduleStore, holds, cacheVersionList } = this.#parts
-    const digests = listModuleContentSnapshots(record).map(({ digest }) => digest)
+    const digests = listCachedModuleContents(record).map(({ digest }) => digest)
     await using held = new AsyncDisposableStack()
     for (const digest of digests) held.use(await holds.hold(digest, 'recording'))
     if (!(await store.blobs.download(record.state.digest))) return undefined

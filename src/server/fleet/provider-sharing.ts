@@ -5,9 +5,9 @@ import { storedVersionEntrySchema } from '../mirror/providers/provider-version-l
 import { toPackageListingRow } from '../operations/kinds/provider/package-rows.ts'
 import type { ArchiveReplicator } from './archive-replicator.ts'
 import type { FleetItemKindAdapter, FleetParts } from './fleet-parts.ts'
-import { type BucketRecordSummary, EMPTY_RECORD_SUMMARY } from './record-summary.ts'
+import { type BucketRecordSummary, EMPTY_BUCKET_RECORD_SUMMARY } from './record-summary.ts'
 import type { ReleaseBucketSync } from './release-sync.ts'
-import { getPlatformsInBucket, SharedReleaseRecord, sharedReleaseKeyPrefix } from './shared-release.ts'
+import { fleetProviderReleaseKeyPrefix, getPlatformsInBucket, SharedReleaseRecord } from './shared-release.ts'
 import { SharedVersionLists } from './shared-versions.ts'
 import type { FleetSignedProviderTracker } from './signed-provider-tracker.ts'
 
@@ -21,7 +21,7 @@ export function createFleetProviderAdapter(
     root: 'releases',
     summarize: summarizeRelease,
     at: (address) => ({
-      key: sharedReleaseKeyPrefix(address),
+      key: fleetProviderReleaseKeyPrefix(address),
       pull: (version) => sync.pull({ address, version }),
       exchange: (version) => sync.exchange({ address, version }),
       accept: (version, refresh) => sync.accept({ address, version }, refresh),
@@ -41,7 +41,7 @@ function summarizeRelease(
   const shared = SharedReleaseRecord.safeParse(content).data
   if (shared === undefined) return undefined
   const { release, archives } = shared
-  if (release === null) return EMPTY_RECORD_SUMMARY
+  if (release === null) return EMPTY_BUCKET_RECORD_SUMMARY
   const id = { address: parseProviderAddressText(release.address), version: release.version }
   const summary: BucketRecordSummary<'provider'> = { rows: [], otherBlobs: [] }
   for (const [platform, { state, size, storedAt = writtenAt }] of Object.entries(archives)) {
@@ -57,7 +57,7 @@ function summarizeRelease(
 
 export function createSharedProviderVersionLists(parts: FleetParts) {
   return new SharedVersionLists(parts, {
-    keyOf: sharedReleaseKeyPrefix,
+    keyOf: fleetProviderReleaseKeyPrefix,
     schema: storedVersionEntrySchema,
     async describe(key) {
       const shared = await parts.store.records.read(key, SharedReleaseRecord)

@@ -23,7 +23,7 @@ export function assertNotPurgedDuringFetch(
 }
 
 /** Distinguishes copies that a replica fetched before a version was forgotten from copies fetched afterward. */
-export class PurgeTracker {
+export class FleetPurgeTracker {
   readonly #seen = new LRUCache<string, number>({ max: 1_000 })
 
   /** True once for each purge. */

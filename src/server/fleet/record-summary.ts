@@ -28,8 +28,8 @@ export interface BucketRecordSummarizer<K extends BucketItemKind> {
 }
 
 /** The summary of a record that needs no blob. */
-export const EMPTY_RECORD_SUMMARY: BucketRecordSummary<never> = { rows: [], otherBlobs: [] }
+export const EMPTY_BUCKET_RECORD_SUMMARY: BucketRecordSummary<never> = { rows: [], otherBlobs: [] }
 
-export function getReferencedBlobs({ rows, otherBlobs }: BucketRecordSummary): string[] {
+export function getBucketRecordBlobDigests({ rows, otherBlobs }: BucketRecordSummary): string[] {
   return [...rows.flatMap((row) => ('digest' in row ? row.digest : [])), ...otherBlobs]
 }

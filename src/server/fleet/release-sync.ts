@@ -5,26 +5,26 @@ import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { parseVersionOrThrow } from '../../terraform/protocol/versions/version.ts'
-import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../cache/item-name.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../cache/item-name.ts'
 import type { ProviderVersionRecords } from '../mirror/providers/provider-records.ts'
 import type { ProviderStore } from '../mirror/providers/provider-store.ts'
-import type { ReleaseCache } from '../mirror/providers/release-cache.ts'
+import type { ProviderReleaseCache } from '../mirror/providers/release-cache.ts'
 import { releaseChangedError } from '../mirror/providers/release-merge.ts'
 import { getVerificationFileDigests, toCachedPackageItem } from '../mirror/providers/release-record.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
-import type { FleetParts, VersionPurgeOptions } from './fleet-parts.ts'
-import { assertNotPurgedDuringFetch, PurgeTracker } from './purged-at.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
+import type { FleetParts, FleetVersionPurgeOptions } from './fleet-parts.ts'
+import { assertNotPurgedDuringFetch, FleetPurgeTracker } from './purged-at.ts'
 import {
   FORGOTTEN_RELEASE_RECORD,
-  findDigestConflict,
+  findDigestConflictWithFleet,
+  fleetProviderReleaseKey,
   getPlatformsInBucket,
-  isPackagePurged,
+  isPackagePurgedInFleet,
   isReleaseReplacedOrForgotten,
   mergeSharedRelease,
   planFleetReleaseAdoption,
   SharedReleaseRecord,
-  sharedReleaseKey,
 } from './shared-release.ts'
 import type { FleetSignedProviderTracker } from './signed-provider-tracker.ts'
 
@@ -33,8 +33,8 @@ export interface ReleaseBucketSyncParts extends FleetParts {
   readonly trust: FleetSignedProviderTracker
   /** Uploads a cached archive in the background. */
   readonly resumeUpload: (id: PackageId) => void
-  /** A function, because `ReleaseCache` in turn depends on the fleet. */
-  readonly releases: () => Pick<ReleaseCache, 'adopt'>
+  /** A function, because `ProviderReleaseCache` in turn depends on the fleet. */
+  readonly releases: () => Pick<ProviderReleaseCache, 'adopt'>
 }
 
 type Change = (
@@ -50,7 +50,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
   readonly #parts: ReleaseBucketSyncParts
   /** So that an older state of a record is never applied after a newer one. */
   readonly #serial = new KeyedMutex()
-  readonly #purges = new PurgeTracker()
+  readonly #purges = new FleetPurgeTracker()
   readonly #stored = new LRUCache<string, readonly string[]>({ max: 5_000 })
 
   constructor(parts: ReleaseBucketSyncParts) {
@@ -59,25 +59,25 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
   }
 
   /** The platforms whose archive was in the bucket at the last read. */
-  storedPlatforms(id: ReleaseId): readonly string[] {
+  storedPlatforms(id: ProviderReleaseId): readonly string[] {
     return this.#stored.get(formatReleaseId(id)) ?? []
   }
 
   /** True if an operator has purged a package, and no replica has fetched it since. */
   async isPurged(id: PackageId): Promise<boolean> {
-    const shared = await this.#parts.store.records.read(sharedReleaseKey(id), SharedReleaseRecord)
-    return isPackagePurged(shared, id)
+    const shared = await this.#parts.store.records.read(fleetProviderReleaseKey(id), SharedReleaseRecord)
+    return isPackagePurgedInFleet(shared, id)
   }
 
   /** Applies the bucket's record to this replica. Returns true if the bucket has the release. */
-  async pull(id: ReleaseId): Promise<boolean> {
+  async pull(id: ProviderReleaseId): Promise<boolean> {
     const shared = await this.#update(id, async () => undefined)
     if (!shared?.release) await this.#parts.trust.pull(id.address)
     return Boolean(shared?.release)
   }
 
   /** Adds this replica's frozen release to the bucket's record, then applies and returns that record. */
-  exchange(id: ReleaseId): Promise<SharedReleaseRecord | undefined> {
+  exchange(id: ProviderReleaseId): Promise<SharedReleaseRecord | undefined> {
     return this.#update(id, async (shared, cached) => {
       if (cached.frozen === undefined) return undefined
       const restored = shared && (await this.#restorePinned(id, shared, cached))
@@ -86,7 +86,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
   }
 
   /** Like `exchange`, but also starts the uploads that are pending after a crash or an emptied bucket. */
-  async repair(id: ReleaseId): Promise<void> {
+  async repair(id: ProviderReleaseId): Promise<void> {
     for (const [name, { state }] of Object.entries((await this.exchange(id))?.archives ?? {})) {
       if (state === 'fetched') this.#parts.resumeUpload({ ...id, platform: parsePlatform(name) })
     }
@@ -100,7 +100,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
     const { trust, blobs, store } = this.#parts
     const platform = formatPlatform(id.platform)
     await this.#update(id, async (shared, cached) => {
-      const purgedAt = isPackagePurged(shared, id) ? shared?.purgedAt : undefined
+      const purgedAt = isPackagePurgedInFleet(shared, id) ? shared?.purgedAt : undefined
       assertNotPurgedDuringFetch(formatPackageId(id), { purgedAt, requestedAt }, store.bucket)
       if (cached.release?.platforms[platform]?.digest !== digest) return undefined
       if (!shared?.release && cached.frozen === undefined) await trust.assertAcceptable(id.address, cached.release)
@@ -122,15 +122,15 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
       const stored = { ...archive, state: 'stored', storedAt: this.#parts.store.bucket.now() } as const
       return { ...shared, archives: { ...shared.archives, [platform]: stored } }
     })
-    return after?.release?.platforms[platform]?.digest === digest && !isPackagePurged(after, id)
+    return after?.release?.platforms[platform]?.digest === digest && !isPackagePurgedInFleet(after, id)
   }
 
   /** Runs an operator's `refresh --accept`, and makes all replicas use its result. Also replaces an invalid record. */
-  accept<T>(id: ReleaseId, refresh: () => Promise<T>): Promise<T> {
+  accept<T>(id: ProviderReleaseId, refresh: () => Promise<T>): Promise<T> {
     const { store, providerStore } = this.#parts
-    const key = sharedReleaseKey(id)
+    const key = fleetProviderReleaseKey(id)
     return this.#serial.run(formatReleaseId(id), async () => {
-      const before = await store.records.read(key, SharedReleaseRecord).catch(skipInvalidRecord)
+      const before = await store.records.read(key, SharedReleaseRecord).catch(skipInvalidBucketRecord)
       await this.#apply(id, before)
       const result = await refresh()
       const cached = await providerStore.find(id)
@@ -158,9 +158,12 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
    * Purges archives from the bucket and this replica. With `forget`, it also replaces an invalid record. Returns false
    * if the version is unknown.
    */
-  async purge(id: ReleaseId, { forget, overrulesPins, selectItem }: VersionPurgeOptions): Promise<boolean> {
+  async purge(
+    id: ProviderReleaseId,
+    { forget, overrulesPins, selectItem }: FleetVersionPurgeOptions,
+  ): Promise<boolean> {
     const { store, providerStore } = this.#parts
-    const isKnown = (await store.records.etag(sharedReleaseKey(id))) ?? (await providerStore.find(id)).frozen
+    const isKnown = (await store.records.etag(fleetProviderReleaseKey(id))) ?? (await providerStore.find(id)).frozen
     if (!isKnown && !overrulesPins) return false
     const change: Change = async (current, cached) => {
       if (overrulesPins) return { ...FORGOTTEN_RELEASE_RECORD, overrulesPins, purgedAt: store.bucket.now() }
@@ -195,11 +198,15 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
     const { records } = this.#parts.providerStore
     for await (const address of records.providers()) {
       for (const version of await records.versions(address))
-        await this.repair({ address, version }).catch(skipInvalidRecord)
+        await this.repair({ address, version }).catch(skipInvalidBucketRecord)
     }
   }
 
-  #update(id: ReleaseId, change: Change, options = { repair: false }): Promise<SharedReleaseRecord | undefined> {
+  #update(
+    id: ProviderReleaseId,
+    change: Change,
+    options = { repair: false },
+  ): Promise<SharedReleaseRecord | undefined> {
     const { store, providerStore } = this.#parts
     return this.#serial.run(formatReleaseId(id), async () => {
       const next = async (current: SharedReleaseRecord | undefined) => {
@@ -207,7 +214,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
         if (current?.release === null) await this.#apply(id, current)
         return await change(current, await providerStore.find(id))
       }
-      const shared = await store.records.update(sharedReleaseKey(id), SharedReleaseRecord, next, options)
+      const shared = await store.records.update(fleetProviderReleaseKey(id), SharedReleaseRecord, next, options)
       await this.#apply(id, shared)
       return shared
     })
@@ -215,7 +222,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
 
   /** Undoes the record's purge of archives that are pinned and cached here. Undefined if there are none. */
   async #restorePinned(
-    id: ReleaseId,
+    id: ProviderReleaseId,
     shared: SharedReleaseRecord,
     cached: ProviderVersionRecords,
   ): Promise<SharedReleaseRecord | undefined> {
@@ -230,12 +237,15 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
 
   /** Merges this replica's release into the record. Undefined if it adds nothing or conflicts. */
   async #mergeLocalRelease(
-    id: ReleaseId,
+    id: ProviderReleaseId,
     shared: SharedReleaseRecord | undefined,
     cached: ProviderVersionRecords,
   ): Promise<SharedReleaseRecord | undefined> {
     if (cached.release === undefined) return undefined
-    if (shared !== undefined && (isReleaseReplacedOrForgotten(cached, shared) || findDigestConflict(cached, shared)))
+    if (
+      shared !== undefined &&
+      (isReleaseReplacedOrForgotten(cached, shared) || findDigestConflictWithFleet(cached, shared))
+    )
       return undefined
     if (!shared?.release) await this.#parts.trust.push(id.address, cached.release)
     const own = await this.#toSharedRecord(cached)
@@ -253,7 +263,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
   }
 
   /** Applies a record to this replica's cache. A missing record or an unpublished release changes nothing. */
-  async #apply(id: ReleaseId, shared: SharedReleaseRecord | undefined): Promise<void> {
+  async #apply(id: ProviderReleaseId, shared: SharedReleaseRecord | undefined): Promise<void> {
     const { providerStore, releases, removal, observer, log } = this.#parts
     const name = formatReleaseId(id)
     this.#stored.set(name, shared === undefined ? [] : getPlatformsInBucket(shared))
@@ -271,7 +281,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
         await removal.removeFrom(version, toCachedPackageItem(`${name} ${platform}`, archive), reason)
     }
     if (isForgotten && version.items.length === 0) await version.clear({ forget: true })
-    const conflict = findDigestConflict(cached, shared)
+    const conflict = findDigestConflictWithFleet(cached, shared)
     if (conflict === undefined) return
     observer.releaseChanged(name)
     log.error(

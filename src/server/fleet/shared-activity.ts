@@ -9,7 +9,7 @@ import {
 import { ActivityLog } from '../operations/activity/activity-log.ts'
 import type { ActivityStore } from '../operations/activity/activity-recorder.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 
 const KEY = ['activity', 'all']
 const MAX_BATCH_IDS = 256
@@ -35,7 +35,9 @@ export function createSharedActivityStore({ records }: FleetStore, recordsCaller
       await records.update(KEY, SharedActivitySchema, change, { repair: true })
     },
     read: async () =>
-      upgradeStoredActivity((await records.read(KEY, SharedActivitySchema).catch(skipInvalidRecord)) ?? NO_ACTIVITY),
+      upgradeStoredActivity(
+        (await records.read(KEY, SharedActivitySchema).catch(skipInvalidBucketRecord)) ?? NO_ACTIVITY,
+      ),
   }
 }
 

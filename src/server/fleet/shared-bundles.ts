@@ -8,9 +8,9 @@ import type { BucketObjectBody, BucketObjectStat } from '../store/bucket/bucket.
 import { blobObjectName } from '../store/bucket/bucket-blobs.ts'
 import { sha256Hex } from '../store/digest.ts'
 import type { GitBundleInfo, IncomingGitBundle, RepositoryUpdateOptions } from '../upstream/git-repository-store.ts'
-import type { GitBundleRemover } from './git-bundle-remover.ts'
+import type { BucketGitBundleRemover } from './git-bundle-remover.ts'
 import {
-  EMPTY_REPOSITORY_RECORD,
+  EMPTY_SHARED_REPOSITORY_RECORD,
   type FleetRepositorySourceParts,
   type SharedGitTagStore,
   SharedRepositoryRecord,
@@ -35,13 +35,13 @@ export interface GitBundleUploadOptions {
 export class SharedGitBundleStore {
   readonly #parts: FleetRepositorySourceParts
   readonly #sharedTags: SharedGitTagStore
-  readonly #remover: GitBundleRemover
+  readonly #remover: BucketGitBundleRemover
   /** By repository, the digest of the last bundle that had nothing new for the local copy. */
   readonly #known = new LRUCache<string, string>({ max: 10_000 })
   readonly #serial = new KeyedMutex()
   readonly #uploads = new ConcurrencyLimit(MAX_UPLOADS)
 
-  constructor(parts: FleetRepositorySourceParts, sharedTags: SharedGitTagStore, remover: GitBundleRemover) {
+  constructor(parts: FleetRepositorySourceParts, sharedTags: SharedGitTagStore, remover: BucketGitBundleRemover) {
     this.#parts = parts
     this.#sharedTags = sharedTags
     this.#remover = remover
@@ -121,7 +121,7 @@ export class SharedGitBundleStore {
     const after = await store.records.update(
       getRepositoryRecordKey(address),
       SharedRepositoryRecord,
-      (current = EMPTY_REPOSITORY_RECORD) => {
+      (current = EMPTY_SHARED_REPOSITORY_RECORD) => {
         const { purged, bundle, releases } = current
         const isSuperseded = bundle?.digest !== before.bundle?.digest && (bundle?.releases ?? 0) > own.releases
         const isOverruled = current.accepted.some((tag) => releases[tag] !== before.releases[tag])

@@ -4,7 +4,7 @@ import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { createPinnedSet, PinnedSet, type PinSetUpdateFunction } from '../cache/pins/pinned-set.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 
 /** Null after an operator deleted the set. */
 const SharedSetSchema = PinnedSet.nullable()
@@ -40,7 +40,7 @@ export class SharedPinStore implements ChangeFeedFollower {
 
   /** Deletes a set at all replicas. Returns false if it does not exist. */
   async delete(name: string): Promise<boolean> {
-    await this.changed(name).catch(skipInvalidRecord)
+    await this.changed(name).catch(skipInvalidBucketRecord)
     if (this.#sets.get(name) === undefined) return false
     await this.#replace(name, () => null)
     return true
@@ -67,7 +67,7 @@ export class SharedPinStore implements ChangeFeedFollower {
     const etags = await this.#list()
     for (const name of new Set([...etags.keys(), ...this.#sets.list().map(({ name }) => name)])) {
       if (!etags.has(name) || etags.get(name) !== this.#etags.get(name))
-        await this.changed(name).catch(skipInvalidRecord)
+        await this.changed(name).catch(skipInvalidBucketRecord)
     }
     this.#etags = etags
   }

@@ -2,18 +2,18 @@ import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { PackageId, ReleaseId } from '../cache/item-name.ts'
+import type { PackageId, ProviderReleaseId } from '../cache/item-name.ts'
 import type { ProviderVersionRecords } from '../mirror/providers/provider-records.ts'
 import {
   type ChangedReleaseFile,
-  getLatestReleaseGeneration,
+  getLatestReleaseRecordGeneration,
   MAX_OUTDATED_CHECKSUM_FILES,
 } from '../mirror/providers/release-merge.ts'
 import {
-  getAllChecksumFileDigests,
+  getDigestsOfAllChecksumFiles,
   getVerificationFileDigests,
+  ProviderReleaseRecord,
   type ReleasePackage,
-  ReleaseRecord,
 } from '../mirror/providers/release-record.ts'
 import type { ReleaseToRecord } from '../mirror/providers/release-recorder.ts'
 import type { RecordKey } from '../store/record-store.ts'
@@ -22,7 +22,7 @@ import { PurgedAtSchema } from './purged-at.ts'
 /** A frozen release in the bucket. It only grows, unless an operator replaces it. */
 export const SharedReleaseRecord = z.object({
   /** Null once an operator has made the fleet forget the version. */
-  release: ReleaseRecord.nullable(),
+  release: ProviderReleaseRecord.nullable(),
   /** SHA256SUMS, signatures and keys in base64, by digest. */
   evidence: z.record(z.string(), z.string()),
   /** By `OS_ARCH`. `fetched`: a replica has it. `stored`: the bucket has it too. `purged`: replicas must remove it. */
@@ -52,13 +52,13 @@ export const FORGOTTEN_RELEASE_RECORD: SharedReleaseRecord = {
 }
 
 /** The key prefix of a provider's releases in the bucket. */
-export function sharedReleaseKeyPrefix({ hostname, namespace, type }: ProviderAddress): RecordKey {
+export function fleetProviderReleaseKeyPrefix({ hostname, namespace, type }: ProviderAddress): RecordKey {
   return ['releases', hostname, namespace, type]
 }
 
 /** The key of a release in the bucket. */
-export function sharedReleaseKey({ address, version }: ReleaseId): RecordKey {
-  return [...sharedReleaseKeyPrefix(address), version]
+export function fleetProviderReleaseKey({ address, version }: ProviderReleaseId): RecordKey {
+  return [...fleetProviderReleaseKeyPrefix(address), version]
 }
 
 /** The platforms whose archive is in the bucket, as `OS_ARCH`. */
@@ -67,12 +67,12 @@ export function getPlatformsInBucket({ archives }: SharedReleaseRecord): string[
 }
 
 /** True if an operator has purged a package, and no replica has fetched it since. */
-export function isPackagePurged(shared: SharedReleaseRecord | undefined, { platform }: PackageId): boolean {
+export function isPackagePurgedInFleet(shared: SharedReleaseRecord | undefined, { platform }: PackageId): boolean {
   return shared?.release === null || shared?.archives[formatPlatform(platform)]?.state === 'purged'
 }
 
 /** Finds a file whose digest at this replica differs from the fleet's. */
-export function findDigestConflict(
+export function findDigestConflictWithFleet(
   cached: ProviderVersionRecords,
   { release }: SharedReleaseRecord,
 ): ChangedReleaseFile | undefined {
@@ -101,7 +101,7 @@ export function isReleaseReplacedOrForgotten(cached: ProviderVersionRecords, sha
   return (
     shared.release === null ||
     cached.release?.firstSeenAt !== shared.release.firstSeenAt ||
-    findDigestConflict(cached, shared) !== undefined
+    findDigestConflictWithFleet(cached, shared) !== undefined
   )
 }
 
@@ -131,11 +131,13 @@ export function planFleetReleaseAdoption(
 ): ReleaseToRecord | undefined {
   if (shared.release === null) return undefined
   const overruled = isReleaseReplacedOrForgotten(cached, shared)
-  const replaces = overruled || findDigestConflict(cached, shared) !== undefined
+  const replaces = overruled || findDigestConflictWithFleet(cached, shared) !== undefined
   if (replaces && !overruled && cached.frozen !== undefined) return undefined
   const content =
     replaces || cached.release === undefined ? shared.release : mergeReleases(cached.release, shared.release)
-  const generation = replaces ? getLatestReleaseGeneration(cached) + 1 : Math.max(1, getLatestReleaseGeneration(cached))
+  const generation = replaces
+    ? getLatestReleaseRecordGeneration(cached) + 1
+    : Math.max(1, getLatestReleaseRecordGeneration(cached))
   const release = { ...content, generation, firstSeenAt: shared.release.firstSeenAt }
   const verificationFiles = [...getVerificationFileDigests(release)].flatMap((digest) => {
     const text = shared.evidence[digest]
@@ -148,7 +150,7 @@ export function planFleetReleaseAdoption(
  * Adds to `base` what only `other` has. The checksum files of both stay known, because clients may have metadata from
  * either.
  */
-function mergeReleases(base: ReleaseRecord, other: ReleaseRecord): ReleaseRecord {
+function mergeReleases(base: ProviderReleaseRecord, other: ProviderReleaseRecord): ProviderReleaseRecord {
   const platforms = { ...base.platforms }
   for (const [name, published] of Object.entries(other.platforms)) {
     if (authenticationStrength(published) > authenticationStrength(platforms[name])) platforms[name] = published
@@ -156,9 +158,9 @@ function mergeReleases(base: ReleaseRecord, other: ReleaseRecord): ReleaseRecord
   const files = new Map([...base.files, ...other.files].map((file) => [file.filename, file]))
   const joined = { ...base, platforms, files: [...files.values()], complete: base.complete || other.complete }
   const known = new Set(
-    [base, other].flatMap((each) => [...(each.outdatedChecksums ?? []), ...getAllChecksumFileDigests(each)]),
+    [base, other].flatMap((each) => [...(each.outdatedChecksums ?? []), ...getDigestsOfAllChecksumFiles(each)]),
   )
-  for (const current of getAllChecksumFileDigests(joined)) known.delete(current)
+  for (const current of getDigestsOfAllChecksumFiles(joined)) known.delete(current)
   const outdatedChecksums = [...known].slice(-MAX_OUTDATED_CHECKSUM_FILES)
   return outdatedChecksums.length === 0 ? joined : { ...joined, outdatedChecksums }
 }

@@ -43,7 +43,7 @@ export const SharedRepositoryRecord = PurgeIdsSchema.extend({
 export type SharedRepositoryRecord = z.infer<typeof SharedRepositoryRecord>
 
 /** Stands in for a repository that has no record in the bucket. */
-export const EMPTY_REPOSITORY_RECORD: SharedRepositoryRecord = { format: 1, releases: {}, accepted: [] }
+export const EMPTY_SHARED_REPOSITORY_RECORD: SharedRepositoryRecord = { format: 1, releases: {}, accepted: [] }
 
 export interface FleetRepositorySourceParts extends RepositorySourceParts {
   readonly store: FleetStore
@@ -68,7 +68,7 @@ export class SharedGitTagStore {
   async read(address: RepositoryAddress): Promise<SharedRepositoryRecord> {
     return (
       (await this.#parts.store.records.read(getRepositoryRecordKey(address), SharedRepositoryRecord)) ??
-      EMPTY_REPOSITORY_RECORD
+      EMPTY_SHARED_REPOSITORY_RECORD
     )
   }
 
@@ -79,7 +79,7 @@ export class SharedGitTagStore {
 
   /** Records where the origin redirects to, for replicas that cannot query it. */
   async rename(address: RepositoryAddress, renamedTo: RepositoryAddress | undefined): Promise<void> {
-    const change = (current = EMPTY_REPOSITORY_RECORD): SharedRepositoryRecord => ({ ...current, renamedTo })
+    const change = (current = EMPTY_SHARED_REPOSITORY_RECORD): SharedRepositoryRecord => ({ ...current, renamedTo })
     await this.#parts.store.records.update(getRepositoryRecordKey(address), SharedRepositoryRecord, change)
   }
 
@@ -90,10 +90,10 @@ export class SharedGitTagStore {
     { seen, accepted }: { seen: SharedRepositoryRecord; accepted: string | undefined },
   ): Promise<SharedRepositoryRecord> {
     const chosen = Object.fromEntries([...proposed].filter(([tag]) => tag === accepted))
-    const change = (current = EMPTY_REPOSITORY_RECORD): SharedRepositoryRecord | undefined => {
+    const change = (current = EMPTY_SHARED_REPOSITORY_RECORD): SharedRepositoryRecord | undefined => {
       // Tags that an operator has just forgotten must not come back.
-      if (current !== EMPTY_REPOSITORY_RECORD && current.forgotten !== seen.forgotten) return undefined
-      if (accepted === undefined && hasAllReleaseTags(current, proposed)) return undefined
+      if (current !== EMPTY_SHARED_REPOSITORY_RECORD && current.forgotten !== seen.forgotten) return undefined
+      if (accepted === undefined && fleetRecordHasAllReleaseTags(current, proposed)) return undefined
       const releases = { ...Object.fromEntries(proposed), ...current.releases, ...chosen }
       return { ...current, releases, accepted: [...new Set([...current.accepted, ...Object.keys(chosen)])] }
     }
@@ -104,7 +104,7 @@ export class SharedGitTagStore {
         SharedRepositoryRecord,
         change,
         options,
-      )) ?? EMPTY_REPOSITORY_RECORD
+      )) ?? EMPTY_SHARED_REPOSITORY_RECORD
     )
   }
 
@@ -151,17 +151,17 @@ export async function purgeSharedRepository(
 ): Promise<{ record: SharedRepositoryRecord; bundles: ReadonlySet<string> }> {
   const purged = randomUUID()
   const bundles = new Set<string>()
-  const change = ({ bundle, ...rest } = EMPTY_REPOSITORY_RECORD): SharedRepositoryRecord => {
+  const change = ({ bundle, ...rest } = EMPTY_SHARED_REPOSITORY_RECORD): SharedRepositoryRecord => {
     if (bundle !== undefined) bundles.add(bundle.digest)
-    return forget ? { ...EMPTY_REPOSITORY_RECORD, purged, forgotten: purged } : { ...rest, purged }
+    return forget ? { ...EMPTY_SHARED_REPOSITORY_RECORD, purged, forgotten: purged } : { ...rest, purged }
   }
   const write = () =>
     records.update(getRepositoryRecordKey(address), SharedRepositoryRecord, change, { repair: forget })
   const record = await changes.withAnnouncement(GIT_CHANGE_FEED_TOPIC, [formatRepositoryAddress(address)], write)
-  return { record: record ?? EMPTY_REPOSITORY_RECORD, bundles }
+  return { record: record ?? EMPTY_SHARED_REPOSITORY_RECORD, bundles }
 }
 
 /** True if the record has a commit for each of the tags. */
-export function hasAllReleaseTags({ releases }: SharedRepositoryRecord, tags: ReleaseTagCommits): boolean {
+export function fleetRecordHasAllReleaseTags({ releases }: SharedRepositoryRecord, tags: ReleaseTagCommits): boolean {
   return [...tags.keys()].every((tag) => Object.hasOwn(releases, tag))
 }

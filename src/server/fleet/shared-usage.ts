@@ -4,7 +4,7 @@ import { z } from 'zod'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import type { ItemUsage, ItemUsageTracker } from '../cache/inventory/item-usage-tracker.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 
 /** The number of records, however many replicas come and go. It is part of the layout of the bucket. */
 const SHARDS = 16
@@ -111,7 +111,7 @@ export class SharedUsageTracker {
     for (const [shard, etag] of etags) {
       if (this.#loaded?.get(shard)?.etag === etag) continue
       const read = async () =>
-        this.#cacheShard(shard, await records.read(['usage', shard], Shard).catch(skipInvalidRecord), etag)
+        this.#cacheShard(shard, await records.read(['usage', shard], Shard).catch(skipInvalidBucketRecord), etag)
       await this.#serial.run(shard, read)
     }
   }

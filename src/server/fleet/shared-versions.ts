@@ -8,7 +8,7 @@ import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { FleetVersionSource } from '../mirror/fleet-versions.ts'
 import type { RequestContext } from '../mirror/request-context.ts'
 import { catchBucketFailure } from '../store/bucket/bucket.ts'
-import { type ListedBucketRecord, skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { type ListedBucketRecord, skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts } from './fleet-parts.ts'
 
@@ -137,7 +137,7 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
       { concurrency: CONCURRENT_READS, signal: this.#parts.shutdown },
       async (listed) => {
         const known = this.#entries.get(entryCacheKey(listed)) ?? {
-          entry: await this.#source.describe(listed.key).catch(skipInvalidRecord),
+          entry: await this.#source.describe(listed.key).catch(skipInvalidBucketRecord),
         }
         this.#entries.set(entryCacheKey(listed), known)
         found.set(listed, known.entry)

@@ -5,10 +5,10 @@ import {
   parseProviderAddressText,
 } from '../../terraform/protocol/provider-address.ts'
 import type { ProviderStore } from '../mirror/providers/provider-store.ts'
-import { type ReleaseRecord, SignedOnlyTrustRecord } from '../mirror/providers/release-record.ts'
+import { type ProviderReleaseRecord, SignedOnlyTrustRecord } from '../mirror/providers/release-record.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 
 /** Null once an operator has made the fleet forget the provider. */
@@ -39,7 +39,7 @@ export class FleetSignedProviderTracker implements ChangeFeedFollower {
    * Call it before a release enters the bucket. A trust record can only make replicas stricter, so an invalid record is
    * replaced.
    */
-  async push(address: ProviderAddress, release: ReleaseRecord): Promise<void> {
+  async push(address: ProviderAddress, release: ProviderReleaseRecord): Promise<void> {
     if (isUnsigned(release)) return
     const own = await this.#providerStore.findTrust(address)
     await this.#store.records.update(keyOf(address), SharedTrustSchema, (shared) => (shared ? undefined : own), {
@@ -51,7 +51,7 @@ export class FleetSignedProviderTracker implements ChangeFeedFollower {
    * For a release that may have been accepted while the bucket was down.
    * @throws MirrorError `SIGNATURE_REQUIRED`
    */
-  async assertAcceptable(address: ProviderAddress, release: ReleaseRecord): Promise<void> {
+  async assertAcceptable(address: ProviderAddress, release: ProviderReleaseRecord): Promise<void> {
     if (!isUnsigned(release) || !(await this.#store.records.read(keyOf(address), SharedTrustSchema))) return
     const reason = 'it is not signed, but a replica has cached a signed version of this provider'
     throw new MirrorError('SIGNATURE_REQUIRED', `${release.address} ${release.version}: ${reason}; rejected`, {
@@ -76,12 +76,12 @@ export class FleetSignedProviderTracker implements ChangeFeedFollower {
 
   async changedAll(): Promise<void> {
     for await (const address of this.#providerStore.records.providers())
-      await this.changed(formatProviderAddress(address)).catch(skipInvalidRecord)
+      await this.changed(formatProviderAddress(address)).catch(skipInvalidBucketRecord)
   }
 }
 
 /** Packages that an operator imported with a lock file need no signature. */
-function isUnsigned({ platforms }: ReleaseRecord): boolean {
+function isUnsigned({ platforms }: ProviderReleaseRecord): boolean {
   return Object.values(platforms).every(
     ({ authentication }) => authentication.rule !== 'signed-checksums' && !('lockFile' in authentication),
   )

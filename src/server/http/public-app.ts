@@ -32,7 +32,7 @@ import { createInstallerRoutes, type InstallerRouteParts } from './routes/instal
 import { createModuleRegistryRoutes } from './routes/module-registry-routes.ts'
 import { createNetworkMirrorRoutes } from './routes/network-mirror-routes.ts'
 import {
-  createPageRoutes,
+  createPublicPageRoutes,
   isBrowserRequest,
   redirectBrowser,
   sendErrorResponse,
@@ -98,7 +98,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HonoNodeEnv> {
   app.route('/', createHealthRoutes(parts))
   app.route('/', createInstallerRoutes(parts))
   app.route('/', createSignInRoutes(parts))
-  app.route('/', createPageRoutes(parts))
+  app.route('/', createPublicPageRoutes(parts))
   app.notFound((context) => {
     getRequestLogContext(context.env.incoming).route = 'not found'
     const base = getMirrorBaseUrl(context, parts.publicUrl)

@@ -35,7 +35,7 @@ export interface PublicRequestHandlerParts extends Pick<RequestListenerParts, 'r
    */
   readonly maxRequests?: number
   readonly publicUrl?: string | undefined
-  /** Responds to browsers that were denied access. See `createAccessDeniedApp`. */
+  /** Responds to browsers that were denied access. See `createAccessDeniedPageApp`. */
   readonly denialApp?: Pick<Hono<HonoNodeEnv>, 'fetch'>
   readonly requestFastPath?: RequestFastPath
   readonly socketFastPath?: SocketFastPath

@@ -2,7 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { CallerView } from '../mirror/view.ts'
 import { nextRequestId } from './requests/request-id.ts'
-import { acceptsOnlyH1Hashes } from './requests/user-agent.ts'
+import { userAgentAcceptsOnlyH1Hashes } from './requests/user-agent.ts'
 import { getResponseCacheKey, type HotResponseCache } from './responses/hot-response-cache.ts'
 import { parseNegotiationHeaders } from './responses/rendered-json-response.ts'
 
@@ -19,13 +19,14 @@ export type RequestFastPath = (
 
 /**
  * Serves recently rendered metadata responses synchronously, before the request reaches the app. The response is always
- * the one that the app would send. See `CacheResult.isCurrent`.
+ * the one that the app would send. See `ValueWithCacheOutcome.isCurrent`.
  */
 export function createRequestFastPath(responseCache: HotResponseCache): RequestFastPath {
   return (incoming, outgoing, view, client) => {
     const { method, headers } = incoming
     // Only the app detects loops between mirrors, and makes sure that there are hashes for old clients.
-    if (method !== 'GET' || headers[HOPS] !== undefined || acceptsOnlyH1Hashes(headers['user-agent'])) return false
+    if (method !== 'GET' || headers[HOPS] !== undefined || userAgentAcceptsOnlyH1Hashes(headers['user-agent']))
+      return false
     const variant = responseCache.find(getResponseCacheKey(view, incoming), parseNegotiationHeaders(incoming))
     if (variant === undefined) return false
     const id = nextRequestId()

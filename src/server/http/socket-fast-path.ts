@@ -6,7 +6,7 @@ import type { CallerAuthenticator } from '../access/caller-authenticator.ts'
 import { urlMayHaveCredentials } from './requests/credentials.ts'
 import { nextRequestId } from './requests/request-id.ts'
 import type { TrustedProxies } from './requests/trusted-proxies.ts'
-import { acceptsOnlyH1Hashes } from './requests/user-agent.ts'
+import { userAgentAcceptsOnlyH1Hashes } from './requests/user-agent.ts'
 import { getResponseCacheKey, type HotResponseCache } from './responses/hot-response-cache.ts'
 import { type NegotiationHeaders, parseNegotiationHeaders } from './responses/rendered-json-response.ts'
 import { SocketWriteBatch } from './responses/write-batch.ts'
@@ -111,7 +111,10 @@ export class SocketFastPath {
     this.#handedOver.delete(incoming.socket)
     const { method, httpVersion, headers } = incoming
     if (method !== 'GET' || httpVersion !== '1.1' || !/^keep-alive$/i.test(headers.connection ?? 'keep-alive')) return
-    if (EXCLUDED_HEADERS.some((name) => headers[name] !== undefined) || acceptsOnlyH1Hashes(headers['user-agent']))
+    if (
+      EXCLUDED_HEADERS.some((name) => headers[name] !== undefined) ||
+      userAgentAcceptsOnlyH1Hashes(headers['user-agent'])
+    )
       return
     const view = this.#authenticator().anonymous?.view
     if (view === undefined || urlMayHaveCredentials(incoming.url ?? '')) return

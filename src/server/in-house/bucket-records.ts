@@ -3,12 +3,12 @@ import { z } from 'zod'
 import { mapInBatches } from '../../base/concurrency/map-in-batches.ts'
 import { formatItemAddress, type ItemAddress } from '../../terraform/protocol/item-address.ts'
 import { providerVersionStringSchema, storedSha256Schema } from '../cache/stored-record.ts'
-import { type SignedRecordStore, skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { type SignedRecordStore, skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 
 /** Purges and eviction never touch this prefix. */
 export const IN_HOUSE_BUCKET_PREFIX = 'published'
-export const IN_HOUSE_FILES_PREFIX = `${IN_HOUSE_BUCKET_PREFIX}/files/`
+export const IN_HOUSE_BUCKET_FILES_PREFIX = `${IN_HOUSE_BUCKET_PREFIX}/files/`
 
 const PublishedVersionSchema = z.object({
   format: z.literal(1),
@@ -17,10 +17,10 @@ const PublishedVersionSchema = z.object({
 })
 
 /** The digest is null once the version is unpublished. */
-export const PublishedModuleSchema = PublishedVersionSchema.extend({ digest: storedSha256Schema.nullable() })
+export const InHouseModuleBucketRecord = PublishedVersionSchema.extend({ digest: storedSha256Schema.nullable() })
 
 /** It has no packages once the version is unpublished. */
-export const PublishedProviderSchema = PublishedVersionSchema.extend({
+export const InHouseProviderBucketRecord = PublishedVersionSchema.extend({
   /** The real publication time. All Terramirror releases sign as of `publishedAt`, which is therefore backdated. */
   acceptedAt: z.number().optional(),
   protocols: z.array(z.string()),
@@ -32,11 +32,11 @@ export const PublishedProviderSchema = PublishedVersionSchema.extend({
   signature: z.string().optional(),
 })
 
-export const PublishedVersionRecord = z.union([PublishedModuleSchema, PublishedProviderSchema])
-export type PublishedVersionRecord = z.infer<typeof PublishedVersionRecord>
+export const InHouseVersionBucketRecord = z.union([InHouseModuleBucketRecord, InHouseProviderBucketRecord])
+export type InHouseVersionBucketRecord = z.infer<typeof InHouseVersionBucketRecord>
 
 /** Lists signed records, and reads only those that have changed. */
-export class CachingRecordLister {
+export class CachingBucketRecordLister {
   readonly #records: SignedRecordStore
   /** By name and ETag. */
   readonly #known = new LRUCache<string, object>({
@@ -56,7 +56,7 @@ export class CachingRecordLister {
     const found = mapInBatches(await this.#records.list(prefix), async ({ key, etag }) => {
       const name = [...key, etag].join('/')
       const known = this.#known.get(name) as T | undefined
-      const record = known ?? (await this.#records.read(key, schema).catch(skipInvalidRecord))
+      const record = known ?? (await this.#records.read(key, schema).catch(skipInvalidBucketRecord))
       if (known === undefined && record !== undefined) this.#known.set(name, record)
       return { key, record }
     })
@@ -75,17 +75,17 @@ export function publishedVersionsKeyPrefix(item: ItemAddress): string[] {
 }
 
 /** `ADDRESS VERSION` for the key of a record. */
-export function recordKeyToItemName(key: RecordKey): string {
+export function inHouseRecordKeyToItemName(key: RecordKey): string {
   return `${key.slice(2, -1).join('/')} ${key.at(-1)}`
 }
 
 /** When a version was really published, in milliseconds since 1970. */
-export function getPublicationTime(record: PublishedVersionRecord): number {
+export function getInHousePublicationTime(record: InHouseVersionBucketRecord): number {
   return ('packages' in record ? record.acceptedAt : undefined) ?? record.publishedAt
 }
 
 /** The digests of the files that a record references. */
-export function getPublishedDigests(record: PublishedVersionRecord | undefined) {
+export function getPublishedDigests(record: InHouseVersionBucketRecord | undefined) {
   if (record === undefined) return []
   return 'packages' in record ? record.packages.map(({ digest }) => digest) : record.digest ? [record.digest] : []
 }

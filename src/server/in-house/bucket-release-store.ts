@@ -16,47 +16,47 @@ import type { BucketUploadSource } from '../store/bucket/bucket.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { streamBucketObject } from '../store/bucket/read-object.ts'
 import {
-  CachingRecordLister,
-  getPublicationTime,
+  CachingBucketRecordLister,
+  getInHousePublicationTime,
+  IN_HOUSE_BUCKET_FILES_PREFIX,
   IN_HOUSE_BUCKET_PREFIX,
-  IN_HOUSE_FILES_PREFIX,
-  PublishedModuleSchema,
-  PublishedProviderSchema,
+  InHouseModuleBucketRecord,
+  InHouseProviderBucketRecord,
+  inHouseRecordKeyToItemName,
   publishedVersionsKeyPrefix,
-  recordKeyToItemName,
 } from './bucket-records.ts'
-import { BucketReleaseRemover } from './bucket-release-remover.ts'
-import { type ModuleUnpackingParts, openModuleArchive } from './module-trees.ts'
+import { InHouseBucketReleaseRemover } from './bucket-release-remover.ts'
+import { type InHouseModuleUnpackingParts, openInHouseModuleArchive } from './module-trees.ts'
 import type { InHouseModuleRelease, InHouseProviderRelease, InHouseReleaseStore } from './releases.ts'
-import { generateSigningKey, SIGNATURE_BACKDATE_MS } from './signing.ts'
+import { generateInHouseSigningKey, SIGNATURE_BACKDATE_MS } from './signing.ts'
 
 const DELETION_WAIT_MS = 30_000
 
 /** Stores the versions published to a fleet: files by digest, and one signed record per version, written last. */
-export class BucketReleaseStore implements InHouseReleaseStore {
-  readonly removal: BucketReleaseRemover
+export class InHouseBucketReleaseStore implements InHouseReleaseStore {
+  readonly removal: InHouseBucketReleaseRemover
   readonly #store: FleetStore
-  readonly #parts: ModuleUnpackingParts
-  readonly #lister: CachingRecordLister
+  readonly #parts: InHouseModuleUnpackingParts
+  readonly #lister: CachingBucketRecordLister
 
-  constructor(store: FleetStore, parts: ModuleUnpackingParts) {
+  constructor(store: FleetStore, parts: InHouseModuleUnpackingParts) {
     this.#store = store
     this.#parts = parts
-    this.#lister = new CachingRecordLister(store.records)
-    this.removal = new BucketReleaseRemover(store, this.#lister)
+    this.#lister = new CachingBucketRecordLister(store.records)
+    this.removal = new InHouseBucketReleaseRemover(store, this.#lister)
   }
 
   async providers(address: ProviderAddress): Promise<InHouseProviderRelease[]> {
     const decode = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text, 'base64'))
     const records = await this.#lister.listValid(
       publishedVersionsKeyPrefix({ kind: 'provider', address }),
-      PublishedProviderSchema,
+      InHouseProviderBucketRecord,
     )
     return records
       .filter(({ packages }) => packages.length > 0)
       .map((record) => ({
         ...record,
-        publishedAt: getPublicationTime(record),
+        publishedAt: getInHousePublicationTime(record),
         signedAt: record.publishedAt,
         sums: decode(record.sums),
         signature: decode(record.signature),
@@ -72,11 +72,11 @@ export class BucketReleaseStore implements InHouseReleaseStore {
   async modules(address: ModuleAddress): Promise<InHouseModuleRelease[]> {
     const records = await this.#lister.listValid(
       publishedVersionsKeyPrefix({ kind: 'module', address }),
-      PublishedModuleSchema,
+      InHouseModuleBucketRecord,
     )
     return records.flatMap(({ version, publishedAt, digest }) => {
       if (digest === null) return []
-      const open = (signal: AbortSignal) => openModuleArchive(() => this.#download(digest), this.#parts, signal)
+      const open = (signal: AbortSignal) => openInHouseModuleArchive(() => this.#download(digest), this.#parts, signal)
       return { version, publishedAt, isComplete: true, open }
     })
   }
@@ -84,30 +84,30 @@ export class BucketReleaseStore implements InHouseReleaseStore {
   /** Everything that an origin has in the bucket, with three listings however many addresses there are. */
   async listItems(hostname: Hostname): Promise<InHouseItem[]> {
     const [providers, modules, files] = await Promise.all([
-      this.#lister.list([IN_HOUSE_BUCKET_PREFIX, 'providers', hostname], PublishedProviderSchema),
-      this.#lister.list([IN_HOUSE_BUCKET_PREFIX, 'modules', hostname], PublishedModuleSchema),
-      Array.fromAsync(this.#store.bucket.list(IN_HOUSE_FILES_PREFIX)),
+      this.#lister.list([IN_HOUSE_BUCKET_PREFIX, 'providers', hostname], InHouseProviderBucketRecord),
+      this.#lister.list([IN_HOUSE_BUCKET_PREFIX, 'modules', hostname], InHouseModuleBucketRecord),
+      Array.fromAsync(this.#store.bucket.list(IN_HOUSE_BUCKET_FILES_PREFIX)),
     ])
     const sizes = new Map(files.map(({ name, size }) => [name, size]))
     const items: InHouseItem[] = []
     for (const { key, record } of providers) {
       const { packages = [] } = record ?? {}
-      const publishedAt = record ? getPublicationTime(record) : 0
+      const publishedAt = record ? getInHousePublicationTime(record) : 0
       for (const { platform, size } of packages) {
-        items.push({ name: `${recordKeyToItemName(key)} ${platform}`, kind: 'provider', size, publishedAt })
+        items.push({ name: `${inHouseRecordKeyToItemName(key)} ${platform}`, kind: 'provider', size, publishedAt })
       }
     }
     for (const { key, record } of modules) {
       if (!record?.digest) continue
       const size = sizes.get(fileName(record.digest)) ?? 0
-      items.push({ name: recordKeyToItemName(key), kind: 'module', size, publishedAt: record.publishedAt })
+      items.push({ name: inHouseRecordKeyToItemName(key), kind: 'module', size, publishedAt: record.publishedAt })
     }
     return items
   }
 
   async addProvider(address: ProviderAddress, release: InHouseProviderRelease): Promise<boolean> {
     const { version, protocols, sums, signature } = release
-    const packages: z.infer<typeof PublishedProviderSchema>['packages'] = []
+    const packages: z.infer<typeof InHouseProviderBucketRecord>['packages'] = []
     const files = new Map<string, BucketUploadSource>()
     for (const { platform, filename, size, read, ...file } of release.packages) {
       const digest = await file.digest()
@@ -184,12 +184,12 @@ export async function loadFleetSigningKey({ records, keys, bucket }: FleetStore)
     })
   }
   const stored = await records.update(key, z.string(), async (current) => {
-    if (current === undefined) return await encrypt(await generateSigningKey())
+    if (current === undefined) return await encrypt(await generateInHouseSigningKey())
     return keys.isRotating ? await encrypt(await decrypt(current)) : undefined
   })
   return await decrypt(stored ?? '')
 }
 
 function fileName(digest: string): string {
-  return IN_HOUSE_FILES_PREFIX + digest
+  return IN_HOUSE_BUCKET_FILES_PREFIX + digest
 }

@@ -9,15 +9,15 @@ import { parseVersion, type Version } from '../../terraform/protocol/versions/ve
 import { fsyncDirectory } from '../store/disk/durable-directories.ts'
 import {
   inHouseModulePathSegments,
-  listProviderDirectoryEntries,
-  MAX_PROVIDER_DIRECTORY_DEPTH,
+  listInHouseProviderDirectories,
+  MAX_IN_HOUSE_PROVIDER_DIR_DEPTH,
 } from './directory-release-store.ts'
 import { InHouseDirectory, type InHouseDirectoryEntry, isDirectoryMissingOrEmpty } from './in-house-directory.ts'
 import { parseModuleVersionFromFileName } from './module-files.ts'
 import type { InHouseReleaseRemover } from './releases.ts'
 
 /** Deletes versions from an origin's directory, in every spelling and format, even if they are not served. */
-export class DirectoryReleaseRemover implements InHouseReleaseRemover {
+export class InHouseDirectoryReleaseRemover implements InHouseReleaseRemover {
   readonly #root: string
   readonly #isOptional: boolean
 
@@ -85,8 +85,8 @@ async function findProviderEntries(
 ): Promise<InHouseDirectoryEntry[]> {
   const versionOf = ({ name }: InHouseDirectoryEntry) => parseReleaseFileName(name)?.release?.version
   const found: InHouseDirectoryEntry[] = []
-  for (const entry of await listProviderDirectoryEntries(directory, address)) {
-    const files = await directory.files([entry], MAX_PROVIDER_DIRECTORY_DEPTH)
+  for (const entry of await listInHouseProviderDirectories(directory, address)) {
+    const files = await directory.files([entry], MAX_IN_HOUSE_PROVIDER_DIR_DEPTH)
     const isNamed = entry.stats.isDirectory() && parseVersion(entry.name.replace(/^v/i, '')) === version
     const isWhole = isNamed && files.every((file) => (versionOf(file) ?? version) === version)
     found.push(...(isWhole ? [entry] : files.filter((file) => versionOf(file) === version)))

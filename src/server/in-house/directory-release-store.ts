@@ -11,12 +11,12 @@ import { parseVersion, type Version } from '../../terraform/protocol/versions/ve
 import { DurableDirectoryTree, fsyncDirectory } from '../store/disk/durable-directories.ts'
 import { InHouseDirectory, type InHouseDirectoryEntry } from './in-house-directory.ts'
 import { readInHouseModuleReleases } from './module-files.ts'
-import type { ModuleUnpackingParts } from './module-trees.ts'
+import type { InHouseModuleUnpackingParts } from './module-trees.ts'
 import { readInHouseProviderReleases } from './provider-files.ts'
 import type { InHouseModuleRelease, InHouseProviderRelease, InHouseReleaseStore } from './releases.ts'
 
 /** Allows `TYPE/1.2.0/dist/…`. */
-export const MAX_PROVIDER_DIRECTORY_DEPTH = 2
+export const MAX_IN_HOUSE_PROVIDER_DIR_DEPTH = 2
 const STAGING = '.publishing'
 /** Another mirror may be publishing to the same directory, so its leftovers are deleted only at this age. */
 const ABANDONED_MS = 3_600_000
@@ -24,7 +24,7 @@ const ABANDONED_MS = 3_600_000
 /** The staging directories that this process is filling. */
 const inUse = new Set<string>()
 
-export interface DirectoryReleaseStoreParts extends ModuleUnpackingParts {
+export interface InHouseDirectoryReleaseStoreParts extends InHouseModuleUnpackingParts {
   readonly directory: InHouseDirectory
   /** True if the origin has `keys`, so that a provider release needs SHA256SUMS and a signature. */
   readonly needsSignature: boolean
@@ -35,20 +35,20 @@ export interface DirectoryReleaseStoreParts extends ModuleUnpackingParts {
 }
 
 /** The releases in an origin's directory: `HOST/NAMESPACE/TYPE/…` and `modules/NAMESPACE/NAME/SYSTEM/VERSION`. */
-export class DirectoryReleaseStore implements InHouseReleaseStore {
-  readonly #parts: DirectoryReleaseStoreParts
+export class InHouseDirectoryReleaseStore implements InHouseReleaseStore {
+  readonly #parts: InHouseDirectoryReleaseStoreParts
   /** The name prefix of this mirror's staging directories. */
   readonly #owner: string
 
-  constructor(parts: DirectoryReleaseStoreParts) {
+  constructor(parts: InHouseDirectoryReleaseStoreParts) {
     this.#parts = parts
     this.#owner = `${hash('sha256', parts.dataDir).slice(0, 16)}-`
   }
 
   async providers(address: ProviderAddress): Promise<InHouseProviderRelease[]> {
     const { needsSignature } = this.#parts
-    const { directory, entries } = await this.#list((directory) => listProviderDirectoryEntries(directory, address))
-    const files = await directory.files(entries, MAX_PROVIDER_DIRECTORY_DEPTH)
+    const { directory, entries } = await this.#list((directory) => listInHouseProviderDirectories(directory, address))
+    const files = await directory.files(entries, MAX_IN_HOUSE_PROVIDER_DIR_DEPTH)
     const found = await readInHouseProviderReleases(files, { directory, type: address.type, needsSignature })
     const releases = new Map(found.map((release) => [release.version, release]))
     for (const [path, denied] of directory.denied) {
@@ -182,7 +182,7 @@ export class DirectoryReleaseStore implements InHouseReleaseStore {
 }
 
 /** The top-level entries in a provider's directories. */
-export async function listProviderDirectoryEntries(
+export async function listInHouseProviderDirectories(
   directory: InHouseDirectory,
   address: ProviderAddress,
 ): Promise<InHouseDirectoryEntry[]> {

@@ -4,7 +4,7 @@ import { displayHostname, type Hostname } from '../../terraform/protocol/hostnam
 import { formatItemAddress, type ItemAddress } from '../../terraform/protocol/item-address.ts'
 import { parseModuleAddressText } from '../../terraform/protocol/module-address.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
-import { type InHouseDirectory, normalizeFileName } from './in-house-directory.ts'
+import { type InHouseDirectory, normalizeInHouseFileName } from './in-house-directory.ts'
 
 const MAX_DEPTH = 6
 const SERVABLE = /\.(?:zip|tar\.gz|tgz|tf|tofu)$/i
@@ -25,7 +25,7 @@ export async function scanInHouseDirectory(
   const remedy = `Providers belong in ${hostname}/NAMESPACE/TYPE/, and modules in modules/NAMESPACE/NAME/SYSTEM/VERSION.`
   const visit = async (path: string): Promise<void> => {
     signal.throwIfAborted()
-    const names = normalizeFileName(path).split('/')
+    const names = normalizeInHouseFileName(path).split('/')
     const item = findAddress(names, hostname)
     if (item !== undefined) {
       // The dot also needs the permission to enter the directory.

@@ -5,34 +5,34 @@ import { fallbackIfFileMissing, getErrnoCode, withStorageErrors } from '../../ba
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { fsyncDirectory } from '../store/disk/durable-directories.ts'
 import { isDirectoryMissingOrEmpty } from './in-house-directory.ts'
-import type { FileProblemReporter } from './releases.ts'
-import { type TombstoneStore, VersionTombstone } from './tombstones.ts'
+import type { InHouseFileProblemReporter } from './releases.ts'
+import { type InHouseTombstoneStore, InHouseVersionTombstone } from './tombstones.ts'
 
 export interface DirectoryTombstoneStoreParts {
   readonly hostname: Hostname
   /** The origin's directory. */
   readonly root: string
   readonly stateDir: string
-  readonly report: FileProblemReporter
+  readonly report: InHouseFileProblemReporter
 }
 
 /**
  * Stores each tombstone as a file in `.unpublished/` of the origin's directory, where backups and other mirrors find
  * it. Falls back to `stateDir/unpublished/` if that directory is not writable or not mounted.
  */
-export class DirectoryTombstoneStore implements TombstoneStore {
+export class DirectoryTombstoneStore implements InHouseTombstoneStore {
   readonly #parts: DirectoryTombstoneStoreParts
   readonly #directories: readonly [string, string]
   /** By path. The directories are listed every few seconds, and their files are read only once. */
-  #read = new Map<string, VersionTombstone | undefined>()
+  #read = new Map<string, InHouseVersionTombstone | undefined>()
 
   constructor(parts: DirectoryTombstoneStoreParts) {
     this.#parts = parts
     this.#directories = [join(parts.root, '.unpublished'), join(parts.stateDir, 'unpublished')]
   }
 
-  async list(): Promise<VersionTombstone[]> {
-    const read = new Map<string, VersionTombstone | undefined>()
+  async list(): Promise<InHouseVersionTombstone[]> {
+    const read = new Map<string, InHouseVersionTombstone | undefined>()
     for (const directory of this.#directories) {
       const names = await fallbackIfFileMissing(readdir(directory), []).catch((error: unknown) => {
         // `doctor` may run as a user who cannot read the mirror's private state.
@@ -48,7 +48,7 @@ export class DirectoryTombstoneStore implements TombstoneStore {
     return [...read.values()].flatMap((each) => (each?.item.startsWith(`${this.#parts.hostname}/`) ? each : []))
   }
 
-  async put(tombstone: VersionTombstone): Promise<void> {
+  async put(tombstone: InHouseVersionTombstone): Promise<void> {
     const [shared, own] = this.#directories
     const writeOwn = () => withStorageErrors('write to', own, () => write(own, tombstone))
     // Mounting a volume would hide what was written to its mount point.
@@ -56,17 +56,17 @@ export class DirectoryTombstoneStore implements TombstoneStore {
     this.#read.clear()
   }
 
-  async delete(tombstone: VersionTombstone): Promise<void> {
+  async delete(tombstone: InHouseVersionTombstone): Promise<void> {
     for (const path of this.#directories.map((directory) => tombstonePath(directory, tombstone))) {
       // A read-only file system also fails to delete what does not exist.
       if (await fallbackIfFileMissing(lstat(path), undefined)) await withStorageErrors('delete', path, () => rm(path))
     }
   }
 
-  async #parse(path: string): Promise<VersionTombstone | undefined> {
+  async #parse(path: string): Promise<InHouseVersionTombstone | undefined> {
     const text = await fallbackIfFileMissing(readFile(path, 'utf8'), undefined)
     try {
-      return text === undefined ? undefined : VersionTombstone.parse(JSON.parse(text))
+      return text === undefined ? undefined : InHouseVersionTombstone.parse(JSON.parse(text))
     } catch {
       const remedy = 'Restore it from a backup, or delete it and unpublish the version again.'
       this.#parts.report({ path, level: 'rejected', text: 'is not the record of an unpublished version', remedy })
@@ -76,11 +76,11 @@ export class DirectoryTombstoneStore implements TombstoneStore {
 }
 
 /** Uses a hash, because an item name can be too long for a file name. */
-function tombstonePath(directory: string, { item }: VersionTombstone): string {
+function tombstonePath(directory: string, { item }: InHouseVersionTombstone): string {
   return join(directory, `${hash('sha256', item)}.json`)
 }
 
-async function write(directory: string, tombstone: VersionTombstone): Promise<void> {
+async function write(directory: string, tombstone: InHouseVersionTombstone): Promise<void> {
   // Not recursive: a directory that is not mounted must stay missing.
   await mkdir(directory).catch((error: unknown) =>
     getErrnoCode(error) === 'EEXIST' ? undefined : Promise.reject(error),

@@ -3,7 +3,7 @@ import { readdir, realpath, stat } from 'node:fs/promises'
 import { join, posix, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { fallbackIfFileMissing, getErrnoCode } from '../../base/files/storage-error.ts'
-import type { FileProblemReporter } from './releases.ts'
+import type { InHouseFileProblemReporter } from './releases.ts'
 
 /** A file or directory. For a link, `stats` describes its target. */
 export interface InHouseDirectoryEntry {
@@ -24,11 +24,11 @@ const INSPECTION_BYTES = 600
 /** A directory that people copy files into. Skips hidden names, and follows only links that stay inside it. */
 export class InHouseDirectory {
   readonly root: string
-  readonly report: FileProblemReporter
+  readonly report: InHouseFileProblemReporter
   /** The error for each path that this instance was not allowed to read. */
   readonly denied = new Map<string, Error>()
 
-  constructor(root: string, report: FileProblemReporter) {
+  constructor(root: string, report: InHouseFileProblemReporter) {
     this.root = root
     this.report = report
   }
@@ -48,7 +48,7 @@ export class InHouseDirectory {
   async listAt(names: readonly string[], path = ''): Promise<InHouseDirectoryEntry[]> {
     const [first, ...rest] = names
     if (first === undefined) return await this.list(path)
-    const matches = await this.list(path, (name) => normalizeFileName(name) === normalizeFileName(first))
+    const matches = await this.list(path, (name) => normalizeInHouseFileName(name) === normalizeInHouseFileName(first))
     const directories = matches.filter(({ stats }) => stats.isDirectory())
     return (await Promise.all(directories.map((each) => this.listAt(rest, each.path)))).flat()
   }
@@ -122,6 +122,6 @@ export function memoizeFileInspection<T>(
 }
 
 /** Converts a name to the form that addresses use. */
-export function normalizeFileName(name: string): string {
+export function normalizeInHouseFileName(name: string): string {
   return name.toLowerCase().normalize('NFC')
 }

@@ -11,11 +11,11 @@ import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
 import { type InHouseDirectory, type InHouseDirectoryEntry, memoizeFileInspection } from './in-house-directory.ts'
 import {
   hasTerraformExtension,
-  listModuleDirectory,
-  type ModuleDirectoryListing,
-  type ModuleUnpackingParts,
-  openModuleArchive,
-  openModuleDirectory,
+  type InHouseModuleFileListing,
+  type InHouseModuleUnpackingParts,
+  listInHouseModuleFiles,
+  openInHouseModuleArchive,
+  openInHouseModuleDirectory,
 } from './module-trees.ts'
 import type { InHouseModuleRelease } from './releases.ts'
 
@@ -27,7 +27,7 @@ const ARCHIVE = /\.(?:zip|tar\.gz|tgz)$/i
 export async function readInHouseModuleReleases(
   entries: readonly InHouseDirectoryEntry[],
   directory: InHouseDirectory,
-  parts: ModuleUnpackingParts,
+  parts: InHouseModuleUnpackingParts,
 ): Promise<InHouseModuleRelease[]> {
   const releases = mapInBatches(
     [...chooseEntries(entries, directory)],
@@ -42,8 +42,8 @@ export async function readInHouseModuleReleases(
         denied: directory.denied.get(entry.path),
         open: async (signal) =>
           stats.isDirectory()
-            ? await openModuleDirectory(await listWhenStable(absolutePath, parts.limits), parts.limits)
-            : await openModuleArchive(() => createReadStream(absolutePath), parts, signal),
+            ? await openInHouseModuleDirectory(await listWhenStable(absolutePath, parts.limits), parts.limits)
+            : await openInHouseModuleArchive(() => createReadStream(absolutePath), parts, signal),
       }
     },
   )
@@ -114,10 +114,10 @@ async function measureComplete(
  * Waits if the last change is recent.
  * @throws MirrorError `MODULE_INVALID` if the directory is still changing
  */
-async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<ModuleDirectoryListing> {
+async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<InHouseModuleFileListing> {
   // Listing can be slow, and may miss changes made after it began.
   const listedAt = Date.now()
-  const listing = await listModuleDirectory(path, limits)
+  const listing = await listInHouseModuleFiles(path, limits)
   if (!listing.entries.some((entry) => hasTerraformExtension(entry.path))) {
     throw invalidModuleError('it has no .tf or .tofu file')
   }
@@ -125,7 +125,7 @@ async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<M
   const waitMs = Math.min(SETTLE_MS, listing.changedAt + SETTLE_MS - listedAt)
   if (waitMs <= 0) return listing
   await sleep(waitMs)
-  const again = await listModuleDirectory(path, limits)
+  const again = await listInHouseModuleFiles(path, limits)
   if (again.changedAt !== listing.changedAt || again.entries.length !== listing.entries.length) {
     throw invalidModuleError('its files are still changing')
   }

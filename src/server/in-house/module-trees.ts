@@ -10,11 +10,11 @@ import {
 } from '../../terraform/module-archive/tree-links.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import { findCommonDirectoryPrefix, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
-import { unpackModuleFromMirror } from '../upstream/module-source/packed-module.ts'
+import { unpackModulePackedByOtherMirror } from '../upstream/module-source/packed-module.ts'
 import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
 import type { ModuleFile, ModuleFileTree, ModuleSizeLimits } from '../upstream/module-upstream.ts'
 
-export interface ModuleUnpackingParts {
+export interface InHouseModuleUnpackingParts {
   readonly workspaces: TempWorkspaceFactory
   readonly limits: ModuleSizeLimits
 }
@@ -26,7 +26,7 @@ export interface NormalizedModuleTree extends ModuleFileTree {
 }
 
 /** The files and links below a directory. `content` is an absolute path. */
-export interface ModuleDirectoryListing {
+export interface InHouseModuleFileListing {
   readonly entries: readonly FileOrLinkEntry<string>[]
   /** When something in it last changed. Milliseconds since 1970. */
   readonly changedAt: number
@@ -36,7 +36,10 @@ export interface ModuleDirectoryListing {
  * Lists a module's directory without following links.
  * @throws MirrorError `MODULE_INVALID`; system errors
  */
-export async function listModuleDirectory(root: string, limits: ModuleSizeLimits): Promise<ModuleDirectoryListing> {
+export async function listInHouseModuleFiles(
+  root: string,
+  limits: ModuleSizeLimits,
+): Promise<InHouseModuleFileListing> {
   const entries: FileOrLinkEntry<string>[] = []
   const directories = ['']
   let changedAt = 0
@@ -63,8 +66,8 @@ export async function listModuleDirectory(root: string, limits: ModuleSizeLimits
  * Opens a listed directory as a module.
  * @throws MirrorError `MODULE_INVALID`; system errors
  */
-export function openModuleDirectory(
-  { entries }: ModuleDirectoryListing,
+export function openInHouseModuleDirectory(
+  { entries }: InHouseModuleFileListing,
   limits: ModuleSizeLimits,
 ): Promise<ModuleFileTree> {
   const { files, notes } = resolveModuleTreeLinks(entries, { limits, stripTopDirectory: false })
@@ -79,15 +82,15 @@ export function openModuleDirectory(
  * Opens a zip or a tar as a module. The caller disposes of the tree.
  * @throws MirrorError `MODULE_INVALID`, `STORAGE_*`; what `read` throws
  */
-export async function openModuleArchive(
+export async function openInHouseModuleArchive(
   read: () => AsyncIterable<Uint8Array>,
-  parts: ModuleUnpackingParts,
+  parts: InHouseModuleUnpackingParts,
   signal: AbortSignal,
 ): Promise<NormalizedModuleTree> {
   const bytes = { [Symbol.asyncIterator]: () => read()[Symbol.asyncIterator]() }
   await using opened = new AsyncDisposableStack()
   const tree = opened.use(
-    await unpackModuleFromMirror({ bytes, revision: { kind: 'archive', digest: '' } }, parts, signal),
+    await unpackModulePackedByOtherMirror({ bytes, revision: { kind: 'archive', digest: '' } }, parts, signal),
   )
   const module = await toModule(tree)
   opened.move()

@@ -6,7 +6,7 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { PublicSigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { readPublisherKeys } from '../../terraform/verify/key-files.ts'
 import type { InHouseSigningKeyStatus } from '../upstream/origin-health-tracker.ts'
-import { getSigningKeyExpiry, readSigningKeyFile } from './signing.ts'
+import { getSigningKeyExpiry, readInHouseSigningKeyFile } from './signing.ts'
 
 const WARN_AHEAD_MS = 30 * 86_400_000
 
@@ -76,6 +76,6 @@ interface Content {
 
 async function readContent(file: string, setting: string, hasPublisherKeys: boolean): Promise<Content> {
   if (hasPublisherKeys) return { publishers: await readPublisherKeys(file, setting), until: Number.POSITIVE_INFINITY }
-  const signingKey = await readSigningKeyFile(file, setting)
+  const signingKey = await readInHouseSigningKeyFile(file, setting)
   return { signingKey, until: await getSigningKeyExpiry(signingKey) }
 }

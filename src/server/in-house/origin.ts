@@ -11,35 +11,40 @@ import type { InHouseInventory, InHouseItem } from '../operations/in-house-inven
 import type { RecordStore } from '../store/record-store.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
-import type { BucketReleaseStore } from './bucket-release-store.ts'
-import { DirectoryReleaseRemover } from './directory-release-remover.ts'
-import { DirectoryReleaseStore } from './directory-release-store.ts'
+import type { InHouseBucketReleaseStore } from './bucket-release-store.ts'
+import { InHouseDirectoryReleaseRemover } from './directory-release-remover.ts'
+import { InHouseDirectoryReleaseStore } from './directory-release-store.ts'
 import { scanInHouseDirectory } from './directory-scan.ts'
 import { DirectoryTombstoneStore } from './directory-tombstones.ts'
 import { InHouseDirectory, isDirectoryMissingOrEmpty } from './in-house-directory.ts'
-import type { ModuleUnpackingParts } from './module-trees.ts'
+import type { InHouseModuleUnpackingParts } from './module-trees.ts'
 import { type InHouseSigningKeys, readInHouseSigningKeys } from './origin-keys.ts'
 import { listPublishedItems, PublishedItemIndex } from './published-index.ts'
 import { type PublishUpload, validateAndPublish } from './publisher.ts'
 import {
-  type FileProblemReporter,
-  formatFileProblem,
+  formatInHouseFileProblem,
   type InHouseFileProblem,
+  type InHouseFileProblemReporter,
   type InHouseReleaseRemover,
   type InHouseReleaseStore,
 } from './releases.ts'
 import { SIGNATURE_BACKDATE_MS } from './signing.ts'
-import { hideUnpublishedVersions, mergeTombstoneStores, TombstoneCache, type TombstoneStore } from './tombstones.ts'
+import {
+  hideUnpublishedVersions,
+  InHouseTombstoneCache,
+  type InHouseTombstoneStore,
+  mergeInHouseTombstoneStores,
+} from './tombstones.ts'
 import { createInHouseModuleUpstream, createInHouseProviderUpstream } from './upstreams.ts'
 
 /** Requests for unknown addresses cause at most one scan of the directory in this time. */
 const MIN_SCAN_INTERVAL_MS = 60_000
 const MAX_LOGGED_PROBLEMS = 10_000
 
-export interface InHouseOriginParts extends ModuleUnpackingParts {
+export interface InHouseOriginParts extends InHouseModuleUnpackingParts {
   readonly config: Config
   /** In a fleet, published versions go here instead of the directory. */
-  readonly bucket: BucketReleaseStore | undefined
+  readonly bucket: InHouseBucketReleaseStore | undefined
   /** The key for origins that configure none. */
   readonly ownKey: () => Promise<PrivateKey>
   /** True if the key file was read successfully before. */
@@ -59,7 +64,7 @@ export interface InHouseOrigin {
   /** The origins that serve a module copied into this origin's directory. */
   readonly directoryHosts: readonly Hostname[]
   readonly index: PublishedItemIndex
-  readonly tombstones: TombstoneCache
+  readonly tombstones: InHouseTombstoneCache
   /** For the directory, then for the bucket of a fleet. */
   readonly removers: readonly InHouseReleaseRemover[]
   readonly keys: Pick<InHouseSigningKeys, 'describe'>
@@ -82,10 +87,10 @@ export async function openInHouseDirectory(
     report,
     hasWorked,
     ...parts
-  }: ModuleUnpackingParts &
+  }: InHouseModuleUnpackingParts &
     Pick<InHouseOriginParts, 'config' | 'hasWorked'> & {
-      report: FileProblemReporter
-      tombstones?: TombstoneStore | undefined
+      report: InHouseFileProblemReporter
+      tombstones?: InHouseTombstoneStore | undefined
     },
 ) {
   const { origins, archives, dataDir, stateDir } = config
@@ -98,10 +103,12 @@ export async function openInHouseDirectory(
   const hosts = (Object.keys(origins) as Hostname[]).filter((host) => origins[host]?.filesystem === filesystem)
   const { minFree } = archives
   const storeParts = { ...parts, needsSignature: keys !== undefined, minFree, dataDir }
-  const store = new DirectoryReleaseStore({ ...storeParts, directory })
+  const store = new InHouseDirectoryReleaseStore({ ...storeParts, directory })
   const onDisk = new DirectoryTombstoneStore({ hostname, root: filesystem, stateDir, report })
   // A fleet may have begun as a single mirror.
-  const tombstones = new TombstoneCache(parts.tombstones ? mergeTombstoneStores(parts.tombstones, onDisk) : onDisk)
+  const tombstones = new InHouseTombstoneCache(
+    parts.tombstones ? mergeInHouseTombstoneStores(parts.tombstones, onDisk) : onDisk,
+  )
   return {
     root: filesystem,
     hosts,
@@ -119,7 +126,7 @@ export async function openInHouseDirectory(
         if (problem.isDenied) denied.add(problem.path)
       })
       const source = hideUnpublishedVersions(
-        new DirectoryReleaseStore({ ...storeParts, directory: watched }),
+        new InHouseDirectoryReleaseStore({ ...storeParts, directory: watched }),
         tombstones,
         report,
       )
@@ -206,7 +213,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseOrigin
     index,
     tombstones,
     removers: [
-      new DirectoryReleaseRemover(root, { isOptional: bucket !== undefined }),
+      new InHouseDirectoryReleaseRemover(root, { isOptional: bucket !== undefined }),
       ...(bucket === undefined ? [] : [bucket.removal]),
     ],
     assertMounted,
@@ -254,10 +261,10 @@ function combine(bucket: InHouseReleaseStore, directory: InHouseReleaseStore): I
 }
 
 /** The directory is read every few seconds, and would repeat its problems each time. */
-function logOnce(origin: Hostname, log: Log): FileProblemReporter {
+function logOnce(origin: Hostname, log: Log): InHouseFileProblemReporter {
   const logged = new Set<string>()
   return (problem: InHouseFileProblem) => {
-    const line = formatFileProblem(problem)
+    const line = formatInHouseFileProblem(problem)
     if (logged.has(line)) return
     if (logged.size === MAX_LOGGED_PROBLEMS) logged.clear()
     logged.add(line)

@@ -15,7 +15,7 @@ import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
 import type { OriginHealthTracker } from '../upstream/origin-health-tracker.ts'
 import { trackModuleUpstreamHealth, trackProviderUpstreamHealth } from '../upstream/upstream-health-tracking.ts'
 import { type InHouseOrigin, openInHouseOrigin } from './origin.ts'
-import { loadOrCreateSigningKey, signChecksums } from './signing.ts'
+import { loadOrCreateInHouseSigningKey, signChecksums } from './signing.ts'
 
 /** The caller closes all of these. */
 export interface InHouseOriginSetParts {
@@ -141,7 +141,8 @@ export class InHouseOriginSet {
     const hasWorked = async (file: string) => (await records.get(keyFileRecordKey(file))) !== undefined
     const parts = { ...shared, config, records, hasWorked, limits: limitsOf(config), ownKey: () => this.#openOwnKey() }
     // Only a fleet loads the code for buckets.
-    const bucket = fleetStore && new (await import('./bucket-release-store.ts')).BucketReleaseStore(fleetStore, parts)
+    const bucket =
+      fleetStore && new (await import('./bucket-release-store.ts')).InHouseBucketReleaseStore(fleetStore, parts)
     return await openInHouseOrigin(hostname, { ...parts, bucket })
   }
 
@@ -160,7 +161,7 @@ export class InHouseOriginSet {
     const { config, fleetStore } = this.#parts
     const open = async (): Promise<PrivateKey> =>
       fleetStore === undefined
-        ? await loadOrCreateSigningKey(config.stateDir)
+        ? await loadOrCreateInHouseSigningKey(config.stateDir)
         : await (await import('./bucket-release-store.ts')).loadFleetSigningKey(fleetStore)
     this.#ownKey ??= open().catch((error: unknown) => {
       this.#ownKey = undefined

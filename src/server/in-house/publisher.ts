@@ -8,7 +8,7 @@ import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { toStorageError } from '../../base/files/storage-error.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../../base/files/tar.ts'
-import { checkModulePackage } from '../../terraform/hcl/module-check.ts'
+import { validateModuleCode } from '../../terraform/hcl/module-check.ts'
 import { formatItemAddress, type ItemSelector, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
@@ -22,16 +22,16 @@ import { findReleasePlatformProblems } from '../../terraform/protocol/release-pl
 import { compareVersionPrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleFileTree } from '../upstream/module-upstream.ts'
 import { InHouseDirectory } from './in-house-directory.ts'
-import { type ModuleUnpackingParts, openModuleArchive } from './module-trees.ts'
+import { type InHouseModuleUnpackingParts, openInHouseModuleArchive } from './module-trees.ts'
 import { readInHouseProviderReleases } from './provider-files.ts'
 import {
   findBrokenModuleSymlinks,
-  findProviderReleaseProblems,
-  findSignatureProblem,
-  type PublisherSignatureRules,
+  findInHouseReleaseProblems,
+  findInHouseSignatureProblem,
+  type InHouseSignatureRules,
 } from './release-check.ts'
 import {
-  formatFileProblem,
+  formatInHouseFileProblem,
   type InHouseFileProblem,
   type InHouseModuleRelease,
   type InHouseProviderRelease,
@@ -46,7 +46,7 @@ const MAX_RELEASE_ARCHIVES = 4
 /** Identifies a version's content: the SHA-256 of each package by platform, or the digest of a module's files. */
 export type VersionContentDigests = ReadonlyMap<string, string>
 
-export interface PublisherParts extends ModuleUnpackingParts, PublisherSignatureRules {
+export interface PublisherParts extends InHouseModuleUnpackingParts, InHouseSignatureRules {
   readonly store: InHouseReleaseStore
   /** In a fleet, the part of `store` that all replicas have. */
   readonly bucket: InHouseReleaseSource | undefined
@@ -101,7 +101,7 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
   const directory = new InHouseDirectory(upload.path, (problem) => problems.push(problem))
   const files = await directory.list('')
   const releases = await readInHouseProviderReleases(files, { directory, type: address.type, needsSignature: !!keys })
-  for (const release of releases) problems.push(...(await findProviderReleaseProblems(release, parts)))
+  for (const release of releases) problems.push(...(await findInHouseReleaseProblems(release, parts)))
   assertAcceptable(problems)
   const [release, ...others] = releases
   if (release === undefined || release.packages.length === 0)
@@ -116,7 +116,7 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     listFilesInChecksums(release.sums?.toString() ?? ''),
   )
   assertUsableUnlessForced(
-    [...misnamed, ...problems.filter(({ level }) => level === 'unusable').map(formatFileProblem)],
+    [...misnamed, ...problems.filter(({ level }) => level === 'unusable').map(formatInHouseFileProblem)],
     upload,
   )
   const paths = files.map(({ absolutePath }) => absolutePath)
@@ -126,14 +126,18 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     digests,
     async findPublished(source) {
       const published = findRelease(await source.providers(address), upload, version)
-      const fault = published && (await findSignatureProblem(published, parts))
+      const fault = published && (await findInHouseSignatureProblem(published, parts))
       if (fault === undefined) return published && (await packageDigests(published))
       const subject = { address: formatItemAddress(upload.item), version }
       throw versionExists(subject, `the stored copy has no valid signature for the origin's "keys" (${fault})`)
     },
     add: () => store.addProvider(address, release, paths),
   })
-  return { ...result, platforms: [...digests.keys()], warnings: [...misnamed, ...problems.map(formatFileProblem)] }
+  return {
+    ...result,
+    platforms: [...digests.keys()],
+    warnings: [...misnamed, ...problems.map(formatInHouseFileProblem)],
+  }
 }
 
 async function publishModule(address: ModuleAddress, upload: Staging, parts: PublisherParts) {
@@ -141,22 +145,22 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   const { item, body, signal, path } = upload
   const { version } = item
   if (version === undefined) throw invalid(['a module needs a version, such as 1.2.0'])
-  await using tree = await openModuleArchive(() => body, parts, signal).catch((error: unknown) => {
+  await using tree = await openInHouseModuleArchive(() => body, parts, signal).catch((error: unknown) => {
     throw isMirrorError(error) && error.is('MODULE_INVALID') ? invalid([`the module: ${error.fields.reason}`]) : error
   })
   assertAcceptable(findBrokenModuleSymlinks('the module', tree))
-  const findings = await checkModulePackage(tree.files, { signal })
+  const findings = await validateModuleCode(tree.files, { signal })
   const warnings = [...assertUsableUnlessForced(findings.errors, upload), ...findings.warnings, ...tree.changes]
   const archive = join(path, 'module.tar.gz')
   await pipeline(packTar(toTarFiles(tree)), createGzip(), createWriteStream(archive), { signal })
   const result = await addOnce(upload, parts, {
     item: { kind: 'module', address, version },
-    digests: getModuleContentDigests(tree),
+    digests: getInHouseModuleDigests(tree),
     async findPublished(source) {
       const published = findRelease(await source.modules(address), upload, version)
       if (!published?.isComplete) return published && new Map()
       await using files = await published.open(signal)
-      return getModuleContentDigests(files)
+      return getInHouseModuleDigests(files)
     },
     add: () => store.addModule(address, version, archive),
   })
@@ -241,7 +245,7 @@ async function packageDigests({ packages }: InHouseProviderRelease): Promise<Ver
   return digests
 }
 
-export function getModuleContentDigests({ revision }: Pick<ModuleFileTree, 'revision'>): VersionContentDigests {
+export function getInHouseModuleDigests({ revision }: Pick<ModuleFileTree, 'revision'>): VersionContentDigests {
   return new Map([['files', revision.kind === 'archive' ? revision.digest : revision.commit]])
 }
 
@@ -254,7 +258,7 @@ async function* toTarFiles({ files }: ModuleFileTree): AsyncGenerator<TarInputFi
 /** A published version can never be completed, so a missing part is an error too. */
 function assertAcceptable(problems: readonly InHouseFileProblem[]): void {
   const errors = problems.filter(({ level }) => level === 'rejected' || level === 'partial')
-  if (errors.length > 0) throw invalid(errors.map(formatFileProblem))
+  if (errors.length > 0) throw invalid(errors.map(formatInHouseFileProblem))
 }
 
 /** Returns the errors if `force` overrides them. */

@@ -9,7 +9,7 @@ import { createInternalRequestContext } from '../mirror/request-context.ts'
 import type { OperationsByKind } from '../operations/kinds/kind.ts'
 import type { PolicyExplainer } from '../operations/policy-explainer.ts'
 import type { InHouseOriginSet } from './origins.ts'
-import { getModuleContentDigests, type VersionContentDigests } from './publisher.ts'
+import { getInHouseModuleDigests, type VersionContentDigests } from './publisher.ts'
 
 export interface PublishOperationParts {
   readonly inHouse: InHouseOriginSet
@@ -63,7 +63,7 @@ async function findInstalled(
 ): Promise<VersionContentDigests> {
   if (item.kind === 'module') {
     const record = await moduleStore.findIncludingRemoved(item)
-    return record === undefined ? new Map() : getModuleContentDigests(record.state)
+    return record === undefined ? new Map() : getInHouseModuleDigests(record.state)
   }
   const { frozen, release } = await providerStore.find(item)
   const platforms = Object.entries((frozen && release?.platforms) ?? {})

@@ -5,16 +5,16 @@ import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { ModuleFileTree } from '../upstream/module-upstream.ts'
 import type { InHouseFileProblem, InHouseProviderRelease } from './releases.ts'
 
-export interface PublisherSignatureRules {
+export interface InHouseSignatureRules {
   /** The publishers' keys; undefined if the mirror signs. */
   readonly keys: readonly PublicSigningKey[] | undefined
   readonly expiredKeys: 'accept' | 'refuse'
 }
 
 /** Verifies the signature and the digests of a release now. Otherwise the cache does that when a client requests it. */
-export async function findProviderReleaseProblems(
+export async function findInHouseReleaseProblems(
   release: InHouseProviderRelease,
-  rules: PublisherSignatureRules,
+  rules: InHouseSignatureRules,
 ): Promise<InHouseFileProblem[]> {
   const { packages, sums, signature } = release
   const [first] = packages
@@ -25,7 +25,7 @@ export async function findProviderReleaseProblems(
     problems.push({ path, level: 'rejected', text: `is damaged: ${damage}`, remedy: 'Copy or pack it again.' })
   }
   if (first === undefined || sums === undefined) return problems
-  const problem = signature && (await findSignatureProblem(release, rules))
+  const problem = signature && (await findInHouseSignatureProblem(release, rules))
   if (problem !== undefined) {
     const text = `has an invalid signature: ${problem}`
     const remedy = 'Sign SHA256SUMS with gpg --detach-sign, without --armor, and add the public key to the "keys" file.'
@@ -47,9 +47,9 @@ export async function findProviderReleaseProblems(
 }
 
 /** Why the publishers' keys do not verify a release. Undefined if they do, or if the mirror signs. */
-export async function findSignatureProblem(
+export async function findInHouseSignatureProblem(
   { sums, signature }: InHouseProviderRelease,
-  { keys, expiredKeys }: PublisherSignatureRules,
+  { keys, expiredKeys }: InHouseSignatureRules,
 ): Promise<string | undefined> {
   if (keys === undefined) return undefined
   if (sums === undefined || signature === undefined) return 'it is not signed'

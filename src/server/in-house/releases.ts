@@ -71,7 +71,7 @@ export interface InHouseReleaseStore extends InHouseReleaseSource {
 }
 
 /** Which files of a version to delete. */
-export interface ReleaseRemovalScope {
+export interface InHouseReleaseRemovalScope {
   /** Files that were added later stay. Milliseconds since 1970; infinite for an operator's command. */
   readonly before: number
   /** The digests of its archives, including those that `find` returned before an interrupted removal. */
@@ -82,7 +82,7 @@ export interface ReleaseRemovalScope {
 export interface InHouseReleaseRemover {
   /** `places` are human-readable locations. */
   find(item: ItemVersion): Promise<{ places: string[]; digests: Sha256[] }>
-  remove(item: ItemVersion, scope: ReleaseRemovalScope): Promise<UnpublishRemoval>
+  remove(item: ItemVersion, scope: InHouseReleaseRemovalScope): Promise<UnpublishRemoval>
 }
 
 /** Something wrong with a file of an origin. */
@@ -105,9 +105,9 @@ export interface InHouseFileProblem {
 }
 
 /** Receives a problem each time it is found. */
-export type FileProblemReporter = (problem: InHouseFileProblem) => void
+export type InHouseFileProblemReporter = (problem: InHouseFileProblem) => void
 
 /** The problem with its remedy, as one line. */
-export function formatFileProblem({ path, text, remedy }: InHouseFileProblem): string {
+export function formatInHouseFileProblem({ path, text, remedy }: InHouseFileProblem): string {
   return `${path} ${text}. ${remedy}`
 }

@@ -2,9 +2,9 @@ import type { PrivateKey } from 'openpgp'
 import { MirrorError } from '../../base/errors.ts'
 import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts'
 import type { SignedChecksums } from '../../terraform/protocol/unverified-release.ts'
-import { readKeyFile, toRegistrySigningKey } from '../../terraform/verify/key-files.ts'
+import { readOpenPgpKeyFile, toRegistrySigningKey } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
-import { getKeyExpirationTime } from '../../terraform/verify/signature.ts'
+import { getOpenPgpKeyExpirationTime } from '../../terraform/verify/signature.ts'
 
 const KEY_FILE = 'signing-key.asc'
 /** A new key is backdated, because clients whose clock is behind would reject it. */
@@ -16,8 +16,8 @@ export const SIGNATURE_BACKDATE_MS = 3_600_000
  * Reads the first private key that can sign, or else a key that has expired or was revoked. `key` names the setting.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function readSigningKeyFile(file: string, key: string): Promise<PrivateKey> {
-  const armoredKey = await readKeyFile(file, key)
+export async function readInHouseSigningKeyFile(file: string, key: string): Promise<PrivateKey> {
+  const armoredKey = await readOpenPgpKeyFile(file, key)
   const blocks = armoredKey.split(/(?=-----BEGIN PGP PRIVATE KEY)/)
   const { openpgp } = await loadOpenPgp()
   try {
@@ -47,7 +47,7 @@ export async function getSigningKeyExpiry(key: PrivateKey): Promise<number> {
       // Without a date, expiry is not checked, and every revocation counts.
       const { keyPacket } = await key.getSigningKey(part.getKeyID(), null)
       // An offline primary key is exported without its secret.
-      if (!('isDummy' in keyPacket && keyPacket.isDummy())) ends.push(await getKeyExpirationTime(key, part))
+      if (!('isDummy' in keyPacket && keyPacket.isDummy())) ends.push(await getOpenPgpKeyExpirationTime(key, part))
     } catch (error) {
       if (part.revocationSignatures.length > 0) ends.push(0)
       failure = error
@@ -61,18 +61,18 @@ export async function getSigningKeyExpiry(key: PrivateKey): Promise<number> {
  * The mirror's own key, in `stateDir`.
  * @throws MirrorError `CONFIGURATION`, `STORAGE_*`
  */
-export async function loadOrCreateSigningKey(stateDir: string): Promise<PrivateKey> {
+export async function loadOrCreateInHouseSigningKey(stateDir: string): Promise<PrivateKey> {
   const directory = new AtomicWriteDirectory(stateDir, {
     mode: 0o700,
     content: 'the key that signs in-house providers is',
   })
-  const armored = (await directory.read(KEY_FILE)) ?? (await generateSigningKey()).armor()
+  const armored = (await directory.read(KEY_FILE)) ?? (await generateInHouseSigningKey()).armor()
   await directory.write(KEY_FILE, armored, 0o600)
-  return await readSigningKeyFile(directory.file(KEY_FILE), 'stateDir')
+  return await readInHouseSigningKeyFile(directory.file(KEY_FILE), 'stateDir')
 }
 
 /** Creates an RSA key that never expires. Older versions of Terraform read no other type. */
-export async function generateSigningKey(): Promise<PrivateKey> {
+export async function generateInHouseSigningKey(): Promise<PrivateKey> {
   const { openpgp } = await loadOpenPgp()
   const { privateKey } = await openpgp.generateKey({
     type: 'rsa',

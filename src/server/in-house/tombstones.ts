@@ -10,56 +10,56 @@ import {
 } from '../../terraform/protocol/item-address.ts'
 import { compareVersionPrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
 import { storedSha256Schema } from '../cache/stored-record.ts'
-import type { FileProblemReporter, InHouseReleaseStore } from './releases.ts'
+import type { InHouseFileProblemReporter, InHouseReleaseStore } from './releases.ts'
 
 /** The record of an unpublished version. It is written before any deletion, so a crash cannot restore the version. */
-export const VersionTombstone = z.object({
-  /** The result of `formatTombstoneName`. */
+export const InHouseVersionTombstone = z.object({
+  /** The result of `formatInHouseTombstoneName`. */
   item: z.string().refine((name) => findItem(name) !== undefined),
   /** Milliseconds since 1970. */
   unpublishedAt: z.number(),
   /** The digests of the version's archives, which must still be found after their records are gone. */
   digests: z.array(storedSha256Schema),
 })
-export type VersionTombstone = z.infer<typeof VersionTombstone>
+export type InHouseVersionTombstone = z.infer<typeof InHouseVersionTombstone>
 
 /** Stores one origin's tombstones, atomically and durably. Methods throw `MirrorError` or system errors. */
-export interface TombstoneStore {
-  list(): Promise<VersionTombstone[]>
-  put(tombstone: VersionTombstone): Promise<void>
-  delete(tombstone: VersionTombstone): Promise<void>
+export interface InHouseTombstoneStore {
+  list(): Promise<InHouseVersionTombstone[]>
+  put(tombstone: InHouseVersionTombstone): Promise<void>
+  delete(tombstone: InHouseVersionTombstone): Promise<void>
 }
 
 /** The unpublished versions of one origin, in memory. Methods throw the same errors as the store. */
-export class TombstoneCache {
-  readonly #store: TombstoneStore
+export class InHouseTombstoneCache {
+  readonly #store: InHouseTombstoneStore
   /** So that an older list never replaces a newer one. */
   readonly #serial = new KeyedMutex()
-  #known: ReadonlyMap<string, VersionTombstone> | undefined
+  #known: ReadonlyMap<string, InHouseVersionTombstone> | undefined
 
-  constructor(store: TombstoneStore) {
+  constructor(store: InHouseTombstoneStore) {
     this.#store = store
   }
 
   /** Keyed by `item`, as of the last `load`. */
-  async recent(): Promise<ReadonlyMap<string, VersionTombstone>> {
+  async recent(): Promise<ReadonlyMap<string, InHouseVersionTombstone>> {
     return this.#known ?? (await this.load())
   }
 
   /** Also finds what other mirrors have written. */
-  load(): Promise<ReadonlyMap<string, VersionTombstone>> {
+  load(): Promise<ReadonlyMap<string, InHouseVersionTombstone>> {
     return this.#serial.run('', async () => {
       this.#known = new Map((await this.#store.list()).map((each) => [each.item, each]))
       return this.#known
     })
   }
 
-  async put(tombstone: VersionTombstone): Promise<void> {
+  async put(tombstone: InHouseVersionTombstone): Promise<void> {
     await this.#store.put(tombstone)
     await this.load()
   }
 
-  async delete(tombstone: VersionTombstone): Promise<void> {
+  async delete(tombstone: InHouseVersionTombstone): Promise<void> {
     await this.#store.delete(tombstone)
     await this.load()
   }
@@ -81,7 +81,10 @@ export class TombstoneCache {
 }
 
 /** Lists and deletes in both stores, but adds tombstones only to `store`. */
-export function mergeTombstoneStores(store: TombstoneStore, earlier: TombstoneStore): TombstoneStore {
+export function mergeInHouseTombstoneStores(
+  store: InHouseTombstoneStore,
+  earlier: InHouseTombstoneStore,
+): InHouseTombstoneStore {
   return {
     list: async () => (await Promise.all([earlier.list(), store.list()])).flat(),
     put: (tombstone) => store.put(tombstone),
@@ -92,13 +95,13 @@ export function mergeTombstoneStores(store: TombstoneStore, earlier: TombstoneSt
 /** A store without its unpublished versions, whose files may be read-only, or may have been copied in again. */
 export function hideUnpublishedVersions(
   store: InHouseReleaseStore,
-  tombstones: TombstoneCache,
-  report?: FileProblemReporter,
+  tombstones: InHouseTombstoneCache,
+  report?: InHouseFileProblemReporter,
 ): InHouseReleaseStore {
   const hide = async <T extends { version: Version }>(item: ItemAddress, releases: readonly T[]): Promise<T[]> => {
     const known = await tombstones.recent()
     return releases.filter(({ version }) => {
-      const path = formatTombstoneName({ ...item, version })
+      const path = formatInHouseTombstoneName({ ...item, version })
       if (!known.has(path)) return true
       const remedy = 'Delete its files, or give them a new version number.'
       report?.({ path, level: 'rejected', text: 'was unpublished', remedy })
@@ -114,15 +117,15 @@ export function hideUnpublishedVersions(
 }
 
 /** `ADDRESS VERSION`. The address is in lowercase, because an in-house origin serves a module in every spelling. */
-export function formatTombstoneName(item: ItemVersion): string {
+export function formatInHouseTombstoneName(item: ItemVersion): string {
   return `${formatItemAddress(item).toLowerCase()} ${item.version}`
 }
 
 /**
- * The inverse of `formatTombstoneName`.
+ * The inverse of `formatInHouseTombstoneName`.
  * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
  */
-export function parseTombstoneName(name: string): ItemVersion {
+export function parseInHouseTombstoneName(name: string): ItemVersion {
   const [address = '', version = ''] = name.split(' ')
   const item = parseFullItemAddress(address)
   return { ...item, version: parseItemVersionOrThrow(item.kind, version) }
@@ -130,7 +133,7 @@ export function parseTombstoneName(name: string): ItemVersion {
 
 function findItem(name: string): ItemVersion | undefined {
   try {
-    return parseTombstoneName(name)
+    return parseInHouseTombstoneName(name)
   } catch {
     return undefined
   }

@@ -3,9 +3,9 @@ import { CachedModuleDependencies, type UncachedInHouseItem } from '../../admin-
 import { toZhHash } from '../../terraform/protocol/package-hash.ts'
 import { type ModuleVersionId, type PackageId, parseItemName, toPackageId } from '../cache/item-name.ts'
 import type { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
-import type { ReleaseCache } from '../mirror/providers/release-cache.ts'
+import type { ProviderReleaseCache } from '../mirror/providers/release-cache.ts'
 import { summarizePackageVerification } from '../mirror/providers/verification-summary.ts'
-import { createCancelableRequestContext } from '../mirror/request-context.ts'
+import { createBackgroundRequestContext } from '../mirror/request-context.ts'
 import { readModuleDocFiles } from '../operations/catalog/module-docs.ts'
 import type { PageWithInHouseItems } from '../operations/in-house-inventory.ts'
 import type { InHouseOriginSet } from './origins.ts'
@@ -16,7 +16,7 @@ const ROW_MS = 25_000
 
 interface Parts {
   readonly inHouse: InHouseOriginSet
-  readonly releases: Pick<ReleaseCache, 'getPackage'>
+  readonly releases: Pick<ProviderReleaseCache, 'getPackage'>
   readonly calls: Pick<ModuleCallsReader, 'summarize'>
   readonly now: () => number
 }
@@ -25,7 +25,7 @@ interface Parts {
  * Gives uncached rows the digests and other details that they will have once they are cached. It caches no archive,
  * because a listing must not evict other items, or freeze files that someone may still correct.
  */
-export async function addUncachedItemDetails<Row extends { readonly item: string }>(
+export async function addUncachedInHouseItemDetails<Row extends { readonly item: string }>(
   page: PageWithInHouseItems<Row>,
   parts: Parts,
 ): Promise<PageWithInHouseItems<Row>> {
@@ -47,7 +47,7 @@ export async function addUncachedItemDetails<Row extends { readonly item: string
 }
 
 async function readPackage(id: PackageId, { releases }: Parts, signal: AbortSignal) {
-  const { value } = await releases.getPackage(id, createCancelableRequestContext(signal, ROW_MS))
+  const { value } = await releases.getPackage(id, createBackgroundRequestContext(signal, ROW_MS))
   const { filename, digest, archiveUrl, authentication } = value.published
   return {
     filename,
@@ -64,9 +64,9 @@ async function readModule(id: ModuleVersionId, { inHouse, calls }: Parts, signal
   const request = { signal, hops: [] }
   const location = await upstream.locate(id.address, id.version, request)
   await using tree = await upstream.open(location, request)
-  const { packModule } = await import('../mirror/modules/module-archive.ts')
+  const { packModuleIntoCacheBlob } = await import('../mirror/modules/module-archive.ts')
   const hash = createHash('sha256')
-  await packModule(tree, { append: async (bytes) => void hash.update(bytes) }, signal)
+  await packModuleIntoCacheBlob(tree, { append: async (bytes) => void hash.update(bytes) }, signal)
   const texts = await readModuleDocFiles(tree, signal).catch(() => null)
   return {
     digest: hash.digest('hex'),

@@ -7,10 +7,10 @@ import { formatItemAddress, type ItemVersion } from '../../terraform/protocol/it
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { CachedVersionRemover } from '../operations/maintenance/cached-version-remover.ts'
 import type { InHouseOrigin } from './origin.ts'
-import { formatTombstoneName, parseTombstoneName, type VersionTombstone } from './tombstones.ts'
+import { formatInHouseTombstoneName, type InHouseVersionTombstone, parseInHouseTombstoneName } from './tombstones.ts'
 
 /** Removes a version from the other replicas, and from their cache in the bucket. */
-export interface FleetCacheRemover {
+export interface FleetUnpublishedVersionRemover {
   findDigests(item: ItemVersion): Promise<Sha256[]>
   remove(item: ItemVersion, digests: readonly Sha256[]): Promise<UnpublishRemoval>
   forget(item: ItemVersion): Promise<void>
@@ -20,7 +20,7 @@ export interface UnpublisherParts {
   /** A reload replaces them. */
   readonly origins: () => ReadonlyMap<Hostname, InHouseOrigin>
   readonly cache: CachedVersionRemover
-  readonly fleet: FleetCacheRemover | undefined
+  readonly fleet: FleetUnpublishedVersionRemover | undefined
   /** Runs a change of a tombstone, and makes all replicas read the tombstones again. */
   readonly withAnnouncement: (name: string, write: () => Promise<void>) => Promise<void>
   readonly pinsOf: (name: string) => readonly string[]
@@ -65,7 +65,9 @@ export class Unpublisher {
       unpublishedAt: unpublishedAt === undefined ? null : new Date(unpublishedAt).toISOString(),
       copies: [...new Set(found.flatMap(({ places }) => places)), ...cached.map((name) => `${name} in the cache`)],
       pins: [
-        ...new Set([...found.map(({ item }) => formatTombstoneName(item)), ...cached].flatMap(this.#parts.pinsOf)),
+        ...new Set(
+          [...found.map(({ item }) => formatInHouseTombstoneName(item)), ...cached].flatMap(this.#parts.pinsOf),
+        ),
       ],
     }
   }
@@ -77,10 +79,10 @@ export class Unpublisher {
   unpublish(item: ItemVersion, { forget }: { forget: boolean }): Promise<UnpublishResult> {
     const { fleet, withAnnouncement, now } = this.#parts
     return this.#serial.run('', async () => {
-      const marked: [Target, VersionTombstone][] = []
+      const marked: [Target, InHouseVersionTombstone][] = []
       for (const { tombstone: earlier, digests, ...target } of await this.#findAll(item)) {
         const unpublishedAt = earlier?.unpublishedAt ?? now()
-        const tombstone = { item: formatTombstoneName(target.item), unpublishedAt, digests }
+        const tombstone = { item: formatInHouseTombstoneName(target.item), unpublishedAt, digests }
         await withAnnouncement(tombstone.item, () => target.origin.tombstones.put(tombstone))
         marked.push([target, tombstone])
       }
@@ -104,7 +106,7 @@ export class Unpublisher {
     const origin = this.#parts.origins().get(hostname)
     if (origin === undefined) return
     for (const tombstone of (await origin.tombstones.load()).values()) {
-      if (!this.#isDone(tombstone)) await this.#stopServing({ item: parseTombstoneName(tombstone.item), origin })
+      if (!this.#isDone(tombstone)) await this.#stopServing({ item: parseInHouseTombstoneName(tombstone.item), origin })
     }
   }
 
@@ -115,14 +117,15 @@ export class Unpublisher {
     const known = await origin?.tombstones.recent()
     if (origin === undefined || !known?.size) return
     const cached = new Set(cache.listItemNames(hostname).map(toTombstoneName))
-    const isDue = (tombstone: VersionTombstone): boolean => !this.#isDone(tombstone) || cached.has(tombstone.item)
+    const isDue = (tombstone: InHouseVersionTombstone): boolean =>
+      !this.#isDone(tombstone) || cached.has(tombstone.item)
     if (![...known.values()].some(isDue)) return
     // An operator may have freed a number meanwhile.
     for (const name of (await origin.tombstones.load()).keys()) {
       await this.#serial.run('', async () => {
         const tombstone = (await origin.tombstones.recent()).get(name)
         if (tombstone === undefined || !isDue(tombstone)) return
-        const target = { item: parseTombstoneName(name), origin }
+        const target = { item: parseInHouseTombstoneName(name), origin }
         // Files that someone has copied in since are not served, but deleting them is for the operator to decide.
         const { removed, remaining } = await this.#applyTombstone(target, tombstone, tombstone.unpublishedAt)
         if (removed.length > 0) log.info({ item: name, removed }, 'deleted copies of an unpublished version')
@@ -131,20 +134,20 @@ export class Unpublisher {
     }
   }
 
-  #isDone({ item, unpublishedAt }: VersionTombstone): boolean {
+  #isDone({ item, unpublishedAt }: InHouseVersionTombstone): boolean {
     return this.#done.get(item) === unpublishedAt
   }
 
   async #stopServing({ item, origin }: Target): Promise<UnpublishRemoval> {
     const { cache } = this.#parts
-    const [name, digests] = [formatTombstoneName(item), await cache.findDigests(item)]
+    const [name, digests] = [formatInHouseTombstoneName(item), await cache.findDigests(item)]
     this.#released.set(name, [...new Set([...(this.#released.get(name) ?? []), ...digests])])
     const names = await cache.forget(item)
     origin.index.invalidate()
     return { removed: names.map((each) => `${each} in the cache`), remaining: [] }
   }
 
-  async #applyTombstone(target: Target, tombstone: VersionTombstone, before: number): Promise<UnpublishRemoval> {
+  async #applyTombstone(target: Target, tombstone: InHouseVersionTombstone, before: number): Promise<UnpublishRemoval> {
     const { cache, fleet } = this.#parts
     const { item, origin } = target
     const steps = [await this.#stopServing(target)]
@@ -168,7 +171,7 @@ export class Unpublisher {
     }
     const found = []
     for (const host of item.kind === 'module' ? origin.directoryHosts : [hostname]) {
-      const alias = parseTombstoneName(formatTombstoneName(item).replace(hostname, host))
+      const alias = parseInHouseTombstoneName(formatInHouseTombstoneName(item).replace(hostname, host))
       const each = await this.#find({ item: alias, origin: origins().get(host) ?? origin })
       // In a fleet, other origins share the modules in the directory, but not those in the bucket.
       if (origin.moduleHosts.includes(host) || each.isInDirectory) found.push(each)
@@ -182,7 +185,7 @@ export class Unpublisher {
 
   async #find({ item, origin }: Target) {
     const { cache, fleet } = this.#parts
-    const name = formatTombstoneName(item)
+    const name = formatInHouseTombstoneName(item)
     const tombstone = (await origin.tombstones.load()).get(name)
     const files = await Promise.all(origin.removers.map((remover) => remover.find(item)))
     const digests = [

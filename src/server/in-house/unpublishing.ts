@@ -7,7 +7,7 @@ import { formatItemAddress, type ItemVersion } from '../../terraform/protocol/it
 import type { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { InHouseOriginSet } from './origins.ts'
-import { type FleetCacheRemover, Unpublisher, type UnpublisherParts } from './unpublisher.ts'
+import { type FleetUnpublishedVersionRemover, Unpublisher, type UnpublisherParts } from './unpublisher.ts'
 
 const TOPIC = 'unpublished'
 const PAUSE_MS = 5_000
@@ -19,7 +19,7 @@ export interface UnpublishOperationParts extends Omit<UnpublisherParts, 'origins
   readonly activity: ActivityRecorder
   /** Undefined without other replicas. */
   readonly fleet:
-    | { readonly replica: string; readonly store: FleetStore; readonly copies: FleetCacheRemover }
+    | { readonly replica: string; readonly store: FleetStore; readonly copies: FleetUnpublishedVersionRemover }
     | undefined
   readonly shutdown: AbortSignal
 }

@@ -12,13 +12,17 @@ import type { ModuleDownloadLocation } from '../../terraform/protocol/module-loc
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type {
-  PlatformFetchResult,
+  OriginPlatformMetadataResult,
   PublicSigningKey,
   UnverifiedRelease,
 } from '../../terraform/protocol/unverified-release.ts'
 import { sortByVersion } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
-import type { ArchiveDownloadChunk, ProviderReleaseQuery, ProviderUpstream } from '../upstream/provider-upstream.ts'
+import type {
+  ArchiveDownloadChunk,
+  ProviderUpstream,
+  UpstreamProviderReleaseQuery,
+} from '../upstream/provider-upstream.ts'
 import { responseTooLargeError } from '../upstream/upstream-errors.ts'
 import { parseChecksumsForVersion } from './provider-files.ts'
 import type { InHouseProviderPackage, InHouseProviderRelease, InHouseReleaseSource } from './releases.ts'
@@ -127,7 +131,7 @@ export function createInHouseModuleUpstream(parts: InHouseUpstreamParts): Module
 
 async function buildReleaseMetadata(
   release: InHouseProviderRelease,
-  query: ProviderReleaseQuery,
+  query: UpstreamProviderReleaseQuery,
   parts: InHouseUpstreamParts,
 ): Promise<UnverifiedRelease> {
   const { address, platforms, includeUnlistedPlatforms } = query
@@ -139,7 +143,7 @@ async function buildReleaseMetadata(
   const others =
     includeUnlistedPlatforms || platforms.length === 0 ? release.packages.map(({ platform }) => platform) : []
   const requested = new Map([...platforms, ...others].map((platform) => [formatPlatform(platform), platform]))
-  const entries = [...requested].map(async ([name, platform]): Promise<PlatformFetchResult> => {
+  const entries = [...requested].map(async ([name, platform]): Promise<OriginPlatformMetadataResult> => {
     const found = release.packages.find((each) => formatPlatform(each.platform) === name)
     if (found === undefined) return { kind: 'absent', platform, upstreamUrl: urlOf('') }
     const { filename } = found

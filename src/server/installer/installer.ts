@@ -10,7 +10,7 @@ import { packTar } from '../../base/files/tar.ts'
 import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
 import { type BlobReader, type BlobStore, readBlobChunks } from '../store/blob-store.ts'
 import { listGlibcFiles, listNodeRuntimeFiles } from './node-runtime.ts'
-import { buildMirrorUrlAndCaTarEntries, listCliPackageFiles, type MirrorUrlAndCa } from './program-package.ts'
+import { buildMirrorUrlAndCaTarEntries, type InstallerMirrorUrlAndCa, listCliPackageFiles } from './program-package.ts'
 
 const SCRIPT = new URL('dist/install.sh', PROJECT_ROOT_URL)
 const TAR_END_BYTES = 1024
@@ -55,7 +55,7 @@ export class CliInstallerPackager implements AsyncDisposable {
   }
 
   /** `install.sh`, with the checksum of every archive. */
-  async renderScript(mirror: MirrorUrlAndCa): Promise<string> {
+  async renderScript(mirror: InstallerMirrorUrlAndCa): Promise<string> {
     const [template, program, node, glibc] = await Promise.all([
       readFile(SCRIPT, 'utf8').catch(throwProgramMissing),
       this.#programDigest(mirror),
@@ -75,7 +75,10 @@ export class CliInstallerPackager implements AsyncDisposable {
   }
 
   /** Undefined if this system has no such files. */
-  async findArchive(name: InstallerArchiveName, mirror: MirrorUrlAndCa): Promise<InstallerArchive | undefined> {
+  async findArchive(
+    name: InstallerArchiveName,
+    mirror: InstallerMirrorUrlAndCa,
+  ): Promise<InstallerArchive | undefined> {
     const packed = await this.#pack(name)
     if (packed === undefined || name !== 'terramirror.tgz') return packed
     // Both gzip and tar can be concatenated, so the program is compressed only once for all names of the mirror.
@@ -87,7 +90,7 @@ export class CliInstallerPackager implements AsyncDisposable {
     for (const packing of this.#packed.values()) await (await packing.catch(() => undefined))?.[Symbol.asyncDispose]()
   }
 
-  async #programDigest(mirror: MirrorUrlAndCa): Promise<string> {
+  async #programDigest(mirror: InstallerMirrorUrlAndCa): Promise<string> {
     const key = `${mirror.url} ${mirror.ca}`
     const digest = this.#digests.get(key) ?? (await hashArchive(await this.findArchive('terramirror.tgz', mirror)))
     this.#digests.set(key, digest)

@@ -48,13 +48,13 @@ export async function listCliPackageFiles(): Promise<TarInputFile[]> {
 }
 
 /** What the installed command knows about its mirror. */
-export interface MirrorUrlAndCa {
+export interface InstallerMirrorUrlAndCa {
   readonly url: URL
   /** PEM, if the mirror has its own CA. */
   readonly ca: string | undefined
 }
 
-export function buildMirrorUrlAndCaTarEntries({ url, ca = '' }: MirrorUrlAndCa): TarInputFile[] {
+export function buildMirrorUrlAndCaTarEntries({ url, ca = '' }: InstallerMirrorUrlAndCa): TarInputFile[] {
   return [
     tarEntryFromText(`package/${INSTALL_SOURCE_MIRROR_FILES.url}`, `${url}\n`),
     tarEntryFromText(`package/${INSTALL_SOURCE_MIRROR_FILES.ca}`, ca),

@@ -24,7 +24,7 @@ export interface ResponseMetricSample {
 const MAX_PROVIDERS = 200
 const PROVIDER_IDLE_MS = 3_600_000
 
-export class ClientMetrics {
+export class ServedRequestMetrics {
   readonly #requests: Counter<'route' | 'status' | 'outcome'>
   readonly #seconds: Histogram<'route' | 'outcome'>
   readonly #bytes: Counter<'route'>

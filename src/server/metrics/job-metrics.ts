@@ -1,5 +1,5 @@
 import { Counter, Gauge, type Registry } from 'prom-client'
-import type { JobObserver, ObservedJobState } from '../cache/observer.ts'
+import type { JobObserver, JobStateForMetrics } from '../cache/observer.ts'
 
 type Kind = Parameters<JobObserver['jobStateChanged']>[0]['kind']
 
@@ -34,7 +34,15 @@ export class JobMetrics implements JobObserver {
     })
   }
 
-  jobStateChanged({ kind, from, to }: { kind: Kind; from?: ObservedJobState | undefined; to: ObservedJobState }): void {
+  jobStateChanged({
+    kind,
+    from,
+    to,
+  }: {
+    kind: Kind
+    from?: JobStateForMetrics | undefined
+    to: JobStateForMetrics
+  }): void {
     if (from !== undefined && isOpen(from)) this.#open.dec({ kind, state: from })
     if (isOpen(to)) this.#open.inc({ kind, state: to })
     else this.#ended.inc({ kind, state: to })
@@ -45,6 +53,6 @@ export class JobMetrics implements JobObserver {
   }
 }
 
-function isOpen(state: ObservedJobState): boolean {
+function isOpen(state: JobStateForMetrics): boolean {
   return state === 'queued' || state === 'running'
 }

@@ -1,7 +1,7 @@
 import { collectDefaultMetrics, Registry } from 'prom-client'
 import { AccessControlMetrics } from './access-control-metrics.ts'
 import { AdminMetrics } from './admin-metrics.ts'
-import { ClientMetrics } from './client-metrics.ts'
+import { ServedRequestMetrics } from './client-metrics.ts'
 import { InstanceMetrics } from './instance-metrics.ts'
 import { JobMetrics } from './job-metrics.ts'
 import { PrefetchMetrics } from './prefetch-metrics.ts'
@@ -31,7 +31,7 @@ export class Metrics {
   /** The metrics of this server. `text` adds those of the process. */
   readonly registry = new Registry()
   readonly instance = new InstanceMetrics(this.registry)
-  readonly clients: ClientMetrics
+  readonly clients: ServedRequestMetrics
   readonly upstream: UpstreamMetrics
   readonly verification = new VerificationMetrics(this.registry)
   readonly storage = new StorageMetrics(this.registry)
@@ -43,7 +43,7 @@ export class Metrics {
   readonly #updates: (() => void | Promise<void>)[] = []
 
   constructor({ origins, perProvider }: MetricsOptions) {
-    this.clients = new ClientMetrics(this.registry, { perProvider })
+    this.clients = new ServedRequestMetrics(this.registry, { perProvider })
     this.upstream = new UpstreamMetrics(this.registry, origins)
   }
 

@@ -1,7 +1,7 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 
 /** Counts the origin fetches that clients are waiting for, so that jobs can yield to them. */
-export class ClientFetchTracker {
+export class ForegroundOriginFetchCounter {
   #running = 0
   #idle = Promise.withResolvers<void>()
 

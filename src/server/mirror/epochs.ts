@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 
 /** The time between two changes of a provider or a module version. */
-export interface CacheEpoch {
+export interface ItemCacheValidityEpoch {
   /** False after the next change, whatever it is. */
   readonly isCurrent: boolean
 }
@@ -13,7 +13,7 @@ const MAX_NAMES = 5_000
  * then reads the data. A writer ends the epoch as soon as readers can see its change. That way, nothing that was read
  * before a change counts as current after it.
  */
-export class CacheEpochTracker {
+export class ItemCacheValidityEpochTracker {
   readonly #current = new LRUCache<string, { isCurrent: boolean }>({
     max: MAX_NAMES,
     // No one could end an epoch that is no longer in this map.
@@ -22,7 +22,7 @@ export class CacheEpochTracker {
     },
   })
 
-  of(name: string): CacheEpoch {
+  of(name: string): ItemCacheValidityEpoch {
     const current = this.#current.get(name)
     if (current !== undefined) return current
     const epoch = { isCurrent: true }

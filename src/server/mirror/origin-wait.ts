@@ -67,7 +67,7 @@ export function awaitOriginOrTimeout<T>(work: Promise<T>, signal: AbortSignal, t
 }
 
 /** Describes a refresh with the deadline and the cancel signal of a request. */
-export function createRevalidationRequest<T>(
+export function createDeadlineBoundRevalidation<T>(
   { deadline, cancelSignal }: RequestContext,
   target: OriginFetchTarget,
   fetch: RevalidationRequest<T>['fetch'],

@@ -1,6 +1,6 @@
 import { createDeadline, type Deadline } from '../../base/concurrency/deadline.ts'
 import type { MirrorError } from '../../base/errors.ts'
-import { METADATA_TIMEOUT_MS } from '../../terraform/protocol/metadata-timeout.ts'
+import { MIRROR_METADATA_RESPONSE_TIMEOUT_MS } from '../../terraform/protocol/metadata-timeout.ts'
 
 /** The deadline, hops and options of the request that a use case is serving. */
 export interface RequestContext {
@@ -17,12 +17,15 @@ export interface RequestContext {
 }
 
 /** The context for a request that the mirror makes for itself or for an operator. It times out after `ms`. */
-export function createInternalRequestContext(ms = METADATA_TIMEOUT_MS): RequestContext {
+export function createInternalRequestContext(ms = MIRROR_METADATA_RESPONSE_TIMEOUT_MS): RequestContext {
   return { deadline: createDeadline(ms), hops: [] }
 }
 
 /** The context for background work. It times out after `ms`, or ends early when the signal aborts. */
-export function createCancelableRequestContext(cancelSignal: AbortSignal, ms = METADATA_TIMEOUT_MS): RequestContext {
+export function createBackgroundRequestContext(
+  cancelSignal: AbortSignal,
+  ms = MIRROR_METADATA_RESPONSE_TIMEOUT_MS,
+): RequestContext {
   const { signal, remainingMs } = createDeadline(ms)
   return { deadline: { signal: AbortSignal.any([signal, cancelSignal]), remainingMs }, hops: [], cancelSignal }
 }
@@ -37,7 +40,7 @@ export function createCancelableRequestContext(cancelSignal: AbortSignal, ms = M
  */
 export type CacheOutcome = 'hit' | 'miss' | 'coalesced' | 'stale' | 'negative'
 
-export interface CacheResult<T> {
+export interface ValueWithCacheOutcome<T> {
   readonly value: T
   readonly outcome: CacheOutcome
   /** Why the result is stale. */
@@ -52,10 +55,10 @@ export interface CacheResult<T> {
 }
 
 /** The same result, current only while `condition` is true as well. */
-export function addCacheValidityCondition<T>(
-  result: CacheResult<T>,
+export function addResponseCacheCondition<T>(
+  result: ValueWithCacheOutcome<T>,
   condition: (() => boolean) | undefined,
-): CacheResult<T> {
+): ValueWithCacheOutcome<T> {
   const { isCurrent } = result
   return isCurrent && condition ? { ...result, isCurrent: both(isCurrent, condition) } : result
 }
@@ -66,6 +69,6 @@ function both(a: () => boolean, b: () => boolean): () => boolean {
 }
 
 /** Makes a result expire, because another replica can outdate it at any time. `until` is a `performance.now()` time. */
-export function addCacheValidityDeadline<T>(until: number, result: CacheResult<T>): CacheResult<T> {
-  return until === Infinity ? result : addCacheValidityCondition(result, () => performance.now() < until)
+export function addResponseCacheDeadline<T>(until: number, result: ValueWithCacheOutcome<T>): ValueWithCacheOutcome<T> {
+  return until === Infinity ? result : addResponseCacheCondition(result, () => performance.now() < until)
 }

@@ -3,10 +3,10 @@ import { createDeadline } from '../../base/concurrency/deadline.ts'
 import { type RevalidationRequest, Revalidator } from '../../base/concurrency/revalidator.ts'
 import {
   isMirrorError,
-  isNotFoundError,
+  isNotFoundAtOriginError,
   isRejectedByParent,
   MirrorError,
-  type NotFoundCode,
+  type NotFoundAtOriginCode,
 } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { isFresh } from '../../base/runtime/age.ts'
@@ -15,10 +15,10 @@ import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { UpstreamRequestContext } from '../upstream/provider-upstream.ts'
-import type { ClientFetchTracker } from './client-fetch-tracker.ts'
+import type { ForegroundOriginFetchCounter } from './client-fetch-tracker.ts'
 import { createFreshnessCheck, type FreshnessSettingsLookup } from './freshness.ts'
-import { createRevalidationRequest } from './origin-wait.ts'
-import type { CacheResult, RequestContext } from './request-context.ts'
+import { createDeadlineBoundRevalidation } from './origin-wait.ts'
+import type { RequestContext, ValueWithCacheOutcome } from './request-context.ts'
 import { deserializeMirrorError, serializeMirrorError } from './stored-error.ts'
 import type { AllowedUpstreamSources } from './upstreams.ts'
 
@@ -60,7 +60,7 @@ export interface VersionListCacheParts {
   /** Ends all refreshes when the process stops. */
   readonly shutdown: AbortSignal
   /** Counts the refreshes that clients wait for. */
-  readonly clientWork?: ClientFetchTracker
+  readonly clientWork?: ForegroundOriginFetchCounter
   readonly now: () => number
   readonly log: Log
 }
@@ -112,7 +112,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
    * The list for an address, from the cache while it is fresh.
    * @throws MirrorError the cached 404; the origin's error or `UPSTREAM_TIMEOUT` if nothing is cached
    */
-  get(address: Address, context: RequestContext): Promise<CacheResult<List>> {
+  get(address: Address, context: RequestContext): Promise<ValueWithCacheOutcome<List>> {
     return this.#get(address, context, { fromMs: context.listedSince ?? 0, isEnough: () => true })
   }
 
@@ -167,7 +167,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     address: Address,
     context: RequestContext,
     { fromMs, isEnough }: { fromMs: number; isEnough: (old: List) => boolean },
-  ): Promise<CacheResult<List>> {
+  ): Promise<ValueWithCacheOutcome<List>> {
     const { now } = this.#parts
     const key = this.#key(address)
     const entry = await this.#find(key)
@@ -185,7 +185,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
   #refresh(address: Address, context: RequestContext): RevalidationRequest<Entry<List>> {
     const parent = this.#parts.sources?.parentOf?.(address.hostname)
     const target = { name: this.#key(address), hostname: (parent?.host ?? address.hostname) as Hostname }
-    return createRevalidationRequest(context, target, (abandoned) =>
+    return createDeadlineBoundRevalidation(context, target, (abandoned) =>
       this.#fetchFromOrigin(address, { hops: context.hops, abandoned }),
     )
   }
@@ -277,8 +277,8 @@ function unwrapList<List>({ found }: Entry<List>): List {
 
 function isNegativeResponse(
   error: unknown,
-): error is MirrorError<NotFoundCode | 'NOT_CACHED' | 'ORIGIN_NOT_ALLOWED' | 'PARENT_DENIED'> {
-  return isNotFoundError(error) || isRejectedByParent(error)
+): error is MirrorError<NotFoundAtOriginCode | 'NOT_CACHED' | 'ORIGIN_NOT_ALLOWED' | 'PARENT_DENIED'> {
+  return isNotFoundAtOriginError(error) || isRejectedByParent(error)
 }
 
 /** Undefined if no list is cached. */

@@ -6,7 +6,7 @@ import type { RepositoryAddress } from '../../terraform/protocol/repository-addr
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { VersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
 import type { PolicyViolation } from '../policy/policy.ts'
-import type { CacheResult, RequestContext } from './request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from './request-context.ts'
 
 /** What a caller may see. It is the first argument of every client use case, and is checked only on entry. */
 export interface CallerView {
@@ -21,7 +21,7 @@ export interface CallerView {
 
 /** How to fetch a response that lists versions, and how to remove versions from it. */
 export interface FilterableVersionList<Document> {
-  readonly get: () => Promise<CacheResult<Document>>
+  readonly get: () => Promise<ValueWithCacheOutcome<Document>>
   readonly getVersions: (document: Document) => readonly Version[]
   /** `notices` tell users when versions that are too new will appear. */
   readonly filter: (document: Document, visible: ReadonlySet<Version>, notices: readonly string[]) => Document
@@ -35,13 +35,13 @@ export interface VisibilityFilter {
     item: ItemAddress,
     context: RequestContext,
     listing: FilterableVersionList<Document>,
-  ): Promise<CacheResult<Document>>
+  ): Promise<ValueWithCacheOutcome<Document>>
   /** Runs `work` if the version is visible. Without `context`, no origin is queried for it. */
   version<T>(
     item: ItemVersion,
     context: RequestContext | undefined,
-    work: () => Promise<CacheResult<T>>,
-  ): Promise<CacheResult<T>>
+    work: () => Promise<ValueWithCacheOutcome<T>>,
+  ): Promise<ValueWithCacheOutcome<T>>
   allowsRepository(address: RepositoryAddress): boolean
   /** False if a provider, module or program is hidden as a whole. Reports nothing. */
   allowsAddress(item: ItemAddress): boolean
@@ -99,7 +99,7 @@ export async function listVisibleVersions<Document>(
   item: ItemAddress,
   context: RequestContext,
   listing: FilterableVersionList<Document>,
-): Promise<CacheResult<Document>> {
+): Promise<ValueWithCacheOutcome<Document>> {
   assertItemOriginServed(view, item)
   return await (view.filter?.list(item, context, listing) ?? listing.get())
 }
@@ -112,8 +112,8 @@ export async function runIfVisibleToCaller<T>(
   view: CallerView,
   item: ItemVersion,
   context: RequestContext | undefined,
-  work: () => Promise<CacheResult<T>>,
-): Promise<CacheResult<T>> {
+  work: () => Promise<ValueWithCacheOutcome<T>>,
+): Promise<ValueWithCacheOutcome<T>> {
   assertItemOriginServed(view, item)
   return await (view.filter?.version(item, context, work) ?? work())
 }

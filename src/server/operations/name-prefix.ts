@@ -15,13 +15,15 @@ import {
 import { matchesNamePrefix } from './transfer/export-selection.ts'
 
 /** The prefix of full names that an operator means, or why there is none. */
-export type NamePrefixResult = { readonly prefix: string } | { readonly problem: string; readonly isAmbiguous?: true }
+export type ItemNamePrefixResult =
+  | { readonly prefix: string }
+  | { readonly problem: string; readonly isAmbiguous?: true }
 
 /**
  * Resolves a prefix as typed in a command. The host is optional if only one origin has matching names, and a version
  * may follow `@`. A complete address matches only that item: `hashicorp/aws` does not match `hashicorp/awscc`.
  */
-export function resolveNamePrefix(text: string, names: readonly string[]): NamePrefixResult {
+export function expandItemNamePrefix(text: string, names: readonly string[]): ItemNamePrefixResult {
   const candidates = hasGitSourcePrefix(text) ? expandRepository(text, names) : expandItem(text, names)
   const [prefix, ...others] = candidates.filter((each) => names.some((name) => matchesNamePrefix(name, each)))
   const quoted = JSON.stringify(redactInput(text))
@@ -32,10 +34,10 @@ export function resolveNamePrefix(text: string, names: readonly string[]): NameP
   return { problem: `${quoted} is cached from ${others.length + 1} origins; name one: ${choices}`, isAmbiguous: true }
 }
 
-/** Like `resolveNamePrefix`, but uses the text as it is if any name starts with it. */
-export function resolvePrefixLiteralFirst(text: string, names: readonly string[]): NamePrefixResult {
+/** Like `expandItemNamePrefix`, but uses the text as it is if any name starts with it. */
+export function expandItemNamePrefixLiteralFirst(text: string, names: readonly string[]): ItemNamePrefixResult {
   const isLiteral = text === '' || names.some((name) => matchesNamePrefix(name, text))
-  return isLiteral ? { prefix: text } : resolveNamePrefix(text, names)
+  return isLiteral ? { prefix: text } : expandItemNamePrefix(text, names)
 }
 
 /** All spellings of a repository share one copy. */

@@ -14,7 +14,7 @@ const MAX_NAMED_PATTERNS = 3
 const SECTIONS: Record<ItemKind, 'providers' | 'modules'> = { provider: 'providers', module: 'modules' }
 
 /** Allows everything in `include` (by default everything), except for matches of `exclude`. */
-export interface IncludeExcludePatterns<Pattern> {
+export interface PolicyIncludeExcludePatterns<Pattern> {
   readonly include?: readonly Pattern[]
   readonly exclude: readonly Pattern[]
 }
@@ -30,12 +30,12 @@ export interface MinimumAgeOverride {
 export interface Policy {
   /** Its key in the configuration: `policy` or `policies.NAME`. */
   readonly name: string
-  readonly providers?: IncludeExcludePatterns<AddressPattern>
-  readonly modules?: IncludeExcludePatterns<AddressPattern>
+  readonly providers?: PolicyIncludeExcludePatterns<AddressPattern>
+  readonly modules?: PolicyIncludeExcludePatterns<AddressPattern>
   /** Patterns are the full addresses of programs. */
-  readonly programs?: IncludeExcludePatterns<AddressPattern>
+  readonly programs?: PolicyIncludeExcludePatterns<AddressPattern>
   /** Patterns are `HOST/PATH` in lowercase. */
-  readonly git?: IncludeExcludePatterns<string>
+  readonly git?: PolicyIncludeExcludePatterns<string>
   readonly versions: readonly { readonly pattern: AddressPattern; readonly constraint: VersionConstraint }[]
   /** Milliseconds; 0 for none. */
   readonly minimumAge: number
@@ -156,7 +156,7 @@ export function getMatchingSignerRules({ signers }: Policy, address: string): Po
 
 /** Why a selection leaves something out; undefined if it passes. */
 export function findExclusionReason<Pattern extends string>(
-  selection: IncludeExcludePatterns<Pattern> | undefined,
+  selection: PolicyIncludeExcludePatterns<Pattern> | undefined,
   matches: (pattern: Pattern) => boolean,
 ): string | undefined {
   if (selection === undefined) return 'the policy does not have this section'

@@ -3,7 +3,7 @@ import {
   intersectAddressPatterns,
   matchesAddressPattern,
 } from '../../terraform/protocol/address-pattern.ts'
-import { findExclusionReason, type IncludeExcludePatterns, type Policy } from './policy.ts'
+import { findExclusionReason, type Policy, type PolicyIncludeExcludePatterns } from './policy.ts'
 
 /** Whether the policies together allow any provider or module of a host. */
 export function isOriginVisibleUnderPolicies(policies: readonly Policy[], hostname: string): boolean {
@@ -18,7 +18,7 @@ export function isOriginVisibleUnderPolicies(policies: readonly Policy[], hostna
 
 /** Narrows `all` to what every selection includes. In what is left, `*` serves as a name that no exclusion mentions. */
 function passesAny(
-  selections: readonly (IncludeExcludePatterns<AddressPattern> | undefined)[],
+  selections: readonly (PolicyIncludeExcludePatterns<AddressPattern> | undefined)[],
   all: AddressPattern,
 ): boolean {
   let included = [all]

@@ -6,7 +6,7 @@ import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { BrowserLogin, CallerAuthenticator, LoginServiceAdvertiser } from '../access/caller-authenticator.ts'
 import { CredentialAuthenticator } from '../access/credential-authenticator.ts'
 import type { JwtVerifier } from '../access/jwt-verifier.ts'
-import type { OidcIssuerConnector } from '../access/oidc-issuer-connector.ts'
+import type { OidcVerifierAndLoginFactory } from '../access/oidc-issuer-connector.ts'
 import { getApplicablePolicies } from '../access/policies.ts'
 import { LinkSigner, loadOrCreateLinkKey } from '../access/signed-links.ts'
 import { SessionCookieSigner } from '../http/requests/sessions.ts'
@@ -57,7 +57,7 @@ export class AccessControl {
   #callers: Callers | undefined
   #hasMinimumAge = false
   #generation = 0
-  #issuers: OidcIssuerConnector | undefined
+  #issuers: OidcVerifierAndLoginFactory | undefined
 
   /** Denies everyone until a configuration is applied. */
   constructor(
@@ -234,10 +234,10 @@ export class AccessControl {
   }
 
   /** Only a mirror with OIDC identities loads jose. */
-  async #loadIssuers(): Promise<OidcIssuerConnector> {
+  async #loadIssuers(): Promise<OidcVerifierAndLoginFactory> {
     const { upstreams, state, now, log } = this.#infrastructure
-    const { OidcIssuerConnector } = await import('../access/oidc-issuer-connector.ts')
-    this.#issuers ??= new OidcIssuerConnector({
+    const { OidcVerifierAndLoginFactory } = await import('../access/oidc-issuer-connector.ts')
+    this.#issuers ??= new OidcVerifierAndLoginFactory({
       upstreams,
       records: state.records,
       fleet: this.#fleet?.issuerKeys,

@@ -3,11 +3,11 @@ import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { getApplicablePolicies } from '../access/policies.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import type { RedactedAccessRules } from '../operations/access-rules/access-rules.ts'
-import { proposePolicyEdits } from '../operations/access-rules/policy-edits.ts'
+import { proposeBanOrEarlyReleaseEdits } from '../operations/access-rules/policy-edits.ts'
 import type { PolicyExplainer } from '../operations/policy-explainer.ts'
 
 /** Reads `config` at each call, so the results follow a reload. */
-export function createAccessRuleOperations(
+export function createAccessRuleQueries(
   config: Config,
   policyExplainer: PolicyExplainer,
 ): AdminOperations['accessRules'] {
@@ -15,7 +15,7 @@ export function createAccessRuleOperations(
   return {
     read: () => readRules(config),
     proposeEdits: (address, version) =>
-      proposePolicyEdits(address, version, { rules: readRules(config), policyExplainer, isServed }),
+      proposeBanOrEarlyReleaseEdits(address, version, { rules: readRules(config), policyExplainer, isServed }),
   }
 }
 

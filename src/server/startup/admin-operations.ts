@@ -5,7 +5,7 @@ import { parseLockFile } from '../../terraform/hcl/lock-file.ts'
 import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { createPublishOperation } from '../in-house/publishing.ts'
-import { addUncachedItemDetails } from '../in-house/uncached-details.ts'
+import { addUncachedInHouseItemDetails } from '../in-house/uncached-details.ts'
 import { createUnpublishOperation } from '../in-house/unpublishing.ts'
 import { ActivityJournal } from '../operations/activity/activity-journal.ts'
 import { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
@@ -19,17 +19,17 @@ import { LostFileRestorer } from '../operations/maintenance/lost-file-restorer.t
 import { CachePurger } from '../operations/maintenance/purge.ts'
 import { CachedItemRefresher } from '../operations/maintenance/refresh.ts'
 import { VerifyJobHandler } from '../operations/maintenance/verify.ts'
-import { VerifySchedule } from '../operations/maintenance/verify-schedule.ts'
-import { resolvePrefixLiteralFirst } from '../operations/name-prefix.ts'
+import { CacheVerificationSchedule } from '../operations/maintenance/verify-schedule.ts'
+import { expandItemNamePrefixLiteralFirst } from '../operations/name-prefix.ts'
 import { PinSetOperations } from '../operations/pins.ts'
 import { PolicyExplainer } from '../operations/policy-explainer.ts'
 import { DISABLED_REPOSITORY_OPERATIONS } from '../operations/repositories/repository-operations.ts'
 import { StatisticsCollector } from '../operations/statistics.ts'
 import type { WantedListTracker } from '../operations/wanted/wanted.ts'
 import { CacheWarmer } from '../operations/warm/warm.ts'
-import { createAccessRuleOperations } from './access-rules.ts'
+import { createAccessRuleQueries } from './access-rules.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
-import { createCacheCleanup } from './cleanup.ts'
+import { createUnpinnedItemCleanup } from './cleanup.ts'
 import { findOriginConfig } from './origin-upstreams.ts'
 import type { ConfigReloadResult } from './reload.ts'
 import { createExportImportOperations } from './transfer.ts'
@@ -128,7 +128,7 @@ export function createAdminOperations(
     async withInHouseItems(page, { details, ...query }) {
       const { items: published, warnings } = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
       const all = { ...addInHouseItemsToPage(page, query, { published, pinsOf }), warnings }
-      return details ? await addUncachedItemDetails(all, mirror) : all
+      return details ? await addUncachedInHouseItemDetails(all, mirror) : all
     },
     repositories,
     statistics: {
@@ -144,7 +144,7 @@ export function createAdminOperations(
     origins: { list: () => origins.list(inventory.all()) },
     pins: pinSets,
     purge: fleet?.sharePurge(localPurge) ?? localPurge,
-    cleanup: createCacheCleanup(mirror, { purge: localPurge, activity, isImporting }),
+    cleanup: createUnpinnedItemCleanup(mirror, { purge: localPurge, activity, isImporting }),
     refresh: {
       refresh: (request, options) =>
         hasGitSourcePrefix(request.address)
@@ -163,7 +163,7 @@ export function createAdminOperations(
       },
     },
     policy: policyReview,
-    accessRules: createAccessRuleOperations(config, policyReview),
+    accessRules: createAccessRuleQueries(config, policyReview),
     async recover() {
       await mirror.replacement.resume()
       await unpublishing.recover()
@@ -178,7 +178,7 @@ export function createAdminOperations(
       }
       const { every } = config.verify
       const begin = () => jobs.start(verify, { prefix: '', repair: true })
-      if (every !== 'off') void new VerifySchedule({ ...parts, records: state.records, every, begin }).run()
+      if (every !== 'off') void new CacheVerificationSchedule({ ...parts, records: state.records, every, begin }).run()
     },
     hasJobs: () =>
       jobs instanceof BackgroundJobService &&
@@ -195,7 +195,7 @@ async function resolvePrefix(
   if (prefix === '') return prefix
   await settledWithin(inventory.whenComplete(), LIST_WAIT_MS)
   const names = [...inventory.all(), ...((await git?.operations.all()) ?? [])].map(({ name }) => name)
-  const found = resolvePrefixLiteralFirst(prefix, names)
+  const found = expandItemNamePrefixLiteralFirst(prefix, names)
   if ('prefix' in found) return found.prefix
   if (found.isAmbiguous) throw new MirrorError('ITEM_NOT_FOUND', found.problem, { item: redactInput(prefix) })
   return prefix

@@ -8,7 +8,7 @@ import { createModuleDocsReader } from '../operations/catalog/module-docs.ts'
 import type { RepositoryOperations } from '../operations/repositories/repository-operations.ts'
 import { AccessControl } from './access-control.ts'
 import { type MirrorInfrastructure, openMirrorInfrastructure } from './infrastructure.ts'
-import { startPrefetch } from './prefetch.ts'
+import { startNewReleasePrefetch } from './prefetch.ts'
 import { createGitRepositoryServices } from './repositories.ts'
 import type { ServerOptions } from './server-options.ts'
 import { readTrustedExportKeys } from './signed-export.ts'
@@ -33,7 +33,7 @@ export async function assembleMirror(options: ServerOptions) {
       ? undefined
       : createGitRepositoryServices(infrastructure, access, useCases.fleet)
   const parts = { ...infrastructure, ...useCases }
-  const prefetch = await startPrefetch(parts, access)
+  const prefetch = await startNewReleasePrefetch(parts, access)
   const installer = openInstallerLazily(infrastructure, opened)
   const resources = opened.move()
 

@@ -11,7 +11,7 @@ import type { AssembledMirror } from './assemble-mirror.ts'
 const LOAD_MS = 120_000
 
 /** Creates the cleanup of the data directory, or in a fleet of the bucket and all replicas. */
-export function createCacheCleanup(
+export function createUnpinnedItemCleanup(
   mirror: AssembledMirror,
   { purge, activity, isImporting }: { purge: CachePurger; activity: ActivityRecorder; isImporting: () => boolean },
 ): UnpinnedItemCleanup {

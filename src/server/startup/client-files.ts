@@ -15,7 +15,7 @@ const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
  * Writes the configuration of clients on this machine to `clientConfigDir`, if that is set.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function writeClientConfigFiles(config: Config): Promise<void> {
+export async function populateClientConfigDir(config: Config): Promise<void> {
   const { clientConfigDir: directory } = config
   if (directory === undefined) return
   try {

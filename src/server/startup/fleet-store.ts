@@ -8,7 +8,7 @@ import { FleetKeyring } from '../store/bucket/fleet-keys.ts'
 import { FleetStore } from '../store/bucket/fleet-store.ts'
 import { openS3Bucket } from '../store/bucket/s3-bucket.ts'
 import { loadS3ConnectionSettings } from './s3-connection-settings.ts'
-import type { LocalStorage } from './storage.ts'
+import type { ServerDiskStorage } from './storage.ts'
 
 /**
  * Connects to a fleet's bucket. The caller disposes of the result.
@@ -16,7 +16,7 @@ import type { LocalStorage } from './storage.ts'
  */
 export async function openFleetStore(
   shared: SharedBucketConfig,
-  parts: Pick<LocalStorage, 'state'> & {
+  parts: Pick<ServerDiskStorage, 'state'> & {
     blobs: BlobStore
     config: Config
     metrics: Metrics

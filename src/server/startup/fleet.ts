@@ -8,18 +8,18 @@ import { BucketCacheRemover } from '../fleet/bucket-cache-remover.ts'
 import { BucketCleanup, type BucketEvictionLimits } from '../fleet/bucket-cleanup.ts'
 import { BucketIndexCache } from '../fleet/bucket-index-cache.ts'
 import { FleetInventory } from '../fleet/fleet-inventory.ts'
-import { FleetJobScheduler } from '../fleet/fleet-job-scheduler.ts'
+import { FleetBackgroundJobService } from '../fleet/fleet-job-service.ts'
 import { FleetModuleFetcher } from '../fleet/fleet-module-fetcher.ts'
 import type { FleetAdaptersByItemKind, FleetParts } from '../fleet/fleet-parts.ts'
 import { FleetPurger } from '../fleet/fleet-purger.ts'
-import { FleetRefresher } from '../fleet/fleet-refresher.ts'
+import { FleetWideItemRefresher } from '../fleet/fleet-refresher.ts'
 import { FleetReleaseLookup } from '../fleet/fleet-release-lookup.ts'
 import { FleetRepositorySource } from '../fleet/fleet-repository-source.ts'
 import { createFleetModuleAdapter, createSharedModuleVersionLists } from '../fleet/module-sharing.ts'
 import { ModuleBucketSync } from '../fleet/module-sync.ts'
 import { createFleetProviderAdapter, createSharedProviderVersionLists } from '../fleet/provider-sharing.ts'
 import { ReleaseBucketSync } from '../fleet/release-sync.ts'
-import { GIT_RECORD_SUMMARIZER } from '../fleet/repository-sharing.ts'
+import { BUCKET_GIT_RECORD_SUMMARIZER } from '../fleet/repository-sharing.ts'
 import { copyAuditLineToBucket, createSharedActivityStore } from '../fleet/shared-activity.ts'
 import { SharedPinStore } from '../fleet/shared-pins.ts'
 import type { FleetRepositorySourceParts } from '../fleet/shared-tags.ts'
@@ -27,8 +27,8 @@ import { SharedUsageTracker } from '../fleet/shared-usage.ts'
 import { SharedVersionDateStore } from '../fleet/shared-version-dates.ts'
 import { createSharedWantedListStore } from '../fleet/shared-wanted.ts'
 import { FleetSignedProviderTracker } from '../fleet/signed-provider-tracker.ts'
-import { BucketReleaseRemover } from '../in-house/bucket-release-remover.ts'
-import type { ReleaseCache } from '../mirror/providers/release-cache.ts'
+import { InHouseBucketReleaseRemover } from '../in-house/bucket-release-remover.ts'
+import type { ProviderReleaseCache } from '../mirror/providers/release-cache.ts'
 import type { CachePurger } from '../operations/maintenance/purge.ts'
 import type { CachedItemRefresher } from '../operations/maintenance/refresh.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
@@ -48,7 +48,7 @@ export type FleetServices = ReturnType<typeof createFleetServices>
 export function createFleetServices(
   store: FleetStore,
   infrastructure: MirrorInfrastructure,
-  releases: () => ReleaseCache,
+  releases: () => ProviderReleaseCache,
 ) {
   const { config, dataDirectory, blobs, holds, pins, removal, providerStore, moduleStore } = infrastructure
   const { sources, clientWork, metrics, shutdown, log } = infrastructure
@@ -93,7 +93,7 @@ export function createFleetServices(
     module: createFleetModuleAdapter(moduleSync, parts),
   }
   const usage = new SharedUsageTracker(store, infrastructure.usage)
-  const indexCache = new BucketIndexCache(parts, { ...kinds, repository: GIT_RECORD_SUMMARIZER }, usage)
+  const indexCache = new BucketIndexCache(parts, { ...kinds, repository: BUCKET_GIT_RECORD_SUMMARIZER }, usage)
   const limits = findLimits(infrastructure)
   const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, limits })
   const operatorParts = { ...parts, kinds, cleanup, defaultHost: config.defaultOrigin }
@@ -118,12 +118,12 @@ export function createFleetServices(
     pins: sharedPins,
     usage,
     inventory: new FleetInventory({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize }),
-    jobs: new FleetJobScheduler(store, { clientWork, observer: metrics.jobs, log }),
+    jobs: new FleetBackgroundJobService(store, { clientWork, observer: metrics.jobs, log }),
     copies: new BucketCacheRemover(operatorParts),
     shareRepositories: (local: Omit<FleetRepositorySourceParts, 'store' | 'records' | 'pins' | 'shutdown'>) =>
       new FleetRepositorySource({ ...local, store, records: dataDirectory.records, pins, shutdown }),
     sharePurge: (local: Pick<CachePurger, 'purge'>) => new FleetPurger(operatorParts, local),
-    shareRefresh: (local: Pick<CachedItemRefresher, 'refresh'>) => new FleetRefresher(operatorParts, local),
+    shareRefresh: (local: Pick<CachedItemRefresher, 'refresh'>) => new FleetWideItemRefresher(operatorParts, local),
     publish: (id: ItemVersion) => dispatchByItemKind(kinds, id).publish(id),
     exchange: (id: ItemVersion) =>
       store.retryPolicy.retryUntilOutageTimeout(() => dispatchByItemKind(kinds, id).exchange(id.version)),
@@ -131,7 +131,7 @@ export function createFleetServices(
     async maintain(signal: AbortSignal) {
       await store.signAgain(signal)
       await awaitUnlessAborted(cleanup.run(), signal)
-      const files = await awaitUnlessAborted(new BucketReleaseRemover(store).deleteOrphans(), signal)
+      const files = await awaitUnlessAborted(new InHouseBucketReleaseRemover(store).deleteOrphans(), signal)
       if (files > 0) log.info({ files }, 'deleted published files without a version from the bucket')
     },
     audit: (line: object) => copyAuditLineToBucket(store, { ...line, replica }),

@@ -12,12 +12,12 @@ import type { PublicSigningKey } from '../../terraform/protocol/unverified-relea
 import { readProgramSigningKeys } from '../../terraform/verify/program-keys.ts'
 import { InHouseOriginSet } from '../in-house/origins.ts'
 import { Metrics } from '../metrics/metrics.ts'
-import { ClientFetchTracker } from '../mirror/client-fetch-tracker.ts'
+import { ForegroundOriginFetchCounter } from '../mirror/client-fetch-tracker.ts'
 import type { CallerView } from '../mirror/view.ts'
 import { OriginHealthTracker } from '../upstream/origin-health-tracker.ts'
 import { findOriginConfig, getModuleSizeLimits, OriginUpstreamPool } from './origin-upstreams.ts'
 import type { ServerOptions } from './server-options.ts'
-import { openItemCache, openLocalStorage } from './storage.ts'
+import { openItemCache, openServerDiskStorage } from './storage.ts'
 
 /** What all use cases are built on: storage, the cache, and the connections to origins and to a fleet's bucket. */
 export type MirrorInfrastructure = Awaited<ReturnType<typeof openMirrorInfrastructure>>
@@ -44,7 +44,7 @@ export async function openMirrorInfrastructure(
   metrics.instance.setInfo({ version, sealed: config.mode === 'sealed' })
   const common = { config, version, metrics, shutdown, now, log }
 
-  const storage = await openLocalStorage({ ...options, ...common }, opened)
+  const storage = await openServerDiskStorage({ ...options, ...common }, opened)
   const { dataDirectory, state, workspaces } = storage
   const cache = await openItemCache({ ...common, ...storage }, opened)
   const { blobs } = cache
@@ -92,7 +92,7 @@ export async function openMirrorInfrastructure(
     programKeys: ({ name }: MirroredProgram) => programKeys[name],
     /** The name of this mirror in the hop header. */
     instanceId,
-    clientWork: new ClientFetchTracker(),
+    clientWork: new ForegroundOriginFetchCounter(),
     staleAfterMs: options.staleAfterMs,
     /** Reads the files that the origins of a configuration name, and returns the function that applies it. */
     async prepareOrigins(next: Config): Promise<() => void> {

@@ -1,12 +1,12 @@
 import type { ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
 import type { AuthConfig } from '../../config/auth-schema.ts'
-import { listCiJobIdentities } from '../../terraform/protocol/ci-job-yaml.ts'
+import { listConfiguredCiIdentities } from '../../terraform/protocol/ci-job-yaml.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findProgramByHost } from '../../terraform/protocol/programs.ts'
-import { createClientProfile } from '../access/client-profile.ts'
+import { createCallerAccessProfile } from '../access/client-profile.ts'
 import type { InstalledManual } from '../http/routes/manual.ts'
-import type { BrowsePageRequest, HtmlPageRequest, PageRenderer } from '../http/routes/page-routes.ts'
+import type { CatalogOrManualPageRequest, PageRenderer, PublicHtmlPageRequest } from '../http/routes/page-routes.ts'
 import type { CatalogPermissions } from '../operations/catalog/catalog.ts'
 import { renderCatalogPage } from '../ui/catalog/catalog-pages.ts'
 import { OIDC_AUDIENCE_PLACEHOLDER } from '../ui/ci-section.ts'
@@ -33,7 +33,7 @@ export function createPublicPages(
     bytes: stored.isMeasured ? stored.sum.size : undefined,
   })
   const listsAll = () => config.auth !== undefined || config.page.catalog === 'all'
-  const stateFor = ({ view }: HtmlPageRequest) => ({
+  const stateFor = ({ view }: PublicHtmlPageRequest) => ({
     version,
     mode: config.mode,
     hasInHouse: Object.entries(config.origins).some(
@@ -42,9 +42,9 @@ export function createPublicPages(
     // The totals would show one team that another has fetched something.
     usage: () => (view.filter?.isEnforced ? undefined : usage()),
     hasRepositories: listsAll() && git !== undefined,
-    programs: createClientProfile(config, view).programs ?? [],
+    programs: createCallerAccessProfile(config, view).programs ?? [],
   })
-  const siteFor = (request: BrowsePageRequest): PublicSiteInfo => {
+  const siteFor = (request: CatalogOrManualPageRequest): PublicSiteInfo => {
     // Relative links work under every name and path prefix of the mirror.
     const root = '../'.repeat(request.url.pathname.split('/').length - 2) || './'
     return { ...stateFor(request), auth: request.auth, root }
@@ -64,7 +64,7 @@ export function createPublicPages(
         origins: origins().filter(({ host }) => request.view.allowsOrigin(host as Hostname)),
         caPem: () => identity?.caPem?.(),
         identities: config.auth && identitiesShownTo(request, config.auth),
-        gitHosts: createClientProfile(config, request.view).git,
+        gitHosts: createCallerAccessProfile(config, request.view).git,
         servesInstaller: config.installer.enabled,
         manual: manual.pages,
       })(request),
@@ -86,9 +86,9 @@ export function createPublicPages(
  * An audience may reveal a team. A visitor sees only the audience of its own identity, or of the identities that share
  * its token's policy. If there are none, audiences other than the mirror's URL are hidden.
  */
-function identitiesShownTo({ auth, baseUrl }: Omit<HtmlPageRequest, 'view'>, config: AuthConfig) {
+function identitiesShownTo({ auth, baseUrl }: Omit<PublicHtmlPageRequest, 'view'>, config: AuthConfig) {
   const { tokens } = config
-  const identities = listCiJobIdentities(config)
+  const identities = listConfiguredCiIdentities(config)
   const [, token] = Object.entries(tokens).find(([name]) => name === auth?.caller) ?? []
   const own = identities.filter(({ name, policy }) => name === auth?.caller || (token && token.policy === policy))
   if (own.length > 0) return own

@@ -1,8 +1,8 @@
 import type { Config } from '../../config/schema.ts'
 import { PolicyFilteredPrefetchSource } from '../operations/prefetch/policy-filtered-source.ts'
-import { Prefetcher } from '../operations/prefetch/prefetch.ts'
+import { NewReleasePrefetcher } from '../operations/prefetch/prefetch.ts'
 import { PrefetchQuota } from '../operations/prefetch/prefetch-quota.ts'
-import { PrefetchTracker } from '../operations/prefetch/prefetch-tracker.ts'
+import { NewReleasePrefetchTracker } from '../operations/prefetch/prefetch-tracker.ts'
 import type { AccessControl } from './access-control.ts'
 import type { MirrorInfrastructure } from './infrastructure.ts'
 import type { MirrorUseCases } from './use-cases.ts'
@@ -11,15 +11,15 @@ import type { MirrorUseCases } from './use-cases.ts'
  * Prefetches until the shutdown, after which `stopped` resolves. Undefined if prefetching is off.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export async function startPrefetch(parts: MirrorInfrastructure & MirrorUseCases, access: AccessControl) {
+export async function startNewReleasePrefetch(parts: MirrorInfrastructure & MirrorUseCases, access: AccessControl) {
   const { config, state, metrics } = parts
   if (config.prefetch === undefined || config.mode === 'sealed') return undefined
   const { usedWithin, every, maxPercent } = config.prefetch
-  const prefetched = await PrefetchTracker.load({ ...parts, records: state.records })
+  const prefetched = await NewReleasePrefetchTracker.load({ ...parts, records: state.records })
   const views = () => [...policiesInUse(config)].flatMap((name) => access.views.get(name) ?? [])
   const maxBytes = ((config.archives.maxSize ?? Number.POSITIVE_INFINITY) * maxPercent) / 100
   const common = { ...parts, usedWithinMs: usedWithin, prefetched }
-  const prefetch = new Prefetcher({
+  const prefetch = new NewReleasePrefetcher({
     ...common,
     everyMs: every,
     quota: new PrefetchQuota({ ...common, maxBytes }),

@@ -1,11 +1,11 @@
 import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
 import type { ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
-import { allowsDirectDownload, createClientProfile } from '../access/client-profile.ts'
+import { createCallerAccessProfile, mayClientFallBackToOrigin } from '../access/client-profile.ts'
 import { createPublicApp } from '../http/public-app.ts'
 import { createPublicRequestHandler } from '../http/public-request-handler.ts'
 import { createRequestFastPath } from '../http/request-fast-path.ts'
 import { findBadMethodOrUrlError } from '../http/request-listener.ts'
-import { resolveImplicitOrigin } from '../http/requests/implicit-origin.ts'
+import { resolveOriginFromRequestHost } from '../http/requests/implicit-origin.ts'
 import { createRequestHistorySink } from '../http/requests/request-activity.ts'
 import { RequestLogAndMetricsRecorder } from '../http/requests/request-recorder.ts'
 import { withWantedListRecording } from '../http/requests/wanted-list-recording.ts'
@@ -13,7 +13,7 @@ import { HotResponseCache } from '../http/responses/hot-response-cache.ts'
 import { isGitUploadPackPost } from '../http/routes/git-routes.ts'
 import type { ReadinessState } from '../http/routes/health-routes.ts'
 import { InstalledManual } from '../http/routes/manual.ts'
-import { createAccessDeniedApp, type PageRenderer, type PageRouteParts } from '../http/routes/page-routes.ts'
+import { createAccessDeniedPageApp, type PageRenderer, type PublicPageRouteParts } from '../http/routes/page-routes.ts'
 import { SocketFastPath } from '../http/socket-fast-path.ts'
 import { capConnectionsToUlimit } from '../listener/connections.ts'
 import {
@@ -71,9 +71,9 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
     sources: mirror.sources,
     unrestrictedView: view,
     programKeys: mirror.programKeys,
-    getClientProfile: (callerView) => createClientProfile(config, callerView),
+    getClientProfile: (callerView) => createCallerAccessProfile(config, callerView),
     allowsDirectDownload: (callerView, item) =>
-      allowsDirectDownload(callerView, item, { config, moduleStore, fleet: fleet?.modules }),
+      mayClientFallBackToOrigin(callerView, item, { config, moduleStore, fleet: fleet?.modules }),
     login: () => access.login,
     sessions: access.sessions,
     instanceId,
@@ -81,7 +81,7 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
     responseCache,
     lifecycle,
     metrics,
-    getImplicitOrigin: (incoming) => resolveImplicitOrigin(incoming, ownOrigin),
+    getImplicitOrigin: (incoming) => resolveOriginFromRequestHost(incoming, ownOrigin),
   })
   const maxConnections = capConnectionsToUlimit(config.listen.maxConnections, log)
   return await openHttpListener({
@@ -94,7 +94,7 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
       proxies,
       recorder,
       publicUrl: config.publicUrl,
-      denialApp: createAccessDeniedApp(page),
+      denialApp: createAccessDeniedPageApp(page),
       requestFastPath: createRequestFastPath(responseCache),
       socketFastPath,
       // The other connections stay available for health checks, repeated metadata requests and a quick 503.
@@ -112,7 +112,7 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
 async function createPageParts(
   mirror: AssembledMirror,
   identity: ServerCertificateSource | undefined,
-): Promise<PageRouteParts> {
+): Promise<PublicPageRouteParts> {
   const manual = await InstalledManual.open(PROJECT_ROOT_URL)
   let pages: Promise<PageRenderer> | undefined
   return {

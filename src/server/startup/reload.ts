@@ -5,7 +5,7 @@ import { applyReloadableSettings, listChangedSettings } from '../../config/reloa
 import type { Config } from '../../config/schema.ts'
 import type { AdminServer } from './admin-server.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
-import { writeClientConfigFiles } from './client-files.ts'
+import { populateClientConfigDir } from './client-files.ts'
 
 /** Reloads the configuration, applies all of it or nothing, and logs the outcome. Never rejects. */
 export type ConfigReloader = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
@@ -49,7 +49,7 @@ async function apply(loaded: Config, mirror: AssembledMirror, admin: AdminServer
   const changed = listChangedSettings(config, next)
   const applyToMirror = await mirror.prepare(next)
   const applyToAdmin = next.admin === 'off' ? undefined : await admin?.prepare(next.admin)
-  await writeClientConfigFiles(next)
+  await populateClientConfigDir(next)
   // Nothing below waits or fails, so no request sees a partly applied configuration.
   Object.assign(config, next)
   applyToMirror()

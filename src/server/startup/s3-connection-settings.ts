@@ -39,7 +39,9 @@ export async function loadS3ConnectionSettings(
       through(proxies)().catch((error: Error) => {
         throw new Error(`no connection to ${url.host} through the proxy: ${error.message}`)
       })
-    return shared.useProxy === 'always' ? proxied() : dialWithFallback(through(createProxySelector(undefined)), proxied)
+    return shared.useProxy === 'always'
+      ? proxied()
+      : dialS3WithProxyFallback(through(createProxySelector(undefined)), proxied)
   }
   return { ...shared, network: { dial, trust: () => roots.find('') } }
 }
@@ -48,7 +50,7 @@ export async function loadS3ConnectionSettings(
  * Tries `fallback` too if `preferred` fails or is slow. The first connection wins.
  * @throws the error of `fallback`
  */
-export async function dialWithFallback(
+export async function dialS3WithProxyFallback(
   preferred: () => Promise<Socket>,
   fallback: () => Promise<Socket>,
 ): Promise<Socket> {

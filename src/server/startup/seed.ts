@@ -8,7 +8,7 @@ import { pluralize } from '../../base/plural.ts'
 import { suggestOriginAndGitSettings } from '../../config/unlisted-sources.ts'
 import {
   findExportSignatureFiles,
-  listPossibleSignaturePaths,
+  listPossibleExportSignaturePaths,
   readExportSignatureFiles,
 } from '../../terraform/verify/signature-files.ts'
 import type { AdminOperations } from '../admin/operations.ts'
@@ -97,7 +97,7 @@ export class SeedImporter {
       return undefined
     }
     const { paths = [], ignored = [] } = (await listSeedFiles(this.#path).catch(report(this.#path))) ?? {}
-    const signatures = paths.flatMap((path) => listPossibleSignaturePaths(basename(path)))
+    const signatures = paths.flatMap((path) => listPossibleExportSignaturePaths(basename(path)))
     const names = ignored.filter((name) => !signatures.includes(name))
     if (names.length > 0) log.warn({ names: names.slice(0, 20) }, 'ignoring entries of the seed that are not exports')
     const unlisted = new Set<string>()

@@ -8,7 +8,7 @@ import { registerLiveMetrics } from '../metrics/live-metrics.ts'
 import { createAdminOperations } from './admin-operations.ts'
 import { openAdminServer } from './admin-server.ts'
 import { assembleMirror } from './assemble-mirror.ts'
-import { writeClientConfigFiles } from './client-files.ts'
+import { populateClientConfigDir } from './client-files.ts'
 import { openPublicServer } from './public-server.ts'
 import { type ConfigReloader, type ConfigReloadResult, createConfigReloader } from './reload.ts'
 import { SeedImporter } from './seed.ts'
@@ -49,7 +49,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   const operations = createAdminOperations(mirror, () => lastReload)
   const configure = await mirror.prepare(config)
   configure()
-  await writeClientConfigFiles(config)
+  await populateClientConfigDir(config)
   if (config.clientConfigDir !== undefined && config.archives.uncompressed)
     log.warn(
       'the files in clientConfigDir do not use archives.uncompressed, which needs a network_mirror block and https',

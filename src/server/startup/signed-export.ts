@@ -2,10 +2,10 @@ import type { Key, SignaturePacket } from 'openpgp'
 import type { ExportSigner } from '../../admin-api/transfer.ts'
 import { getErrorMessage, isMirrorError, MirrorError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
-import { isCompressed } from '../../base/files/decompress.ts'
+import { startsWithGzipOrZstd } from '../../base/files/decompress.ts'
 import type { Config } from '../../config/schema.ts'
 import { isInlinePgpKey } from '../../config/trusted-keys-schema.ts'
-import { parsePublicKeys, readKeyFile } from '../../terraform/verify/key-files.ts'
+import { parseOpenPgpPublicKeyFile, readOpenPgpKeyFile } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
 import {
   assertKeyMaySign,
@@ -14,7 +14,7 @@ import {
   type SignatureRules,
   type SignerCandidate,
 } from '../../terraform/verify/signature.ts'
-import { parseDetachedSignatures, unverifiedExportError } from '../../terraform/verify/signature-files.ts'
+import { parseExportSignatures, unverifiedExportError } from '../../terraform/verify/signature-files.ts'
 import { findStreamSignatureError } from '../../terraform/verify/stream-signature.ts'
 import { unpackExportArchive } from '../store/disk/export-archive.ts'
 import { decompressExport } from '../store/disk/export-wrappers.ts'
@@ -38,8 +38,8 @@ export async function readTrustedExportKeys(entries: readonly string[]): Promise
   const keys = new Map<string, Key>()
   for (const [index, entry] of entries.entries()) {
     const source = isInlinePgpKey(entry) ? `entry ${index + 1}` : entry
-    const text = isInlinePgpKey(entry) ? entry : await readKeyFile(entry, SETTING)
-    for (const key of await parsePublicKeys(text, source, SETTING)) {
+    const text = isInlinePgpKey(entry) ? entry : await readOpenPgpKeyFile(entry, SETTING)
+    for (const key of await parseOpenPgpPublicKeyFile(text, source, SETTING)) {
       const fingerprint = key.getFingerprint().toUpperCase()
       // An older copy would override the revocation in a newer one.
       if ((keys.get(fingerprint) ?? key).armor() !== key.armor()) {
@@ -77,7 +77,7 @@ export async function prepareExportVerification(
       `${ONLY_SIGNED}, and no signature came with this one. Put the signature beside the export as FILE.asc or FILE.sig, or pass it with "import --signature" or the API's parameter "signature"`,
     )
   const keys = await readTrustedExportKeys(trustedExportKeys)
-  const packets = await parseDetachedSignatures(signature, 'the parameter "signature"')
+  const packets = await parseExportSignatures(signature, 'the parameter "signature"')
   // Clocks in an air gap drift, and a signature from the future gives its signer nothing.
   const rules = { now, expiredKeys: verification.expiredKeys, clockToleranceMs: Number.POSITIVE_INFINITY }
   const eligible = await findEligibleSignatures(packets.slice(0, MAX_SIGNATURE_PACKETS), keys, rules)
@@ -147,7 +147,7 @@ async function verify(read: Read, eligible: readonly EligibleSignature[]): Promi
 
 async function coversCompressedFile(read: Read, eligible: readonly EligibleSignature[]): Promise<boolean> {
   using reader = new ByteReader(read())
-  if (!(await isCompressed(reader))) return false
+  if (!(await startsWithGzipOrZstd(reader))) return false
   for (const each of eligible) if ((await findStreamSignatureError(read(), each)) === undefined) return true
   return false
 }

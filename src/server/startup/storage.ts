@@ -13,7 +13,7 @@ import { DerivedBlobCache } from '../cache/space/derived-blob-cache.ts'
 import { DiskSpaceMonitor } from '../cache/space/disk-space-monitor.ts'
 import { CacheEvictor } from '../cache/space/evictor.ts'
 import { OrphanBlobSweeper } from '../cache/space/orphan-sweep.ts'
-import { SpaceTrackingWorkspaces } from '../cache/space/space-tracking-workspaces.ts'
+import { DiskSpaceTrackingTempWorkspaces } from '../cache/space/space-tracking-workspaces.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
 import { ModuleItemRecords } from '../mirror/modules/module-item-records.ts'
@@ -24,7 +24,7 @@ import { ProviderStore } from '../mirror/providers/provider-store.ts'
 import { BlobHoldTracker } from '../store/blob-holds.ts'
 import { type DataDirectory, findEnclosingDataDirectory, openDataDirectory } from '../store/disk/data-directory.ts'
 import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../store/disk/file-systems.ts'
-import { openStateDirectory } from '../store/disk/state-directory.ts'
+import { openServerStateDirectory } from '../store/disk/state-directory.ts'
 import { EvictionSafeBlobStore } from '../store/eviction-safe-blob-store.ts'
 import type { InstanceStateStore } from '../store/state-store.ts'
 import { VerifyingBlobStore } from '../store/verifying-blob-store.ts'
@@ -40,7 +40,7 @@ interface StorageParts extends ServerOptions {
  * Opens the data and state directories, which `opened` closes.
  * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function openLocalStorage(parts: StorageParts, opened: AsyncDisposableStack) {
+export async function openServerDiskStorage(parts: StorageParts, opened: AsyncDisposableStack) {
   const { config, metrics, onFatal, now, log } = parts
   const { dataDir, stateDir } = config
   const dataDirectory = opened.use(
@@ -48,7 +48,7 @@ export async function openLocalStorage(parts: StorageParts, opened: AsyncDisposa
   )
   const lockDir = await findStateLock(config)
   const state: InstanceStateStore = opened.use(
-    await openStateDirectory({ stateDir, log, lockDir, onLost: () => onFatal?.(lostDirectory(stateDir)) }),
+    await openServerStateDirectory({ stateDir, log, lockDir, onLost: () => onFatal?.(lostDirectory(stateDir)) }),
   )
   for (const problem of await Promise.all([dataDir, stateDir].map(findCrossDeviceProblem))) {
     if (problem !== undefined) log.warn(`${problem}. ${CROSS_DEVICE_REMEDY}`)
@@ -71,19 +71,19 @@ export async function openLocalStorage(parts: StorageParts, opened: AsyncDisposa
     checked,
     space,
     /** Temporary directories, which count as used space. */
-    workspaces: new SpaceTrackingWorkspaces(dataDirectory.workspaces, space.ledger),
+    workspaces: new DiskSpaceTrackingTempWorkspaces(dataDirectory.workspaces, space.ledger),
     pins,
   }
 }
 
-export type LocalStorage = Awaited<ReturnType<typeof openLocalStorage>>
+export type ServerDiskStorage = Awaited<ReturnType<typeof openServerDiskStorage>>
 
 /**
  * Opens the records of the cached items, with journals that `opened` closes. From now on, the least recently used items
  * are evicted when space is short.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export async function openItemCache(parts: StorageParts & LocalStorage, opened: AsyncDisposableStack) {
+export async function openItemCache(parts: StorageParts & ServerDiskStorage, opened: AsyncDisposableStack) {
   const { dataDirectory, state, checked, space, pins, metrics, shutdown, now, log } = parts
   const { records, deleteQuarantined } = dataDirectory
   const usage = new ItemUsageTracker({ journal: opened.use(await state.journal('usage')), now, log })

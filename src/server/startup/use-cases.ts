@@ -6,19 +6,19 @@ import { ModuleRecorder } from '../mirror/modules/module-recorder.ts'
 import { ModuleService } from '../mirror/modules/module-service.ts'
 import { ModuleVersionLister } from '../mirror/modules/module-version-lister.ts'
 import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
-import { ArchiveCache } from '../mirror/providers/archive-cache.ts'
+import { ProviderArchiveCache } from '../mirror/providers/archive-cache.ts'
 import { DownloadMetadataReader } from '../mirror/providers/download-metadata.ts'
 import { ProviderService } from '../mirror/providers/provider-service.ts'
 import { ProviderVersionLister } from '../mirror/providers/provider-version-lister.ts'
-import { ReleaseCache } from '../mirror/providers/release-cache.ts'
+import { ProviderReleaseCache } from '../mirror/providers/release-cache.ts'
 import { ReleaseReplacer } from '../mirror/providers/release-replacer.ts'
 import { UncompressedArchiveCache } from '../mirror/providers/uncompressed-archives.ts'
-import { VersionDetailsCache } from '../mirror/providers/version-details.ts'
+import { ProviderVersionDetailsCache } from '../mirror/providers/version-details.ts'
 import type { VersionListCacheParts } from '../mirror/version-list-cache.ts'
 import type { OperationsByKind } from '../operations/kinds/kind.ts'
 import { createModuleOperations } from '../operations/kinds/module/module-operations.ts'
 import { createProviderOperations } from '../operations/kinds/provider/provider-operations.ts'
-import { unpackModuleFromMirror } from '../upstream/module-source/packed-module.ts'
+import { unpackModulePackedByOtherMirror } from '../upstream/module-source/packed-module.ts'
 import type { FleetServices } from './fleet.ts'
 import type { MirrorInfrastructure } from './infrastructure.ts'
 import { findOriginConfig, getModuleSizeLimits } from './origin-upstreams.ts'
@@ -62,7 +62,7 @@ export async function createMirrorUseCases(infrastructure: MirrorInfrastructure,
       ...modules,
       upstreamFor: sources.modules,
       openPackedModule: (packed, signal) =>
-        unpackModuleFromMirror(packed, { workspaces, limits: getModuleSizeLimits(config) }, signal),
+        unpackModulePackedByOtherMirror(packed, { workspaces, limits: getModuleSizeLimits(config) }, signal),
     }),
   }
   return { ...providers, ...modules, kinds, fleet }
@@ -79,7 +79,7 @@ function createProviders(
   const fetching = { ...common, holds, blobs, observer: metrics.verification, clientWork, shutdown, now }
   const providerLists = new ProviderVersionLister({ ...lists, ...common, fleet: fleet.providerVersions })
   const replacement = new ReleaseReplacer({ providerStore, records: dataDirectory.records, removal, log })
-  const releases = new ReleaseCache({
+  const releases = new ProviderReleaseCache({
     ...fetching,
     lists: providerLists,
     rulesFor: (hostname) => findOriginConfig(config.origins, hostname)?.verification ?? config.verification,
@@ -88,7 +88,7 @@ function createProviders(
     fleet: fleet.releases,
     freshness: lists.freshness,
   })
-  const archives = new ArchiveCache({
+  const archives = new ProviderArchiveCache({
     ...fetching,
     releases,
     fleet: fleet.archives,
@@ -96,7 +96,7 @@ function createProviders(
     delivery: config.archives.delivery,
   })
   const downloads = new DownloadMetadataReader({ ...common, releases, signer: sources.signer, fleet: fleet.releases })
-  const details = new VersionDetailsCache({ ...lists, ...common, lists: providerLists })
+  const details = new ProviderVersionDetailsCache({ ...lists, ...common, lists: providerLists })
   const providers = new ProviderService({
     ...common,
     lists: providerLists,

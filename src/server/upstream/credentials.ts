@@ -1,4 +1,4 @@
-import { getHostPort, type HostPort, parseHostPort } from '../../base/net/host-port.ts'
+import { getUrlHostAndPort, type HostPort, parseHostPort } from '../../base/net/host-port.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
 
 /** Credentials for one host: a bearer token or `user:password`. */
@@ -45,7 +45,7 @@ export function createUpstreamAuthSelector(
       return Buffer.from(secrets.reduce((shown, secret) => shown.replaceAll(secret, '(redacted)'), text))
     },
     find({ url, trusted }) {
-      const authority = getHostPort(url)
+      const authority = getUrlHostAndPort(url)
       const ownHeader = token && `Bearer ${token()}`
       if (authority === own && ownHeader !== undefined) return ownHeader
       return headers.get(authority) ?? (trusted ? ownHeader : undefined)

@@ -1,5 +1,5 @@
 import { Agent, type Dispatcher, Pool } from 'undici'
-import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../base/net/host-port.ts'
+import { getUnbracketedHostname, getUrlHostAndPort, parseHostPort } from '../../base/net/host-port.ts'
 import type { ProxySelector } from '../../base/net/proxy.ts'
 import { createSsrfSafeConnector } from './connector.ts'
 import { withLenientHeaderParsing } from './lenient-responses.ts'
@@ -39,7 +39,7 @@ export function createOriginConnectionPools(options: OriginConnectionPoolOptions
 
 function createHostDispatcher(url: URL, options: OriginConnectionPoolOptions): Dispatcher {
   const { roots, connections, connectTimeoutMs: timeoutMs } = options
-  const authority = getHostPort(url)
+  const authority = getUrlHostAndPort(url)
   const secureContext = roots.find(authority)
   const address = authority === parseHostPort(options.hostname) ? options.address : undefined
   const proxy = address === undefined ? options.proxies.find(url) : undefined

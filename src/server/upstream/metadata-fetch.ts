@@ -1,7 +1,7 @@
 import type { Dispatcher } from 'undici'
 import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import type { BasicAuthLogin } from '../../base/net/basic-auth.ts'
-import { ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
+import { GIT_ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
 import { runHedgedRequest } from './hedge.ts'
 import type { UpstreamMetadataResponse } from './http-client.ts'
 import { JsonDepthPruner } from './json-depth-pruner.ts'
@@ -13,11 +13,11 @@ import {
   type StreamingOriginResponse,
 } from './response.ts'
 import { parseContentEncodings, readDecodedBody } from './response-body.ts'
-import { RequestRetrier, type RetryOptions } from './retry.ts'
+import { UpstreamRequestRetrier, type UpstreamRetryOptions } from './retry.ts'
 import { assertNoOutageOrRateLimit, type ResponseStatusCheckOptions } from './status.ts'
 import { responseTooLargeError, toUpstreamError } from './upstream-errors.ts'
 
-export interface MetadataFetchOptions {
+export interface UpstreamMetadataFetchOptions {
   readonly url: URL
   readonly dispatcher: Dispatcher
   readonly headers: Readonly<Record<string, string>>
@@ -30,7 +30,7 @@ export interface MetadataFetchOptions {
   readonly memory: DisposableStack | undefined
   readonly headersTimeoutMs: number
   readonly body: ResponseStatusCheckOptions
-  readonly retry: Omit<RetryOptions, 'url' | 'maxWaitMs'>
+  readonly retry: Omit<UpstreamRetryOptions, 'url' | 'maxWaitMs'>
 }
 
 // Clients wait 8 s for metadata. After a longer pause they would be gone.
@@ -59,19 +59,22 @@ const parsing = new ResourceBudget({
 /** Implements `OriginClient.fetchMetadata`. */
 export async function fetchMetadataWithRetries(
   rules: OriginRequestRules,
-  options: MetadataFetchOptions,
+  options: UpstreamMetadataFetchOptions,
 ): Promise<UpstreamMetadataResponse> {
   if (options.form !== undefined) {
-    return await new RequestRetrier({ ...options.retry, retries: 0, url: options.url, maxWaitMs: 0 }).run(() =>
+    return await new UpstreamRequestRetrier({ ...options.retry, retries: 0, url: options.url, maxWaitMs: 0 }).run(() =>
       fetchOnce(rules, options),
     )
   }
-  const retrier = new RequestRetrier({ ...options.retry, url: options.url, maxWaitMs })
+  const retrier = new UpstreamRequestRetrier({ ...options.retry, url: options.url, maxWaitMs })
   const attempt = (signal: AbortSignal) => fetchOnce(rules, { ...options, body: { ...options.body, signal } })
   return await retrier.run(() => runHedgedRequest(attempt, { afterMs: hedgeAfterMs, signal: options.body.signal }))
 }
 
-async function fetchOnce(rules: OriginRequestRules, options: MetadataFetchOptions): Promise<UpstreamMetadataResponse> {
+async function fetchOnce(
+  rules: OriginRequestRules,
+  options: UpstreamMetadataFetchOptions,
+): Promise<UpstreamMetadataResponse> {
   const response = await requestFollowingRedirects(rules, {
     ...options,
     headers: { ...options.headers, 'accept-encoding': 'gzip' },
@@ -84,14 +87,14 @@ async function fetchOnce(rules: OriginRequestRules, options: MetadataFetchOption
     status: response.status,
     mediaType: getResponseMediaType(response),
     terraformGet: findResponseHeader(response, 'x-terraform-get'),
-    errorCode: findResponseHeader(response, ERROR_CODE_HEADER),
+    errorCode: findResponseHeader(response, GIT_ERROR_CODE_HEADER),
     body,
   }
 }
 
 async function readFullBody(
   response: StreamingOriginResponse,
-  { maxBytes, outlineDepth, memory, body }: MetadataFetchOptions,
+  { maxBytes, outlineDepth, memory, body }: UpstreamMetadataFetchOptions,
 ): Promise<Buffer> {
   const { url } = response
   const declaredBytes = parseContentEncodings(response).length === 0 ? findContentLength(response) : undefined
@@ -128,7 +131,7 @@ async function readFullBody(
 
 async function readErrorBody(
   response: StreamingOriginResponse,
-  { maxBytes, body }: MetadataFetchOptions,
+  { maxBytes, body }: UpstreamMetadataFetchOptions,
 ): Promise<Buffer> {
   const limit = Math.min(maxBytes, maxErrorBytes)
   const chunks: Buffer[] = []

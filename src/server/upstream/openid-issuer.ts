@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { MirrorError } from '../../base/errors.ts'
 import { parseJson } from '../../base/json.ts'
 import { redactUrl } from '../../base/redaction.ts'
-import { LoginEndpoints } from '../../terraform/protocol/login.ts'
+import { OidcLoginEndpoints } from '../../terraform/protocol/login.ts'
 import type { OriginClient, UpstreamMetadataRequest } from './http-client.ts'
 
 const MAX_BYTES = 1_000_000
@@ -50,9 +50,13 @@ export function fetchLoginEndpoints(
   issuer: string,
   client: OriginClient,
   signal: AbortSignal,
-): Promise<LoginEndpoints> {
+): Promise<OidcLoginEndpoints> {
   const url = `${issuer.replace(/\/$/, '')}/.well-known/openid-configuration`
-  return createJsonFetcher(client, signal)(url, LoginEndpoints.loose(), 'an OpenID configuration with https endpoints')
+  return createJsonFetcher(client, signal)(
+    url,
+    OidcLoginEndpoints.loose(),
+    'an OpenID configuration with https endpoints',
+  )
 }
 
 /**

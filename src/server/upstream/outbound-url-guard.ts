@@ -1,6 +1,6 @@
 import { isIP } from 'node:net'
 import { MirrorError } from '../../base/errors.ts'
-import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../base/net/host-port.ts'
+import { getUnbracketedHostname, getUrlHostAndPort, parseHostPort } from '../../base/net/host-port.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import { findBlockedAddressError } from './address-guard.ts'
 
@@ -23,7 +23,7 @@ export function createOutboundUrlGuard(options: OutboundUrlGuardOptions): Outbou
   const own = parseHostPort(options.hostname)
   const patterns = options.allowedHosts?.map(parseHostPattern)
   return (url) => {
-    const isOwn = getHostPort(url) === own
+    const isOwn = getUrlHostAndPort(url) === own
     if (url.protocol !== 'https:' && !(url.protocol === 'http:' && options.allowHttp)) {
       throw blockedUrlError(url, `${url.protocol} is not an allowed scheme for this origin`)
     }
@@ -50,7 +50,7 @@ function parseHostPattern(pattern: string): (url: URL) => boolean {
   const [, wildcard, host = '', port] = /^(\*\.)?(.*?)(:\d+)?$/.exec(pattern.toLowerCase()) ?? []
   const name = URL.parse(`https://${host}/`)?.hostname ?? host
   return (url) => {
-    if (port !== undefined && !getHostPort(url).endsWith(port)) return false
+    if (port !== undefined && !getUrlHostAndPort(url).endsWith(port)) return false
     return wildcard === undefined ? url.hostname === name : url.hostname.endsWith(`.${name}`)
   }
 }

@@ -2,7 +2,7 @@ import type { JsonObject } from '../../base/json.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { ProviderVersionList } from '../../terraform/protocol/provider-versions.ts'
-import type { PublishedPlatformMetadata, UnverifiedRelease } from '../../terraform/protocol/unverified-release.ts'
+import type { OriginPlatformMetadata, UnverifiedRelease } from '../../terraform/protocol/unverified-release.ts'
 
 /** What every request to an upstream needs. */
 export interface UpstreamRequestContext {
@@ -18,7 +18,7 @@ export interface UpstreamRequestContext {
 }
 
 /** Which part of a release to request. */
-export interface ProviderReleaseQuery {
+export interface UpstreamProviderReleaseQuery {
   readonly address: ProviderAddress
   /** The version in the spelling that the origin lists. */
   readonly spelling: string
@@ -48,8 +48,8 @@ export interface ArchiveDownloadStream extends AsyncIterable<ArchiveDownloadChun
 }
 
 /** An archive as a release record names it. Most origins need only its URL. */
-export type UpstreamArchiveLocation = Pick<PublishedPlatformMetadata, 'archiveUrl'> &
-  Partial<Pick<PublishedPlatformMetadata, 'filename' | 'documentUrl'>> & { readonly digest?: string }
+export type UpstreamArchiveLocation = Pick<OriginPlatformMetadata, 'archiveUrl'> &
+  Partial<Pick<OriginPlatformMetadata, 'filename' | 'documentUrl'>> & { readonly digest?: string }
 
 /**
  * A source of providers. Nothing is verified here. An error counts as "not found" only if the upstream itself says that
@@ -74,7 +74,7 @@ export interface ProviderUpstream {
    * single platforms and of the checksums are part of the result. Only a total failure (discovery) is thrown.
    * @throws MirrorError `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
    */
-  release(query: ProviderReleaseQuery, request: UpstreamRequestContext): Promise<UnverifiedRelease>
+  release(query: UpstreamProviderReleaseQuery, request: UpstreamRequestContext): Promise<UnverifiedRelease>
 
   /**
    * Opens the archive that `published` names. Failed transfers are resumed or retried. The caller checks the digest.

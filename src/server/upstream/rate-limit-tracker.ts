@@ -1,5 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
-import { getHostPort, type HostPort } from '../../base/net/host-port.ts'
+import { getUrlHostAndPort, type HostPort } from '../../base/net/host-port.ts'
 import { parseRetryAfter } from './backoff.ts'
 import { findResponseHeader, type StreamingOriginResponse } from './response.ts'
 import { AttemptFailed, toUpstreamErrorFields } from './upstream-errors.ts'
@@ -28,7 +28,7 @@ export class HostRateLimitTracker {
 
   /** @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` while the URL's host limits us */
   assertNotPaused(url: URL): void {
-    const pause = this.#pauses.get(getHostPort(url))
+    const pause = this.#pauses.get(getUrlHostAndPort(url))
     if (pause !== undefined && this.#isActive(pause))
       throw rateLimitedFailure(url, pause.status, pause.untilMs - this.#now())
   }
@@ -39,7 +39,7 @@ export class HostRateLimitTracker {
    */
   assertNotLimited(response: StreamingOriginResponse): void {
     const { status, url } = response
-    const authority = getHostPort(url)
+    const authority = getUrlHostAndPort(url)
     const previous = this.#pauses.get(authority)
     const isPaused = previous !== undefined && this.#isActive(previous)
     if (!isRateLimitResponse(response)) {
@@ -54,7 +54,7 @@ export class HostRateLimitTracker {
    * lasts according to the host.
    */
   add(url: URL, status: number, declaredMs?: number): AttemptFailed {
-    const authority = getHostPort(url)
+    const authority = getUrlHostAndPort(url)
     const previous = this.#pauses.get(authority)
     // Requests that were sent at the same time are limited together. That is one limit, not several.
     if (declaredMs === undefined && previous !== undefined && this.#isActive(previous))

@@ -11,7 +11,7 @@ import {
   WaitExceeded,
 } from './upstream-errors.ts'
 
-export interface BodyReadOptions {
+export interface UpstreamBodyReadOptions {
   readonly signal: AbortSignal
   readonly observer: UpstreamMetricsObserver
   /** How long the upstream may send nothing. Time in which no one reads does not count. */
@@ -49,7 +49,7 @@ export function parseContentEncodings(response: StreamingOriginResponse): readon
  */
 export async function* readDecodedBody(
   response: StreamingOriginResponse,
-  options: BodyReadOptions,
+  options: UpstreamBodyReadOptions,
 ): AsyncGenerator<Buffer, void, undefined> {
   const context: UpstreamErrorContext = { url: response.url, signal: options.signal }
   try {
@@ -93,7 +93,7 @@ function createDecoders(response: StreamingOriginResponse): Transform[] {
 
 async function* readWire(
   response: StreamingOriginResponse,
-  options: BodyReadOptions,
+  options: UpstreamBodyReadOptions,
 ): AsyncGenerator<Buffer, void, undefined> {
   const { body, url } = response
   const { observer, signal, idleTimeoutMs } = options
@@ -132,7 +132,7 @@ class MinimumRate {
   #waitedMs = 0
   #bytes = 0
 
-  constructor(options: BodyReadOptions) {
+  constructor(options: UpstreamBodyReadOptions) {
     this.#windowMs = options.idleTimeoutMs
     this.#minBytesPerSecond = options.minBytesPerSecond
   }

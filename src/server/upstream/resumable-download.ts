@@ -4,7 +4,7 @@ import type { ArchiveDownloadChunk, ArchiveDownloadStream } from './provider-ups
 import { type OriginRequestRules, requestFollowingRedirects } from './redirects.ts'
 import { findContentLength, findResponseHeader, type StreamingOriginResponse } from './response.ts'
 import { parseContentEncodings, readDecodedBody } from './response-body.ts'
-import { RequestRetrier, type RetryOptions } from './retry.ts'
+import { UpstreamRequestRetrier, type UpstreamRetryOptions } from './retry.ts'
 import { assertNoOutageOrRateLimit, type ResponseStatusCheckOptions, readUpstreamStatusError } from './status.ts'
 import { AttemptFailed, responseTooLargeError, truncatedResponseError } from './upstream-errors.ts'
 
@@ -18,7 +18,7 @@ export interface ResumableDownloadOptions {
   readonly login: BasicAuthLogin | undefined
   readonly headersTimeoutMs: number
   readonly body: ResponseStatusCheckOptions
-  readonly retry: Omit<RetryOptions, 'url' | 'maxWaitMs'>
+  readonly retry: Omit<UpstreamRetryOptions, 'url' | 'maxWaitMs'>
 }
 
 const maxRedirects = 10
@@ -55,7 +55,7 @@ interface Entity {
 class ResumableDownload implements ArchiveDownloadStream {
   readonly #rules: OriginRequestRules
   readonly #options: ResumableDownloadOptions
-  readonly #retrier: RequestRetrier
+  readonly #retrier: UpstreamRequestRetrier
   #response: StreamingOriginResponse | undefined
   #entity: Entity = { validator: undefined, etag: undefined, size: undefined, resumable: false }
   #received = 0
@@ -63,7 +63,7 @@ class ResumableDownload implements ArchiveDownloadStream {
   constructor(rules: OriginRequestRules, options: ResumableDownloadOptions) {
     this.#rules = rules
     this.#options = options
-    this.#retrier = new RequestRetrier({ ...options.retry, url: options.url, maxWaitMs })
+    this.#retrier = new UpstreamRequestRetrier({ ...options.retry, url: options.url, maxWaitMs })
   }
 
   get size(): number | undefined {
@@ -86,7 +86,7 @@ class ResumableDownload implements ArchiveDownloadStream {
         await this.#retrier.pause(error)
       }
       const { retry, url } = this.#options
-      const reopening = new RequestRetrier({ ...retry, url, maxWaitMs, persistMs: reconnectWindowMs })
+      const reopening = new UpstreamRequestRetrier({ ...retry, url, maxWaitMs, persistMs: reconnectWindowMs })
       const resumed = await reopening.run(() => this.#reopen())
       if (resumed) continue
       // Restart even if nothing was received, because the new response may declare another length.

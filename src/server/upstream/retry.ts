@@ -3,9 +3,9 @@ import type { Log } from '../../base/log.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import { abortableSleep, backoffMs } from './backoff.ts'
 import type { UpstreamMetricsObserver } from './observer.ts'
-import { AttemptFailed, abortedRequestError } from './upstream-errors.ts'
+import { AttemptFailed, abortedUpstreamRequestError } from './upstream-errors.ts'
 
-export interface RetryOptions {
+export interface UpstreamRetryOptions {
   /** The requested URL, with which every attempt starts. */
   readonly url: URL
   readonly signal: AbortSignal
@@ -23,14 +23,14 @@ export interface RetryOptions {
 const maxAttempts = 50
 
 /** Counts the attempts of one request and waits between them. */
-export class RequestRetrier {
-  readonly #options: RetryOptions
+export class UpstreamRequestRetrier {
+  readonly #options: UpstreamRetryOptions
   #failures = 0
   #pausedMs = 0
   #attempts = 1
   #failingSince: number | undefined
 
-  constructor(options: RetryOptions) {
+  constructor(options: UpstreamRetryOptions) {
     this.#options = options
   }
 
@@ -70,7 +70,7 @@ export class RequestRetrier {
     try {
       await abortableSleep(waitMs, signal)
     } catch {
-      throw abortedRequestError({ url, signal }, failed)
+      throw abortedUpstreamRequestError({ url, signal }, failed)
     }
   }
 

@@ -9,10 +9,10 @@ import {
   getResponseMediaType,
   type StreamingOriginResponse,
 } from './response.ts'
-import { type BodyReadOptions, readDecodedBody } from './response-body.ts'
+import { readDecodedBody, type UpstreamBodyReadOptions } from './response-body.ts'
 import { AttemptFailed, toUpstreamErrorFields } from './upstream-errors.ts'
 
-export interface ResponseStatusCheckOptions extends BodyReadOptions {
+export interface ResponseStatusCheckOptions extends UpstreamBodyReadOptions {
   readonly rateLimits: HostRateLimitTracker
   readonly credentials: UpstreamAuthSelector
   readonly now: () => number
@@ -74,7 +74,7 @@ async function readDetail(
   return undefined
 }
 
-async function readStart(response: StreamingOriginResponse, options: BodyReadOptions): Promise<Buffer> {
+async function readStart(response: StreamingOriginResponse, options: UpstreamBodyReadOptions): Promise<Buffer> {
   const chunks: Buffer[] = []
   let length = 0
   const timer = setTimeout(() => response.body.destroy(), detailTimeoutMs)

@@ -43,7 +43,7 @@ export interface UpstreamErrorContext {
  * If the signal was aborted with a MirrorError, that is the result.
  */
 export function toUpstreamError(error: unknown, context: UpstreamErrorContext): AttemptFailed | MirrorError {
-  if (context.signal.aborted) return abortedRequestError(context, error)
+  if (context.signal.aborted) return abortedUpstreamRequestError(context, error)
   if (error instanceof AttemptFailed || isMirrorError(error)) return error
   if (error instanceof AddressRefused) return blockedUrlError(context.url, error.reason, error)
   const code = getErrorCode(error)
@@ -92,7 +92,7 @@ export function truncatedResponseError(url: URL, detail: string, cause?: unknown
 }
 
 /** The error for an aborted caller: the reason of its signal if that is a MirrorError, else `UPSTREAM_TIMEOUT`. */
-export function abortedRequestError({ url, signal }: UpstreamErrorContext, cause?: unknown): MirrorError {
+export function abortedUpstreamRequestError({ url, signal }: UpstreamErrorContext, cause?: unknown): MirrorError {
   const reason: unknown = signal.reason
   if (isMirrorError(reason)) return reason
   const fields = toUpstreamErrorFields(url)

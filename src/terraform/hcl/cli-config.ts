@@ -1,17 +1,17 @@
 import { isMirrorError } from '../../base/errors.ts'
 import type { TerraformOrTofu } from '../protocol/client-configuration.ts'
-import { FileFault } from './file-fault.ts'
+import { HclFileError } from './hcl-file-error.ts'
 import { type Hcl1File, parseHcl1 } from './hcl1-syntax.ts'
 import type { Hcl1Item, Hcl1Object } from './hcl1-tree.ts'
 import {
   checkHcl1Boolean,
+  decodeHcl1Object,
+  decodeHcl1String,
   type Hcl1MapEntry,
   readHcl1Map,
   readHcl1String,
   readHcl1StringList,
   type StringWithLine,
-  toHcl1Object,
-  toHcl1String,
 } from './hcl1-values.ts'
 import { parseProviderSource } from './provider-source.ts'
 
@@ -24,7 +24,7 @@ export interface ParsedCliConfig {
   readonly credentials: readonly CredentialsBlock[]
   readonly hasCredentialsHelper: boolean
   /** Errors that clients report and skip. They still use the rest of the file. */
-  readonly faults: readonly FileFault[]
+  readonly faults: readonly HclFileError[]
 }
 
 export interface ProviderInstallationBlock {
@@ -71,7 +71,7 @@ const LOCATION_ARGUMENTS = {
 
 /**
  * Parses a CLI configuration by the rules of `client`, because some settings exist in only one client.
- * @throws FileFault if clients would ignore the whole file, with the line at which they stop
+ * @throws HclFileError if clients would ignore the whole file, with the line at which they stop
  */
 export function parseCliConfig(text: string, client: TerraformOrTofu): ParsedCliConfig {
   const file = parseHcl1(text)
@@ -88,24 +88,24 @@ export function parseCliConfig(text: string, client: TerraformOrTofu): ParsedCli
     credentials: readHcl1Map(root, 'credentials').map(readCredentials),
     hasCredentialsHelper: helper !== undefined,
   }
-  const faults: FileFault[] = file.end === undefined ? [] : [file.end]
+  const faults: HclFileError[] = file.end === undefined ? [] : [file.end]
   if (secondHelper !== undefined)
-    faults.push(new FileFault('clients accept only one credentials_helper block', secondHelper.line))
+    faults.push(new HclFileError('clients accept only one credentials_helper block', secondHelper.line))
   return { ...settings, installations: new InstallationReader(file, client, faults).read(), faults }
 }
 
 function readHost(entry: Hcl1MapEntry): HostBlock {
-  const services = readHcl1Map(toHcl1Object(entry), 'services').flatMap(({ text: name, value, line }) =>
+  const services = readHcl1Map(decodeHcl1Object(entry), 'services').flatMap(({ text: name, value, line }) =>
     value.kind === 'text' ? [[name, { text: value.text, line }] as const] : [],
   )
   return { label: entry.text, line: entry.line, services: new Map(services) }
 }
 
 function readCredentials(entry: Hcl1MapEntry): CredentialsBlock {
-  const { items } = toHcl1Object(entry)
+  const { items } = decodeHcl1Object(entry)
   const block = items.find(({ value }) => value.kind === 'object')
   if (block !== undefined) {
-    throw new FileFault(
+    throw new HclFileError(
       `Terraform crashes because ${block.keys[0]} is a block: credentials may only have arguments`,
       block.line,
     )
@@ -115,7 +115,7 @@ function readCredentials(entry: Hcl1MapEntry): CredentialsBlock {
 }
 
 function readHelper(entry: Hcl1MapEntry): Hcl1MapEntry {
-  readHcl1StringList(toHcl1Object(entry), 'args')
+  readHcl1StringList(decodeHcl1Object(entry), 'args')
   return entry
 }
 
@@ -123,9 +123,9 @@ function readHelper(entry: Hcl1MapEntry): Hcl1MapEntry {
 class InstallationReader {
   readonly #file: Hcl1File
   readonly #client: TerraformOrTofu
-  readonly #faults: FileFault[]
+  readonly #faults: HclFileError[]
 
-  constructor(file: Hcl1File, client: TerraformOrTofu, faults: FileFault[]) {
+  constructor(file: Hcl1File, client: TerraformOrTofu, faults: HclFileError[]) {
     this.#file = file
     this.#client = client
     this.#faults = faults
@@ -144,7 +144,7 @@ class InstallationReader {
     try {
       read()
     } catch (error) {
-      if (!(error instanceof FileFault)) throw error
+      if (!(error instanceof HclFileError)) throw error
       this.#faults.push(error)
     }
   }
@@ -152,7 +152,7 @@ class InstallationReader {
   #readInstallation({ line, keys }: Hcl1Item, body: Hcl1Object): ProviderInstallationBlock {
     const [, label] = keys
     if (label !== undefined && this.#file.isJson && body.items.length > 0) {
-      throw new FileFault(`${label} must be a list: "${label}": [{ … }]`, line)
+      throw new HclFileError(`${label} must be a list: "${label}": [{ … }]`, line)
     }
     const methods: InstallationMethod[] = []
     const overrides = new Map<string, StringWithLine>()
@@ -161,7 +161,8 @@ class InstallationReader {
         const inner = this.#readBlock(item)
         const [kind = ''] = item.keys
         if (kind !== 'dev_overrides') methods.push(this.#readMethod(kind, inner, item.line))
-        else if (methods.length > 0) throw new FileFault('dev_overrides must come before all other methods', item.line)
+        else if (methods.length > 0)
+          throw new HclFileError('dev_overrides must come before all other methods', item.line)
         else this.#readOverrides(inner, overrides)
       })
     }
@@ -171,11 +172,11 @@ class InstallationReader {
   #readMethod(kind: string, body: Hcl1Object, line: number): InstallationMethod {
     if (!isMethodKind(kind) || (kind === 'oci_mirror' && this.#client === 'terraform')) {
       const known = 'direct, filesystem_mirror, network_mirror and dev_overrides'
-      throw new FileFault(`unknown installation method ${kind}: ${this.#client} knows ${known}`, line)
+      throw new HclFileError(`unknown installation method ${kind}: ${this.#client} knows ${known}`, line)
     }
     const location = readHcl1String(body, LOCATION_ARGUMENTS[kind]) ?? { text: '', line }
     if (kind !== 'direct' && location.text === '')
-      throw new FileFault(`${kind} has no ${LOCATION_ARGUMENTS[kind]}`, line)
+      throw new HclFileError(`${kind} has no ${LOCATION_ARGUMENTS[kind]}`, line)
     return {
       kind,
       line,
@@ -186,7 +187,7 @@ class InstallationReader {
   }
 
   #readOverrides({ items }: Hcl1Object, overrides: Map<string, StringWithLine>): void {
-    const entries = items.map((item) => [item.keys[0] ?? '', toHcl1String(item, item.keys[0] ?? '')] as const)
+    const entries = items.map((item) => [item.keys[0] ?? '', decodeHcl1String(item, item.keys[0] ?? '')] as const)
     for (const [name, directory] of entries) {
       this.#collectFaults(() => {
         checkProvider(name, directory.line)
@@ -200,12 +201,12 @@ class InstallationReader {
     const { isJson } = this.#file
     const [name = ''] = keys
     if (value.kind !== 'object' || (isAssigned && !isJson)) {
-      throw new FileFault(
+      throw new HclFileError(
         isJson ? `${name} must be an object` : `${name} is a block: write ${name} { … } without =`,
         line,
       )
     }
-    if (keys.length > 1 && !isJson) this.#faults.push(new FileFault(`${name} takes no label`, line))
+    if (keys.length > 1 && !isJson) this.#faults.push(new HclFileError(`${name} takes no label`, line))
     return value
   }
 }
@@ -213,11 +214,11 @@ class InstallationReader {
 function checkProvider(name: string, line: number): void {
   // Unlike registries, clients reject underscores.
   if (name.includes('_'))
-    throw new FileFault(`${JSON.stringify(name)} is not a provider: names have no underscores`, line)
+    throw new HclFileError(`${JSON.stringify(name)} is not a provider: names have no underscores`, line)
   try {
     parseProviderSource(name)
   } catch (error) {
-    throw isMirrorError(error) ? new FileFault(error.message, line) : error
+    throw isMirrorError(error) ? new HclFileError(error.message, line) : error
   }
 }
 

@@ -1,5 +1,4 @@
 import { EMPTY_EVALUATION_SCOPE } from './evaluation.ts'
-import { FileFault } from './file-fault.ts'
 import {
   type ExpressionWithLine,
   getBlocksOfType,
@@ -8,17 +7,18 @@ import {
   type HclExpression,
   isExpressionKind,
 } from './hcl-body.ts'
+import { HclFileError } from './hcl-file-error.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
-import { evaluateStringArgument } from './requirement-scan.ts'
-import { NotConstant } from './value.ts'
+import { evaluateHclStringArgument } from './requirement-scan.ts'
+import { HclNotConstantError } from './value.ts'
 
-export interface ConstantString {
+export interface HclConstantString {
   readonly text: string
   readonly line: number
 }
 
 /** The providers and modules that one configuration file declares, before validation. Lines count from 1. */
-export interface FileDeclarations {
+export interface TerraformFileDeclarations {
   readonly requirements: RequiredProviderEntry[]
   readonly providerBlocks: ProviderBlock[]
   /** Resources, data sources and imports, which require a provider implicitly. */
@@ -30,7 +30,7 @@ export interface FileDeclarations {
   /** The file configures state storage, which only root modules do. */
   readonly hasBackend: boolean
   /** The parts that could not be understood. Everything else is valid. */
-  readonly faults: FileFault[]
+  readonly faults: HclFileError[]
 }
 
 /** The arguments of a `variable` block that decide its value. */
@@ -40,8 +40,8 @@ export type VariableDeclaration = { readonly [Name in (typeof VARIABLE_ARGUMENTS
 export interface RequiredProviderEntry {
   /** The local name of the provider in this module. */
   readonly name: string
-  readonly source: ConstantString | undefined
-  readonly version: ConstantString | undefined
+  readonly source: HclConstantString | undefined
+  readonly version: HclConstantString | undefined
   readonly line: number
   /** The entry is unusable, because part of it is invalid or not a constant. */
   readonly faulty: boolean
@@ -51,7 +51,7 @@ export interface RequiredProviderEntry {
 export interface ProviderBlock {
   readonly name: string
   readonly alias: string
-  readonly version: ConstantString | undefined
+  readonly version: HclConstantString | undefined
   readonly line: number
 }
 
@@ -78,7 +78,7 @@ export interface ModuleCallBlock {
 }
 
 /** The `ImplicitProviderRequirement.key` of an import into a child module. */
-export const CHILD_MODULE_IMPORT_KEY = 'module'
+export const CHILD_MODULE_IMPORT_BLOCK_KEY = 'module'
 
 const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable'] as const
 const TYPED = { labels: 2 }
@@ -104,20 +104,20 @@ const BACKEND_BLOCKS: ReadonlySet<string> = new Set(['backend', 'cloud', 'state_
 const TYPED_BLOCKS: ReadonlySet<string> = new Set(['resource', 'data', 'ephemeral', 'action'])
 
 /** Ignores blocks that concern neither providers nor modules. */
-export function readFileDeclarations(body: HclBody): FileDeclarations {
+export function readFileDeclarations(body: HclBody): TerraformFileDeclarations {
   const file = new DeclarationReader()
   for (const block of body.blocks) file.read(block)
   return file
 }
 
-class DeclarationReader implements FileDeclarations {
+class DeclarationReader implements TerraformFileDeclarations {
   readonly requirements: RequiredProviderEntry[] = []
   readonly providerBlocks: ProviderBlock[] = []
   readonly uses: ImplicitProviderRequirement[] = []
   readonly calls: ModuleCallBlock[] = []
   readonly locals = new Map<string, ExpressionWithLine>()
   readonly variables = new Map<string, VariableDeclaration>()
-  readonly faults: FileFault[] = []
+  readonly faults: HclFileError[] = []
   hasBackend = false
 
   read(block: HclBlock): void {
@@ -151,7 +151,7 @@ class DeclarationReader implements FileDeclarations {
 
   #readRequirement(name: string, { value, line }: ExpressionWithLine): void {
     const faults = this.faults.length
-    const add = (source: ConstantString | undefined, version: ConstantString | undefined) =>
+    const add = (source: HclConstantString | undefined, version: HclConstantString | undefined) =>
       this.requirements.push({ name, source, version, line, faulty: this.faults.length > faults })
     const version = `the version of the provider ${name}`
     // The form of Terraform 0.12: the version alone.
@@ -190,7 +190,7 @@ class DeclarationReader implements FileDeclarations {
     const names = to === undefined ? [] : splitReference(to.value)
     const [type, name] = names.slice(-2)
     if (type !== undefined)
-      this.#addUse(names[0] === 'module' ? CHILD_MODULE_IMPORT_KEY : `resource ${type} ${name}`, type, block)
+      this.#addUse(names[0] === 'module' ? CHILD_MODULE_IMPORT_BLOCK_KEY : `resource ${type} ${name}`, type, block)
   }
 
   #addUse(key: string, type: string, { type: blockType, body, line }: HclBlock): void {
@@ -217,20 +217,20 @@ class DeclarationReader implements FileDeclarations {
   }
 
   /** Treats `null` as unset. */
-  #readConstantString(item: ExpressionWithLine | undefined, what: string): ConstantString | undefined {
+  #readConstantString(item: ExpressionWithLine | undefined, what: string): HclConstantString | undefined {
     if (item === undefined) return undefined
     try {
-      const text = evaluateStringArgument(item, EMPTY_EVALUATION_SCOPE)
+      const text = evaluateHclStringArgument(item, EMPTY_EVALUATION_SCOPE)
       return text === undefined ? undefined : { text, line: item.line }
     } catch (error) {
-      if (!(error instanceof NotConstant)) throw error
+      if (!(error instanceof HclNotConstantError)) throw error
       this.#addFault(`Unsuitable value: ${what} must be a constant string`, item.line)
       return undefined
     }
   }
 
   #addFault(reason: string, line: number): void {
-    this.faults.push(new FileFault(reason, line))
+    this.faults.push(new HclFileError(reason, line))
   }
 }
 

@@ -4,25 +4,25 @@ import type { Hostname } from '../protocol/hostname.ts'
 import type { ProviderAddress } from '../protocol/provider-address.ts'
 import { parseVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import type {
-  ConstantString,
-  FileDeclarations,
+  HclConstantString,
   ImplicitProviderRequirement,
   ModuleCallBlock,
   ProviderBlock,
   RequiredProviderEntry,
+  TerraformFileDeclarations,
   VariableDeclaration,
 } from './configuration-file.ts'
-import { CHILD_MODULE_IMPORT_KEY } from './configuration-file.ts'
+import { CHILD_MODULE_IMPORT_BLOCK_KEY } from './configuration-file.ts'
 import type { ExpressionWithLine } from './hcl-body.ts'
 import { type ProviderRequirement, ProviderRequirementSet } from './provider-requirements.ts'
 import { parseProviderSource } from './provider-source.ts'
-import { type FileAndLine, fileFaultToProblem, type ScanProblem } from './requirement-scan.ts'
+import { type FileAndLine, hclFileErrorToProblem, type RequirementScanProblem } from './requirement-scan.ts'
 
 /** The merged declarations of all files of one module. Module calls are not followed. */
-export interface ModuleConfiguration extends Pick<FileDeclarations, 'locals' | 'variables' | 'hasBackend'> {
+export interface ModuleConfiguration extends Pick<TerraformFileDeclarations, 'locals' | 'variables' | 'hasBackend'> {
   readonly providers: readonly ProviderRequirement[]
   readonly calls: readonly WithFile<ModuleCallBlock>[]
-  readonly problems: readonly ScanProblem[]
+  readonly problems: readonly RequirementScanProblem[]
 }
 
 /** More than any real module has. Further items are reported as one problem, so that results stay small. */
@@ -45,14 +45,14 @@ export class ModuleFileMerger {
     variables: new Map<string, VariableDeclaration>(),
     hasBackend: false,
   }
-  readonly #problems: ScanProblem[] = []
+  readonly #problems: RequirementScanProblem[] = []
 
   /** `registry` is the default host of provider sources. */
   constructor(registry: Hostname) {
     this.#registry = registry
   }
 
-  add(file: string, parse: () => FileDeclarations): void {
+  add(file: string, parse: () => TerraformFileDeclarations): void {
     const found = this.#read(file, parse)
     if (found === undefined) return
     for (const each of found.requirements) {
@@ -71,7 +71,7 @@ export class ModuleFileMerger {
   }
 
   /** Applies an override file, which replaces only the arguments that it sets. */
-  override(file: string, parse: () => FileDeclarations): void {
+  override(file: string, parse: () => TerraformFileDeclarations): void {
     const found = this.#read(file, parse)
     if (found === undefined) return
     for (const each of found.requirements) this.#requirements.set(each.name, [{ ...each, file }])
@@ -108,7 +108,7 @@ export class ModuleFileMerger {
     }
     const isTofu = this.#registry === DEFAULT_REGISTRIES.tofu
     const others = this.#otherUses.filter(
-      ({ key }) => isTofu || (key !== CHILD_MODULE_IMPORT_KEY && !this.#uses.has(key)),
+      ({ key }) => isTofu || (key !== CHILD_MODULE_IMPORT_BLOCK_KEY && !this.#uses.has(key)),
     )
     for (const use of [...this.#uses.values(), ...others]) {
       const source = this.#orReport(use, () => sourceOf(use.provider))
@@ -150,7 +150,7 @@ export class ModuleFileMerger {
     return sources
   }
 
-  #constraint(file: string, version: ConstantString | undefined): string | undefined {
+  #constraint(file: string, version: HclConstantString | undefined): string | undefined {
     if (version === undefined) return undefined
     const known = this.#orReport({ file, line: version.line }, () => parseVersionConstraint(version.text))
     return known && version.text.trim()
@@ -170,7 +170,7 @@ export class ModuleFileMerger {
     return parseProviderSource(name === 'terraform' ? 'terraform.io/builtin/terraform' : name, this.#registry)
   }
 
-  #read(file: string, parse: () => FileDeclarations): FileDeclarations | undefined {
+  #read(file: string, parse: () => TerraformFileDeclarations): TerraformFileDeclarations | undefined {
     try {
       const found = parse()
       for (const { line, message } of found.faults) this.#addProblem(file, line, message)
@@ -180,7 +180,7 @@ export class ModuleFileMerger {
       this.#values.hasBackend ||= found.hasBackend
       return found
     } catch (error) {
-      this.#problems.push(fileFaultToProblem(error, file))
+      this.#problems.push(hclFileErrorToProblem(error, file))
       return undefined
     }
   }

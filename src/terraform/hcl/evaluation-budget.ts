@@ -1,4 +1,4 @@
-import { NotConstant } from './value.ts'
+import { HclNotConstantError } from './value.ts'
 
 /** Limits the work for one expression and everything that it refers to. Large values count as several steps. */
 const MAX_STEPS = 100_000
@@ -9,7 +9,7 @@ let stepsLeft: number | undefined
 
 /**
  * Counts `work` and its result as a step of the current evaluation, or begins one.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function withEvaluationBudget<T>(work: () => T): T {
   const isOutermost = stepsLeft === undefined
@@ -21,7 +21,7 @@ export function withEvaluationBudget<T>(work: () => T): T {
     else if (Array.isArray(value)) spendEvaluationSteps(value.length / 8)
     return value
   } catch (error) {
-    throw isOutermost && error instanceof RangeError ? new NotConstant('it is nested too deeply') : error
+    throw isOutermost && error instanceof RangeError ? new HclNotConstantError('it is nested too deeply') : error
   } finally {
     if (isOutermost) stepsLeft = undefined
   }
@@ -29,9 +29,9 @@ export function withEvaluationBudget<T>(work: () => T): T {
 
 /**
  * Counts work before it is done. Call it only inside `withEvaluationBudget`.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function spendEvaluationSteps(steps: number): void {
   stepsLeft = (stepsLeft ?? MAX_STEPS) - steps
-  if (stepsLeft < 0) throw new NotConstant('it takes too long to evaluate')
+  if (stepsLeft < 0) throw new HclNotConstantError('it takes too long to evaluate')
 }

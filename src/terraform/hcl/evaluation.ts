@@ -2,9 +2,9 @@ import { withEvaluationBudget } from './evaluation-budget.ts'
 import {
   asPrimitiveValue,
   type HclFunctionTable,
-  joinOrThrowIfTooLong,
+  joinHclStringsWithinLimit,
   PURE_HCL_FUNCTIONS,
-  sortedObjectMembers,
+  sortedHclObjectMembers,
 } from './functions.ts'
 import { type CompoundExpression, type ForExpression, type HclExpression, isExpressionKind } from './hcl-body.ts'
 import {
@@ -13,14 +13,14 @@ import {
   asHclNumber,
   asHclObject,
   asHclString,
-  EvaluationError,
+  CatchableHclError,
   HCL_LISTS_MARKED_AS_SETS,
+  HclNotConstantError,
   type HclObjectValue,
   type HclValue,
   isHclObject,
-  lazyValue,
-  NotConstant,
-  tryEvaluate,
+  lazyHclValue,
+  tryEvaluateHcl,
 } from './value.ts'
 
 /** What an expression can refer to. */
@@ -57,7 +57,7 @@ const definitions = new WeakMap<() => HclValue, () => ScopedExpression>()
 
 /**
  * Evaluates a constant expression lazily: unused parts are skipped.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function evaluateExpression(expression: HclExpression, scope: EvaluationScope): HclValue {
   if (typeof expression !== 'object' || expression === null) return expression
@@ -74,10 +74,10 @@ export function createLazyHclObject(
 
 /**
  * Follows references to the expression that defines their value, without evaluating that.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function findDefiningExpression({ expression, scope }: ScopedExpression): ScopedExpression {
-  const member = tryEvaluate(() => {
+  const member = tryEvaluateHcl(() => {
     if (isExpressionKind(expression, 'name')) return scope.names.get(expression.name)
     if (!isExpressionKind(expression, 'index')) return undefined
     return asHclObject(evaluateExpression(expression.of, scope)).get(
@@ -90,7 +90,7 @@ export function findDefiningExpression({ expression, scope }: ScopedExpression):
 
 /**
  * The scope of each element that a `for` expression keeps.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function createForLoopScopes(
   { keyName, valueName, collection, filter = true }: ForExpression,
@@ -99,7 +99,7 @@ export function createForLoopScopes(
   const source = evaluateExpression(collection, scope)
   const elements = Array.isArray(source)
     ? source.map((element, index) => [HCL_LISTS_MARKED_AS_SETS.has(source) ? element : index, () => element] as const)
-    : sortedObjectMembers(asHclObject(source))
+    : sortedHclObjectMembers(asHclObject(source))
   return elements
     .map(([index, element]): EvaluationScope => {
       const names = withEvaluationBudget(() => new Map(scope.names).set(valueName, element))
@@ -109,7 +109,7 @@ export function createForLoopScopes(
 }
 
 function lazyMember(expression: HclExpression, scope: () => EvaluationScope): () => HclValue {
-  const member = lazyValue(() => evaluateExpression(expression, scope()))
+  const member = lazyHclValue(() => evaluateExpression(expression, scope()))
   definitions.set(member, () => ({ expression, scope: scope() }))
   return member
 }
@@ -119,19 +119,19 @@ function compute(expression: CompoundExpression, scope: EvaluationScope): HclVal
   switch (expression.kind) {
     case 'name': {
       const named = scope.names.get(expression.name)
-      if (named === undefined) throw new NotConstant(`it refers to ${expression.name}, which is not a constant`)
+      if (named === undefined) throw new HclNotConstantError(`it refers to ${expression.name}, which is not a constant`)
       return named()
     }
     case 'index':
       return getMember(of(expression.of), of(expression.key), expression.key)
     case 'splat':
-      throw new NotConstant('splat expressions are not evaluated')
+      throw new HclNotConstantError('splat expressions are not evaluated')
     case 'list':
       return expression.items.map(({ value }) => of(value))
     case 'object':
       return new Map(expression.entries.map(({ key, value }) => [asHclString(of(key)), lazyMember(value, () => scope)]))
     case 'template':
-      return joinOrThrowIfTooLong(expression.parts.map((part) => asHclString(of(part))))
+      return joinHclStringsWithinLimit(expression.parts.map((part) => asHclString(of(part))))
     case 'condition':
       return of(asHclBoolean(of(expression.test)) ? expression.yes : expression.no)
     case 'operation':
@@ -150,7 +150,7 @@ function getMember(collection: HclValue, key: HclValue, written: HclExpression):
     ? collection.get(asHclString(key))?.()
     : asHclList(collection)[asHclNumber(key)]
   if (member !== undefined) return member
-  throw new EvaluationError(`${typeof written === 'object' ? 'a computed key' : written} is not defined`)
+  throw new CatchableHclError(`${typeof written === 'object' ? 'a computed key' : written} is not defined`)
 }
 
 function applyOperator(operator: string, left: HclValue, right: () => HclValue): HclValue {
@@ -173,14 +173,14 @@ function evaluateCall(
         const value = evaluateExpression(argument, scope)
         return name === 'can' || value
       } catch (error) {
-        if (!(error instanceof EvaluationError)) throw error
+        if (!(error instanceof CatchableHclError)) throw error
       }
     }
     if (name === 'can') return false
-    throw new EvaluationError('no argument of try() has a value')
+    throw new CatchableHclError('no argument of try() has a value')
   }
   const apply = [scope.functions ?? {}, PURE_HCL_FUNCTIONS].find((functions) => Object.hasOwn(functions, name))?.[name]
-  if (apply === undefined) throw new NotConstant(`it calls ${name}(), which is not evaluated`)
+  if (apply === undefined) throw new HclNotConstantError(`it calls ${name}(), which is not evaluated`)
   const values = args.map((argument) => evaluateExpression(argument, scope))
   return apply(...(spreads ? [...values.slice(0, -1), ...asHclList(values.at(-1))] : values))
 }
@@ -192,7 +192,7 @@ function evaluateFor(expression: ForExpression, scope: EvaluationScope): HclValu
   const byKey = Map.groupBy(scopes, (inner) => asHclString(evaluateExpression(key, inner)))
   return new Map(
     Array.from(byKey, ([name, group]) => {
-      const values = lazyValue(() => group.map((inner) => evaluateExpression(value, inner)))
+      const values = lazyHclValue(() => group.map((inner) => evaluateExpression(value, inner)))
       return [name, () => (groups ? values() : (values()[0] ?? null))]
     }),
   )

@@ -1,6 +1,6 @@
-import { parseHclWithinLimits } from './file-fault.ts'
 import type { ExpressionWithLine, ForExpression, HclExpression } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
+import { parseHclWithinLimits } from './hcl-file-error.ts'
 import { HclTemplateReader } from './template-syntax.ts'
 
 const NUMBER = /\d+(?:\.\d+|\.(?=[eE][+-]?\d))?(?:[eE][+-]?\d+)?/y
@@ -13,7 +13,7 @@ const PRECEDENCE: ReadonlyMap<string, number> = new Map(
 const KEYWORDS: ReadonlyMap<string, HclExpression> = new Map(Object.entries({ true: true, false: false, null: null }))
 const EXPRESSION_READERS = { readExpression: readHclExpression, readLoopHead }
 
-/** @throws FileFault */
+/** @throws HclFileError */
 export function readHclExpression(cursor: HclCursor): HclExpression {
   const test = readOperation(cursor, 0)
   if (!cursor.take('?')) return test
@@ -24,15 +24,15 @@ export function readHclExpression(cursor: HclCursor): HclExpression {
 
 /**
  * Reads a string whose opening quote was consumed.
- * @throws FileFault
+ * @throws HclFileError
  */
-export function readQuotedString(cursor: HclCursor): HclExpression {
+export function readHclQuotedString(cursor: HclCursor): HclExpression {
   return new HclTemplateReader(cursor, EXPRESSION_READERS, { end: 'quote' }).read()
 }
 
 /**
  * Parses a template without quotes, as in the strings of the JSON syntax.
- * @throws FileFault
+ * @throws HclFileError
  */
 export function parseHclTemplate(text: string): HclExpression {
   return new HclTemplateReader(new HclCursor(text), EXPRESSION_READERS, { end: 'text' }).read()
@@ -40,7 +40,7 @@ export function parseHclTemplate(text: string): HclExpression {
 
 /**
  * Parses a text that is one expression.
- * @throws FileFault
+ * @throws HclFileError
  */
 export function parseHclExpression(text: string): HclExpression {
   const cursor = new HclCursor(text)
@@ -95,7 +95,7 @@ function readAttributeName(cursor: HclCursor): string | undefined {
 }
 
 function readTerm(cursor: HclCursor): HclExpression {
-  if (cursor.take('"')) return readQuotedString(cursor)
+  if (cursor.take('"')) return readHclQuotedString(cursor)
   if (cursor.take('[')) return cursor.nested(true, () => readList(cursor))
   if (cursor.take('{')) return cursor.nested(false, () => readObject(cursor))
   if (cursor.take('(')) return cursor.nested(true, () => readParenthesized(cursor))

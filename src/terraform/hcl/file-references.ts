@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import { getBlocksOfType, type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
-import { getParentPath, joinSourcePath } from './source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath } from './source-tree.ts'
 
 /** A string in a Terraform file, with `PATH_MODULE_MARKER` for `path.module` and `*` for other variable parts. */
 export interface FileReferenceCandidate {
@@ -38,23 +38,23 @@ export function listLocalAndVarPathPatterns(body: HclBody): (readonly [string, s
 export function extractPathModuleReferences(text: string, directory: string): string[] {
   const whole = text.startsWith(`${PATH_MODULE_MARKER}/`) ? [text.slice(1)] : []
   const words = Array.from(text.matchAll(PATH_IN_COMMAND), ([, path]) => path)
-  return [...whole, ...words].map((suffix) => joinSourcePath(directory, `.${suffix}`))
+  return [...whole, ...words].map((suffix) => joinSourceTreePath(directory, `.${suffix}`))
 }
 
 /** Finds paths that leave the package or do not exist. Returns sentences with their remedy. */
-export function checkFileReferences(candidates: readonly FileReferenceCandidate[], files: readonly string[]) {
+export function checkFilePathsInModuleCode(candidates: readonly FileReferenceCandidate[], files: readonly string[]) {
   const errors = new Map<string, string>()
   const warnings = new Map<string, string>()
   const outputs = candidates.flatMap(({ text, file, isOutput }) =>
-    isOutput ? extractPathModuleReferences(text, getParentPath(file)) : [],
+    isOutput ? extractPathModuleReferences(text, getSourceTreeParentPath(file)) : [],
   )
-  const creators = outputs.filter((pattern) => /[^*/]/.test(pattern)).map(createPathMatcher)
+  const creators = outputs.filter((pattern) => /[^*/]/.test(pattern)).map(createModuleFilePathMatcher)
   const existing = withDirectories([...files, ...outputs])
   for (const { text, file, line } of candidates) {
-    for (const [index, path] of extractPathModuleReferences(text, getParentPath(file)).entries()) {
+    for (const [index, path] of extractPathModuleReferences(text, getSourceTreeParentPath(file)).entries()) {
       if (existing.has(path)) continue
       const subject = `${file}:${line} uses ${path}, which`
-      if (isOutsidePackage(path)) {
+      if (isOutsideModulePackage(path)) {
         if (!creators.some((creates) => creates(path)))
           errors.set(path, `${subject} is outside the module. Move it into the module.`)
       } else if (index === 0 && text.lastIndexOf(PATH_MODULE_MARKER) === 0 && !/[*?[{]/.test(path)) {
@@ -66,7 +66,7 @@ export function checkFileReferences(candidates: readonly FileReferenceCandidate[
 }
 
 /** True for a normalized path that leaves the package. */
-export function isOutsidePackage(path: string): boolean {
+export function isOutsideModulePackage(path: string): boolean {
   return `${path}/`.startsWith('../')
 }
 
@@ -92,7 +92,7 @@ export function expressionToPathPattern(node: HclExpression, lookUp?: (name: str
 }
 
 /** A variable part matches any name, and a directory matches all its files. */
-export function createPathMatcher(pattern: string): (path: string) => boolean {
+export function createModuleFilePathMatcher(pattern: string): (path: string) => boolean {
   // Matching a glob is slow, and node_modules has many files.
   const literals = pattern.replace(/[[{\\].*/s, '').split(/[*?/]/)
   const isMatch = (path: string) => path === pattern || (/[*?[{]/.test(pattern) && posix.matchesGlob(path, pattern))
@@ -102,6 +102,6 @@ export function createPathMatcher(pattern: string): (path: string) => boolean {
 function withDirectories(paths: Iterable<string>): Set<string> {
   const all = new Set(paths)
   // The loop also visits the paths that it adds.
-  for (const path of all) if (path !== '' && posix.basename(path) !== '..') all.add(getParentPath(path))
+  for (const path of all) if (path !== '' && posix.basename(path) !== '..') all.add(getSourceTreeParentPath(path))
   return all
 }

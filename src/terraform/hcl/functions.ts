@@ -2,28 +2,28 @@ import { createRequire } from 'node:module'
 import { posix } from 'node:path'
 import type { parse as parseYaml } from 'yaml'
 import { withEvaluationBudget } from './evaluation-budget.ts'
-import { MAX_HCL_FILE_LENGTH } from './file-fault.ts'
-import { findRegexMatches, replaceRegexMatches } from './regex.ts'
+import { MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
+import { findHclRegexMatches, replaceHclRegexMatches } from './regex.ts'
 import {
   asHclBoolean,
   asHclList,
   asHclNumber,
   asHclObject,
   asHclString,
-  EvaluationError,
+  CatchableHclError,
+  HclNotConstantError,
   type HclObjectValue,
   type HclValue,
   isHclObject,
   jsonToHclValue,
-  lazyValue,
-  NotConstant,
+  lazyHclValue,
 } from './value.ts'
 
-/** Functions by name. They throw `NotConstant`. */
+/** Functions by name. They throw `HclNotConstantError`. */
 export type HclFunctionTable = Readonly<Record<string, (...args: (HclValue | undefined)[]) => HclValue>>
 
 /** Evaluation is synchronous, so it cannot wait for `import()`. */
-const yamlParser = lazyValue((): typeof import('./yaml-parser.ts') =>
+const yamlParser = lazyHclValue((): typeof import('./yaml-parser.ts') =>
   createRequire(import.meta.url)(import.meta.url.endsWith('.ts') ? './yaml-parser.ts' : './yaml-parser.js'),
 )
 
@@ -65,7 +65,7 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   flatten: (list) => flatten(asHclList(list)),
   format,
   join: (separator, ...lists) =>
-    joinOrThrowIfTooLong(lists.flatMap(asHclList).map(asHclString), asHclString(separator)),
+    joinHclStringsWithinLimit(lists.flatMap(asHclList).map(asHclString), asHclString(separator)),
   jsondecode: (text) => decode(asHclString(text), JSON.parse),
   jsonencode: (value = null) => encodeJson(value),
   keys: (object) => [...asHclObject(object).keys()].sort(),
@@ -76,8 +76,8 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   merge: (...objects) => new Map(objects.flatMap((object) => (object === null ? [] : [...asHclObject(object)]))),
   range,
   regex: (pattern, text) =>
-    findRegexMatches(asHclString(pattern), asHclString(text)).next().value ?? fail('regex() does not find a match'),
-  regexall: (pattern, text) => [...findRegexMatches(asHclString(pattern), asHclString(text))],
+    findHclRegexMatches(asHclString(pattern), asHclString(text)).next().value ?? fail('regex() does not find a match'),
+  regexall: (pattern, text) => [...findHclRegexMatches(asHclString(pattern), asHclString(text))],
   replace: (text, search, replacement) => replace(asHclString(text), asHclString(search), asHclString(replacement)),
   reverse: (list) => asHclList(list).toReversed(),
   slice(list, start, end) {
@@ -101,9 +101,9 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   trimspace: (text) => asHclString(text).trim(),
   trimsuffix: (text, suffix) => trimAffix(asHclString(text), asHclString(suffix), 'end'),
   upper: (text) => asHclString(text).toUpperCase(),
-  values: (object) => sortedObjectMembers(asHclObject(object)).map(([, member]) => member()),
+  values: (object) => sortedHclObjectMembers(asHclObject(object)).map(([, member]) => member()),
   yamldecode(text) {
-    if (asHclString(text).length > MAX_YAML_LENGTH) throw new NotConstant('the YAML text is too large')
+    if (asHclString(text).length > MAX_YAML_LENGTH) throw new HclNotConstantError('the YAML text is too large')
     const { parse } = yamlParser()
     return decode(asHclString(text), (yaml) => parse(yaml, YAML_OPTIONS))
   },
@@ -111,40 +111,40 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
 
 /**
  * Checks the length first: a few lines of HCL can describe gigabytes.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
-export function joinOrThrowIfTooLong(texts: readonly string[], separator = ''): string {
+export function joinHclStringsWithinLimit(texts: readonly string[], separator = ''): string {
   const length = texts.reduce((sum, text) => sum + text.length + separator.length, 0)
-  if (length > MAX_HCL_FILE_LENGTH) throw new NotConstant('its value is too large')
+  if (length > MAX_HCL_FILE_LENGTH) throw new HclNotConstantError('its value is too large')
   return texts.join(separator)
 }
 
 /**
  * Comparisons are supported only for primitive values.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function asPrimitiveValue(value: HclValue | undefined): HclValue {
-  if (typeof value === 'object' && value !== null) throw new NotConstant('lists and objects are not compared')
+  if (typeof value === 'object' && value !== null) throw new HclNotConstantError('lists and objects are not compared')
   return value ?? null
 }
 
 /** The members of an object in the order in which clients visit them. */
-export function sortedObjectMembers(object: HclObjectValue): [string, () => HclValue][] {
+export function sortedHclObjectMembers(object: HclObjectValue): [string, () => HclValue][] {
   return [...object].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
 function encodeJson(value: HclValue): string {
   if (Array.isArray(value))
-    return `[${joinOrThrowIfTooLong(
+    return `[${joinHclStringsWithinLimit(
       value.map((item) => withEvaluationBudget(() => encodeJson(item))),
       ',',
     )}]`
   if (!isHclObject(value))
     return JSON.stringify(value).replace(/[<>&]/g, (mark) => `\\u00${mark.charCodeAt(0).toString(16)}`)
-  const members = sortedObjectMembers(value).map(
+  const members = sortedHclObjectMembers(value).map(
     ([name, member]) => `${encodeJson(name)}:${withEvaluationBudget(() => encodeJson(member()))}`,
   )
-  return `{${joinOrThrowIfTooLong(members, ',')}}`
+  return `{${joinHclStringsWithinLimit(members, ',')}}`
 }
 
 function flatten(list: readonly HclValue[]): HclValue[] {
@@ -158,9 +158,9 @@ function format(pattern: HclValue | undefined, ...values: (HclValue | undefined)
       if (!part.startsWith('%')) return part
       if (part === '%%') return '%'
       if (/^%[sdv]$/.test(part)) return asHclString(asPrimitiveValue(values.shift()))
-      throw new NotConstant('format() is only evaluated with %s, %d and %v')
+      throw new HclNotConstantError('format() is only evaluated with %s, %d and %v')
     })
-  return joinOrThrowIfTooLong(parts)
+  return joinHclStringsWithinLimit(parts)
 }
 
 function lookup(object: HclValue | undefined, key: HclValue | undefined, fallback: HclValue | undefined): HclValue {
@@ -173,15 +173,17 @@ function range(...args: (HclValue | undefined)[]): number[] {
   if (args.length === 0 || args.length > 3) fail('range() takes one to three arguments')
   const [start = 0, end = 0, step = end < start ? -1 : 1] = (args.length === 1 ? [0, ...args] : args).map(asHclNumber)
   // Clients add fractions with more precision.
-  if (![start, end, step].every(Number.isSafeInteger)) throw new NotConstant('range() is only evaluated with integers')
+  if (![start, end, step].every(Number.isSafeInteger))
+    throw new HclNotConstantError('range() is only evaluated with integers')
   const length = start === end ? 0 : (end - start) / step
   if (length < 0 || length > MAX_RANGE_LENGTH) fail(`range() does not reach its end in ${MAX_RANGE_LENGTH} steps`)
   return Array.from({ length: Math.ceil(length) }, (_, index) => start + index * step)
 }
 
 function replace(text: string, search: string, replacement: string): string {
-  if (/^\/.*\/$/s.test(search)) return joinOrThrowIfTooLong(replaceRegexMatches(search.slice(1, -1), text, replacement))
-  return joinOrThrowIfTooLong(search === '' ? ['', ...text, ''] : text.split(search), replacement)
+  if (/^\/.*\/$/s.test(search))
+    return joinHclStringsWithinLimit(replaceHclRegexMatches(search.slice(1, -1), text, replacement))
+  return joinHclStringsWithinLimit(search === '' ? ['', ...text, ''] : text.split(search), replacement)
 }
 
 function trimAffix(text: string, part: string, side: 'start' | 'end'): string {
@@ -198,5 +200,5 @@ function decode(text: string, parse: (text: string) => unknown): HclValue {
 }
 
 function fail(reason: string): never {
-  throw new EvaluationError(reason)
+  throw new CatchableHclError(reason)
 }

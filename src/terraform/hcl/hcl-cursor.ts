@@ -1,4 +1,4 @@
-import { FileFault } from './file-fault.ts'
+import { HclFileError } from './hcl-file-error.ts'
 
 const NAME = /[\p{ID_Start}_][\p{ID_Continue}-]*/uy
 
@@ -50,7 +50,7 @@ export class HclCursor {
     return true
   }
 
-  /** @throws FileFault that begins with `summary`, unless `mark` comes next */
+  /** @throws HclFileError that begins with `summary`, unless `mark` comes next */
   expect(mark: string, summary: string): void {
     if (!this.take(mark)) throw this.fault(`${summary}: expected ${mark}`)
   }
@@ -88,7 +88,7 @@ export class HclCursor {
     return result
   }
 
-  fault(reason: string): FileFault {
-    return new FileFault(reason, this.line)
+  fault(reason: string): HclFileError {
+    return new HclFileError(reason, this.line)
   }
 }

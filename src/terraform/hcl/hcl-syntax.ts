@@ -1,11 +1,11 @@
-import { readHclExpression, readQuotedString } from './expression-syntax.ts'
-import { FileFault, parseHclWithinLimits } from './file-fault.ts'
+import { readHclExpression, readHclQuotedString } from './expression-syntax.ts'
 import type { HclAttribute, HclBlock, HclBody } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
+import { HclFileError, parseHclWithinLimits } from './hcl-file-error.ts'
 
 /**
  * Parses the native syntax of HCL (`.tf`, `.hcl`, lock files) in linear time.
- * @throws FileFault with the line at which clients stop; also for a text that is too large or nested too deeply
+ * @throws HclFileError with the line at which clients stop; also for a text that is too large or nested too deeply
  */
 export function parseHcl(text: string): HclBody {
   return parseHclWithinLimits(text, () => readBody(new HclCursor(text.replace(/^\ufeff/, ''))))
@@ -32,7 +32,7 @@ function readBody(cursor: HclCursor, blockLine?: number): HclBody {
     }
   }
   if (blockLine === undefined) return { attributes, blocks }
-  throw new FileFault('Unclosed configuration block: there is no closing brace for it', blockLine)
+  throw new HclFileError('Unclosed configuration block: there is no closing brace for it', blockLine)
 }
 
 function readAttribute(cursor: HclCursor): HclAttribute {
@@ -43,7 +43,7 @@ function readAttribute(cursor: HclCursor): HclAttribute {
 function readBlock(cursor: HclCursor, type: string, line: number): HclBlock {
   const labels: string[] = []
   while (!cursor.take('{')) {
-    const label = cursor.take('"') ? readQuotedString(cursor) : cursor.name()
+    const label = cursor.take('"') ? readHclQuotedString(cursor) : cursor.name()
     if (typeof label === 'string') labels.push(label)
     else if (label !== undefined) throw cursor.fault('Invalid string literal: a label cannot be evaluated')
     else if (labels.length === 0) throw cursor.fault('Argument or block definition required: this is neither')

@@ -1,4 +1,4 @@
-import { FileFault } from './file-fault.ts'
+import { HclFileError } from './hcl-file-error.ts'
 import type { Hcl1Literal } from './hcl1-tree.ts'
 
 const PUNCTUATION = ['{', '}', '[', ']', ',', '=', ':'] as const
@@ -34,7 +34,7 @@ const PLAIN: Readonly<Record<string, string>> = {
 /** Splits a file into tokens as clients do, in the native syntax or in JSON. */
 export class Hcl1Scanner {
   /** The last fault so far. Clients read on after some faults, and report the last one. */
-  fault: FileFault | undefined
+  fault: HclFileError | undefined
   readonly #text: string
   readonly #isJson: boolean
   #offset = 0
@@ -163,6 +163,6 @@ export class Hcl1Scanner {
   }
 
   #report(reason: string, line: number): void {
-    this.fault = new FileFault(reason, line)
+    this.fault = new HclFileError(reason, line)
   }
 }

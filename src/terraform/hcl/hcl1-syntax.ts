@@ -1,4 +1,4 @@
-import { FileFault, MAX_HCL_FILE_LENGTH } from './file-fault.ts'
+import { HclFileError, MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { Hcl1Scanner, type Hcl1Token } from './hcl1-scanner.ts'
 import type { Hcl1Item, Hcl1List, Hcl1Literal, Hcl1Object, Hcl1Value } from './hcl1-tree.ts'
 
@@ -6,16 +6,16 @@ export interface Hcl1File {
   readonly root: Hcl1Object
   readonly isJson: boolean
   /** Where clients silently stop reading JSON: they ignore what follows. */
-  readonly end: FileFault | undefined
+  readonly end: HclFileError | undefined
 }
 
 /**
  * Reads the configuration of a client (`.terraformrc`, `.tofurc`) as the client does: as HCL 1, or as JSON if it begins
  * with a brace. The client's parser tolerates many faults, and this one tolerates the same.
- * @throws FileFault with the line at which clients stop
+ * @throws HclFileError with the line at which clients stop
  */
 export function parseHcl1(text: string): Hcl1File {
-  if (text.length > MAX_HCL_FILE_LENGTH) throw new FileFault(`it has more than ${MAX_HCL_FILE_LENGTH} characters`)
+  if (text.length > MAX_HCL_FILE_LENGTH) throw new HclFileError(`it has more than ${MAX_HCL_FILE_LENGTH} characters`)
   const isJson = /^\s*\{/.test(text) && !text.startsWith('\ufeff')
   const scanner = new Hcl1Scanner(text.replaceAll('\r\n', '\n'), { isJson })
   try {
@@ -24,7 +24,7 @@ export function parseHcl1(text: string): Hcl1File {
     if (scanner.fault !== undefined) throw scanner.fault
     return { root: isJson ? flattenJson(root) : root, isJson, end: reader.end }
   } catch (error) {
-    if (error instanceof RangeError) throw new FileFault('it is nested too deeply')
+    if (error instanceof RangeError) throw new HclFileError('it is nested too deeply')
     throw scanner.fault ?? error
   }
 }
@@ -33,7 +33,7 @@ export function parseHcl1(text: string): Hcl1File {
 class EndOfText extends Error {}
 
 abstract class TokenReader {
-  end: FileFault | undefined
+  end: HclFileError | undefined
   readonly #scanner: Hcl1Scanner
   /** The last token that was read or peeked. */
   protected token: Hcl1Token = { kind: 'illegal', text: '', line: 1 }
@@ -79,10 +79,10 @@ abstract class TokenReader {
       : undefined
   }
 
-  protected unexpected(expected: string): FileFault {
+  protected unexpected(expected: string): HclFileError {
     const { kind, text, line } = this.token
     const found = kind === 'end' ? 'the end of the file' : JSON.stringify(text.slice(0, 40))
-    return new FileFault(`expected ${expected}, found ${found}`, line)
+    return new HclFileError(`expected ${expected}, found ${found}`, line)
   }
 }
 

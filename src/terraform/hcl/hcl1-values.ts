@@ -1,4 +1,4 @@
-import { FileFault } from './file-fault.ts'
+import { HclFileError } from './hcl-file-error.ts'
 import type { Hcl1Item, Hcl1Object, Hcl1Value } from './hcl1-tree.ts'
 
 /**
@@ -14,27 +14,27 @@ export interface StringWithLine {
 
 /**
  * Returns undefined if the argument is not set.
- * @throws FileFault
+ * @throws HclFileError
  */
 export function readHcl1String(object: Hcl1Object, name: string): StringWithLine | undefined {
   return itemsNamed(object, name)
-    .map((item) => toHcl1String(item, name))
+    .map((item) => decodeHcl1String(item, name))
     .at(-1)
 }
 
-/** @throws FileFault */
+/** @throws HclFileError */
 export function readHcl1StringList(object: Hcl1Object, name: string): StringWithLine[] {
   return itemsNamed(object, name).flatMap(({ keys, value, line }) => {
-    if (value.kind !== 'list' || keys.length > 1) throw new FileFault(`${name} must be a list of strings`, line)
-    return value.values.map((each) => toHcl1String({ keys, value: each, line }, name))
+    if (value.kind !== 'list' || keys.length > 1) throw new HclFileError(`${name} must be a list of strings`, line)
+    return value.values.map((each) => decodeHcl1String({ keys, value: each, line }, name))
   })
 }
 
-/** @throws FileFault */
+/** @throws HclFileError */
 export function checkHcl1Boolean(object: Hcl1Object, name: string): void {
   for (const { value, line } of itemsNamed(object, name)) {
     if ('text' in value && /^(?:true|false|0|1)$/i.test(value.text) && value.kind !== 'float') continue
-    throw new FileFault(`${name} must be true or false`, line)
+    throw new HclFileError(`${name} must be true or false`, line)
   }
 }
 
@@ -45,31 +45,31 @@ export interface Hcl1MapEntry extends StringWithLine {
 
 /**
  * The entries of a map, each by its label.
- * @throws FileFault
+ * @throws HclFileError
  */
 export function readHcl1Map(object: Hcl1Object, name: string): Hcl1MapEntry[] {
   return itemsNamed(object, name).flatMap((item) => {
     if (item.keys.length > 1) return [toEntry({ ...item, keys: item.keys.slice(1) })]
-    if (item.value.kind !== 'object') throw new FileFault(`${name} must be a block`, item.line)
+    if (item.value.kind !== 'object') throw new HclFileError(`${name} must be a block`, item.line)
     return item.value.items.map(toEntry)
   })
 }
 
-/** @throws FileFault */
-export function toHcl1Object({ text, value, line }: Hcl1MapEntry): Hcl1Object {
+/** @throws HclFileError */
+export function decodeHcl1Object({ text, value, line }: Hcl1MapEntry): Hcl1Object {
   if (value.kind === 'object') return value
-  throw new FileFault(`${text} must be a block`, line)
+  throw new HclFileError(`${text} must be a block`, line)
 }
 
-/** @throws FileFault */
-export function toHcl1String(
+/** @throws HclFileError */
+export function decodeHcl1String(
   { keys, value, line }: Pick<Hcl1Item, 'keys' | 'value' | 'line'>,
   name: string,
 ): StringWithLine {
   if ((value.kind === 'text' || value.kind === 'integer') && keys.length === 1) {
     return { text: value.text, line: value.line }
   }
-  throw new FileFault(`${name} must be a quoted string`, keys.length > 1 ? line : value.line)
+  throw new HclFileError(`${name} must be a quoted string`, keys.length > 1 ? line : value.line)
 }
 
 function toEntry(item: Hcl1Item): Hcl1MapEntry {

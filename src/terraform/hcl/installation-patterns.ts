@@ -77,7 +77,7 @@ export class InstallationMethodMatcher {
 }
 
 /** Leaves out patterns that another one includes. */
-export function removeRedundantPatterns(patterns: readonly InstallationPattern[]): InstallationPattern[] {
+export function removeRedundantInstallationPatterns(patterns: readonly InstallationPattern[]): InstallationPattern[] {
   return patterns.filter((pattern) => !patterns.some((other) => other !== pattern && covers(other, pattern)))
 }
 

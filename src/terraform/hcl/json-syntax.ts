@@ -1,5 +1,4 @@
 import { parseHclTemplate } from './expression-syntax.ts'
-import { FileFault, parseHclWithinLimits } from './file-fault.ts'
 import {
   type ExpressionWithLine,
   type HclAttribute,
@@ -9,6 +8,7 @@ import {
   isExpressionKind,
 } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
+import { HclFileError, parseHclWithinLimits } from './hcl-file-error.ts'
 
 /** The names that are blocks. JSON itself does not distinguish blocks from arguments. */
 export type HclJsonBlockSchema = Readonly<
@@ -21,7 +21,7 @@ const SEPARATORS = /[\s,:]*/y
 
 /**
  * Parses the JSON syntax of HCL. Labels are nested objects, or lists of them. Strings are templates.
- * @throws FileFault for what is not JSON, or not an object
+ * @throws HclFileError for what is not JSON, or not an object
  */
 export function parseHclJson(text: string, schema: HclJsonBlockSchema): HclBody {
   return parseHclWithinLimits(text, () => {
@@ -38,7 +38,7 @@ function validate(text: string): void {
     const [, position] = /at position (\d+)/.exec(error.message) ?? []
     // V8 reports no position for truncated input.
     const line = text.slice(0, position === undefined ? undefined : Number(position)).split('\n').length
-    throw new FileFault('Invalid JSON', line)
+    throw new HclFileError('Invalid JSON', line)
   }
 }
 
@@ -66,7 +66,7 @@ function asTemplate(value: HclExpression): HclExpression {
   try {
     return parseHclTemplate(value)
   } catch (error) {
-    if (error instanceof FileFault) return value
+    if (error instanceof HclFileError) return value
     throw error
   }
 }
@@ -78,7 +78,7 @@ function toObjects({ line, value }: ExpressionWithLine): JsonObject[] {
   if (value === null) return []
   if (isExpressionKind(value, 'object')) return [{ ...value, line }]
   if (isExpressionKind(value, 'list')) return value.items.flatMap(toObjects)
-  throw new FileFault('Incorrect JSON value type: an object is expected', line)
+  throw new HclFileError('Incorrect JSON value type: an object is expected', line)
 }
 
 function readBody(objects: readonly JsonObject[], schema: HclJsonBlockSchema = {}): HclBody {

@@ -3,8 +3,8 @@ import { displayHostname } from '../protocol/hostname.ts'
 import { formatProviderAddress, type ProviderAddress } from '../protocol/provider-address.ts'
 import { parseVersion, type Version } from '../protocol/versions/version.ts'
 import { formatVersionConstraint, parseVersionConstraint } from '../protocol/versions/version-constraint.ts'
-import { FileFault, toInvalidFileError } from './file-fault.ts'
 import { type HclAttribute, type HclBlock, type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
+import { HclFileError, toInvalidHclFileError } from './hcl-file-error.ts'
 import { parseHcl } from './hcl-syntax.ts'
 import { isBuiltinProvider, parseProviderSource } from './provider-source.ts'
 
@@ -34,25 +34,25 @@ export async function parseLockFile(text: string, file = LOCK_FILE_NAME): Promis
   try {
     return readLockedProviders(parseHcl(text))
   } catch (error) {
-    throw error instanceof FileFault ? toInvalidFileError(file, error) : error
+    throw error instanceof HclFileError ? toInvalidHclFileError(file, error) : error
   }
 }
 
 /**
  * Returns the providers of a lock file in order. It is as strict as Terraform, so that `warm` does not succeed for a
  * file that clients reject.
- * @throws FileFault for the first error
+ * @throws HclFileError for the first error
  */
 export function readLockedProviders(body: HclBody): LockedProvider[] {
   for (const [name, { nameLine }] of body.attributes) {
-    throw new FileFault(`Unsupported argument: ${name} is not expected here`, nameLine)
+    throw new HclFileError(`Unsupported argument: ${name} is not expected here`, nameLine)
   }
   const providers = new Map<string, LockedProvider>()
   for (const block of body.blocks) {
     if (block.type !== 'provider' && block.type !== 'module') throw unsupportedBlock(block)
     const [label, ...extra] = block.labels
-    if (label === undefined) throw new FileFault(`Missing name for ${block.type}`, block.line)
-    if (extra.length > 0) throw new FileFault(`Extraneous label for ${block.type}`, block.line)
+    if (label === undefined) throw new HclFileError(`Missing name for ${block.type}`, block.line)
+    if (extra.length > 0) throw new HclFileError(`Extraneous label for ${block.type}`, block.line)
     // Terraform reserves `module` blocks for future use, and ignores their contents.
     if (block.type === 'module') continue
     const address = parseAddress(label, block.line)
@@ -60,21 +60,21 @@ export function readLockedProviders(body: HclBody): LockedProvider[] {
     const name = formatProviderAddress(address)
     const earlier = providers.get(name)
     if (earlier !== undefined) {
-      throw new FileFault(`Duplicate provider lock: ${name} is already locked at line ${earlier.line}`, block.line)
+      throw new HclFileError(`Duplicate provider lock: ${name} is already locked at line ${earlier.line}`, block.line)
     }
     providers.set(name, provider)
     if (providers.size > MAX_PROVIDERS)
-      throw new FileFault(`Too large: more than ${MAX_PROVIDERS} providers`, block.line)
+      throw new HclFileError(`Too large: more than ${MAX_PROVIDERS} providers`, block.line)
   }
   return [...providers.values()]
 }
 
-function unsupportedBlock({ type, line }: HclBlock): FileFault {
-  return new FileFault(`Unsupported block type: blocks of type ${type} are not expected here`, line)
+function unsupportedBlock({ type, line }: HclBlock): HclFileError {
+  return new HclFileError(`Unsupported block type: blocks of type ${type} are not expected here`, line)
 }
 
 function parseAddress(text: string, line: number): ProviderAddress {
-  const invalid = (reason: string) => new FileFault(`Invalid provider source address: ${reason}`, line)
+  const invalid = (reason: string) => new HclFileError(`Invalid provider source address: ${reason}`, line)
   let address: ProviderAddress
   try {
     address = parseProviderSource(text)
@@ -85,19 +85,22 @@ function parseAddress(text: string, line: number): ProviderAddress {
   if (isBuiltinProvider(address)) throw invalid(`${text} is a part of Terraform and has no version of its own`)
   const canonical = `${displayHostname(address.hostname)}/${address.namespace}/${address.type}`
   if (text === canonical) return address
-  throw new FileFault(`Non-normalized provider source address: it must be written ${JSON.stringify(canonical)}`, line)
+  throw new HclFileError(
+    `Non-normalized provider source address: it must be written ${JSON.stringify(canonical)}`,
+    line,
+  )
 }
 
 function readProvider(address: ProviderAddress, { body, line }: HclBlock): LockedProvider {
   for (const block of body.blocks) throw unsupportedBlock(block)
   for (const [name, { nameLine }] of body.attributes) {
     if (!ARGUMENTS.has(name)) {
-      throw new FileFault(`Unsupported argument: ${name} is not expected here`, nameLine)
+      throw new HclFileError(`Unsupported argument: ${name} is not expected here`, nameLine)
     }
   }
   const version = body.attributes.get('version')
   if (version === undefined || version.value === null) {
-    throw new FileFault('Missing required argument: a provider lock has a version', version?.line ?? line)
+    throw new HclFileError('Missing required argument: a provider lock has a version', version?.line ?? line)
   }
   return {
     address,
@@ -114,14 +117,15 @@ function readVersion(attribute: HclAttribute): Version {
   if (version === text) return version
   const reason =
     version === undefined ? `${quote(text)} is not a version` : `it must be written ${JSON.stringify(version)}`
-  throw new FileFault(`Invalid provider version number: ${reason}`, attribute.line)
+  throw new HclFileError(`Invalid provider version number: ${reason}`, attribute.line)
 }
 
 function readConstraints(attribute: HclAttribute | undefined): string | undefined {
   if (attribute === undefined) return undefined
   const text = readText(attribute.value, attribute.line)
   if (text === '') return undefined
-  const invalid = (reason: string) => new FileFault(`Invalid provider version constraints: ${reason}`, attribute.line)
+  const invalid = (reason: string) =>
+    new HclFileError(`Invalid provider version constraints: ${reason}`, attribute.line)
   let canonical: string
   try {
     canonical = formatVersionConstraint(parseVersionConstraint(text))
@@ -136,14 +140,14 @@ function readConstraints(attribute: HclAttribute | undefined): string | undefine
 function readHashes(attribute: HclAttribute | undefined): readonly string[] {
   if (attribute === undefined) return []
   const { value, line } = attribute
-  if (!isExpressionKind(value, 'list')) throw new FileFault('Invalid expression: a list of hashes is expected', line)
-  if (value.items.length === 0) throw new FileFault('Invalid provider hash set: it is empty; leave it out', line)
+  if (!isExpressionKind(value, 'list')) throw new HclFileError('Invalid expression: a list of hashes is expected', line)
+  if (value.items.length === 0) throw new HclFileError('Invalid provider hash set: it is empty; leave it out', line)
   const hashes = new Set<string>()
   for (const item of value.items) {
     const text = readText(item.value, item.line)
     // `h1:invalid` is accepted: a hash that matches nothing does not make the file invalid.
     if (text.indexOf(':') < 1) {
-      throw new FileFault(`Invalid provider hash string: ${quote(text)} does not begin with its scheme`, item.line)
+      throw new HclFileError(`Invalid provider hash string: ${quote(text)} does not begin with its scheme`, item.line)
     }
     hashes.add(text)
   }
@@ -155,9 +159,9 @@ function readText(value: HclExpression, line: number): string {
   if (typeof value === 'string') return value
   if (typeof value === 'number' || typeof value === 'boolean') return String(value)
   if (value === null || isExpressionKind(value, 'list') || isExpressionKind(value, 'object')) {
-    throw new FileFault('Unsuitable value type: a string is expected', line)
+    throw new HclFileError('Unsuitable value type: a string is expected', line)
   }
-  throw new FileFault('Variables not allowed: this needs evaluation', line)
+  throw new HclFileError('Variables not allowed: this needs evaluation', line)
 }
 
 function quote(text: string): string {

@@ -3,38 +3,38 @@ import { posix } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
-import { FileFault, MAX_HCL_FILE_LENGTH } from './file-fault.ts'
 import { getTerraformFileKind } from './file-names.ts'
 import {
-  checkFileReferences,
+  checkFilePathsInModuleCode,
   expressionToPathPattern,
   type FileReferenceCandidate,
-  isOutsidePackage,
+  isOutsideModulePackage,
   listLocalAndVarPathPatterns,
   PATH_MODULE_MARKER,
 } from './file-references.ts'
 import { type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
+import { HclFileError, MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { scanModuleRequirements } from './module-requirements.ts'
-import { type ScanProblem, startRequirementScan } from './requirement-scan.ts'
-import { createInMemoryFiles, getParentPath, SourceTree } from './source-tree.ts'
+import { type RequirementScanProblem, startRequirementScan } from './requirement-scan.ts'
+import { createInMemorySourceFileSystem, getSourceTreeParentPath, SourceTree } from './source-tree.ts'
 
 /** The files of a module package, by path. */
 export type ModulePackageFiles = ReadonlyMap<string, { readonly size: number; read(): AsyncIterable<Uint8Array> }>
 
 /** Complete sentences, each with its remedy. */
-export interface ModuleCheckFindings {
+export interface ModuleCodeValidationFindings {
   /** Reasons not to publish. */
   readonly errors: readonly string[]
   readonly warnings: readonly string[]
 }
 
-export interface ModuleCheckOptions {
+export interface ModuleCodeValidationOptions {
   /** Files that the author has, but the package lacks. */
   readonly leftOut?: readonly string[]
   readonly signal?: AbortSignal | undefined
 }
 
-export interface ModuleCheckResult extends ModuleCheckFindings {
+export interface ModuleCodeValidationResult extends ModuleCodeValidationFindings {
   /**
    * True for a directory that callers may use as a module. With `isIntended`, the directory counts as part of the
    * package even if it is missing.
@@ -63,18 +63,18 @@ export function isTfOrTofuFile(path: string): boolean {
  * there is no root, and all modules that those call.
  * @throws any error from reading a file, or the signal's abort reason
  */
-export async function checkModulePackage(
+export async function validateModuleCode(
   files: ModulePackageFiles,
-  options: ModuleCheckOptions,
-): Promise<ModuleCheckResult> {
+  options: ModuleCodeValidationOptions,
+): Promise<ModuleCodeValidationResult> {
   const { signal } = options
   const texts = await readTexts(files)
-  const directories = [...new Set([...texts.keys()].map(getParentPath))]
+  const directories = [...new Set([...texts.keys()].map(getSourceTreeParentPath))]
   const hasRoot = directories.includes('')
   const entryModules = directories.filter(
     (path) => /^(?:modules\/[^/]+)?$/.test(path) || !(hasRoot || SAMPLES.test(path)),
   )
-  const tree = new SourceTree(createInMemoryFiles(texts))
+  const tree = new SourceTree(createInMemorySourceFileSystem(texts))
   const used = new Set(entryModules)
   const errors = new Set<string>()
   const warnings = new Set<string>()
@@ -88,7 +88,7 @@ export async function checkModulePackage(
       errors.add(`${file}:${line} calls ${source}, which clients do not have. Use a relative path inside the module.`)
     }
   }
-  const usedFiles = [...texts.keys()].filter((path) => used.has(getParentPath(path)))
+  const usedFiles = [...texts.keys()].filter((path) => used.has(getSourceTreeParentPath(path)))
   const contents = await checkContents(tree, usedFiles, { ...options, files })
   const isCallable = (path: string, isIntended: boolean): boolean =>
     used.has(path) ||
@@ -106,7 +106,7 @@ export async function checkModulePackage(
     warnings.add(`There is no .tf file at the top, so callers must add a directory such as //${entryModules[0]}.`)
   }
   const listTexts = async () => {
-    const callable = [...texts.keys()].filter((path) => isCallable(getParentPath(path), true))
+    const callable = [...texts.keys()].filter((path) => isCallable(getSourceTreeParentPath(path), true))
     return [...contents.texts, ...(await Array.fromAsync(findStrings(tree, callable, { isCertain: false, signal })))]
   }
   return { errors: limitFindings([...errors]), warnings: limitFindings([...warnings]), isCallable, listTexts }
@@ -131,12 +131,12 @@ function decode(bytes: Buffer): string {
   return isUtf8(bytes) ? text.replaceAll(NOT_UTF8, '?') : text
 }
 
-function describe({ file, line, kind, reason, directory = '' }: ScanProblem): string {
+function describe({ file, line, kind, reason, directory = '' }: RequirementScanProblem): string {
   const location = `${file}:${line}`
   const sentence = reason.replace(/\.$/, '')
   if (kind === 'unknown') return `${location} was not checked: ${sentence}.`
   if (kind !== 'missing') return `${location} is not valid: ${sentence}.`
-  return isOutsidePackage(directory)
+  return isOutsideModulePackage(directory)
     ? `${location} calls ${directory}, which is outside the module. Publish it as its own module and call it by its address, or publish a directory that contains both.`
     : `${location} calls ${directory}, which has no .tf file in this release. Correct the source, or add the directory.`
 }
@@ -145,8 +145,8 @@ function describe({ file, line, kind, reason, directory = '' }: ScanProblem): st
 async function checkContents(
   tree: SourceTree,
   usedFiles: readonly string[],
-  { files, signal, leftOut = [] }: ModuleCheckOptions & { readonly files: ModulePackageFiles },
-): Promise<ModuleCheckFindings & { texts: FileReferenceCandidate[] }> {
+  { files, signal, leftOut = [] }: ModuleCodeValidationOptions & { readonly files: ModulePackageFiles },
+): Promise<ModuleCodeValidationFindings & { texts: FileReferenceCandidate[] }> {
   const errors: string[] = []
   for (const file of usedFiles) {
     await yieldToEventLoop({ signal })
@@ -160,7 +160,7 @@ async function checkContents(
     }
   }
   const texts = await Array.fromAsync(findStrings(tree, usedFiles, { isCertain: true, signal }))
-  const found = checkFileReferences(texts, [...files.keys(), ...leftOut])
+  const found = checkFilePathsInModuleCode(texts, [...files.keys(), ...leftOut])
   return { errors: [...errors, ...found.errors], warnings: found.warnings, texts }
 }
 
@@ -171,19 +171,22 @@ async function checkContents(
 async function* findStrings(
   tree: SourceTree,
   files: readonly string[],
-  { isCertain, signal }: ModuleCheckOptions & { readonly isCertain: boolean },
+  { isCertain, signal }: ModuleCodeValidationOptions & { readonly isCertain: boolean },
 ): AsyncGenerator<FileReferenceCandidate> {
   const values = new Map<string, string>()
   for (const file of files) {
     await yieldToEventLoop({ signal })
     for (const [name, value] of listLocalAndVarPathPatterns(parseOrSkip(tree, file))) {
-      if (!isCertain || value.startsWith(PATH_MODULE_MARKER)) values.set(`${getParentPath(file)}/${name}`, value)
+      if (!isCertain || value.startsWith(PATH_MODULE_MARKER))
+        values.set(`${getSourceTreeParentPath(file)}/${name}`, value)
     }
   }
   for (const file of files) {
     await yieldToEventLoop({ signal })
     for (const { node, line, isOutput, isText } of walkExpressions(parseOrSkip(tree, file))) {
-      const text = isText ? expressionToPathPattern(node, (name) => values.get(`${getParentPath(file)}/${name}`)) : '*'
+      const text = isText
+        ? expressionToPathPattern(node, (name) => values.get(`${getSourceTreeParentPath(file)}/${name}`))
+        : '*'
       if (isCertain ? text.includes(PATH_MODULE_MARKER) : text !== '*') yield { file, line, text, isOutput, isCertain }
     }
   }
@@ -194,7 +197,7 @@ function parseOrSkip(tree: SourceTree, file: string): HclBody {
   try {
     return tree.parse(file, {})
   } catch (error) {
-    if (!(error instanceof FileFault)) throw error
+    if (!(error instanceof HclFileError)) throw error
     return { attributes: new Map(), blocks: [] }
   }
 }

@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { FileFault } from './file-fault.ts'
 import { isOverrideFile, selectFilesForClient } from './file-names.ts'
 import { type HclAttribute, type HclExpression, isExpressionKind } from './hcl-body.ts'
+import { HclFileError } from './hcl-file-error.ts'
 import { parseHclOrJson } from './source-tree.ts'
 
 /** In characters. Parsing takes linear time, so this bounds the work for one module. */
@@ -65,7 +65,7 @@ export async function readModuleInterface(files: ReadonlyMap<string, string | un
         else blocks[type].set(label, { ...known, ...readArguments(body.attributes) })
       }
     } catch (error) {
-      if (!(error instanceof FileFault)) throw error
+      if (!(error instanceof HclFileError)) throw error
       problems.add(
         `${name}${error.line === undefined ? '' : `:${error.line}`} cannot be read: ${truncate(error.message)}.`,
       )

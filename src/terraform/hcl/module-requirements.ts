@@ -16,18 +16,18 @@ import {
 import { getBlocksOfType, type HclBody } from './hcl-body.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
 import { LOCK_FILE_NAME, type LockedProvider, readLockedProviders } from './lock-file.ts'
-import { createModuleScope, type InputVariableLookup, type TypedVariableLookup } from './module-scope.ts'
+import { createHclModuleScope, type InputVariableLookup, type TypedVariableLookup } from './module-scope.ts'
 import {
   createRequirementLocation,
-  evaluateOrReport,
-  evaluateStringArgument,
+  evaluateHclOrReportProblem,
+  evaluateHclStringArgument,
   forkRequirementScan,
-  parseOrReport,
+  parseScannedFileOrReport,
   type RequirementLocation,
   type RequirementScan,
   tryCountModuleCall,
 } from './requirement-scan.ts'
-import { joinSourcePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
+import { joinSourceTreePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
 import { findVarInCliArgs, isUpgradeFlag, listInitArgsFromEnv } from './variable-arguments.ts'
 import { AutoLoadedTfvars } from './variable-files.ts'
 
@@ -139,8 +139,8 @@ export async function scanModuleRequirements(
 
 /** Adds the providers of the lock file in a directory. */
 export function scanLockFile({ tree, path: directory }: SourceDirectory, scan: RequirementScan): void {
-  const file = { tree, path: joinSourcePath(directory, LOCK_FILE_NAME) }
-  const providers = parseOrReport(file, scan, () => readLockedProviders(tree.parse(file.path, {}))) ?? []
+  const file = { tree, path: joinSourceTreePath(directory, LOCK_FILE_NAME) }
+  const providers = parseScannedFileOrReport(file, scan, () => readLockedProviders(tree.parse(file.path, {}))) ?? []
   addLockedProvidersToScan(
     providers.map((locked) => ({ ...locked, ...createRequirementLocation(file, locked.line, scan) })),
     tree,
@@ -195,11 +195,11 @@ export async function scanModuleCall(
   const at = (argument: string) =>
     createRequirementLocation({ ...directory, path: file }, attributes.get(argument)?.line ?? line, scan)
   const text = (argument: string) =>
-    evaluateOrReport(
+    evaluateHclOrReportProblem(
       `the ${argument} of "${name}"`,
       at(argument),
       scan,
-      () => evaluateStringArgument(attributes.get(argument), scope) ?? '',
+      () => evaluateHclStringArgument(attributes.get(argument), scope) ?? '',
     )
   const invalid = (argument: string, reason: string) =>
     void scan.requirements.problems.push({ ...at(argument), kind: 'invalid', reason })
@@ -249,7 +249,7 @@ export async function followModuleCall(
     })
   if (!tryCountModuleCall(scan, origin)) return
   if (!/^\.\.?(?:[/\\]|$)/.test(source)) return addRemote(source)
-  const written = joinSourcePath(from.path, source.replaceAll('\\', '/'))
+  const written = joinSourceTreePath(from.path, source.replaceAll('\\', '/'))
   const path = tree.files.realPath?.(written) ?? written
   const submodule = tree.files.submoduleSource?.(path)
   if (submodule !== undefined) return addRemote(submodule)
@@ -278,7 +278,7 @@ async function scanConfiguration(
   await yieldToEventLoop(scan)
   await detectClientsFromFiles(directory, scan)
   addDeclaredProvidersToScan(configuration, directory.tree, scan)
-  const scope = createModuleScope(configuration, { directory, root, inputs })
+  const scope = createHclModuleScope(configuration, { directory, root, inputs })
   for (const call of configuration.calls) await scanModuleCall(call, { directory, scope, root, chain }, scan)
   return scope
 }
@@ -302,7 +302,7 @@ async function mergeFiles(
   const merger = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
   const files = selectFilesForClient(names, 'module', scan.client)
   for (const name of [...files.filter((each) => !isOverrideFile(each)), ...files.filter(isOverrideFile)]) {
-    const file = joinSourcePath(path, name)
+    const file = joinSourceTreePath(path, name)
     const parse = () =>
       tree.memoize(`declarations ${file}`, () =>
         tree.retain(readFileDeclarations(tree.parse(file, TF_JSON_BLOCK_SCHEMA))),
@@ -319,10 +319,12 @@ async function readTests(
   scan: RequirementScan,
 ): Promise<{ file: string; body: HclBody }[]> {
   const tests: { file: string; body: HclBody }[] = []
-  for (const directory of [path, joinSourcePath(path, TEST_DIRECTORY)]) {
+  for (const directory of [path, joinSourceTreePath(path, TEST_DIRECTORY)]) {
     for (const name of selectFilesForClient((await tree.files.list(directory)) ?? [], 'test', scan.client)) {
-      const file = joinSourcePath(directory, name)
-      const body = parseOrReport({ tree, path: file }, { ...scan, optional: true }, () => tree.parse(file, TEST_SCHEMA))
+      const file = joinSourceTreePath(directory, name)
+      const body = parseScannedFileOrReport({ tree, path: file }, { ...scan, optional: true }, () =>
+        tree.parse(file, TEST_SCHEMA),
+      )
       if (body !== undefined) tests.push({ file, body })
       await yieldToEventLoop(scan)
     }

@@ -6,17 +6,17 @@ import type { SourceDirectory } from './source-tree.ts'
 import {
   asHclBoolean,
   asHclString,
+  CatchableHclError,
   createHclObject,
-  EvaluationError,
+  HclNotConstantError,
   type HclValue,
-  lazyValue,
-  NotConstant,
+  lazyHclValue,
 } from './value.ts'
 import { VariableTypeConstraint } from './variable-types.ts'
 
 /**
  * The value that the caller gives a variable; undefined if it gives none.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export type InputVariableLookup = (name: string) => HclValue | undefined
 
@@ -24,7 +24,7 @@ export type InputVariableLookup = (name: string) => HclValue | undefined
 export type TypedVariableLookup = (name: string, type: VariableTypeConstraint) => HclValue | undefined
 
 /** What the expressions of a module can refer to during `init`. `root` is the directory that the client runs in. */
-export function createModuleScope(
+export function createHclModuleScope(
   { locals, variables }: ModuleConfiguration,
   { directory, root, inputs }: { directory: SourceDirectory; root: string; inputs: TypedVariableLookup },
 ): EvaluationScope {
@@ -36,7 +36,7 @@ export function createModuleScope(
     if (given !== undefined && (given !== null || asHclBoolean(evaluateExpression(nullable, EMPTY_EVALUATION_SCOPE))))
       return type.convert(given)
     if (fallback === undefined)
-      throw new NotConstant(
+      throw new HclNotConstantError(
         `var.${name} has no default, and neither a file nor TF_VAR_${name} sets it`,
         `Pass --env TF_VAR_${name}=VALUE.`,
       )
@@ -44,14 +44,14 @@ export function createModuleScope(
   }
   const scope: EvaluationScope = {
     names: createHclObject({
-      local: lazyValue(() => createLazyHclObject(locals, () => scope)),
-      var: lazyValue(() => new Variables(variable)),
+      local: lazyHclValue(() => createLazyHclObject(locals, () => scope)),
+      var: lazyHclValue(() => new Variables(variable)),
       path: () =>
         createHclObject({
           module: () => posix.relative(tree.absolute(root), tree.absolute(path)) || '.',
           root: () => '.',
           cwd: () => {
-            throw new NotConstant('it refers to path.cwd, which depends on where init runs')
+            throw new HclNotConstantError('it refers to path.cwd, which depends on where init runs')
           },
         }),
     }),
@@ -68,11 +68,11 @@ export function createHclFileFunctions({ tree, path: directory }: SourceDirector
       const text = tree.files.read(resolve(path))
       if (text !== undefined) return text
       const isMissing = tree.files.exists?.(resolve(path)) === false
-      throw new (isMissing ? EvaluationError : NotConstant)('it reads a file that is not available')
+      throw new (isMissing ? CatchableHclError : HclNotConstantError)('it reads a file that is not available')
     },
     fileexists(path) {
       const exists = tree.files.exists?.(resolve(path))
-      if (exists === undefined) throw new NotConstant('it looks for a file that is not available')
+      if (exists === undefined) throw new HclNotConstantError('it looks for a file that is not available')
       return exists
     },
   }
@@ -88,7 +88,7 @@ class Variables extends Map<string, () => HclValue> {
   }
 
   override get(name: string): () => HclValue {
-    const member = super.get(name) ?? lazyValue(() => this.#find(name))
+    const member = super.get(name) ?? lazyHclValue(() => this.#find(name))
     this.set(name, member)
     return member
   }

@@ -1,10 +1,10 @@
 import { createRequire } from 'node:module'
 import type { Matcher, RE2JS } from 're2js'
 import { spendEvaluationSteps } from './evaluation-budget.ts'
-import { EvaluationError, type HclValue, jsonToHclValue, lazyValue, NotConstant } from './value.ts'
+import { CatchableHclError, HclNotConstantError, type HclValue, jsonToHclValue, lazyHclValue } from './value.ts'
 
 /** Evaluation is synchronous, so it cannot wait for `import()`. */
-const engine = lazyValue((): typeof import('./regex-engine.ts') =>
+const engine = lazyHclValue((): typeof import('./regex-engine.ts') =>
   createRequire(import.meta.url)(import.meta.url.endsWith('.ts') ? './regex-engine.ts' : './regex-engine.js'),
 )
 
@@ -26,12 +26,12 @@ const REFERENCE = /\$(\$|[\p{L}\p{Nd}_]+|\{[\p{L}\p{Nd}_]+\})/u
 
 /**
  * Yields each match as `regex()` returns it: a string, a list of unnamed groups, or an object of named groups.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
-export function* findRegexMatches(pattern: string, text: string): Generator<HclValue, undefined> {
+export function* findHclRegexMatches(pattern: string, text: string): Generator<HclValue, undefined> {
   const regex = compile(pattern)
   const [groups, named] = [regex.groupCount(), Object.keys(regex.namedGroups()).length]
-  if (named > 0 && named < groups) throw new EvaluationError('a regular expression mixes named and unnamed groups')
+  if (named > 0 && named < groups) throw new CatchableHclError('a regular expression mixes named and unnamed groups')
   for (const match of search(regex, text)) {
     if (named > 0) yield jsonToHclValue(match.getNamedGroups())
     else if (groups > 0) yield Array.from({ length: groups }, (_, index) => match.group(index + 1))
@@ -41,9 +41,9 @@ export function* findRegexMatches(pattern: string, text: string): Generator<HclV
 
 /**
  * The result of Go's `ReplaceAllString`, in chunks, because it may be too large to join.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
-export function replaceRegexMatches(pattern: string, text: string, replacement: string): string[] {
+export function replaceHclRegexMatches(pattern: string, text: string, replacement: string): string[] {
   const regex = compile(pattern)
   spendEvaluationSteps(replacement.length / 8)
   const parts = replacement.split(REFERENCE)
@@ -79,7 +79,7 @@ function* search(regex: RE2JS, text: string): Generator<Matcher> {
 
 function compile(pattern: string): RE2JS {
   if (pattern.length > MAX_PATTERN_LENGTH)
-    throw new NotConstant(`a regular expression is longer than ${MAX_PATTERN_LENGTH} characters`)
+    throw new HclNotConstantError(`a regular expression is longer than ${MAX_PATTERN_LENGTH} characters`)
   spendEvaluationSteps(stepsToCompile(pattern))
   const { RE2JS, RE2JSSyntaxException } = engine()
   try {
@@ -88,8 +88,8 @@ function compile(pattern: string): RE2JS {
   } catch (error) {
     if (!(error instanceof RE2JSSyntaxException)) throw error
     if (UNSUPPORTED.test(error.message))
-      throw new NotConstant('a regular expression repeats a group name or has an unknown Unicode class')
-    throw new EvaluationError(`a regular expression is invalid: ${error.getDescription()}`)
+      throw new HclNotConstantError('a regular expression repeats a group name or has an unknown Unicode class')
+    throw new CatchableHclError(`a regular expression is invalid: ${error.getDescription()}`)
   }
 }
 

@@ -1,12 +1,12 @@
 import type { TerraformOrTofu } from '../protocol/client-configuration.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { type EvaluationScope, evaluateExpression } from './evaluation.ts'
-import { FileFault } from './file-fault.ts'
 import type { ExpressionWithLine } from './hcl-body.ts'
+import { HclFileError } from './hcl-file-error.ts'
 import type { LockedProvider } from './lock-file.ts'
 import type { ProviderRequirement } from './provider-requirements.ts'
-import { type SourceDirectory, UnreadableFile } from './source-tree.ts'
-import { asHclString, EvaluationError, NotConstant, tryEvaluate } from './value.ts'
+import { type SourceDirectory, UnreadableHclFileError } from './source-tree.ts'
+import { asHclString, CatchableHclError, HclNotConstantError, tryEvaluateHcl } from './value.ts'
 
 /** Lines count from 1. */
 export interface FileAndLine {
@@ -27,11 +27,11 @@ export interface RequirementLocation extends FileAndLine {
  * Why something may be missing. Clients reject `syntax` and `invalid` too. `unknown` is valid, but cannot be worked out
  * from the files. `missing` is a called directory that does not exist.
  */
-export type ScanProblemKind = 'syntax' | 'invalid' | 'unknown' | 'missing'
+export type RequirementScanProblemKind = 'syntax' | 'invalid' | 'unknown' | 'missing'
 
 /** A part of a configuration that the scan could not follow. */
-export interface ScanProblem extends FileAndLine {
-  readonly kind: ScanProblemKind
+export interface RequirementScanProblem extends FileAndLine {
+  readonly kind: RequirementScanProblemKind
   readonly reason: string
   /** Replaces the usual remedy for its kind. */
   readonly remedy?: string | undefined
@@ -59,7 +59,7 @@ export class InitRequirements {
   readonly calls: RemoteModuleCall[] = []
   /** Other runs of `init`, which choose their own provider versions. They share the fields below with this run. */
   readonly separate: InitRequirements[] = []
-  readonly problems: (ScanProblem & RequirementLocation)[] = []
+  readonly problems: (RequirementScanProblem & RequirementLocation)[] = []
   /** Local directories that were read as modules or as shared configuration, and so are not roots. */
   readonly called = new Set<string>()
   /** Directories that are evidently roots, even if they are called: they have a backend or tests. */
@@ -127,33 +127,37 @@ export function createRequirementLocation(
   return { file: tree.describe(path), line, optional, ...(scan.isExtra && { isExtra: true }) }
 }
 
-/** @throws `error` if it is not a `FileFault` */
-export function fileFaultToProblem(error: unknown, file: string): ScanProblem {
-  if (!(error instanceof FileFault)) throw error
+/** @throws `error` if it is not a `HclFileError` */
+export function hclFileErrorToProblem(error: unknown, file: string): RequirementScanProblem {
+  if (!(error instanceof HclFileError)) throw error
   return {
     file,
     line: error.line ?? 1,
-    kind: error instanceof UnreadableFile ? 'unknown' : 'syntax',
+    kind: error instanceof UnreadableHclFileError ? 'unknown' : 'syntax',
     reason: error.message,
   }
 }
 
 /** Calls `parse` for a file. If the file is invalid, reports that and returns undefined. */
-export function parseOrReport<T>(file: SourceDirectory, scan: RequirementScan, parse: () => T): T | undefined {
+export function parseScannedFileOrReport<T>(
+  file: SourceDirectory,
+  scan: RequirementScan,
+  parse: () => T,
+): T | undefined {
   try {
     return parse()
   } catch (error) {
     const location = createRequirementLocation(file, 1, scan)
-    scan.requirements.problems.push({ ...location, ...fileFaultToProblem(error, location.file) })
+    scan.requirements.problems.push({ ...location, ...hclFileErrorToProblem(error, location.file) })
     return undefined
   }
 }
 
 /**
  * Evaluates an argument that is a string. Undefined if it is not set, or null.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
-export function evaluateStringArgument(
+export function evaluateHclStringArgument(
   item: ExpressionWithLine | undefined,
   scope: EvaluationScope,
 ): string | undefined {
@@ -162,14 +166,14 @@ export function evaluateStringArgument(
 }
 
 /** Calls `compute`. If its value is not constant, reports a problem about `what` and returns undefined. */
-export function evaluateOrReport<T>(
+export function evaluateHclOrReportProblem<T>(
   what: string,
   location: RequirementLocation,
   { requirements }: RequirementScan,
   compute: () => T,
 ): T | undefined {
-  const result = tryEvaluate(compute)
-  if (!(result instanceof NotConstant)) return result
+  const result = tryEvaluateHcl(compute)
+  if (!(result instanceof HclNotConstantError)) return result
   requirements.problems.push(createUnknownValueProblem(what, location, result))
   return undefined
 }
@@ -177,8 +181,8 @@ export function evaluateOrReport<T>(
 export function createUnknownValueProblem(
   what: string,
   location: RequirementLocation,
-  cause: NotConstant,
-): ScanProblem & RequirementLocation {
-  const remedy = cause.remedy ?? (cause instanceof EvaluationError ? CHECK_EXPRESSION : undefined)
+  cause: HclNotConstantError,
+): RequirementScanProblem & RequirementLocation {
+  const remedy = cause.remedy ?? (cause instanceof CatchableHclError ? CHECK_EXPRESSION : undefined)
   return { ...location, kind: 'unknown', reason: `${what} cannot be evaluated: ${cause.message}`, remedy }
 }

@@ -2,7 +2,7 @@ import { tryOrUndefined } from '../../base/errors.ts'
 import { getTerraformFileKind, type TerraformFileKind } from './file-names.ts'
 import { scanLockFile, scanRootModule } from './module-requirements.ts'
 import type { RequirementScan } from './requirement-scan.ts'
-import { joinSourcePath, type SourceDirectory } from './source-tree.ts'
+import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { scanTerraformStack } from './stack-requirements.ts'
 import { scanTerragruntStack, scanTerragruntUnit } from './terragrunt/requirements.ts'
 
@@ -47,7 +47,7 @@ export async function findTerragruntIncludeOnlyDirs(
   for (const path of parents) {
     for (const name of (await tree.files.list(path)) ?? []) {
       if (getTerraformFileKind(name) !== 'module') continue
-      const body = tryOrUndefined(() => tree.parse(joinSourcePath(path, name), INFRASTRUCTURE))
+      const body = tryOrUndefined(() => tree.parse(joinSourceTreePath(path, name), INFRASTRUCTURE))
       if (body?.blocks.some(({ type }) => type in INFRASTRUCTURE) !== false) parents.delete(path)
     }
   }

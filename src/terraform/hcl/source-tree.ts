@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
-import { FileFault } from './file-fault.ts'
 import type { HclBody } from './hcl-body.ts'
+import { HclFileError } from './hcl-file-error.ts'
 import { parseHcl } from './hcl-syntax.ts'
 import { type HclJsonBlockSchema, parseHclJson } from './json-syntax.ts'
 import { syntaxMemoryUsageListener } from './syntax-memory-usage.ts'
@@ -17,7 +17,7 @@ export interface SourceFileSystem {
   read(path: string): string | undefined
   /**
    * The syntax of a file that has no text of its own, because it is generated.
-   * @throws FileFault
+   * @throws HclFileError
    */
   syntax?(path: string): HclBody | undefined
   /** The values of a variable file, for implementations that track which values are used. */
@@ -71,12 +71,12 @@ export class SourceTree {
 
   /**
    * Counts syntax that stays in memory with this tree, and returns it.
-   * @throws UnreadableFile if it does not fit
+   * @throws UnreadableHclFileError if it does not fit
    */
   retain<T extends object>(syntax: T): T {
     const nodes = this.#retainedNodes + countNodes(syntax)
     if (nodes > MAX_RETAINED_NODES)
-      throw new UnreadableFile('too many expressions to keep in memory with those of the other files')
+      throw new UnreadableHclFileError('too many expressions to keep in memory with those of the other files')
     syntaxMemoryUsageListener.getStore()?.(nodes - this.#retainedNodes)
     this.#retainedNodes = nodes
     return syntax
@@ -84,13 +84,13 @@ export class SourceTree {
 
   /**
    * Parses a file in the syntax that its name implies.
-   * @throws FileFault
+   * @throws HclFileError
    */
   parse(path: string, schema: HclJsonBlockSchema): HclBody {
     const syntax = this.files.syntax?.(path)
     if (syntax !== undefined) return syntax
     const text = this.files.read(path)
-    if (text === undefined) throw new UnreadableFile('the file is missing, or larger than 1 MB')
+    if (text === undefined) throw new UnreadableHclFileError('the file is missing, or larger than 1 MB')
     return parseHclOrJson(path, text, schema)
   }
 
@@ -104,14 +104,14 @@ export class SourceTree {
 
   /** The path in this tree of `path`, which is absolute or relative to `directory`. */
   resolve(directory: string, path: string): string {
-    return posix.isAbsolute(path) ? posix.relative(this.absolute(''), path) : joinSourcePath(directory, path)
+    return posix.isAbsolute(path) ? posix.relative(this.absolute(''), path) : joinSourceTreePath(directory, path)
   }
 
   /** This tree, with the files of another directory copied to `at`. */
   mount(at: string, source: SourceDirectory): SourceTree {
     const route = (path: string): SourceDirectory =>
       `${path}/`.startsWith(`${at}/`)
-        ? { tree: source.tree, path: joinSourcePath(source.path, `.${path.slice(at.length)}`) }
+        ? { tree: source.tree, path: joinSourceTreePath(source.path, `.${path.slice(at.length)}`) }
         : { tree: this, path }
     const routed =
       <T>(use: (tree: SourceTree, path: string) => T) =>
@@ -145,30 +145,30 @@ function countNodes(root: object): number {
 }
 
 /** A file cannot be read here, which says nothing about its validity. */
-export class UnreadableFile extends FileFault {}
+export class UnreadableHclFileError extends HclFileError {}
 
 /**
  * Parses a text in the syntax that the name of its file implies.
- * @throws FileFault
+ * @throws HclFileError
  */
 export function parseHclOrJson(name: string, text: string, schema: HclJsonBlockSchema): HclBody {
   return name.endsWith('.json') ? parseHclJson(text, schema) : parseHcl(text)
 }
 
 /** Files that are in memory, by path. An undefined text stands for a file that is too large to read. */
-export function createInMemoryFiles(texts: ReadonlyMap<string, string | undefined>): SourceFileSystem {
-  const byDirectory = Map.groupBy(texts.keys(), getParentPath)
+export function createInMemorySourceFileSystem(texts: ReadonlyMap<string, string | undefined>): SourceFileSystem {
+  const byDirectory = Map.groupBy(texts.keys(), getSourceTreeParentPath)
   return {
     list: async (directory) => byDirectory.get(directory)?.map((path) => posix.basename(path)),
     read: (path) => texts.get(path),
   }
 }
 
-export function joinSourcePath(directory: string, path: string): string {
+export function joinSourceTreePath(directory: string, path: string): string {
   const joined = posix.join(directory, path).replace(/\/$/, '')
   return joined === '.' ? '' : joined
 }
 
-export function getParentPath(path: string): string {
-  return joinSourcePath(path, '..')
+export function getSourceTreeParentPath(path: string): string {
+  return joinSourceTreePath(path, '..')
 }

@@ -13,9 +13,9 @@ import {
   scanModuleCall,
   scanModuleRequirements,
 } from './module-requirements.ts'
-import { createModuleScope } from './module-scope.ts'
+import { createHclModuleScope } from './module-scope.ts'
 import type { RequirementScan } from './requirement-scan.ts'
-import { joinSourcePath, type SourceDirectory } from './source-tree.ts'
+import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { asHclObject } from './value.ts'
 
 const CALL_BLOCKS: HclJsonBlockSchema = { component: { labels: 1 }, stack: { labels: 1 }, removed: { labels: 0 } }
@@ -33,7 +33,7 @@ export async function scanTerraformStack(
   const merger = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
   const calls: (HclBlock & { readonly file: string })[] = []
   for (const name of selectFilesForClient((await tree.files.list(path)) ?? [], 'stack', scan.client)) {
-    const file = joinSourcePath(path, name)
+    const file = joinSourceTreePath(path, name)
     merger.add(file, () => {
       const { attributes, blocks } = tree.parse(file, SCHEMA)
       for (const block of blocks) if (Object.hasOwn(CALL_BLOCKS, block.type)) calls.push({ ...block, file })
@@ -43,7 +43,7 @@ export async function scanTerraformStack(
   }
   const configuration = merger.merged()
   addDeclaredProvidersToScan(configuration, tree, scan)
-  const scope = createModuleScope(configuration, { directory, root: path, inputs: () => undefined })
+  const scope = createHclModuleScope(configuration, { directory, root: path, inputs: () => undefined })
   for (const { type, labels, body, file, line } of calls) {
     const { attributes } = body
     const given = attributes.get('inputs')

@@ -1,6 +1,6 @@
-import { FileFault } from './file-fault.ts'
 import type { ForExpression, HclExpression } from './hcl-body.ts'
 import type { HclCursor } from './hcl-cursor.ts'
+import { HclFileError } from './hcl-file-error.ts'
 
 /** Passed in, because templates and expressions contain each other. */
 export interface HclExpressionReaders {
@@ -9,7 +9,7 @@ export interface HclExpressionReaders {
 }
 
 /** What ends a template: a quote, the marker line of a heredoc, or the end of the text. */
-export type TemplateTerminator =
+export type HclTemplateTerminator =
   | { readonly end: 'quote' | 'text' }
   | { readonly end: 'marker'; readonly marker: string }
 
@@ -24,19 +24,19 @@ const ESCAPED: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '
 export class HclTemplateReader {
   readonly #cursor: HclCursor
   readonly #readers: HclExpressionReaders
-  readonly #terminator: TemplateTerminator
+  readonly #terminator: HclTemplateTerminator
   readonly #line: number
   /** The last sequence ended with `~}`. */
   #trimsNext = false
 
-  constructor(cursor: HclCursor, readers: HclExpressionReaders, terminator: TemplateTerminator) {
+  constructor(cursor: HclCursor, readers: HclExpressionReaders, terminator: HclTemplateTerminator) {
     this.#cursor = cursor
     this.#readers = readers
     this.#terminator = terminator
     this.#line = cursor.line
   }
 
-  /** @throws FileFault */
+  /** @throws HclFileError */
   read(): HclExpression {
     const { parts } = this.#readUntil([''])
     const [only = ''] = parts
@@ -145,9 +145,9 @@ export class HclTemplateReader {
     return true
   }
 
-  #unterminated(): FileFault {
+  #unterminated(): HclFileError {
     if (this.#terminator.end === 'quote')
       return this.#cursor.fault('Invalid multi-line string: it does not end on its line')
-    return new FileFault('Unterminated template string: the end marker of the heredoc is missing', this.#line - 1)
+    return new HclFileError('Unterminated template string: the end marker of the heredoc is missing', this.#line - 1)
   }
 }

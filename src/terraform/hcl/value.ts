@@ -8,7 +8,7 @@ export type HclObjectValue = ReadonlyMap<string, () => HclValue>
 export const HCL_LISTS_MARKED_AS_SETS = new WeakSet<readonly HclValue[]>()
 
 /** An expression has no constant value. The message says why, and never contains a value: it may be a secret. */
-export class NotConstant extends Error {
+export class HclNotConstantError extends Error {
   /** What the user can do, if there is a remedy for this cause in particular. */
   readonly remedy: string | undefined
 
@@ -19,15 +19,18 @@ export class NotConstant extends Error {
 }
 
 /** The client fails to evaluate the expression too, so `try` and `can` catch it. */
-export class EvaluationError extends NotConstant {}
+export class CatchableHclError extends HclNotConstantError {}
 
-/** Computes a value once, on first use. The returned function throws `NotConstant` if the value depends on itself. */
-export function lazyValue<T>(compute: () => T): () => T {
+/**
+ * Computes a value once, on first use. The returned function throws `HclNotConstantError` if the value depends on
+ * itself.
+ */
+export function lazyHclValue<T>(compute: () => T): () => T {
   let known: { readonly value: T } | undefined
   let isRunning = false
   return () => {
     if (known !== undefined) return known.value
-    if (isRunning) throw new NotConstant('it refers to itself')
+    if (isRunning) throw new HclNotConstantError('it refers to itself')
     isRunning = true
     try {
       known = { value: compute() }
@@ -39,11 +42,11 @@ export function lazyValue<T>(compute: () => T): () => T {
 }
 
 /** The result of `compute`, or the reason why it has none. */
-export function tryEvaluate<T>(compute: () => T): T | NotConstant {
+export function tryEvaluateHcl<T>(compute: () => T): T | HclNotConstantError {
   try {
     return compute()
   } catch (error) {
-    if (error instanceof NotConstant) return error
+    if (error instanceof HclNotConstantError) return error
     throw error
   }
 }
@@ -61,9 +64,9 @@ export function jsonToHclValue(data: unknown): HclValue {
 
 /**
  * The value of a member; null if it is not set.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
-export function getMemberOrNull(object: HclValue, name: string): HclValue {
+export function getHclMemberOrNull(object: HclValue, name: string): HclValue {
   return object === null ? null : (asHclObject(object).get(name)?.() ?? null)
 }
 
@@ -74,35 +77,35 @@ export function isHclObject(value: HclValue | undefined): value is HclObjectValu
 
 /**
  * Numbers and booleans are converted, as clients do.
- * @throws EvaluationError
+ * @throws CatchableHclError
  */
 export function asHclString(value: HclValue | undefined): string {
-  if (typeof value === 'object' || value === undefined) throw new EvaluationError('a string is required')
+  if (typeof value === 'object' || value === undefined) throw new CatchableHclError('a string is required')
   return String(value)
 }
 
-/** @throws EvaluationError */
+/** @throws CatchableHclError */
 export function asHclNumber(value: HclValue | undefined): number {
   const number = typeof value === 'string' && value.trim() !== '' ? Number(value) : value
-  if (typeof number !== 'number' || Number.isNaN(number)) throw new EvaluationError('a number is required')
+  if (typeof number !== 'number' || Number.isNaN(number)) throw new CatchableHclError('a number is required')
   return number
 }
 
-/** @throws EvaluationError */
+/** @throws CatchableHclError */
 export function asHclBoolean(value: HclValue | undefined): boolean {
   if (value === true || value === 'true') return true
   if (value === false || value === 'false') return false
-  throw new EvaluationError('a boolean is required')
+  throw new CatchableHclError('a boolean is required')
 }
 
-/** @throws EvaluationError */
+/** @throws CatchableHclError */
 export function asHclList(value: HclValue | undefined): readonly HclValue[] {
-  if (!Array.isArray(value)) throw new EvaluationError('a list is required')
+  if (!Array.isArray(value)) throw new CatchableHclError('a list is required')
   return value
 }
 
-/** @throws EvaluationError */
+/** @throws CatchableHclError */
 export function asHclObject(value: HclValue | undefined): HclObjectValue {
-  if (!isHclObject(value)) throw new EvaluationError('an object is required')
+  if (!isHclObject(value)) throw new CatchableHclError('an object is required')
   return value
 }

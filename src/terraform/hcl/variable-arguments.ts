@@ -1,4 +1,4 @@
-import { NotConstant } from './value.ts'
+import { HclNotConstantError } from './value.ts'
 
 /** In the order in which clients put their arguments on the command line. */
 export const TF_CLI_ARGS_VARIABLES = ['TF_CLI_ARGS_init', 'TF_CLI_ARGS']
@@ -7,14 +7,16 @@ const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
 
 /**
  * The text that `-var` in `TF_CLI_ARGS` or `TF_CLI_ARGS_init` gives a variable; undefined if there is none.
- * @throws NotConstant if a `-var-file` could override it
+ * @throws HclNotConstantError if a `-var-file` could override it
  */
 export function findVarInCliArgs(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
   const args = listInitArgsFromEnv(environment)
   for (const [index, word] of [...args.entries()].reverse()) {
     const [, option, value = args[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []
     if (option === 'var-file')
-      throw new NotConstant(`var.${name} may be set by -var-file, which is not read; add -var after that option`)
+      throw new HclNotConstantError(
+        `var.${name} may be set by -var-file, which is not read; add -var after that option`,
+      )
     if (option === 'var' && value.startsWith(`${name}=`)) return value.slice(name.length + 1)
   }
   return undefined

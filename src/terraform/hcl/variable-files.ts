@@ -1,10 +1,10 @@
 import { posix } from 'node:path'
 import { evaluateExpression } from './evaluation.ts'
-import { FileFault } from './file-fault.ts'
 import { getTerraformFileKind } from './file-names.ts'
 import type { ExpressionWithLine } from './hcl-body.ts'
-import { joinSourcePath, type SourceDirectory } from './source-tree.ts'
-import { type HclValue, isHclObject, lazyValue, NotConstant } from './value.ts'
+import { HclFileError } from './hcl-file-error.ts'
+import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
+import { HclNotConstantError, type HclValue, isHclObject, lazyHclValue } from './value.ts'
 
 /** Stands for a value that was not sent to the mirror. */
 const WITHHELD = 'withheld'
@@ -19,7 +19,7 @@ export class AutoLoadedTfvars {
   readonly #requested = new Set<string>()
   /** The members of objects in `#used` that were read. */
   readonly #usedMembers = new WeakSet<() => HclValue>()
-  #items: ReadonlyMap<string, ExpressionWithLine> | NotConstant | undefined
+  #items: ReadonlyMap<string, ExpressionWithLine> | HclNotConstantError | undefined
 
   /** `names` are those of all files in the directory. */
   static of(directory: SourceDirectory, names: readonly string[]): AutoLoadedTfvars {
@@ -30,16 +30,16 @@ export class AutoLoadedTfvars {
     const isAuto = (name: string) => Number(name.includes('.auto.'))
     const inOrder = names.filter((name) => getTerraformFileKind(name) === 'variables').sort()
     this.#directory = directory
-    this.#paths = inOrder.sort((a, b) => isAuto(a) - isAuto(b)).map((name) => joinSourcePath(directory.path, name))
+    this.#paths = inOrder.sort((a, b) => isAuto(a) - isAuto(b)).map((name) => joinSourceTreePath(directory.path, name))
   }
 
   /**
    * The variables that the files set.
-   * @throws NotConstant
+   * @throws HclNotConstantError
    */
   names(): string[] {
     const items = this.#parse()
-    if (items instanceof NotConstant) throw items
+    if (items instanceof HclNotConstantError) throw items
     return [...items.keys()]
   }
 
@@ -50,20 +50,20 @@ export class AutoLoadedTfvars {
 
   /**
    * Returns undefined if no file sets the variable. `isExcluded` selects files to ignore.
-   * @throws NotConstant
+   * @throws HclNotConstantError
    */
   get(name: string, isExcluded?: (file: string) => boolean): HclValue | undefined {
     this.#requested.add(name)
     const excluded = isExcluded && this.#originalNames().map(isExcluded)
     if (excluded?.every(Boolean)) return undefined
     const items = this.#parse()
-    if (items instanceof NotConstant) throw items
+    if (items instanceof HclNotConstantError) throw items
     const item = items.get(name)
     if (item === undefined) return undefined
     if (excluded?.includes(true))
-      throw new NotConstant(`var.${name} may come from a variable file that exclude_from_copy leaves out`)
+      throw new HclNotConstantError(`var.${name} may come from a variable file that exclude_from_copy leaves out`)
     const withheld = (): never => {
-      throw new NotConstant(`var.${name} is set in a .tfvars file, and its value was not sent to the mirror`)
+      throw new HclNotConstantError(`var.${name} is set in a .tfvars file, and its value was not sent to the mirror`)
     }
     const scope = { names: new Map([[WITHHELD, withheld]]) }
     if (!this.#used.has(name)) this.#used.set(name, this.#track(evaluateExpression(item.value, scope)))
@@ -79,7 +79,7 @@ export class AutoLoadedTfvars {
     const items = this.#parse()
     const files = this.#paths.map((path) => posix.basename(path).replace(/\p{Cc}/gu, '?')).join('/')
     const head = files === 'terraform.tfvars' ? '' : `${STANDS_FOR}${files}\n`
-    if (items instanceof NotConstant) return `${head}invalid\n`
+    if (items instanceof HclNotConstantError) return `${head}invalid\n`
     const names = [...items.keys()].filter((name) => /^[\p{ID_Start}_][\p{ID_Continue}-]*$/u.test(name))
     return head + names.map((name) => `${name} = ${this.#format(this.#used.get(name))}\n`).join('')
   }
@@ -98,7 +98,7 @@ export class AutoLoadedTfvars {
     if (!isHclObject(value)) return value
     return new Map(
       Array.from(value, ([key, member]) => {
-        const tracked: () => HclValue = lazyValue(() => {
+        const tracked: () => HclValue = lazyHclValue(() => {
           const result = this.#track(member())
           this.#usedMembers.add(tracked)
           return result
@@ -119,13 +119,13 @@ export class AutoLoadedTfvars {
     return `{ ${members.join(', ')} }`
   }
 
-  #parse(): ReadonlyMap<string, ExpressionWithLine> | NotConstant {
+  #parse(): ReadonlyMap<string, ExpressionWithLine> | HclNotConstantError {
     try {
       const { tree } = this.#directory
       this.#items ??= new Map(this.#paths.flatMap((path) => [...tree.retain(tree.parse(path, {}).attributes)]))
     } catch (error) {
-      if (!(error instanceof FileFault)) throw error
-      this.#items = new NotConstant('a .tfvars file of its root is invalid or cannot be read')
+      if (!(error instanceof HclFileError)) throw error
+      this.#items = new HclNotConstantError('a .tfvars file of its root is invalid or cannot be read')
     }
     return this.#items
   }

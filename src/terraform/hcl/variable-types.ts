@@ -1,18 +1,18 @@
 import { EMPTY_EVALUATION_SCOPE, evaluateExpression } from './evaluation.ts'
 import { parseHclExpression } from './expression-syntax.ts'
-import { FileFault } from './file-fault.ts'
 import { type HclExpression, isExpressionKind } from './hcl-body.ts'
+import { HclFileError } from './hcl-file-error.ts'
 import {
   asHclBoolean,
   asHclList,
   asHclNumber,
   asHclObject,
   asHclString,
-  EvaluationError,
+  CatchableHclError,
   HCL_LISTS_MARKED_AS_SETS,
+  HclNotConstantError,
   type HclValue,
-  lazyValue,
-  NotConstant,
+  lazyHclValue,
 } from './value.ts'
 
 type Primitive = string | number | boolean
@@ -30,8 +30,8 @@ const MAX_VALUES = 100_000
 const ANY: HclExpression = { kind: 'name', name: 'any' }
 
 /**
- * The `type` of one variable. Its methods throw `NotConstant`, which HCL's `try` does not catch, because clients reject
- * such a value outright.
+ * The `type` of one variable. Its methods throw `HclNotConstantError`, which HCL's `try` does not catch, because
+ * clients reject such a value outright.
  */
 export class VariableTypeConstraint {
   readonly #name: string
@@ -52,7 +52,7 @@ export class VariableTypeConstraint {
     const type = this.#type
     const isLiteral = type === undefined || (isExpressionKind(type, 'name') && PRIMITIVES.has(type.name))
     if (isLiteral && given !== null && typeof given === 'object')
-      throw new NotConstant(
+      throw new HclNotConstantError(
         `var.${this.#name} gets its input as JSON text, which is not computed because unused members may be secret`,
         `Give the variable an object or list type, or pass --env TF_VAR_${this.#name}=JSON with the members that sources need.`,
       )
@@ -68,7 +68,7 @@ export class VariableTypeConstraint {
   }
 
   #convert(value: HclValue, type: HclExpression): HclValue {
-    if (++this.#converted > MAX_VALUES) throw new NotConstant(`var.${this.#name} is too large`)
+    if (++this.#converted > MAX_VALUES) throw new HclNotConstantError(`var.${this.#name} is too large`)
     if (value === null) return null
     const { name, args: [inner = ANY] = [] } = splitType(type)
     const primitive = PRIMITIVES.get(name)
@@ -86,16 +86,16 @@ export class VariableTypeConstraint {
       const given = asHclObject(value)
       return new Map(inner.entries.map(({ key, value }) => [String(key), this.#member(given.get(String(key)), value)]))
     }
-    throw new NotConstant(`the type of var.${this.#name} is not understood`)
+    throw new HclNotConstantError(`the type of var.${this.#name} is not understood`)
   }
 
   #member(given: (() => HclValue) | undefined, type: HclExpression): () => HclValue {
     const { name, args: [inner = ANY, fallback = null] = [] } = splitType(type)
-    return lazyValue(() =>
+    return lazyHclValue(() =>
       this.#guard(() => {
         if (name === 'optional')
           return this.#convert(given?.() ?? evaluateExpression(fallback, EMPTY_EVALUATION_SCOPE), inner)
-        if (given === undefined) throw new EvaluationError('a required attribute is missing')
+        if (given === undefined) throw new CatchableHclError('a required attribute is missing')
         return this.#convert(given(), type)
       }),
     )
@@ -105,7 +105,7 @@ export class VariableTypeConstraint {
     const distinct = [...new Set(items)]
     const primitives = distinct.filter((item) => typeof item !== 'object')
     if (distinct.length > 1 && primitives.length < distinct.length)
-      throw new NotConstant(`var.${this.#name} has a set of objects or lists, which is not evaluated`)
+      throw new HclNotConstantError(`var.${this.#name} has a set of objects or lists, which is not evaluated`)
     const set = distinct.length > 1 ? primitives.sort((a, b) => (a < b ? -1 : 1)) : distinct
     HCL_LISTS_MARKED_AS_SETS.add(set)
     return set
@@ -115,7 +115,9 @@ export class VariableTypeConstraint {
     try {
       return parseHclExpression(text)
     } catch (error) {
-      throw error instanceof FileFault ? new NotConstant(`the ${what} of var.${this.#name} is not valid HCL`) : error
+      throw error instanceof HclFileError
+        ? new HclNotConstantError(`the ${what} of var.${this.#name} is not valid HCL`)
+        : error
     }
   }
 
@@ -123,7 +125,9 @@ export class VariableTypeConstraint {
     try {
       return compute()
     } catch (error) {
-      throw error instanceof EvaluationError ? new NotConstant(`var.${this.#name} is invalid: ${error.message}`) : error
+      throw error instanceof CatchableHclError
+        ? new HclNotConstantError(`var.${this.#name} is invalid: ${error.message}`)
+        : error
     }
   }
 }

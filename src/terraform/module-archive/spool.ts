@@ -2,7 +2,7 @@ import type { FileHandle } from 'node:fs/promises'
 import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../base/files/expansion-limit.ts'
 import { invalidModuleError } from './tree-links.ts'
 
-export interface SpoolFileOffset {
+export interface UnpackSpoolFileOffset {
   readonly offset: number
 }
 
@@ -36,7 +36,7 @@ export class UnpackSpoolFile {
    * Appends one file.
    * @throws MirrorError `MODULE_INVALID` beyond the limits
    */
-  async add(content: AsyncIterable<Uint8Array>): Promise<SpoolFileOffset & { size: number }> {
+  async add(content: AsyncIterable<Uint8Array>): Promise<UnpackSpoolFileOffset & { size: number }> {
     const offset = this.#size
     for await (const bytes of content) {
       this.#size += bytes.length

@@ -9,7 +9,7 @@ import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress } from '../../base/files/decompress.ts'
 import type { DetectedArchiveFormat } from './archive-format.ts'
 import { decompressBzip2File } from './bzip2-blocks.ts'
-import type { SpoolFileOffset, UnpackLimits, UnpackSpoolFile } from './spool.ts'
+import type { UnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
 import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
 type TarEntry = Extract extends AsyncIterable<infer Entry> ? Entry : never
@@ -26,11 +26,11 @@ export async function unpackModuleTar(
   path: string,
   format: Exclude<DetectedArchiveFormat, 'zip'>,
   { spool, limits }: { spool: UnpackSpoolFile; limits: UnpackLimits },
-): Promise<FileOrLinkEntry<SpoolFileOffset>[]> {
+): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
   const extract = createExtract()
   const done = decode(path, format, extract)
   done.catch(() => undefined)
-  const entries: FileOrLinkEntry<SpoolFileOffset>[] = []
+  const entries: FileOrLinkEntry<UnpackSpoolFileOffset>[] = []
   try {
     let count = 0
     for await (const entry of extract) {
@@ -68,7 +68,7 @@ function unpackXz(source: Readable): Readable {
 async function readEntry(
   entry: TarEntry,
   spool: UnpackSpoolFile,
-): Promise<FileOrLinkEntry<SpoolFileOffset> | undefined> {
+): Promise<FileOrLinkEntry<UnpackSpoolFileOffset> | undefined> {
   const { name: path, type, mode, linkname } = entry.header
   if (FILE_TYPES.has(type)) {
     const { offset, size } = await spool.add(entry as AsyncIterable<Uint8Array>)

@@ -1,9 +1,9 @@
 import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import { StoppableThread } from '../../base/concurrency/stoppable-thread.ts'
 import { toOwnCodeMissingError } from '../../base/runtime/own-code-files.ts'
-import type { SpoolFileOffset } from './spool.ts'
+import type { UnpackSpoolFileOffset } from './spool.ts'
 import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
-import type { UnpackJob } from './unpack.ts'
+import type { ModuleArchiveUnpackTask } from './unpack.ts'
 
 const MAX_HEAP_MB = 256
 
@@ -11,7 +11,7 @@ const MAX_HEAP_MB = 256
 const threads = new ResourceBudget({ name: 'unpacking modules (2 at a time)', total: 2, maxWaitMs: 5 * 60_000 })
 
 type Outcome =
-  | { readonly entries: FileOrLinkEntry<SpoolFileOffset>[] }
+  | { readonly entries: FileOrLinkEntry<UnpackSpoolFileOffset>[] }
   | { readonly reason: string }
   /** Mostly an error of the file system. */
   | { readonly failure: { readonly message: string; readonly code?: string; readonly syscall?: string } }
@@ -21,9 +21,9 @@ type Outcome =
  * @throws MirrorError `MODULE_INVALID`, `OVERLOADED`, `PROGRAM_MISSING`; the signal's abort reason
  */
 export async function unpackModuleInWorker(
-  job: UnpackJob,
+  job: ModuleArchiveUnpackTask,
   signal: AbortSignal,
-): Promise<FileOrLinkEntry<SpoolFileOffset>[]> {
+): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
   using _thread = await threads.acquire(1, signal)
   signal.throwIfAborted()
   const worker = new StoppableThread(workerEntry(), { maxHeapMb: MAX_HEAP_MB })

@@ -1,11 +1,11 @@
 import { parentPort } from 'node:worker_threads'
 import { exitThreadOnStopRequest } from '../../base/concurrency/stoppable-thread.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { type UnpackJob, unpackModuleArchive } from './unpack.ts'
+import { type ModuleArchiveUnpackTask, unpackModuleArchive } from './unpack.ts'
 
 /** The thread that `unpackModuleInWorker` starts for one archive. It responds with the entries or the failure. */
 exitThreadOnStopRequest()
-parentPort?.once('message', async (job: UnpackJob) => {
+parentPort?.once('message', async (job: ModuleArchiveUnpackTask) => {
   try {
     parentPort?.postMessage({ entries: await unpackModuleArchive(job) })
   } catch (error) {

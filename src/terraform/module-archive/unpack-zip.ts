@@ -2,7 +2,7 @@ import { open } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
 import yauzl, { type Entry } from 'yauzl'
 import { isMirrorError } from '../../base/errors.ts'
-import type { SpoolFileOffset, UnpackLimits, UnpackSpoolFile } from './spool.ts'
+import type { UnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
 import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
 const UNIX = 3
@@ -23,8 +23,8 @@ const END_SEARCH_BYTES = 65 * 1024
 export async function unpackModuleZip(
   path: string,
   { spool, limits }: { spool: UnpackSpoolFile; limits: UnpackLimits },
-): Promise<FileOrLinkEntry<SpoolFileOffset>[]> {
-  const entries: FileOrLinkEntry<SpoolFileOffset>[] = []
+): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
+  const entries: FileOrLinkEntry<UnpackSpoolFileOffset>[] = []
   await trimPadding(path)
   try {
     const zip = await yauzl.openPromise(path, { decodeStrings: false })
@@ -62,7 +62,7 @@ async function readEntry(
   zip: yauzl.ZipFile,
   entry: Entry,
   spool: UnpackSpoolFile,
-): Promise<FileOrLinkEntry<SpoolFileOffset> | undefined> {
+): Promise<FileOrLinkEntry<UnpackSpoolFileOffset> | undefined> {
   const path = decodeEntryName(entry)
   const mode = entry.versionMadeBy >> 8 === UNIX ? entry.externalFileAttributes >>> 16 : 0
   if (path.endsWith('/') || (mode & FILE_TYPE) === DIRECTORY) return undefined

@@ -1,13 +1,13 @@
 import { open } from 'node:fs/promises'
 import type { ArchiveFormat } from '../protocol/module-source.ts'
 import { detectArchiveFormat, FORMAT_DETECTION_BYTES } from './archive-format.ts'
-import { type SpoolFileOffset, type UnpackLimits, UnpackSpoolFile } from './spool.ts'
+import { type UnpackLimits, UnpackSpoolFile, type UnpackSpoolFileOffset } from './spool.ts'
 import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 import { unpackModuleTar } from './unpack-tar.ts'
 import { unpackModuleZip } from './unpack-zip.ts'
 
 /** One archive to unpack. Plain values only, because it is sent to a thread. */
-export interface UnpackJob {
+export interface ModuleArchiveUnpackTask {
   /** The archive. */
   readonly path: string
   /** The path of the new file that receives the contents of all files. */
@@ -27,7 +27,7 @@ export async function unpackModuleArchive({
   spoolPath,
   declaredFormat,
   limits,
-}: UnpackJob): Promise<FileOrLinkEntry<SpoolFileOffset>[]> {
+}: ModuleArchiveUnpackTask): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
   await using archive = await open(path, 'r')
   const head = Buffer.alloc(FORMAT_DETECTION_BYTES)
   await archive.read(head, 0, FORMAT_DETECTION_BYTES, 0)

@@ -1,4 +1,4 @@
-import { type CiSystem, GITHUB_SECRET_EXPRESSION, POD_TOKEN_ENV_ENTRY, TOKEN_STORAGE_HINTS } from './ci-system.ts'
+import { CI_POD_TOKEN_ENV_YAML, CI_TOKEN_STORAGE_HINTS, type CiSystem, GITHUB_SECRET_EXPRESSION } from './ci-system.ts'
 import {
   CA_PATH_PLACEHOLDER,
   type ClientConfigurationOptions,
@@ -31,7 +31,7 @@ const JWT_DIRECTORY = '/var/run/secrets/terramirror'
 /** A job that runs `init` through the mirror. It contains no secret: the job gets its token at run time. */
 export function formatCiJobYaml(options: CiJobYamlOptions): string {
   const { system, credentials } = options
-  const hint = credentials?.kind === 'token' ? [TOKEN_STORAGE_HINTS[system]] : []
+  const hint = credentials?.kind === 'token' ? [CI_TOKEN_STORAGE_HINTS[system]] : []
   const format = { github: formatGitHubJob, gitlab: formatGitLabJob, pod: formatPod }[system]
   return `${[...hint, ...format(options)].join('\n')}\n`
 }
@@ -40,7 +40,9 @@ export function formatCiJobYaml(options: CiJobYamlOptions): string {
  * Identities with the issuer and audience of the login are for people, so they are returned only if there are no
  * others.
  */
-export function listCiJobIdentities<Identity extends Readonly<Record<'name' | 'issuer' | 'audience', string>>>(auth: {
+export function listConfiguredCiIdentities<
+  Identity extends Readonly<Record<'name' | 'issuer' | 'audience', string>>,
+>(auth: {
   readonly identities: readonly Identity[]
   readonly login?: { readonly identity: string } | undefined
 }): readonly Identity[] {
@@ -121,7 +123,7 @@ function formatPod(options: CiJobYamlOptions): string[] {
     '    args:',
     '      - |',
     ...indent([...readJwt, ...formatScript(options)], 8),
-    ...(credentials?.kind === 'token' ? ['    env:', `      - ${POD_TOKEN_ENV_ENTRY}`] : []),
+    ...(credentials?.kind === 'token' ? ['    env:', `      - ${CI_POD_TOKEN_ENV_YAML}`] : []),
     ...(credentials?.kind === 'jwt' ? mountJwt(credentials.audience) : []),
   ]
 }

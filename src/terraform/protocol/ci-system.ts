@@ -8,10 +8,10 @@ export type CiSystem = (typeof CI_SYSTEMS)[number]
 export const GITHUB_SECRET_EXPRESSION = `\${{ secrets.${TOKEN_ENV_VARIABLE} }}`
 
 /** The entry of `env` by which a container reads its static token. */
-export const POD_TOKEN_ENV_ENTRY = `{ name: ${TOKEN_ENV_VARIABLE}, valueFrom: { secretKeyRef: { name: terramirror-client, key: token } } }`
+export const CI_POD_TOKEN_ENV_YAML = `{ name: ${TOKEN_ENV_VARIABLE}, valueFrom: { secretKeyRef: { name: terramirror-client, key: token } } }`
 
 /** YAML comments that say where to store a static token. */
-export const TOKEN_STORAGE_HINTS: Readonly<Record<CiSystem, string>> = {
+export const CI_TOKEN_STORAGE_HINTS: Readonly<Record<CiSystem, string>> = {
   github: `# Store the token first: gh secret set ${TOKEN_ENV_VARIABLE}`,
   gitlab: `# Store the token first, as the masked CI/CD variable ${TOKEN_ENV_VARIABLE}.`,
   pod: '# Store the token first: kubectl create secret generic terramirror-client --from-literal=token=TOKEN',

@@ -18,7 +18,7 @@ export const RELATIVE_LINKS_HEADER = 'terramirror-relative-links'
 export const EXPECTED_IDENTITY_HEADER = 'terramirror-require-identity'
 
 /** Has the error code in an error response for git, whose body is plain text. */
-export const ERROR_CODE_HEADER = 'terramirror-error'
+export const GIT_ERROR_CODE_HEADER = 'terramirror-error'
 
 /**
  * The error codes for a repository that the mirror allows but cannot fetch. `exec` then sends git to the origin,

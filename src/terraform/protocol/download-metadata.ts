@@ -3,10 +3,10 @@ import { filterStringElements, isJsonObject, type JsonObject, type JsonValue } f
 import { redactUrl } from '../../base/redaction.ts'
 import { type PackageHash, parsePackageHash, parseSha256 } from './package-hash.ts'
 import { formatPlatform, type Platform } from './platform.ts'
-import type { PublicSigningKey, PublishedPlatformMetadata } from './unverified-release.ts'
+import type { OriginPlatformMetadata, PublicSigningKey } from './unverified-release.ts'
 
 /** The download metadata of one platform, with the URLs of its SHA256SUMS and signature. */
-export interface ProviderDownloadMetadata extends Omit<PublishedPlatformMetadata, 'checksums'> {
+export interface ProviderDownloadMetadata extends Omit<OriginPlatformMetadata, 'checksums'> {
   /** Absolute, and may have a secret query. Undefined if the metadata has no such URL. */
   readonly sumsUrl: string | undefined
   /** Like `sumsUrl`. */

@@ -1,13 +1,13 @@
-import { CI_SYSTEMS, GITHUB_SECRET_EXPRESSION, POD_TOKEN_ENV_ENTRY, TOKEN_STORAGE_HINTS } from './ci-system.ts'
+import { CI_POD_TOKEN_ENV_YAML, CI_SYSTEMS, CI_TOKEN_STORAGE_HINTS, GITHUB_SECRET_EXPRESSION } from './ci-system.ts'
 import { CA_PATH_PLACEHOLDER, type TerraformOrTofu, TOKEN_ENV_VARIABLE } from './client-configuration.ts'
 import { type GitConfigEntry, listInsteadOfRules, type MirroredGitHosts } from './git-rules.ts'
 
 /** Where the configuration of git is written. */
-export const GIT_CONFIG_OUTPUT_FORMATS = ['gitconfig', ...CI_SYSTEMS] as const
-export type GitConfigOutputFormat = (typeof GIT_CONFIG_OUTPUT_FORMATS)[number]
+export const GIT_SETUP_SNIPPET_FORMATS = ['gitconfig', ...CI_SYSTEMS] as const
+export type GitSetupSnippetFormat = (typeof GIT_SETUP_SNIPPET_FORMATS)[number]
 
 export interface GitClientConfigOptions {
-  readonly target: GitConfigOutputFormat
+  readonly target: GitSetupSnippetFormat
   readonly client: TerraformOrTofu
   /** Where clients reach the mirror; ends with `/`. */
   readonly baseUrl: string
@@ -30,7 +30,7 @@ export const TOKEN_SUBSTITUTION_MARKER = '\0'
 export function formatGitClientConfiguration({ target, client, ...options }: GitClientConfigOptions): string {
   if (target === 'gitconfig') return formatFile(options)
   const format = { github: formatGitHubStep, gitlab: formatGitLabScript, pod: formatPodVariables }[target]
-  return `${[...(options.token ? [TOKEN_STORAGE_HINTS[target]] : []), ...format(options, client)].join('\n')}\n`
+  return `${[...(options.token ? [CI_TOKEN_STORAGE_HINTS[target]] : []), ...format(options, client)].join('\n')}\n`
 }
 
 /** The configuration as `export` commands of a shell. With a token, they read it from its variable. */
@@ -66,7 +66,7 @@ function formatGitLabScript(options: GitSettings): string[] {
 function formatPodVariables(options: GitSettings): string[] {
   return [
     'env:',
-    ...(options.token ? [`  - ${POD_TOKEN_ENV_ENTRY}`] : []),
+    ...(options.token ? [`  - ${CI_POD_TOKEN_ENV_YAML}`] : []),
     ...listVariables(options, `$(${TOKEN_ENV_VARIABLE})`).map(
       ([name, value]) => `  - { name: ${name}, value: "${value}" }`,
     ),

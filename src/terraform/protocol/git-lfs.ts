@@ -16,7 +16,7 @@ export function hasLfsRule(attributes: string): boolean {
 }
 
 /** Whether git replaces pointers with their files. `filters` is the output for `LIST_LFS_FILTERS_ARGS`. */
-export function checksOutLfsFiles(filters: string, env: NodeJS.ProcessEnv): boolean {
+export function isGitLfsSmudgeEnabled(filters: string, env: NodeJS.ProcessEnv): boolean {
   return filters !== '' && !filters.includes('--skip') && !skipsLfsFiles(env)
 }
 

@@ -16,7 +16,7 @@ export const MODULE_INSTALL_DIRECTORY_GLOBS = [
   'getter*/temp',
 ]
 /** The work trees of modules in those directories. Deeper repositories belong to hooks and provisioners. */
-export const MODULE_WORK_TREE_GLOBS = [
+export const INSTALLED_MODULE_CHECKOUT_GLOBS = [
   '.terraform*/**/modules/*',
   '.terraform*/**/init-from-module/*',
   '.terragrunt-stack/*',

@@ -2,7 +2,7 @@ import { z } from 'zod'
 import type { JsonObject } from '../../base/json.ts'
 
 /** Where a mirror serves its login settings to anyone, below its base URL. */
-export const LOGIN_SETTINGS_PATH = 'v1/login'
+export const OIDC_LOGIN_SETTINGS_PATH = 'v1/login'
 
 /** The scope that requests a refresh token. */
 export const OFFLINE_ACCESS_SCOPE = 'offline_access'
@@ -11,10 +11,10 @@ export const OFFLINE_ACCESS_SCOPE = 'offline_access'
 export const CLOCK_SKEW_SECONDS = 60
 
 /** Part of the message for a JWT whose identity depends on a claim that it omits. `doctor` looks for it. */
-export const OMITTED_CLAIM_MESSAGE = 'its issuer left out the claim'
+export const JWT_LACKS_CLAIM_MESSAGE = 'its issuer left out the claim'
 
 /** Parts of the message for a JWT that certainly has no identity. `terramirror login` looks for them. */
-export const IDENTITY_MISMATCH_MESSAGES = {
+export const OIDC_NO_IDENTITY_MESSAGES = {
   claims: 'its claims match no identity',
   audience: 'it was issued for another audience',
   issuer: 'its issuer is not configured here',
@@ -30,7 +30,7 @@ export function claimMatchesLoosely(claim: unknown, expected: string): boolean {
 }
 
 /** What a public client needs to get a token for the mirror from an OIDC provider. None of it is secret. */
-export const LoginSettings = z.object({
+export const OidcLoginSettings = z.object({
   issuer: z.url({ protocol: /^https$/ }),
   clientId: z.string(),
   /** Google requires a secret from desktop clients, although they cannot keep it secret. */
@@ -43,17 +43,17 @@ export const LoginSettings = z.object({
   /** The first and the last port for the redirect to `http://localhost:PORT/login`. */
   ports: z.tuple([z.int().min(1024), z.int().max(65_535)]),
 })
-export type LoginSettings = z.infer<typeof LoginSettings>
+export type OidcLoginSettings = z.infer<typeof OidcLoginSettings>
 
 /** The two URLs of an OIDC provider that the authorization code flow uses. */
-export const LoginEndpoints = z.object({
+export const OidcLoginEndpoints = z.object({
   authorization_endpoint: z.url({ protocol: /^https$/ }),
   token_endpoint: z.url({ protocol: /^https$/ }),
 })
-export type LoginEndpoints = z.infer<typeof LoginEndpoints>
+export type OidcLoginEndpoints = z.infer<typeof OidcLoginEndpoints>
 
 /** The `login.v1` entry of service discovery, for `terraform login` and `tofu login`. */
-export function buildLoginDiscoveryEntry(settings: LoginSettings, endpoints: LoginEndpoints): JsonObject {
+export function buildLoginDiscoveryEntry(settings: OidcLoginSettings, endpoints: OidcLoginEndpoints): JsonObject {
   const [first, last] = settings.ports
   const authz = new URL(endpoints.authorization_endpoint)
   for (const [name, value] of Object.entries(settings.parameters)) authz.searchParams.set(name, value)

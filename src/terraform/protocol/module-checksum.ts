@@ -36,7 +36,7 @@ export function formatSourceChecksum(checksum: ModuleSourceChecksum): string {
  * As in clients, a line is `HEX`, `HEX NAME` or `SHA256 (NAME) = HEX`, and the name may have a path. The first matching
  * line wins.
  */
-export function findDigestInChecksumFile(
+export function findModuleDigestInChecksumFile(
   list: string,
   { listedIn, archive }: { listedIn: URL; archive: URL },
 ): ModuleArchiveChecksum | undefined {

@@ -6,14 +6,14 @@ import type { Version } from './versions/version.ts'
  * parse the responses of origins.
  */
 
-export interface ModuleVersionsAndSource {
+export interface ModuleVersionsResponseInput {
   readonly versions: readonly Version[]
   /** See `ModuleVersionList.source`. */
   readonly source: string | undefined
 }
 
 /** Keeps the versions in the given order. Clients read nothing else, but update tools link to `source`. */
-export function buildModuleVersionsResponse({ versions, source }: ModuleVersionsAndSource): JsonObject {
+export function buildModuleVersionsResponse({ versions, source }: ModuleVersionsResponseInput): JsonObject {
   const list = versions.map((version) => ({ version }))
   return { modules: [{ ...(source === undefined ? {} : { source }), versions: list }] }
 }

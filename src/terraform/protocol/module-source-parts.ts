@@ -57,22 +57,22 @@ export function joinModuleSource({ getter, location, subfolder, query }: ModuleS
 }
 
 /** Splits a query without its question mark. */
-export function splitQueryString(text: string): QueryParameter[] {
+export function splitQueryIntoParameters(text: string): QueryParameter[] {
   return text
     .split('&')
     .filter((part) => part !== '')
-    .map(splitQueryParameter)
+    .map(splitQueryNameAndValue)
 }
 
 /** Splits `name=value`. */
-export function splitQueryParameter(text: string): QueryParameter {
+export function splitQueryNameAndValue(text: string): QueryParameter {
   const { before: name, after: value } = splitAt(text, '=')
   return { name, value, text }
 }
 
 function splitLocation(text: string): Pick<ModuleSourceComponents, 'location' | 'subfolder' | 'query'> {
   const { before: path, after } = splitAt(text, '?')
-  const query = splitQueryString(after)
+  const query = splitQueryIntoParameters(after)
   const scheme = path.indexOf('://')
   const slashes = path.indexOf('//', scheme < 0 ? 0 : scheme + '://'.length)
   if (slashes < 0) return { location: path, subfolder: '', query }
@@ -86,7 +86,7 @@ function splitRef(parts: ModuleSourceComponents): ModuleSourceComponents {
   return {
     ...parts,
     subfolder: last.value.slice(slashes + 2),
-    query: [...parts.query.slice(0, -1), splitQueryParameter(`ref=${last.value.slice(0, slashes)}`)],
+    query: [...parts.query.slice(0, -1), splitQueryNameAndValue(`ref=${last.value.slice(0, slashes)}`)],
   }
 }
 

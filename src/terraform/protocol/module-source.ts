@@ -10,8 +10,8 @@ import {
   type ModuleSourceComponents,
   type QueryParameter,
   splitModuleSource,
-  splitQueryParameter,
-  splitQueryString,
+  splitQueryIntoParameters,
+  splitQueryNameAndValue,
 } from './module-source-parts.ts'
 
 /** Archive formats that clients unpack. */
@@ -87,13 +87,13 @@ export function parseModuleSource(text: string, registry: Hostname = DEFAULT_REG
  * @throws MirrorError `MODULE_SOURCE_REFUSED`
  */
 export function parseRemoteModuleSource(text: string): RemoteModuleSource {
-  if (text.length > MAX_LENGTH) throw rejectedSourceError('', `it is longer than ${MAX_LENGTH} characters`)
-  if (/[\p{Cc}\\]/u.test(text)) throw rejectedSourceError('', 'it contains control characters or backslashes')
+  if (text.length > MAX_LENGTH) throw rejectedModuleSourceError('', `it is longer than ${MAX_LENGTH} characters`)
+  if (/[\p{Cc}\\]/u.test(text)) throw rejectedModuleSourceError('', 'it contains control characters or backslashes')
   // Clients ignore fragments.
   const [withoutFragment = ''] = text.split('#', 1)
   const parts = splitModuleSource(withoutFragment)
   const url = parts.location.includes('://') ? URL.parse(parts.location) : null
-  if (url === null) throw rejectedSourceError('', 'it is neither a URL nor a short form that clients support')
+  if (url === null) throw rejectedModuleSourceError('', 'it is neither a URL nor a short form that clients support')
   const scheme = parts.getter ?? url.protocol.slice(0, -1)
   if (scheme === 'git' && parts.getter === 'git') return gitSource(parts, url)
   if (scheme !== 'https' && scheme !== 'http') throw unsupported(scheme)
@@ -113,7 +113,7 @@ export function formatModuleSource(source: ParsedModuleSource): string {
         getter: 'git',
         location: source.url.href,
         subfolder: source.subfolder,
-        query: source.ref === undefined ? [] : [splitQueryParameter(`ref=${encodeURIComponent(source.ref)}`)],
+        query: source.ref === undefined ? [] : [splitQueryNameAndValue(`ref=${encodeURIComponent(source.ref)}`)],
       })
     case 'http-archive':
       return formatArchiveSource(source)
@@ -129,9 +129,9 @@ function formatArchiveSource({ url, format, checksum, subfolder }: HttpArchiveSo
     location: location.href,
     subfolder,
     query: [
-      ...splitQueryString(url.search.slice(1)),
-      ...(format === implied ? [] : [splitQueryParameter(`archive=${format ?? false}`)]),
-      ...(checksum === undefined ? [] : [splitQueryParameter(`checksum=${formatSourceChecksum(checksum)}`)]),
+      ...splitQueryIntoParameters(url.search.slice(1)),
+      ...(format === implied ? [] : [splitQueryNameAndValue(`archive=${format ?? false}`)]),
+      ...(checksum === undefined ? [] : [splitQueryNameAndValue(`checksum=${formatSourceChecksum(checksum)}`)]),
     ],
   })
 }
@@ -155,15 +155,15 @@ export function parseRegistrySource(text: string, registry: Hostname): ParsedMod
 function gitSource({ query, subfolder }: ModuleSourceComponents, url: URL): GitModuleSource {
   const ref = parseRef(parameter(query, 'ref'))
   if (parameter(query, 'sshkey') !== '')
-    throw rejectedSourceError('git', 'it contains a private key; keys go in `hosts` in the configuration')
+    throw rejectedModuleSourceError('git', 'it contains a private key; keys go in `hosts` in the configuration')
   if (parameter(query, 'checksum') !== '')
-    throw rejectedSourceError('git', 'git repositories have no checksum; name a commit instead')
+    throw rejectedModuleSourceError('git', 'git repositories have no checksum; name a commit instead')
   if (query.some(({ name }) => !GIT_PARAMETERS.includes(name)))
-    throw rejectedSourceError('git', 'it has an unknown parameter')
+    throw rejectedModuleSourceError('git', 'it has an unknown parameter')
   if (!['https:', 'http:', 'ssh:', 'file:'].includes(url.protocol))
     throw unsupported(`git::${url.protocol.slice(0, -1)}`)
   if (url.hostname.startsWith('-') || url.username.startsWith('-'))
-    throw rejectedSourceError('git', 'a name starts with a dash')
+    throw rejectedModuleSourceError('git', 'a name starts with a dash')
   const repository = stripUrlLogin(url)
   repository.search = ''
   const isSsh = url.protocol === 'ssh:'
@@ -178,7 +178,7 @@ function parseRef(value: string): string | undefined {
   const ref = decode(value)?.replace(/\^(?:0|\{(?:commit)?\})$/, '')
   if (ref === '') return undefined
   if (ref === undefined || ref.length > 255 || INVALID_REF.test(ref))
-    throw rejectedSourceError('git', 'its ref is not valid in git')
+    throw rejectedModuleSourceError('git', 'its ref is not valid in git')
   return /^[0-9a-f]{40}$/i.test(ref) ? ref.toLowerCase() : ref
 }
 
@@ -217,7 +217,7 @@ function parseChecksum(value: string, scheme: string): ModuleSourceChecksum {
   const checksum = parseSourceChecksum(decode(value) ?? '')
   if (checksum !== undefined) return checksum
   const forms = '`sha256:` and 64 hexadecimal digits, or `file:` and the URL of a checksum file'
-  throw rejectedSourceError(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
+  throw rejectedModuleSourceError(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
 }
 
 /** Resolves `.`, `..` and empty parts, and rejects paths outside the package. Only archives allow a leading `*`. */
@@ -226,10 +226,10 @@ function parseSubdirectory(text: string, scheme: string): string {
     .normalize(`./${text}`)
     .split('/')
     .filter((part) => part !== '' && part !== '.')
-  if (parts.includes('..')) throw rejectedSourceError(scheme, 'its subdirectory is outside the package')
+  if (parts.includes('..')) throw rejectedModuleSourceError(scheme, 'its subdirectory is outside the package')
   const isArchive = scheme === 'https' || scheme === 'http'
   if (parts.slice(isArchive && parts[0] === '*' ? 1 : 0).some((part) => /[\p{Cc}\p{Cs}\\*?]/u.test(part)))
-    throw rejectedSourceError(scheme, 'its subdirectory contains a wildcard, a backslash or a control character')
+    throw rejectedModuleSourceError(scheme, 'its subdirectory contains a wildcard, a backslash or a control character')
   return parts.join('/')
 }
 
@@ -246,14 +246,14 @@ function decode(value: string): string | undefined {
 }
 
 function unsupported(scheme: string): MirrorError<'MODULE_SOURCE_REFUSED'> {
-  return rejectedSourceError(
+  return rejectedModuleSourceError(
     scheme,
     'this mirror fetches modules from git repositories (https, ssh) and https archives only',
   )
 }
 
 /** Shows only the scheme of the source, because the rest may contain a token. */
-export function rejectedSourceError(
+export function rejectedModuleSourceError(
   scheme: string,
   reason: string,
   cause?: unknown,

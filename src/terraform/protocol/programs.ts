@@ -118,7 +118,7 @@ export function parseProgramArchivePlatform(
 }
 
 /** Parses a version with all three numbers, and perhaps the `v` of a release tag. */
-export function parseExactVersion(text: string): Version | undefined {
+export function parseExactProgramVersion(text: string): Version | undefined {
   const version = parseVersion(text.replace(/^v/, ''))
   return version === text.replace(/^v/, '') ? version : undefined
 }
@@ -138,7 +138,7 @@ export function partialVersionToConstraint(text: string): string {
 export function parseProgramConstraint(text: string): VersionConstraint {
   return text === 'latest'
     ? ANY_VERSION
-    : parseVersionConstraint(parseExactVersion(text) ?? partialVersionToConstraint(text))
+    : parseVersionConstraint(parseExactProgramVersion(text) ?? partialVersionToConstraint(text))
 }
 
 /** Splits a path that begins with a vendor's host. Missing parts are undefined. */
@@ -148,7 +148,7 @@ export function parseProgramReleasePath(
   const program = ALL.find(({ site }) => `${path}/`.startsWith(site))
   if (program === undefined) return undefined
   const [directory, filename, ...rest] = path.slice(program.site.length).split('/').filter(Boolean)
-  const version = parseExactVersion(directory ?? '')
+  const version = parseExactProgramVersion(directory ?? '')
   const isValid = directory === undefined || (version && programReleaseDirectory(program, version) === `${directory}/`)
   return isValid && rest.length === 0 ? { program, version, filename } : undefined
 }
@@ -156,5 +156,5 @@ export function parseProgramReleasePath(
 /** The versions that a page links to. Other numbers, such as the version of the server, do not count. */
 export function parseVersionsFromHtmlLinks(page: string): Version[] {
   const names = Array.from(page.matchAll(/href="(?:[^"]{0,300}\/)?([^"/]{1,128})\/?"/gi), ([, name = '']) => name)
-  return names.flatMap((name) => parseExactVersion(name) ?? [])
+  return names.flatMap((name) => parseExactProgramVersion(name) ?? [])
 }

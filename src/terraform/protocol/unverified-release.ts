@@ -23,7 +23,7 @@ export interface SignedChecksums {
 }
 
 /** The download metadata of a platform that the origin publishes. */
-export interface PublishedPlatformMetadata {
+export interface OriginPlatformMetadata {
   readonly kind: 'published'
   readonly platform: Platform
   /** The exact name in SHA256SUMS; never derived from type, version or platform. */
@@ -48,8 +48,8 @@ export interface PublishedPlatformMetadata {
 }
 
 /** The origin's response for one platform. */
-export type PlatformFetchResult =
-  | PublishedPlatformMetadata
+export type OriginPlatformMetadataResult =
+  | OriginPlatformMetadata
   /** A true 404: this platform is not published. `detail` is the origin's own text, shortened. */
   | { readonly kind: 'absent'; readonly platform: Platform; readonly upstreamUrl: string; readonly detail?: string }
   /**
@@ -76,7 +76,7 @@ export interface UnverifiedChecksums {
 /** A snapshot of an upstream's metadata for one version. */
 export interface UnverifiedRelease {
   /** One entry for each requested platform, in the order of the query. */
-  readonly platforms: readonly PlatformFetchResult[]
+  readonly platforms: readonly OriginPlatformMetadataResult[]
   /** Each distinct pair of sums and signature URL once. */
   readonly checksums: readonly UnverifiedChecksums[]
 }

@@ -6,7 +6,7 @@ import { findProgramByName, partialVersionToConstraint } from './programs.ts'
 import { hasGitSourcePrefix } from './repository-address.ts'
 
 /** A provider or module that is to be warmed, as the API takes it. */
-export interface WarmSource {
+export interface WarmRequestItem {
   readonly source: string
   /** Defaults to the newest version. */
   readonly version?: string
@@ -14,9 +14,9 @@ export interface WarmSource {
   readonly platforms?: readonly string[]
 }
 
-export interface WarmSources {
-  readonly providers: readonly WarmSource[]
-  readonly modules: readonly WarmSource[]
+export interface WarmRequestItems {
+  readonly providers: readonly WarmRequestItem[]
+  readonly modules: readonly WarmRequestItem[]
 }
 
 /**
@@ -24,7 +24,7 @@ export interface WarmSources {
  * belongs to the address before it, unless it names a program.
  * @throws MirrorError `REQUEST_INVALID`
  */
-export function parseWarmArguments(args: readonly string[]): WarmSources {
+export function parseWarmArguments(args: readonly string[]): WarmRequestItems {
   const texts: string[] = []
   for (const arg of args) {
     const isRef = hasGitSourcePrefix(texts.at(-1) ?? '') && !arg.includes('@')
@@ -32,7 +32,7 @@ export function parseWarmArguments(args: readonly string[]): WarmSources {
     if (arg.includes('/') || isProgram || texts.length === 0) texts.push(arg)
     else texts.push(`${texts.pop()} ${arg}`)
   }
-  return groupByKind(texts.map(parseWarmSource))
+  return groupByKind(texts.map(parseWarmRequestItem))
 }
 
 /**
@@ -40,7 +40,7 @@ export function parseWarmArguments(args: readonly string[]): WarmSources {
  * `hashicorp/aws 5.100.0 linux_amd64`, `hashicorp/aws@latest` or `hashicorp/aws@~> 5.0`.
  * @throws MirrorError `REQUEST_INVALID`, also if the shell has truncated an unquoted constraint
  */
-export function parseWarmSource(text: string): WarmSource {
+export function parseWarmRequestItem(text: string): WarmRequestItem {
   if (hasGitSourcePrefix(text)) return parseGitSource(text)
   const [, source = '', separator = '', rest = ''] = /^([^@\s]*)([@\s]?)(.*)$/s.exec(text.trim()) ?? []
   const [, version = '', platform] = /^(.*?)(?:(?<!\s)\s+([a-z0-9]+_[a-z0-9]+))?$/s.exec(rest.trim()) ?? []
@@ -72,7 +72,7 @@ export function parseWarmSource(text: string): WarmSource {
 }
 
 /** A ref may follow as a word of its own. It becomes part of the source, because a tag may be called `latest`. */
-function parseGitSource(text: string): WarmSource {
+function parseGitSource(text: string): WarmRequestItem {
   const [source = '', ref, ...rest] = text.trim().split(/\s+/)
   if (rest.length > 0) throw invalid('expected git::https://HOST/PATH [REF]')
   if (ref === undefined) return { source }
@@ -83,7 +83,7 @@ function parseGitSource(text: string): WarmSource {
  * Without the host, modules have three parts and providers two. An invalid address is sent as a provider, so that the
  * mirror reports the error.
  */
-function groupByKind(sources: readonly WarmSource[]): WarmSources {
+function groupByKind(sources: readonly WarmRequestItem[]): WarmRequestItems {
   const { provider: providers = [], module: modules = [] } = Object.groupBy(sources, ({ source }) => detectKind(source))
   const wrong = modules.find(({ platforms }) => platforms !== undefined)
   if (wrong !== undefined) throw invalid(`${wrong.source} is a module, and modules have no platforms`)
@@ -96,16 +96,16 @@ function detectKind(source: string): ItemAddress['kind'] {
 }
 
 /** Parses one source per line: a provider, or `module` and a module. Ignores empty lines and `#` comments. */
-export function parseWarmList(text: string, file: string): WarmSources {
-  const providers: WarmSource[] = []
-  const modules: WarmSource[] = []
+export function parseWarmList(text: string, file: string): WarmRequestItems {
+  const providers: WarmRequestItem[] = []
+  const modules: WarmRequestItem[] = []
   for (const [index, line] of text.split(/\r\n?|\n/).entries()) {
     const entry = line.replace(/(?:^|\s)#.*$/s, '').trim()
     if (entry === '') continue
     const [, module] = /^module\s+(.*)$/s.exec(entry) ?? []
     try {
       const sources =
-        module === undefined ? parseWarmArguments([entry]) : { providers: [], modules: [parseWarmSource(module)] }
+        module === undefined ? parseWarmArguments([entry]) : { providers: [], modules: [parseWarmRequestItem(module)] }
       providers.push(...sources.providers)
       modules.push(...sources.modules)
     } catch (error) {

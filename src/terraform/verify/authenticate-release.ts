@@ -4,17 +4,17 @@ import type { PackageAuthentication } from '../protocol/authentication.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../protocol/platform.ts'
 import type {
-  PlatformFetchResult,
-  PublishedPlatformMetadata,
+  OriginPlatformMetadata,
+  OriginPlatformMetadataResult,
   UnverifiedRelease,
 } from '../protocol/unverified-release.ts'
-import { type AcceptedChecksums, ChecksumsVerifier, type VerificationRules } from './checksums-verifier.ts'
+import { type AcceptedChecksums, ChecksumsVerifier, type ProviderVerificationRules } from './checksums-verifier.ts'
 
-export type { VerificationRules } from './checksums-verifier.ts'
+export type { ProviderVerificationRules } from './checksums-verifier.ts'
 
 /** A package whose digest is established. Its bytes must still be compared with it. */
 export interface AuthenticatedPackage {
-  readonly published: PublishedPlatformMetadata
+  readonly published: OriginPlatformMetadata
   readonly digest: Sha256
   readonly authentication: PackageAuthentication
   /** Other hashes that the origin declares. Empty if they contradict the digest. */
@@ -28,7 +28,7 @@ export interface RejectedPlatform {
 }
 
 /** A platform that the origin says it does not publish. */
-export interface UnpublishedPlatform {
+export interface PlatformMissingAtOrigin {
   readonly platform: Platform
   readonly upstreamUrl: string
   readonly detail?: string
@@ -42,7 +42,7 @@ export interface PackageFromChecksums {
 }
 
 /** A platform that the origin gave no usable response for. */
-export interface UnfetchedPlatform {
+export interface PlatformWithoutOriginMetadata {
   readonly platform: Platform
   readonly error: MirrorError
   /** Its package, if exactly one line of the accepted SHA256SUMS ends in `_OS_ARCH.zip`. */
@@ -63,8 +63,8 @@ export interface VerificationNote {
 export interface AuthenticatedRelease {
   readonly packages: readonly AuthenticatedPackage[]
   readonly rejected: readonly RejectedPlatform[]
-  readonly absent: readonly UnpublishedPlatform[]
-  readonly unfetched: readonly UnfetchedPlatform[]
+  readonly absent: readonly PlatformMissingAtOrigin[]
+  readonly unfetched: readonly PlatformWithoutOriginMetadata[]
   /** Every line of every accepted SHA256SUMS. */
   readonly filenames: ReadonlyMap<string, Sha256>
   /** The bytes of every accepted SHA256SUMS and signature, by digest. */
@@ -78,7 +78,7 @@ export interface AuthenticatedRelease {
 
 /** A published platform with its accepted checksums, or the error. */
 interface PlatformResult {
-  readonly published: PublishedPlatformMetadata
+  readonly published: OriginPlatformMetadata
   readonly checksums: AcceptedChecksums | MirrorError
   /** The checksums were rejected because other accepted checksums contradict them. */
   readonly contradicted?: true
@@ -93,7 +93,7 @@ const PLAIN_NAME = /^[^/\\\p{Cc}]{1,255}$/u
  */
 export async function authenticateRelease(
   release: UnverifiedRelease,
-  rules: VerificationRules,
+  rules: ProviderVerificationRules,
   now: Date,
 ): Promise<AuthenticatedRelease> {
   const verified = await verifyAllChecksums(release, rules, now)
@@ -125,7 +125,7 @@ export async function authenticateRelease(
 /** Sequential, because most platforms share their checksums and signature, which are verified once. */
 async function verifyAllChecksums(
   release: UnverifiedRelease,
-  rules: VerificationRules,
+  rules: ProviderVerificationRules,
   now: Date,
 ): Promise<PlatformResult[]> {
   const verifier = new ChecksumsVerifier(release.checksums, rules, now)
@@ -202,7 +202,7 @@ function acceptedChecksums(results: readonly PlatformResult[]): AcceptedChecksum
 
 /** The file's line in SHA256SUMS is authoritative, and the metadata's `shasum` must agree with it. */
 function authenticatePlatform(
-  published: PublishedPlatformMetadata,
+  published: OriginPlatformMetadata,
   { entries, basis, sumsUrl }: AcceptedChecksums,
 ): AuthenticatedPackage | MirrorError {
   const { filename, shasum, documentUrl, statedHashes } = published
@@ -230,9 +230,9 @@ export function dropContradictingHashes(digest: Sha256, declared: readonly Packa
 }
 
 function listUnfetchedPlatforms(
-  platforms: readonly PlatformFetchResult[],
+  platforms: readonly OriginPlatformMetadataResult[],
   accepted: readonly AcceptedChecksums[],
-): UnfetchedPlatform[] {
+): PlatformWithoutOriginMetadata[] {
   const unfetched = platforms.filter((platform) => platform.kind === 'failed')
   return unfetched.map(({ kind: _, ...failed }) => {
     const inferred = inferPackage(failed.platform, accepted)

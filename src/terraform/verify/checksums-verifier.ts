@@ -3,12 +3,12 @@ import { type ErrorFieldsByCode, MirrorError } from '../../base/errors.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import type { PackageAuthentication } from '../protocol/authentication.ts'
 import { parseSha256OrThrow, type Sha256 } from '../protocol/package-hash.ts'
-import type { PublishedPlatformMetadata, UnverifiedChecksums } from '../protocol/unverified-release.ts'
+import type { OriginPlatformMetadata, UnverifiedChecksums } from '../protocol/unverified-release.ts'
 import { parseSha256Sums, type Sha256Sums } from './sha256sums.ts'
 import { verifySignature } from './signature.ts'
 
 /** The requirements for a release, from the configuration and the provider's history. */
-export interface VerificationRules {
+export interface ProviderVerificationRules {
   /** `required`: a provider without listed keys is rejected. `whenListed`: its checksums are enough. */
   readonly signatures: 'required' | 'whenListed'
   /** What to do with a signature by a key that has expired since. */
@@ -39,12 +39,12 @@ const ABSENT_STATUSES: readonly number[] = [403, 404, 410]
  */
 export class ChecksumsVerifier {
   readonly #unverified: readonly UnverifiedChecksums[]
-  readonly #rules: VerificationRules
+  readonly #rules: ProviderVerificationRules
   readonly #now: Date
   readonly #sums = new Map<Sha256, Sha256Sums>()
   readonly #accepted = new Map<string, Promise<AcceptedChecksums>>()
 
-  constructor(unverified: readonly UnverifiedChecksums[], rules: VerificationRules, now: Date) {
+  constructor(unverified: readonly UnverifiedChecksums[], rules: ProviderVerificationRules, now: Date) {
     this.#unverified = unverified
     this.#rules = rules
     this.#now = now
@@ -55,7 +55,7 @@ export class ChecksumsVerifier {
    * @throws MirrorError `CHECKSUMS_INVALID`, `CHECKSUM_MISSING`, `SIGNATURE_*`, `KEY_UNREADABLE`, and the `UPSTREAM_*`
    *   error of a failed request for SHA256SUMS or the signature
    */
-  async accept(published: PublishedPlatformMetadata): Promise<AcceptedChecksums> {
+  async accept(published: OriginPlatformMetadata): Promise<AcceptedChecksums> {
     const checksums = published.checksums === undefined ? undefined : this.#unverified[published.checksums]
     if (published.signingKeys.length > 0) return this.#acceptSigned(published, checksums)
     this.#assertUnsignedAllowed(published)
@@ -63,7 +63,7 @@ export class ChecksumsVerifier {
   }
 
   async #acceptSigned(
-    published: PublishedPlatformMetadata,
+    published: OriginPlatformMetadata,
     checksums: UnverifiedChecksums | undefined,
   ): Promise<AcceptedChecksums> {
     if (checksums === undefined) throw missingSumsUrlError(published)
@@ -105,7 +105,7 @@ export class ChecksumsVerifier {
     }))
   }
 
-  #assertUnsignedAllowed(published: PublishedPlatformMetadata): void {
+  #assertUnsignedAllowed(published: OriginPlatformMetadata): void {
     const problem = `the origin lists no signing key for ${published.filename} (${redactUrl(published.documentUrl)})`
     if (this.#rules.everSigned) {
       const reason = 'this provider was signed before, so it is not accepted unsigned'
@@ -139,7 +139,7 @@ export class ChecksumsVerifier {
 }
 
 /** Without a key and a SHA256SUMS, only the `shasum` of the download metadata is left. */
-function acceptDeclaredChecksum({ filename, shasum, documentUrl }: PublishedPlatformMetadata): AcceptedChecksums {
+function acceptDeclaredChecksum({ filename, shasum, documentUrl }: OriginPlatformMetadata): AcceptedChecksums {
   if (shasum !== undefined) {
     const entries = new Map([[filename, shasum]])
     return { basis: { rule: 'stated-checksum' }, entries, sumsUrl: undefined, verificationFiles: new Map() }
@@ -149,7 +149,7 @@ function acceptDeclaredChecksum({ filename, shasum, documentUrl }: PublishedPlat
   throw new MirrorError('CHECKSUM_MISSING', message, { filename, upstreamUrl })
 }
 
-function missingSumsUrlError({ filename, documentUrl }: PublishedPlatformMetadata): MirrorError {
+function missingSumsUrlError({ filename, documentUrl }: OriginPlatformMetadata): MirrorError {
   const upstreamUrl = redactUrl(documentUrl)
   const reason = 'the origin lists signing keys but names no SHA256SUMS'
   const message = `${filename} cannot be verified: ${reason} (${upstreamUrl}); ask the publisher`

@@ -11,14 +11,18 @@ import { parseOpenPgpSigningKeys } from './signing-keys.ts'
  * @throws MirrorError `CONFIGURATION`
  */
 export async function readPublisherKeys(file: string, key: string): Promise<PublicSigningKey[]> {
-  return (await parsePublicKeys(await readKeyFile(file, key), file, key)).map(toRegistrySigningKey)
+  return (await parseOpenPgpPublicKeyFile(await readOpenPgpKeyFile(file, key), file, key)).map(toRegistrySigningKey)
 }
 
 /**
  * Returns at least one key. `source` says where the text is from.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function parsePublicKeys(asciiArmor: string, source: string, key: string): Promise<readonly Key[]> {
+export async function parseOpenPgpPublicKeyFile(
+  asciiArmor: string,
+  source: string,
+  key: string,
+): Promise<readonly Key[]> {
   const { readable, unreadable } = await parseOpenPgpSigningKeys([{ asciiArmor, document: {} }])
   if (unreadable.length === 0) return readable
   const message = `${key}: ${source} is not a file of OpenPGP public keys (${unreadable[0]}); create it with gpg --armor --export`
@@ -35,7 +39,7 @@ export function toRegistrySigningKey(key: Key): PublicSigningKey {
  * The text of an armored or binary key file. `key` names the setting or option.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function readKeyFile(file: string, key: string): Promise<string> {
+export async function readOpenPgpKeyFile(file: string, key: string): Promise<string> {
   const bytes = await readFile(file).catch((error: unknown) => {
     throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${getErrnoCode(error)})`, { key }, error)
   })

@@ -18,7 +18,7 @@ export function unverifiedExportError(reason: string, cause?: unknown): MirrorEr
 }
 
 /** Where the signature of an export can be. The tar may have been compressed after it was signed. */
-export function listPossibleSignaturePaths(path: string): string[] {
+export function listPossibleExportSignaturePaths(path: string): string[] {
   const tar = path.replace(/\.(?:gz|zstd?)$/i, '').replace(/\.(?:tgz|tzst)$/i, '.tar')
   return [...new Set([path, tar])].flatMap((name) => [`${name}.asc`, `${name}.sig`])
 }
@@ -26,7 +26,7 @@ export function listPossibleSignaturePaths(path: string): string[] {
 /** The signature files beside an export. */
 export async function findExportSignatureFiles(path: string): Promise<string[]> {
   const found: string[] = []
-  for (const name of listPossibleSignaturePaths(path))
+  for (const name of listPossibleExportSignaturePaths(path))
     if ((await stat(name).catch(() => undefined))?.isFile()) found.push(name)
   return found
 }
@@ -52,7 +52,7 @@ async function readSignatureFile(file: string): Promise<Uint8Array> {
     throw unverifiedExportError(`${file} is too large for a detached signature. ${ADVICE}`)
   const { openpgp } = await loadOpenPgp()
   const packets = new openpgp.PacketList<SignaturePacket>()
-  packets.push(...(await parseDetachedSignatures(bytes, file)))
+  packets.push(...(await parseExportSignatures(bytes, file)))
   return packets.write()
 }
 
@@ -60,7 +60,7 @@ async function readSignatureFile(file: string): Promise<Uint8Array> {
  * Reads at least one detached signature: binary, armored or in base64.
  * @throws MirrorError `EXPORT_UNVERIFIED`
  */
-export async function parseDetachedSignatures(file: Uint8Array, name: string): Promise<SignaturePacket[]> {
+export async function parseExportSignatures(file: Uint8Array, name: string): Promise<SignaturePacket[]> {
   const { openpgp, config } = await loadOpenPgp()
   const given = decodeWithGuessedEncoding(Buffer.from(file))
   const isBase64 = /^[\w\s+/=-]+$/.test(given) && !given.includes('-----BEGIN')

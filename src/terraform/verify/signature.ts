@@ -102,7 +102,7 @@ export async function assertKeyMaySign(
   await key.getSigningKey(packet.issuerKeyID, null, undefined, config)
   const signedAt = packet.created
   if (signedAt === null) throw new Error('the signature has no creation time')
-  const expiresAt = await getKeyExpirationTime(key, issuer)
+  const expiresAt = await getOpenPgpKeyExpirationTime(key, issuer)
   const now = rules.now.getTime()
   if (signedAt.getTime() > now + (rules.clockToleranceMs ?? CLOCK_TOLERANCE_MS))
     throw new Error(`the signature is from the future (${signedAt.toISOString()}), so check this machine's clock first`)
@@ -154,7 +154,7 @@ export async function startSignatureVerification(
 }
 
 /** The earlier expiration of the primary key and the subkey, in milliseconds since 1970. May be Infinity. */
-export async function getKeyExpirationTime(key: Key, issuer: Key | Subkey): Promise<number> {
+export async function getOpenPgpKeyExpirationTime(key: Key, issuer: Key | Subkey): Promise<number> {
   const { openpgp, config } = await loadOpenPgp()
   const ends = [await key.getExpirationTime(undefined, config)]
   // @ts-expect-error The declaration leaves out the null that means "no date".

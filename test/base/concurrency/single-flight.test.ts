@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { SingleFlight } from '../../../src/base/concurrency/single-flight.ts'
-import { ClientFetchTracker } from '../../../src/server/mirror/client-fetch-tracker.ts'
+import { ForegroundOriginFetchCounter } from '../../../src/server/mirror/client-fetch-tracker.ts'
 import { flushEventLoop } from '../../server/mirror/parts-fixture.ts'
 
 it('concurrent callers with the same key share one run and its result', async () => {
@@ -162,7 +162,7 @@ describe('cancellation of shared work', () => {
   })
 
   it('shared work is counted as client work once, when the first client joins', async () => {
-    const clientWork = new ClientFetchTracker()
+    const clientWork = new ForegroundOriginFetchCounter()
     const changes: number[] = []
     clientWork.count = (change) => void changes.push(change)
     const flights = new SingleFlight<void>({ clientWork })

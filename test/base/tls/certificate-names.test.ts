@@ -3,7 +3,7 @@ import {
   buildCaNameConstraints,
   isNamePermittedByCa,
   listRequiredCertificateNames,
-  parseMachineName,
+  parseHostnameForCertificate,
 } from '../../../src/base/tls/certificate-names.ts'
 
 test('certificate names are normalized and deduplicated', () => {
@@ -19,9 +19,9 @@ test('a wildcard listen address is not added to the certificate', () => {
 })
 
 test('the machine name is used in the certificate only if it is a valid DNS name', () => {
-  expect(parseMachineName('Host-1.example')).toBe('host-1.example')
+  expect(parseHostnameForCertificate('Host-1.example')).toBe('host-1.example')
   for (const text of ['', 'a b', '10.0.0.1', '123', '-a', 'a..b', 'ü', 'a_b', `${'a'.repeat(64)}`]) {
-    expect(parseMachineName(text), text).toBeUndefined()
+    expect(parseHostnameForCertificate(text), text).toBeUndefined()
   }
 })
 

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { readFile, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { mergeDataDirectory } from '../../../src/client/built-in-mirror/local-merge.ts'
+import { mergeBuiltInMirrorDataDirectory } from '../../../src/client/built-in-mirror/local-merge.ts'
 import { TestLaptop } from '../laptop.ts'
 
 type Files = Record<string, string>
@@ -24,13 +24,13 @@ async function merge(from: Files, to: Files, expected: Files, older: 'from' | 't
   await using laptop = await TestLaptop.create()
   const directories = { from: await laptop.project(from), to: await laptop.project(to) }
   for (const name of Object.keys({ from, to }[older])) await utimes(join(directories[older], name), 0, 1)
-  await mergeDataDirectory(directories.from, directories.to)
+  await mergeBuiltInMirrorDataDirectory(directories.from, directories.to)
   const names = Object.keys(expected).filter((name) => existsSync(join(directories.to, name)))
   const read = async (name: string) => [name, await readFile(join(directories.to, name), 'utf8')]
   return Object.fromEntries(await Promise.all(names.map(read)))
 }
 
-describe('mergeDataDirectory', () => {
+describe('mergeBuiltInMirrorDataDirectory', () => {
   test('adds platforms to a frozen version, but never changes an existing digest', async () => {
     const to = { ...cached('1.0.0', { linux_amd64: 'a' }), ...cached('2.0.0', { linux_amd64: 'b' }) }
     const grown = cached('1.0.0', { linux_amd64: 'a', linux_arm64: 'c' })

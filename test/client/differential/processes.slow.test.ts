@@ -111,7 +111,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     expect(descriptors).toMatch(/^3 .*log\n9 pipe:\[\]\n(?:.*\n)*42 \/dev\/null\n/)
   })
 
-  test.each(['plan', 'init'])("inherits make's jobserver pipe for %s", async (target) => {
+  test.each(['plan', 'init'])('inherits the jobserver pipe of make for the target %s', async (target) => {
     expect((await compare(['make', '-j2', target], { wrapper: [] })).descriptors).toMatch(/pipe/)
   })
 

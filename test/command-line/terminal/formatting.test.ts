@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { formatLabeledValues } from '../../../src/command-line/terminal/labeled-values.ts'
+import { formatTerminalLabeledValues } from '../../../src/command-line/terminal/labeled-values.ts'
 import { sanitizeForTerminal } from '../../../src/command-line/terminal/sanitize.ts'
 import { TextTable } from '../../../src/command-line/terminal/table.ts'
 import { formatSeconds, formatTimeAgo } from '../../../src/command-line/terminal/time-format.ts'
@@ -35,7 +35,7 @@ describe('TextTable', () => {
 })
 
 test('labeled values are printed in two columns, one value per line, without empty rows', () => {
-  const facts = formatLabeledValues([
+  const facts = formatTerminalLabeledValues([
     ['a', 'one'],
     ['longer', ['x', 'y']],
     ['none', undefined],

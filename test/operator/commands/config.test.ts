@@ -4,7 +4,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { OriginStateList } from '../../../src/admin-api/inventory.ts'
 import { decodeTextFile } from '../../../src/command-line/text-files.ts'
 import { loadConfig } from '../../../src/config/load.ts'
-import { parseWarmSource } from '../../../src/terraform/protocol/warm-source.ts'
+import { parseWarmRequestItem } from '../../../src/terraform/protocol/warm-source.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { createTempDirectory } from '../../server/store/temp-directory.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
@@ -153,7 +153,7 @@ describe('terramirror config', () => {
 })
 
 test('a warm list accepts versions with a "v" prefix, and rejects CR line endings', () => {
-  expect(parseWarmSource('acme/widget v1.0.0')).toEqual({ source: 'acme/widget', version: '1.0.0' })
+  expect(parseWarmRequestItem('acme/widget v1.0.0')).toEqual({ source: 'acme/widget', version: '1.0.0' })
   expect(() => decodeTextFile(Buffer.from('# nightly\racme/widget\r'), 'list')).toThrow('list has CR line endings')
 })
 

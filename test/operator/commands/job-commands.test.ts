@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { PinSet } from '../../../src/admin-api/changes.ts'
 import { CachedPackagePage } from '../../../src/admin-api/inventory.ts'
 import { Job, type JobEvent, JobListResponse, JobWithItems } from '../../../src/admin-api/jobs.ts'
-import { WarmPlan, WarmStartedResponse } from '../../../src/admin-api/warm.ts'
+import { WarmDryRunResponse, WarmStartedResponse } from '../../../src/admin-api/warm.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
 import {
@@ -116,7 +116,7 @@ describe('terramirror warm', () => {
       bytes: 120_000_000,
       unknownSizes: 1,
     }
-    api.respondWith('POST warm', WarmPlan, plan)
+    api.respondWith('POST warm', WarmDryRunResponse, plan)
     const { code, stdout } = await run('warm', 'hashicorp/aws', '--dry-run')
     expect(code).toBe(0)
     expect(stdout.split('\n')).toEqual([
@@ -128,12 +128,12 @@ describe('terramirror warm', () => {
       '',
     ])
     expect(json(await run('warm', 'hashicorp/aws', '--dry-run', '--json'))).toEqual(plan)
-    api.respondWith('POST warm', WarmPlan, { items: plan.items.slice(2), bytes: 0, unknownSizes: 1 })
+    api.respondWith('POST warm', WarmDryRunResponse, { items: plan.items.slice(2), bytes: 0, unknownSizes: 1 })
     expect((await run('warm', 'hashicorp/aws', '--dry-run')).stdout).toMatch(
       /^to fetch: 1 \(1 of unknown size\), already cached: 0$/m,
     )
     const refused = { item: 'x', outcome: 'notPublished' as const, reason: 'no such version' }
-    api.respondWith('POST warm', WarmPlan, { ...plan, items: [refused] })
+    api.respondWith('POST warm', WarmDryRunResponse, { ...plan, items: [refused] })
     expect((await run('warm', 'hashicorp/aws', '--dry-run')).code).toBe(1)
   })
 

@@ -7,7 +7,10 @@ import type { OidcIdentityConfig } from '../../../src/config/auth-schema.ts'
 import { findUnmatchedClaims } from '../../../src/server/access/claims.ts'
 import { IssuerKeyCache } from '../../../src/server/access/issuer-key-cache.ts'
 import { JwtVerifier } from '../../../src/server/access/jwt-verifier.ts'
-import { OidcIssuerConnector, type OidcIssuerConnectorParts } from '../../../src/server/access/oidc-issuer-connector.ts'
+import {
+  OidcVerifierAndLoginFactory,
+  type OidcVerifierAndLoginFactoryParts,
+} from '../../../src/server/access/oidc-issuer-connector.ts'
 import { JsonWebKeySet } from '../../../src/server/upstream/openid-issuer.ts'
 import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
@@ -138,20 +141,20 @@ describe('stored issuer keys', () => {
   function issuersWith(
     stored: Map<string, unknown>,
     published?: () => object,
-    fleet?: OidcIssuerConnectorParts['fleet'],
-  ): OidcIssuerConnector {
+    fleet?: OidcVerifierAndLoginFactoryParts['fleet'],
+  ): OidcVerifierAndLoginFactory {
     const records = {
       get: async (name: string[]) => stored.get(name.join()),
       put: async (name: string[], value: unknown) => void stored.set(name.join(), value),
     }
     const upstreams = published && { withClient: async () => published() }
-    return new OidcIssuerConnector({
+    return new OidcVerifierAndLoginFactory({
       records,
       upstreams,
       fleet,
       now: Date.now,
       log: silentLog(),
-    } as OidcIssuerConnectorParts)
+    } as OidcVerifierAndLoginFactoryParts)
   }
 
   test.each([

@@ -12,7 +12,7 @@ import type { AdminOperations } from '../../../src/server/admin/operations.ts'
 import { OperatorAuthenticator } from '../../../src/server/admin/operators.ts'
 import { openHttpListener } from '../../../src/server/listener/listener.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
-import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
+import { openServerStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import { createStubAdminOperations } from './stub-operations.ts'
 
 export const TEST_ADMIN_TOKEN = 'a-token-that-nobody-guesses'
@@ -56,7 +56,7 @@ export async function startAdminTestServer(
   const directory = await mkdtemp(join(tmpdir(), 'test-admin-'))
   const lines: string[] = []
   const log = createLog({ level: 'trace', format: 'json' }, { write: (line) => lines.push(line) })
-  const state = await openStateDirectory({ stateDir: directory, log })
+  const state = await openServerStateDirectory({ stateDir: directory, log })
   const journal = await state.journal('audit')
   const own = await AuditLog.open({ journal, now: Date.now })
   const audit = given ?? own

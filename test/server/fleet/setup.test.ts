@@ -76,7 +76,7 @@ describe('replica startup', () => {
     const hook = `import { registerHooks } from 'node:module'
       registerHooks({ load(url, context, next) {
         const loaded = next(url, context)
-        for (const [name] of String(loaded.source).matchAll(/S3Client|SignedRecordStore|ReleaseBucketSync|FleetJobScheduler/g)) console.error('loaded', name)
+        for (const [name] of String(loaded.source).matchAll(/S3Client|SignedRecordStore|ReleaseBucketSync|FleetBackgroundJobService/g)) console.error('loaded', name)
         return loaded
       } })`
     const variables = Object.entries(TEST_AWS_ENV).map((entry) => entry.join('='))

@@ -143,7 +143,7 @@ describe('the fast path for repeated metadata requests', () => {
     expect(appRequests).toBe(2)
   })
 
-  it('caches responses separately for each caller view', async () => {
+  it('does not share cached responses between callers who may see different items', async () => {
     await send()
     const incoming = { headers: { host: `127.0.0.1:${port}` }, url: PATH } as IncomingMessage
     const negotiation = { ifNoneMatch: undefined, gzip: false }

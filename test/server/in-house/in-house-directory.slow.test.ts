@@ -161,7 +161,7 @@ describe('files copied by hand into an in-house directory', () => {
 })
 
 describe('an in-house origin with publisher keys', () => {
-  test('lists a version once it is signed, and rejects a wrong signature or digest', async () => {
+  test('lists any version with a signature file, but does not serve one with a wrong signature or digest', async () => {
     const [key, stranger] = await Promise.all([createOriginSigningKey(), createOriginSigningKey()])
     const root = await tempDirectoryWithFiles()
     const { 'terraform-provider-tool_1.0.0_SHA256SUMS.sig': signature = '', ...unsigned } = await buildReleaseFiles(

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import * as openpgp from 'openpgp'
 import { expect, test } from 'vitest'
 import { runDiagnostics } from '../../../src/doctor/diagnostics.ts'
-import { getSigningKeyExpiry, readSigningKeyFile, signChecksums } from '../../../src/server/in-house/signing.ts'
+import { getSigningKeyExpiry, readInHouseSigningKeyFile, signChecksums } from '../../../src/server/in-house/signing.ts'
 import { readAdminToken } from '../../fixtures/admin-client.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
@@ -172,7 +172,7 @@ test('the first unexpired key in a file with several keys is used for signing', 
   const files = { exported, appended: keys.map((key) => key.armor()).join('') }
   const root = await tempDirectoryWithFiles(files)
   for (const name of Object.keys(files)) {
-    expect((await readSigningKeyFile(join(root, name), 'key')).getFingerprint()).toBe(keys[1]?.getFingerprint())
+    expect((await readInHouseSigningKeyFile(join(root, name), 'key')).getFingerprint()).toBe(keys[1]?.getFingerprint())
   }
 })
 

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { describe, expect, test, vi } from 'vitest'
 import { z } from 'zod'
-import { BucketReleaseRemover } from '../../../src/server/in-house/bucket-release-remover.ts'
+import { InHouseBucketReleaseRemover } from '../../../src/server/in-house/bucket-release-remover.ts'
 import { streamBucketObject } from '../../../src/server/store/bucket/read-object.ts'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
@@ -316,7 +316,7 @@ describe('unpublishing in a fleet', () => {
     await publish(replica, await buildReleaseFiles('1.0.0', { sums: key }), IN_HOUSE_PROVIDER)
     const needed = await fleet.objects('published/files/')
     await fleet.overwrite(`published/files/${'0'.repeat(64)}`, 'left by a publish that failed')
-    const removal = new BucketReleaseRemover(createTestFleetStore(fleet.bucket))
+    const removal = new InHouseBucketReleaseRemover(createTestFleetStore(fleet.bucket))
     expect(await removal.deleteOrphans()).toBe(0)
     vi.spyOn(fleet.bucket, 'now').mockReturnValue(Date.now() + 2 * 3_600_000)
     const invalid = `published/modules/${IN_HOUSE_MODULE}/2.0.0.json`

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { silentLog } from '../../../src/base/log.ts'
 import { SharedModuleRecord, sharedModuleKeyPrefix } from '../../../src/server/fleet/module-sync.ts'
-import { SharedReleaseRecord, sharedReleaseKey } from '../../../src/server/fleet/shared-release.ts'
+import { fleetProviderReleaseKey, SharedReleaseRecord } from '../../../src/server/fleet/shared-release.ts'
 import { ModuleRecord } from '../../../src/server/mirror/modules/module-record.ts'
 import { getModuleRecordKey } from '../../../src/server/mirror/modules/module-store.ts'
 import { ProviderRecordReader } from '../../../src/server/mirror/providers/provider-records.ts'
@@ -119,7 +119,7 @@ async function readShared(
     const digest = shared?.purged ? undefined : shared?.record?.state.digest
     return { digest, isStored: true, isForgotten: shared?.record === null }
   }
-  const shared = await records.read(sharedReleaseKey(id), SharedReleaseRecord)
+  const shared = await records.read(fleetProviderReleaseKey(id), SharedReleaseRecord)
   const { state = 'purged' } = shared?.archives.linux_amd64 ?? {}
   const digest = state === 'purged' ? undefined : shared?.release?.platforms.linux_amd64?.digest
   return { digest, isStored: state === 'stored', isForgotten: shared?.release === null }

@@ -1,7 +1,11 @@
 import { MirrorError } from '../../../src/base/errors.ts'
 import type { InHouseOrigin } from '../../../src/server/in-house/origin.ts'
 import { PublishedItemIndex } from '../../../src/server/in-house/published-index.ts'
-import { TombstoneCache, type TombstoneStore, type VersionTombstone } from '../../../src/server/in-house/tombstones.ts'
+import {
+  InHouseTombstoneCache,
+  type InHouseTombstoneStore,
+  type InHouseVersionTombstone,
+} from '../../../src/server/in-house/tombstones.ts'
 import type { ModuleUpstream } from '../../../src/server/upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../../../src/server/upstream/provider-upstream.ts'
 import { widgetProviderAddress } from '../mirror/parts-fixture.ts'
@@ -18,7 +22,7 @@ export type MethodInterceptor = <T extends object>(label: string, target: T, met
 /** One provider and one module, either at a registry or in an in-house directory. */
 export class InMemoryOrigin {
   generation = 0
-  readonly tombstones = new Map<string, VersionTombstone>()
+  readonly tombstones = new Map<string, InHouseVersionTombstone>()
   readonly #providers = new ScriptedProviderUpstream()
   readonly #modules = new ScriptedModuleUpstream()
   /** True once `unpublish` has deleted the files of `VERSION_UNDER_TEST`. */
@@ -77,12 +81,12 @@ export class InMemoryOrigin {
   }
 
   asInHouse(watch: MethodInterceptor): InHouseOrigin {
-    const store: TombstoneStore = {
+    const store: InHouseTombstoneStore = {
       list: async () => [...this.tombstones.values()],
       put: async (tombstone) => void this.tombstones.set(tombstone.item, tombstone),
       delete: async ({ item }) => void this.tombstones.delete(item),
     }
-    const tombstones = new TombstoneCache(watch('tombstones', store, ['list', 'put', 'delete']))
+    const tombstones = new InHouseTombstoneCache(watch('tombstones', store, ['list', 'put', 'delete']))
     const files = {
       find: async () => ({ places: this.isDeleted ? [] : [VERSION_UNDER_TEST], digests: [] }),
       remove: async () => {

@@ -125,7 +125,7 @@ function replaceDisk({ records, blobs, metadata, state }: InMemoryDisk, watch: M
     deleteQuarantined: async () => false,
     ...nothingToClose,
   }))
-  vi.spyOn(stateDirectory, 'openStateDirectory').mockImplementation(async ({ stateDir }) => ({
+  vi.spyOn(stateDirectory, 'openServerStateDirectory').mockImplementation(async ({ stateDir }) => ({
     stateDir,
     records: watch('state', state.records, ['put', 'delete']),
     journal,
@@ -146,7 +146,7 @@ function replaceOrigins(origin: InMemoryOrigin, watch: MethodInterceptor): void 
 function replaceThreads(): void {
   vi.spyOn(safety, 'findZipSafetyProblem').mockResolvedValue(undefined)
   vi.spyOn(PackageHasher.prototype, 'hash').mockResolvedValue({ hashes: [] })
-  vi.spyOn(packed, 'unpackModuleFromMirror').mockImplementation(async ({ bytes, revision }) => {
+  vi.spyOn(packed, 'unpackModulePackedByOtherMirror').mockImplementation(async ({ bytes, revision }) => {
     const tar = Readable.from([gunzipSync(Buffer.concat(await Array.fromAsync(bytes)))])
     const files = new Map()
     for await (const { name, size, content } of readTarEntries(

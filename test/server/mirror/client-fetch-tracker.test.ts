@@ -1,14 +1,14 @@
 import { expect, it } from 'vitest'
-import { ClientFetchTracker } from '../../../src/server/mirror/client-fetch-tracker.ts'
+import { ForegroundOriginFetchCounter } from '../../../src/server/mirror/client-fetch-tracker.ts'
 
 const signal = new AbortController().signal
 
 it('a background job does not wait if no client fetch is running', async () => {
-  await new ClientFetchTracker().waitUntilIdle({ maxMs: 60_000, signal })
+  await new ForegroundOriginFetchCounter().waitUntilIdle({ maxMs: 60_000, signal })
 })
 
 it('a background job waits until the last client fetch has ended', async () => {
-  const work = new ClientFetchTracker()
+  const work = new ForegroundOriginFetchCounter()
   work.count(1)
   work.count(1)
   let passed = false
@@ -23,7 +23,7 @@ it('a background job waits until the last client fetch has ended', async () => {
 })
 
 it('a background job stops waiting for client fetches after maxMs, or when it is canceled', async () => {
-  const work = new ClientFetchTracker()
+  const work = new ForegroundOriginFetchCounter()
   work.count(1)
   await work.waitUntilIdle({ maxMs: 5, signal })
   const ending = new AbortController()

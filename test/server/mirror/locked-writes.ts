@@ -1,8 +1,8 @@
-import { formatPackageId, type PackageId, type ReleaseId } from '../../../src/server/cache/item-name.ts'
+import { formatPackageId, type PackageId, type ProviderReleaseId } from '../../../src/server/cache/item-name.ts'
 import type { ProviderStore } from '../../../src/server/mirror/providers/provider-store.ts'
 import type {
-  ArchiveRecord,
-  ReleaseRecord,
+  ProviderArchiveRecord,
+  ProviderReleaseRecord,
   VersionFreezeRecord,
 } from '../../../src/server/mirror/providers/release-record.ts'
 
@@ -18,14 +18,14 @@ export async function withVersionLock<Id, Locked extends Disposable>(
 /** Single writes, each under the lock of its version. */
 export function createLockingWriter(store: ProviderStore) {
   return {
-    saveRelease: (id: ReleaseId, release: ReleaseRecord) =>
+    saveRelease: (id: ProviderReleaseId, release: ProviderReleaseRecord) =>
       withVersionLock(store, id, (version) => version.saveRelease(release)),
-    saveFreeze: (id: ReleaseId, { generation, pinnedAt }: VersionFreezeRecord) =>
+    saveFreeze: (id: ProviderReleaseId, { generation, pinnedAt }: VersionFreezeRecord) =>
       withVersionLock(store, id, (version) => version.freeze(generation, pinnedAt)),
-    saveArchive: (id: PackageId, archive: ArchiveRecord) =>
+    saveArchive: (id: PackageId, archive: ProviderArchiveRecord) =>
       withVersionLock(store, id, (version) => version.saveArchive(archive)),
     deleteArchive: (id: PackageId) => withVersionLock(store, id, (version) => version.deleteItem(formatPackageId(id))),
-    deleteVersion: (id: ReleaseId, options: { forget: boolean }) =>
+    deleteVersion: (id: ProviderReleaseId, options: { forget: boolean }) =>
       withVersionLock(store, id, (version) => version.clear(options)),
   }
 }

@@ -2,11 +2,11 @@ import { createDeadline } from '../../../src/base/concurrency/deadline.ts'
 import { createLog, type Log } from '../../../src/base/log.ts'
 import { CacheInventory } from '../../../src/server/cache/inventory/inventory.ts'
 import { ItemRemover } from '../../../src/server/cache/inventory/item-remover.ts'
-import type { ReleaseId } from '../../../src/server/cache/item-name.ts'
+import type { ProviderReleaseId } from '../../../src/server/cache/item-name.ts'
 import type { FetchObserver } from '../../../src/server/cache/observer.ts'
 import type { FreshnessSettings } from '../../../src/server/mirror/freshness.ts'
 import { NO_OP_FLEET } from '../../../src/server/mirror/no-op-fleet.ts'
-import { ArchiveCache } from '../../../src/server/mirror/providers/archive-cache.ts'
+import { ProviderArchiveCache } from '../../../src/server/mirror/providers/archive-cache.ts'
 import type {
   ArchiveDeliveryMode,
   UnsafeZipEntryFinder,
@@ -17,9 +17,9 @@ import { ProviderItemRecords } from '../../../src/server/mirror/providers/provid
 import { ProviderService } from '../../../src/server/mirror/providers/provider-service.ts'
 import { ProviderStore } from '../../../src/server/mirror/providers/provider-store.ts'
 import { ProviderVersionLister } from '../../../src/server/mirror/providers/provider-version-lister.ts'
-import { ReleaseCache } from '../../../src/server/mirror/providers/release-cache.ts'
+import { ProviderReleaseCache } from '../../../src/server/mirror/providers/release-cache.ts'
 import { ReleaseReplacer } from '../../../src/server/mirror/providers/release-replacer.ts'
-import { VersionDetailsCache } from '../../../src/server/mirror/providers/version-details.ts'
+import { ProviderVersionDetailsCache } from '../../../src/server/mirror/providers/version-details.ts'
 import type { RequestContext } from '../../../src/server/mirror/request-context.ts'
 import type { AllowedUpstreamSources } from '../../../src/server/mirror/upstreams.ts'
 import type { CallerView } from '../../../src/server/mirror/view.ts'
@@ -40,7 +40,7 @@ import { ScriptedProviderUpstream } from './scripted-upstream.ts'
 export const widgetProviderAddress = parseProviderAddressText('registry.example.test/acme/widget')
 export const gadgetProviderAddress = parseProviderAddressText('other.example.test/acme/gadget')
 export const VERSION_1_0_0 = parseVersionOrThrow('1.0.0')
-export const widgetV1ReleaseId: ReleaseId = { address: widgetProviderAddress, version: VERSION_1_0_0 }
+export const widgetV1ReleaseId: ProviderReleaseId = { address: widgetProviderAddress, version: VERSION_1_0_0 }
 export const unrestrictedView: CallerView = { id: 'test', allowsOrigin: () => true }
 
 /** The short grace period uses real time. The cache lifetimes use the test's clock. */
@@ -100,9 +100,9 @@ export interface ProviderTestParts {
   readonly inventory: CacheInventory
   readonly providerStore: ProviderStore
   readonly providerLists: ProviderVersionLister
-  readonly releases: ReleaseCache
+  readonly releases: ProviderReleaseCache
   readonly replacement: ReleaseReplacer
-  readonly archives: ArchiveCache
+  readonly archives: ProviderArchiveCache
   readonly hashes: PackageHashCache
   readonly providers: ProviderService
   readonly shutdown: AbortController
@@ -168,7 +168,7 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
   const removal = new ItemRemover({ itemRecords: [new ProviderItemRecords(providerStore)], holds, pins: NO_PINS })
   const replacement = new ReleaseReplacer({ providerStore, records, removal, log })
   const rulesFor = () => ({ signatures, expiredKeys: 'accept' as const })
-  const releases = new ReleaseCache({
+  const releases = new ProviderReleaseCache({
     programKeys: () => ({ asciiArmor: '', document: {} }),
     ...common,
     lists: providerLists,
@@ -178,7 +178,7 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     freshness: () => times,
   })
   const hashes = new PackageHashCache({ records, blobs, hasher: options.hasher ?? createFakeHasher(), log })
-  const archives = new ArchiveCache({
+  const archives = new ProviderArchiveCache({
     ...common,
     fleet: NO_OP_FLEET.archives,
     releases,
@@ -187,7 +187,7 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     findUnsafeEntry,
   })
   const downloads = new DownloadMetadataReader({ ...common, releases, hashes, fleet: NO_OP_FLEET.releases })
-  const details = new VersionDetailsCache({ ...common, cache, freshness: () => times, lists: providerLists })
+  const details = new ProviderVersionDetailsCache({ ...common, cache, freshness: () => times, lists: providerLists })
   const usage = { touch: (name: string): void => void used.push(name) }
   const entry = {
     providerStore,

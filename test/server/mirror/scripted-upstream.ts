@@ -4,8 +4,8 @@ import type { JsonObject } from '../../../src/base/json.ts'
 import type {
   ArchiveDownloadChunk,
   ArchiveDownloadStream,
-  ProviderReleaseQuery,
   ProviderUpstream,
+  UpstreamProviderReleaseQuery,
   UpstreamRequestContext,
 } from '../../../src/server/upstream/provider-upstream.ts'
 import { type PackageHash, parseSha256OrThrow, type Sha256 } from '../../../src/terraform/protocol/package-hash.ts'
@@ -13,8 +13,8 @@ import { formatPlatform, parsePlatform } from '../../../src/terraform/protocol/p
 import type { ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import type { ProviderVersionList } from '../../../src/terraform/protocol/provider-versions.ts'
 import type {
-  PlatformFetchResult,
-  PublishedPlatformMetadata,
+  OriginPlatformMetadata,
+  OriginPlatformMetadataResult,
   UnverifiedChecksums,
   UnverifiedRelease,
 } from '../../../src/terraform/protocol/unverified-release.ts'
@@ -60,13 +60,14 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
   readonly platformFaults = new Map<string, 'absent' | MirrorError>()
   /** Each hook runs before the response. It may throw, wait, or change what is published. */
   beforeVersions: (signal: AbortSignal) => void | Promise<void> = () => undefined
-  beforeRelease: (query: ProviderReleaseQuery, signal: AbortSignal) => void | Promise<void> = () => undefined
+  beforeRelease: (query: UpstreamProviderReleaseQuery, signal: AbortSignal) => void | Promise<void> = () => undefined
   beforeArchive: (url: URL, signal: AbortSignal) => void | Promise<void> = () => undefined
   /** Changes what an archive delivers. */
   toChunks: (bytes: Buffer, url: URL) => Iterable<ArchiveDownloadChunk> = halves
   /** Changes a release before it is returned. */
-  transformRelease: (release: UnverifiedRelease, query: ProviderReleaseQuery) => UnverifiedRelease = (release) =>
-    release
+  transformRelease: (release: UnverifiedRelease, query: UpstreamProviderReleaseQuery) => UnverifiedRelease = (
+    release,
+  ) => release
   /** The number of archive streams that are still open. */
   openArchives = 0
   readonly #published = new Map<string, Published>()
@@ -119,7 +120,7 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
     return { versions, warnings: [], problems: [] }
   }
 
-  async release(query: ProviderReleaseQuery, { signal }: UpstreamRequestContext): Promise<UnverifiedRelease> {
+  async release(query: UpstreamProviderReleaseQuery, { signal }: UpstreamRequestContext): Promise<UnverifiedRelease> {
     this.requests.push(['release', ...query.platforms.map(formatPlatform)].join(' '))
     await this.beforeRelease(query, signal)
     const published = this.#published.get(query.spelling)
@@ -131,7 +132,7 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
   }
 
   async openArchive(
-    { archiveUrl }: Pick<PublishedPlatformMetadata, 'archiveUrl'>,
+    { archiveUrl }: Pick<OriginPlatformMetadata, 'archiveUrl'>,
     { signal }: UpstreamRequestContext,
   ): Promise<ArchiveDownloadStream> {
     const url = new URL(archiveUrl)
@@ -153,7 +154,7 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
     }
   }
 
-  #describePlatform(name: string, published: Published | undefined): PlatformFetchResult {
+  #describePlatform(name: string, published: Published | undefined): OriginPlatformMetadataResult {
     const platform = parsePlatform(name)
     const fault = this.platformFaults.get(name)
     if (fault instanceof MirrorError) return { kind: 'failed', platform, error: fault }

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import type { CacheResult } from '../../../src/server/mirror/request-context.ts'
+import type { ValueWithCacheOutcome } from '../../../src/server/mirror/request-context.ts'
 import { type OriginVersionList, VersionListCache } from '../../../src/server/mirror/version-list-cache.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
@@ -68,7 +68,7 @@ function isTestList(stored: unknown): stored is TestList {
   return typeof stored === 'object' && stored !== null && 'copy' in stored && typeof stored.copy === 'string'
 }
 
-async function get(lists: TestLists, deadlineMs?: number): Promise<CacheResult<string>> {
+async function get(lists: TestLists, deadlineMs?: number): Promise<ValueWithCacheOutcome<string>> {
   const result = await lists.get(widgetProviderAddress, createTestContext(deadlineMs))
   return { ...result, value: result.value.copy }
 }

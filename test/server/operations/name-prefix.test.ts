@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { resolveNamePrefix } from '../../../src/server/operations/name-prefix.ts'
+import { expandItemNamePrefix } from '../../../src/server/operations/name-prefix.ts'
 import { matchesNamePrefix } from '../../../src/server/operations/transfer/export-selection.ts'
 
 const VERSIONS = ['1.1.0', '1.1.0-rc1', '1.10.0', '10.0.0']
@@ -10,6 +10,6 @@ test.each([
   ['1.1', ['1.1.0', '1.1.0-rc1']],
   ['v1.1.0', ['1.1.0']],
 ])('the version %s in a prefix never matches a longer number', (version, expected) => {
-  const { prefix } = resolveNamePrefix(`acme/net/aws ${version}`, VERSIONS.map(nameOf)) as { prefix: string }
+  const { prefix } = expandItemNamePrefix(`acme/net/aws ${version}`, VERSIONS.map(nameOf)) as { prefix: string }
   expect(VERSIONS.filter((each) => matchesNamePrefix(nameOf(each), prefix))).toEqual(expected)
 })

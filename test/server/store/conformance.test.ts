@@ -5,7 +5,7 @@ import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts
 import { DiskRecordStore } from '../../../src/server/store/disk/disk-record-store.ts'
 import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
 import { KeyvFileAdapter } from '../../../src/server/store/disk/keyv-file-adapter.ts'
-import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
+import { openServerStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import { EvictionSafeBlobStore } from '../../../src/server/store/eviction-safe-blob-store.ts'
 import { KeyvMetadataCache } from '../../../src/server/store/keyv-metadata-cache.ts'
 import { VerifyingBlobStore } from '../../../src/server/store/verifying-blob-store.ts'
@@ -58,7 +58,7 @@ describeRecordStoreContract('DiskRecordStore', async () => {
 describeStateStoreContract('MemoryStateStore', async () => ({ ...nothing, store: new MemoryStateStore() }))
 describeStateStoreContract('the state directory', async () => {
   const directory = await createTempDirectory()
-  const state = await openStateDirectory({ stateDir: directory.path, log: silentLog() })
+  const state = await openServerStateDirectory({ stateDir: directory.path, log: silentLog() })
   const dispose = async (): Promise<void> => {
     await state[Symbol.asyncDispose]()
     await directory[Symbol.asyncDispose]()

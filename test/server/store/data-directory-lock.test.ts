@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { DataDirectoryLock } from '../../../src/base/files/data-directory-lock.ts'
-import { createLockHolder, type LockHolder } from '../../../src/base/files/lock-holder.ts'
+import { createDirectoryLockHolder, type LockHolder } from '../../../src/base/files/lock-holder.ts'
 import { spawnDataDirectoryProcess } from './child-process.ts'
 import { createTempDirectory } from './temp-directory.ts'
 
@@ -33,7 +33,7 @@ function acquire(options: AcquireOptions = {}): Promise<DataDirectoryLock> {
 
 /** Writes a lock as another process would have. */
 async function writeLock(holder: Partial<LockHolder>, ageMs = 0): Promise<void> {
-  await writeFile(file, JSON.stringify({ ...(await createLockHolder('theirs', temp.path)), ...holder }))
+  await writeFile(file, JSON.stringify({ ...(await createDirectoryLockHolder('theirs', temp.path)), ...holder }))
   const at = new Date(Date.now() - ageMs)
   await utimes(file, at, at)
 }
@@ -96,7 +96,7 @@ test('the lock of an exited process can be taken over, but the lock of a running
     await using _lock = await acquire()
   }
   const child = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)'])
-  const { processStart: _ours, ...holder } = await createLockHolder('theirs', temp.path)
+  const { processStart: _ours, ...holder } = await createDirectoryLockHolder('theirs', temp.path)
   await writeFile(file, JSON.stringify({ ...holder, pid: child.pid }))
   await expect(acquire()).rejects.toEqual(inUseError)
   child.kill('SIGKILL')

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import { openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
-import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
+import { openServerStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import { prefers } from '../../prerequisites.ts'
 import { createTempDirectory } from './temp-directory.ts'
 
@@ -93,7 +93,7 @@ test.skipIf(probe === undefined)(
   async () => {
     await using disk = await mountSmall()
     const stateDir = disk?.path ?? ''
-    await using state = await openStateDirectory({ stateDir, log: silentLog(), lockDir: false })
+    await using state = await openServerStateDirectory({ stateDir, log: silentLog(), lockDir: false })
     await using journal = await state.journal('j')
     await journal.append('kept')
     const pad = 'x'.repeat(300_000)
@@ -109,7 +109,7 @@ test.skipIf(probe === undefined)(
     expect(await readdir(join(stateDir, 'tmp'))).toEqual([])
     await journal.append('small')
     {
-      await using again = await openStateDirectory({ stateDir, log: silentLog(), lockDir: false })
+      await using again = await openServerStateDirectory({ stateDir, log: silentLog(), lockDir: false })
       await using same = await again.journal('j')
       expect(await Array.fromAsync(same.read())).toEqual([...stored, 'small'])
     }

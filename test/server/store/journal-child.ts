@@ -3,10 +3,10 @@
  * `journal-child.ts DIRECTORY`.
  */
 import { silentLog } from '../../../src/base/log.ts'
-import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
+import { openServerStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 
 const [stateDir = ''] = process.argv.slice(2)
-const state = await openStateDirectory({ stateDir, log: silentLog() })
+const state = await openServerStateDirectory({ stateDir, log: silentLog() })
 const journal = await state.journal('j')
 let next = (await Array.fromAsync(journal.read())).length
 

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
+import { openServerStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import type { InstanceStateStore } from '../../../src/server/store/state-store.ts'
 import { createTempDirectory } from './temp-directory.ts'
 
@@ -21,7 +21,7 @@ beforeEach(async () => {
 afterEach(() => temp[Symbol.asyncDispose]())
 
 const openIt = (log = silentLog()): Promise<InstanceStateStore & AsyncDisposable> =>
-  openStateDirectory({ stateDir, log })
+  openServerStateDirectory({ stateDir, log })
 const file = (name: string): string => join(stateDir, 'journals', `${name}.ndjson`)
 const modeOf = async (path: string): Promise<number> => (await stat(path)).mode & 0o777
 

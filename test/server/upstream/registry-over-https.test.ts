@@ -8,7 +8,7 @@ import { RegistryProviderUpstream } from '../../../src/server/upstream/registry/
 import { type Hostname, parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { formatPlatform, parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
-import type { PlatformFetchResult } from '../../../src/terraform/protocol/unverified-release.ts'
+import type { OriginPlatformMetadataResult } from '../../../src/terraform/protocol/unverified-release.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 
 /* Discovery and registry with the real client over real sockets. */
@@ -70,7 +70,7 @@ function query(platforms: readonly string[], softDeadline = AbortSignal.timeout(
   }
 }
 
-function name(metadata: PlatformFetchResult): string {
+function name(metadata: OriginPlatformMetadataResult): string {
   return `${formatPlatform(metadata.platform)} ${metadata.kind}`
 }
 

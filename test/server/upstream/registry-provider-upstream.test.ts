@@ -6,7 +6,10 @@ import { RegistryProviderUpstream } from '../../../src/server/upstream/registry/
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
-import type { PlatformFetchResult, UnverifiedRelease } from '../../../src/terraform/protocol/unverified-release.ts'
+import type {
+  OriginPlatformMetadataResult,
+  UnverifiedRelease,
+} from '../../../src/terraform/protocol/unverified-release.ts'
 import { createUpstreamError, hangForever, MemoryOriginClient } from './memory-origin-client.ts'
 
 const HOST = parseHostname('registry.acme.example')
@@ -84,7 +87,7 @@ function publishSums(client: MemoryOriginClient, platforms: readonly string[]) {
   client.on(SIGNATURE, { mediaType: 'application/octet-stream', body: Buffer.from([0x88, 0x00]) })
 }
 
-function kinds(metadata: UnverifiedRelease): Record<string, PlatformFetchResult['kind']> {
+function kinds(metadata: UnverifiedRelease): Record<string, OriginPlatformMetadataResult['kind']> {
   return Object.fromEntries(metadata.platforms.map((platform) => [formatPlatform(platform.platform), platform.kind]))
 }
 

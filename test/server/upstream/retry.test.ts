@@ -1,7 +1,7 @@
 import { afterEach, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
-import { RequestRetrier, type RetryOptions } from '../../../src/server/upstream/retry.ts'
+import { UpstreamRequestRetrier, type UpstreamRetryOptions } from '../../../src/server/upstream/retry.ts'
 import { AttemptFailed } from '../../../src/server/upstream/upstream-errors.ts'
 import { catchMirrorError } from './origin-fixture.ts'
 
@@ -13,8 +13,8 @@ afterEach(() => {
   vi.restoreAllMocks()
 })
 
-function createRetries(options: Partial<RetryOptions>): RequestRetrier {
-  return new RequestRetrier({
+function createRetries(options: Partial<UpstreamRetryOptions>): UpstreamRequestRetrier {
+  return new UpstreamRequestRetrier({
     url,
     signal: new AbortController().signal,
     retries: 2,

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { FileFault } from '../../../src/terraform/hcl/file-fault.ts'
+import { HclFileError } from '../../../src/terraform/hcl/hcl-file-error.ts'
 import { parseHcl1 } from '../../../src/terraform/hcl/hcl1-syntax.ts'
 import type { Hcl1Object, Hcl1Value } from '../../../src/terraform/hcl/hcl1-tree.ts'
 
@@ -87,13 +87,13 @@ describe('parseHcl1', () => {
   )
 })
 
-/** Rethrows any error that is not a `FileFault`. */
-function findParseError(text: string): FileFault | undefined {
+/** Rethrows any error that is not a `HclFileError`. */
+function findParseError(text: string): HclFileError | undefined {
   try {
     parseHcl1(text)
     return undefined
   } catch (error) {
-    if (error instanceof FileFault) return error
+    if (error instanceof HclFileError) return error
     throw error
   }
 }

@@ -1,6 +1,6 @@
 import { type InitRequirements, startRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { scanRootRequirements } from '../../../src/terraform/hcl/root-requirements.ts'
-import { createInMemoryFiles, SourceTree } from '../../../src/terraform/hcl/source-tree.ts'
+import { createInMemorySourceFileSystem, SourceTree } from '../../../src/terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../../src/terraform/protocol/client-configuration.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 
@@ -15,7 +15,7 @@ export function expandInterpolationMarkers(files: HclFilesByPath): Record<string
 export function createTestSourceTree(files: HclFilesByPath, environment: HclFilesByPath = {}): SourceTree {
   const texts = new Map(Object.entries(expandInterpolationMarkers(files)))
   return new SourceTree({
-    ...createInMemoryFiles(texts),
+    ...createInMemorySourceFileSystem(texts),
     exists: (path) => [...texts.keys()].some((each) => `${each}/`.startsWith(`${path}/`)),
     environment: new Map(Object.entries(environment)),
     location: { directory: '/repo', workTree: '/repo' },

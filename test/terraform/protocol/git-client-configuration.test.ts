@@ -5,8 +5,8 @@ import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import {
   formatGitClientConfiguration,
-  GIT_CONFIG_OUTPUT_FORMATS,
-  type GitConfigOutputFormat,
+  GIT_SETUP_SNIPPET_FORMATS,
+  type GitSetupSnippetFormat,
 } from '../../../src/terraform/protocol/git-client-configuration.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
@@ -16,7 +16,7 @@ const hosts = { 'github.com': {}, 'git.acme.example:8443': {} }
 const options = { baseUrl: 'https://mirror.example/x/', hosts, client: 'terraform' } as const
 
 /** The variables that a CI system gives to `init`. Only a pod has them from its start: it checks nothing out. */
-function variablesOf(target: GitConfigOutputFormat, text: string): Record<string, string> {
+function variablesOf(target: GitSetupSnippetFormat, text: string): Record<string, string> {
   if (target === 'gitconfig') return {}
   const parsed = parse(text)
   if (target === 'github') return parsed[0].env
@@ -27,7 +27,7 @@ function variablesOf(target: GitConfigOutputFormat, text: string): Record<string
 }
 
 test("the git settings for CI do not apply to the job's own checkout", () => {
-  const print = (target: GitConfigOutputFormat) =>
+  const print = (target: GitSetupSnippetFormat) =>
     parse(formatGitClientConfiguration({ ...options, target, hasPrivateCa: false }))
   expect(print('github')).toEqual([{ run: 'terraform init', env: expect.any(Object) }])
   expect(Object.keys(print('gitlab'))).toEqual(['before_script'])
@@ -41,7 +41,7 @@ const URLS = {
   'https://gitlab.com/a/b': 'https://gitlab.com/a/b',
 }
 
-test.runIf(hasPrograms('git')).each(GIT_CONFIG_OUTPUT_FORMATS)(
+test.runIf(hasPrograms('git')).each(GIT_SETUP_SNIPPET_FORMATS)(
   'with the %s settings, git fetches every URL form from the mirror, but pushes to the original host',
   async (target) => {
     await using directory = await createTempDirectory()

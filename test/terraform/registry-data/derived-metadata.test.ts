@@ -3,7 +3,7 @@ import { MirrorError } from '../../../src/base/errors.ts'
 import { deriveOtherPlatformMetadata } from '../../../src/server/mirror/providers/release-derivation.ts'
 import { parseDownloadMetadata } from '../../../src/terraform/protocol/download-metadata.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
-import type { PlatformFetchResult } from '../../../src/terraform/protocol/unverified-release.ts'
+import type { OriginPlatformMetadataResult } from '../../../src/terraform/protocol/unverified-release.ts'
 import { authenticateRelease } from '../../../src/terraform/verify/authenticate-release.ts'
 import { describeWithTestVectors } from '../protocol/vectors.ts'
 import {
@@ -29,7 +29,7 @@ async function derive(
   others: readonly DataSetPlatformArchive[],
 ) {
   const source = { documentUrl: 'https://registry.opentofu.org/download', platform: platformOf(sample) }
-  const platforms: PlatformFetchResult[] = [
+  const platforms: OriginPlatformMetadataResult[] = [
     { ...parseDownloadMetadata(documentOf(entry, sample), source), checksums: 0 },
     ...others.map((each) => ({ kind: 'failed', platform: platformOf(each), error, isDeferred: true }) as const),
   ]

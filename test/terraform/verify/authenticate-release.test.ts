@@ -9,12 +9,15 @@ import {
 } from '../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import type {
-  PlatformFetchResult,
+  OriginPlatformMetadata,
+  OriginPlatformMetadataResult,
   PublicSigningKey,
-  PublishedPlatformMetadata,
   UnverifiedChecksums,
 } from '../../../src/terraform/protocol/unverified-release.ts'
-import { authenticateRelease, type VerificationRules } from '../../../src/terraform/verify/authenticate-release.ts'
+import {
+  authenticateRelease,
+  type ProviderVerificationRules,
+} from '../../../src/terraform/verify/authenticate-release.ts'
 import {
   daysFromFixedNow,
   FIXED_NOW,
@@ -57,7 +60,7 @@ function checksums(fields: Partial<UnverifiedChecksums> = {}): UnverifiedChecksu
   }
 }
 
-function published(platform: string, fields: Partial<PublishedPlatformMetadata> = {}): PublishedPlatformMetadata {
+function published(platform: string, fields: Partial<OriginPlatformMetadata> = {}): OriginPlatformMetadata {
   return {
     kind: 'published',
     platform: parsePlatform(platform),
@@ -75,11 +78,11 @@ function published(platform: string, fields: Partial<PublishedPlatformMetadata> 
 }
 
 function authenticate(
-  platforms: readonly PlatformFetchResult[],
+  platforms: readonly OriginPlatformMetadataResult[],
   checksumFiles: readonly UnverifiedChecksums[] = [checksums()],
-  rules: Partial<VerificationRules> = {},
+  rules: Partial<ProviderVerificationRules> = {},
 ) {
-  const all: VerificationRules = { signatures: 'required', expiredKeys: 'accept', everSigned: false, ...rules }
+  const all: ProviderVerificationRules = { signatures: 'required', expiredKeys: 'accept', everSigned: false, ...rules }
   return authenticateRelease({ platforms, checksums: checksumFiles }, all, FIXED_NOW)
 }
 
@@ -302,7 +305,7 @@ describe('a signed release', () => {
 })
 
 describe('an unsigned release', () => {
-  const unsigned = (platform: string, fields: Partial<PublishedPlatformMetadata> = {}) =>
+  const unsigned = (platform: string, fields: Partial<OriginPlatformMetadata> = {}) =>
     published(platform, { signingKeys: [], ...fields })
   const bare = checksums({ signature: undefined, signatureUrl: undefined })
   const whenListed = { signatures: 'whenListed' } as const

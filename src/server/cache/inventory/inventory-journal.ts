@@ -1,6 +1,6 @@
 import type { Log } from '../../../base/log.ts'
 import type { Journal } from '../../store/journal.ts'
-import { type InventoryJournalEntry, type InventoryJournalLine, parseInventoryLine } from './inventory-line.ts'
+import { type InventoryJournalEntry, type InventoryJournalLine, parseInventoryJournalLine } from './inventory-line.ts'
 
 /** When this many lines follow a snapshot, a new one is written. */
 const MAX_CHANGES = 10_000
@@ -36,7 +36,7 @@ export class InventoryJournal {
   async *read(): AsyncIterable<InventoryJournalEntry> {
     let isFirst = true
     for await (const line of this.#parts.journal?.read() ?? []) {
-      const entry = parseInventoryLine(line)
+      const entry = parseInventoryJournalLine(line)
       if (isFirst && entry?.kind !== 'start') return
       isFirst = false
       this.changes += 1

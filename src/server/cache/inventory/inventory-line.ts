@@ -53,12 +53,12 @@ const lineSchema = z.union([
 ])
 
 /** Reads a line; undefined if it has another format. */
-export function parseInventoryLine(entry: unknown): InventoryJournalEntry | undefined {
+export function parseInventoryJournalLine(entry: unknown): InventoryJournalEntry | undefined {
   return lineSchema.safeParse(entry).data
 }
 
 /** The line for a cached item, or for a name that is not cached any more. */
-export function toInventoryLine(name: string, item: CachedItem | undefined): InventoryJournalLine {
+export function toInventoryJournalLine(name: string, item: CachedItem | undefined): InventoryJournalLine {
   if (item === undefined) return { gone: name }
   const { digest, size, cachedAt, earlier } = item
   return { item: name, digest, size, cachedAt, ...(earlier === undefined ? {} : { earlier: [...earlier] }) }
@@ -70,7 +70,7 @@ export function* toInventorySnapshotLines(
   state: { readonly evidence: readonly string[]; readonly changing: readonly string[] },
 ): Iterable<InventoryJournalLine> {
   yield { format: FORMAT }
-  for (const item of items) yield toInventoryLine(item.name, item)
+  for (const item of items) yield toInventoryJournalLine(item.name, item)
   for (let index = 0; index < state.evidence.length; index += DIGESTS_PER_LINE) {
     yield { evidence: state.evidence.slice(index, index + DIGESTS_PER_LINE) }
   }

@@ -8,7 +8,7 @@ import type { CursorPage } from '../cursor-page.ts'
 import { BackgroundThrottle } from './background-throttle.ts'
 import { type CachedItem, isSameCachedItem } from './cached-item.ts'
 import { InventoryJournal } from './inventory-journal.ts'
-import { type InventoryJournalEntry, toInventoryLine, toInventorySnapshotLines } from './inventory-line.ts'
+import { type InventoryJournalEntry, toInventoryJournalLine, toInventorySnapshotLines } from './inventory-line.ts'
 import { CachedItemIndex, type CachedItemQuery } from './item-index.ts'
 import type { ItemRecordStore } from './item-records.ts'
 
@@ -304,7 +304,7 @@ export class CacheInventory {
   #set(name: string, item: CachedItem | undefined): void {
     if (item !== undefined) this.#index.set(item)
     else if (this.#index.delete(name)) this.#parts.onRemoved?.(name)
-    void this.#journal.append(toInventoryLine(name, item))
+    void this.#journal.append(toInventoryJournalLine(name, item))
     if (this.#isComplete) this.#journal.compactIfLong()
   }
 }

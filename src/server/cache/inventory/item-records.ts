@@ -25,7 +25,7 @@ export interface CachedFile {
 }
 
 /** All files of one version of a provider or module. */
-export interface VersionFileGroup {
+export interface CachedFilesOfVersion {
   /** For example, `registry.terraform.io/hashicorp/aws 5.100.0`. */
   readonly name: string
   /**
@@ -69,7 +69,7 @@ export interface ItemRecordStore {
    * Every blob that a record refers to, for items whose name starts with `prefix`.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  files(prefix: string): AsyncIterable<VersionFileGroup>
+  files(prefix: string): AsyncIterable<CachedFilesOfVersion>
 }
 
 /** How verification checks the records of one kind. */

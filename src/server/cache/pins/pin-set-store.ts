@@ -8,7 +8,7 @@ import {
   type PinnedGitRef,
   PinnedSet,
   type PinSetUpdateFunction,
-  sortRefsOldestFirst,
+  sortPinnedGitRefsOldestFirst,
 } from './pinned-set.ts'
 
 const pinSetRecordSchema = PinnedSet.omit({ name: true })
@@ -120,7 +120,7 @@ export class PinSetStore {
   /** The refs of a repository that some sets record, oldest first. By default, all sets count. */
   refsOf(repository: string, sets: readonly string[] = this.setsOf(repository)): PinnedGitRef[] {
     const refs = sets.flatMap((name) => this.get(name)?.refs ?? [])
-    return sortRefsOldestFirst(refs.filter((each) => each.repository === repository))
+    return sortPinnedGitRefsOldestFirst(refs.filter((each) => each.repository === repository))
   }
 
   async #write(set: PinnedSet): Promise<PinnedSet> {

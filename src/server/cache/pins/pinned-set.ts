@@ -43,6 +43,6 @@ export function createPinnedSet(name: string, contents: ReturnType<PinSetUpdateF
   return { name, updatedAt, items, ...(refs.length > 0 && { refs }), ...(incomplete !== undefined && { incomplete }) }
 }
 
-export function sortRefsOldestFirst(refs: readonly PinnedGitRef[]): PinnedGitRef[] {
+export function sortPinnedGitRefsOldestFirst(refs: readonly PinnedGitRef[]): PinnedGitRef[] {
   return refs.toSorted((a, b) => (a.seenAt ?? '').localeCompare(b.seenAt ?? '', 'en'))
 }

@@ -19,7 +19,7 @@ export interface TempWorkspaceCreator {
  * start. Their directory is measured while they run, and eviction makes up for its size. The module limits bound that
  * size.
  */
-export class SpaceTrackingWorkspaces implements TempWorkspaceCreator {
+export class DiskSpaceTrackingTempWorkspaces implements TempWorkspaceCreator {
   readonly #inner: TempWorkspaceCreator
   readonly #ledger: DiskSpaceLedger
 

@@ -4,7 +4,7 @@ import { EXPECTED_IDENTITY_HEADER } from '../../../terraform/protocol/client-pro
 import type { RequestCredentials } from '../../access/caller-authenticator.ts'
 
 /** Holds the session of a browser that signed in to the catalog. */
-export const SESSION_COOKIE = 'terramirror-session'
+export const CATALOG_SESSION_COOKIE = 'terramirror-session'
 
 /** Matches only before protocol paths, so that a reverse proxy that forwards `/t/` exposes nothing else. */
 const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers(?:-uncompressed)?|v1|git|releases|(?:[^/?]+\/)?\.well-known)\/)/
@@ -24,7 +24,7 @@ export function extractRequestCredentials(incoming: IncomingMessage): RequestCre
   // Other sites can make a browser send its cookies, so a session is valid only for GET and HEAD.
   const session =
     headers.cookie && /^(?:GET|HEAD)$/.test(incoming.method ?? '')
-      ? parse(headers.cookie, SESSION_COOKIE)[SESSION_COOKIE]
+      ? parse(headers.cookie, CATALOG_SESSION_COOKIE)[CATALOG_SESSION_COOKIE]
       : undefined
   const requiredIdentity = headers[EXPECTED_IDENTITY_HEADER]?.toString()
   return { token: readToken(headers.authorization), pathToken, link, session, requiredIdentity }

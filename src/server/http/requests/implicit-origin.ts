@@ -6,7 +6,7 @@ import { getForwardedHost, type TrustedProxies } from './trusted-proxies.ts'
 /** Headers that clients do not send, but most reverse proxies add. */
 const PROXY_HEADERS = ['x-forwarded-for', 'x-forwarded-proto', 'x-real-ip', 'forwarded', 'via']
 
-export interface ImplicitOriginParts {
+export interface OriginFromRequestHostParts {
   /** The configured origins. A reload changes them. */
   readonly origins: () => Readonly<Record<string, { readonly filesystem?: string }>>
   readonly defaultOrigin: Hostname
@@ -19,7 +19,7 @@ export interface ImplicitOriginParts {
  * origin. If in doubt, the named origin wins, because a private name must never resolve to a public item. The result
  * depends on headers and on the connection, so responses that use it must stay out of `HotResponseCache`.
  */
-export function resolveImplicitOrigin(incoming: IncomingMessage, parts: ImplicitOriginParts): Hostname {
+export function resolveOriginFromRequestHost(incoming: IncomingMessage, parts: OriginFromRequestHostParts): Hostname {
   const { defaultOrigin, publicUrl } = parts
   // Anyone may send this header, because anyone may also name an origin in the path.
   const forwarded = getForwardedHost(incoming.headers)
@@ -30,7 +30,10 @@ export function resolveImplicitOrigin(incoming: IncomingMessage, parts: Implicit
 }
 
 /** Proxies drop and replace ports, so an in-house origin matches on any port. */
-function findOriginByHost(host: string, origins: ReturnType<ImplicitOriginParts['origins']>): Hostname | undefined {
+function findOriginByHost(
+  host: string,
+  origins: ReturnType<OriginFromRequestHostParts['origins']>,
+): Hostname | undefined {
   const keys = Object.keys(origins).filter((key) => !key.startsWith('*.')) as Hostname[]
   return (
     keys.find((key) => key === host) ??
@@ -39,7 +42,7 @@ function findOriginByHost(host: string, origins: ReturnType<ImplicitOriginParts[
 }
 
 /** False if a proxy may have replaced `Host`. By default, nginx does so without adding a header, but sends no SNI. */
-function isDirect({ socket, headers }: IncomingMessage, { proxies }: ImplicitOriginParts): boolean {
+function isDirect({ socket, headers }: IncomingMessage, { proxies }: OriginFromRequestHostParts): boolean {
   const { servername } = socket as TLSSocket
   if (!servername || stripPort(normalize(servername)) !== stripPort(normalize(headers.host ?? ''))) return false
   return !proxies().has(socket.remoteAddress) && PROXY_HEADERS.every((name) => headers[name] === undefined)

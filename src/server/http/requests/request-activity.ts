@@ -1,5 +1,5 @@
 import { AUTHENTICATION_ERROR_CODES, isMirrorError, type MirrorError } from '../../../base/errors.ts'
-import { getTokenHolderName, type TokenHolder } from '../../../base/token-holder.ts'
+import { getOidcTokenHolderName, type OidcTokenHolder } from '../../../base/token-holder.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
 import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
@@ -26,7 +26,7 @@ export function createRequestHistorySink(
   const toActivityRequest = (fields: Fields, client = '') => ({
     item: formatItem(fields),
     caller: fields.caller ?? client,
-    project: getTokenHolderName(fields),
+    project: getOidcTokenHolderName(fields),
   })
   const classify = ({
     route,
@@ -47,7 +47,7 @@ export function createRequestHistorySink(
       if (kind !== undefined) activity[kind](toActivityRequest(fields, client))
       // If the response was served, the error only explains why it was stale.
       if (!isMirrorError(error) || isServed || !isNotable(error, fields, finished)) return
-      const { caller, holder } = error.fields as { caller?: string; holder?: TokenHolder }
+      const { caller, holder } = error.fields as { caller?: string; holder?: OidcTokenHolder }
       const request = toActivityRequest({ ...(caller && { caller }), ...holder, ...fields }, client)
       const token = fields.ignoredToken && { token: `treated as anonymous, because ${fields.ignoredToken}` }
       activity.rejected({ ...request, code: error.code, ...token, ...describeCause(error, holder), requestId })
@@ -78,7 +78,7 @@ function isNotable(error: MirrorError, fields: Fields, { incoming: { headers }, 
 /** Details that only operators may see: the rule that hides an item, or the claim that got a token rejected. */
 function describeCause(
   { code, message, cause }: MirrorError,
-  holder: TokenHolder | undefined,
+  holder: OidcTokenHolder | undefined,
 ): Pick<RejectedRequestSummary, 'message' | 'rule' | 'token'> {
   if (cause instanceof HiddenByPolicy) return { message: `it is ${cause.message}`, rule: cause.rule }
   const mismatch = code === 'TOKEN_REFUSED' && cause instanceof Error ? cause.message : ''

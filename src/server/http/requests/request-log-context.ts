@@ -27,7 +27,7 @@ export interface RequestLogContext {
   /** The client retries this request after any 5xx, and does not show the last response. */
   retriesServerErrors?: boolean
   outcome?: CacheOutcome
-  /** See `CacheResult.staleForMs`. */
+  /** See `ValueWithCacheOutcome.staleForMs`. */
   staleForMs?: number
   error?: MirrorError | Error
 }

@@ -1,6 +1,6 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
-import type { TokenHolder } from '../../../base/token-holder.ts'
+import type { OidcTokenHolder } from '../../../base/token-holder.ts'
 import type { LinkOrSessionOwner } from '../../access/caller-authenticator.ts'
 
 export const SESSION_LIFETIME_MS = 12 * 3_600_000
@@ -16,7 +16,7 @@ export interface BrowserSession<Owner> {
   /** The token or identity with which it signed in. */
   readonly owner: Owner
   /** Set for an identity. */
-  readonly holder: TokenHolder | undefined
+  readonly holder: OidcTokenHolder | undefined
   /** Every form that changes something must send it. */
   readonly csrfToken: string
 }
@@ -36,7 +36,7 @@ export class SessionCookieSigner {
   }
 
   /** Returns the value of the cookie. */
-  start({ name, fingerprint }: LinkOrSessionOwner, holder?: TokenHolder): string {
+  start({ name, fingerprint }: LinkOrSessionOwner, holder?: OidcTokenHolder): string {
     const person = holder === undefined ? '' : `.${Buffer.from(JSON.stringify(holder)).toString('base64url')}`
     const payload = `${this.#now() + SESSION_LIFETIME_MS}.${randomBytes(16).toString('base64url')}${person}`
     const [key] = this.#keys()

@@ -24,11 +24,11 @@ const PendingSignInSchema = z.object({
 })
 
 /**
- * Redirects a browser to the OIDC provider, which returns it to `callback` in `directory`. The state for `finishSignIn`
- * is stored in the browser, so that any replica can continue.
+ * Redirects a browser to the OIDC provider, which returns it to `callback` in `directory`. The state for
+ * `finishBrowserSignIn` is stored in the browser, so that any replica can continue.
  * @throws MirrorError `UPSTREAM_*`
  */
-export async function beginSignIn<Env extends HonoNodeEnv>(
+export async function beginBrowserSignIn<Env extends HonoNodeEnv>(
   context: Context<Env>,
   login: BrowserLogin,
   directory: URL,
@@ -50,7 +50,7 @@ export async function beginSignIn<Env extends HonoNodeEnv>(
  * Returns who signed in, and the page that they requested. `isSecure` is whether the browser uses HTTPS.
  * @throws MirrorError `SIGN_IN_FAILED`, and the same errors as `BrowserLogin.finish`
  */
-export async function finishSignIn<Env extends HonoNodeEnv>(
+export async function finishBrowserSignIn<Env extends HonoNodeEnv>(
   context: Context<Env>,
   login: BrowserLogin,
 ): Promise<SignedInUser & { next: string; isSecure: boolean }> {
@@ -70,7 +70,7 @@ export async function finishSignIn<Env extends HonoNodeEnv>(
 }
 
 /** False if a browser returns from a sign-in that is over, as it does after the back button or from a bookmark. */
-export function hasPendingSignIn(context: Context): boolean {
+export function hasPendingBrowserSignIn(context: Context): boolean {
   return PENDING_COOKIE + context.req.query('state') in getCookie(context)
 }
 

@@ -9,12 +9,12 @@ export function isOpenTofuUserAgent(userAgent: string | undefined): boolean {
 }
 
 /** True for Terraform and OpenTofu themselves, which resolve relative URLs; many other tools do not. */
-export function isTerraformOrOpenTofu(userAgent: string | undefined): boolean {
+export function isTerraformOrOpenTofuUserAgent(userAgent: string | undefined): boolean {
   return isOpenTofuUserAgent(userAgent) || /^(?:HashiCorp )?Terraform\//.test(userAgent ?? '')
 }
 
 /** True for Terraform 0.13, which accepts no other hashes than `h1:`. */
-export function acceptsOnlyH1Hashes(userAgent: string | undefined): boolean {
+export function userAgentAcceptsOnlyH1Hashes(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('Terraform/0.13.') === true
 }
 

@@ -1,5 +1,5 @@
-import { isMirrorError, isNotFoundError } from '../../../base/errors.ts'
-import { getTokenHolderName } from '../../../base/token-holder.ts'
+import { isMirrorError, isNotFoundAtOriginError } from '../../../base/errors.ts'
+import { getOidcTokenHolderName } from '../../../base/token-holder.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
@@ -25,7 +25,8 @@ export function withWantedListRecording(
       const name = provider ?? module ?? program ?? repository
       if (name === undefined || finished.incoming.headers[DIAGNOSTIC_REQUEST_HEADER.toLowerCase()] !== undefined) return
       const isRejected = error.code === 'NOT_CACHED' && sources.isSealed(name.slice(0, name.indexOf('/')))
-      const isReported = constraint !== undefined && (isNotFoundError(error) || error.code.startsWith('UPSTREAM_'))
+      const isReported =
+        constraint !== undefined && (isNotFoundAtOriginError(error) || error.code.startsWith('UPSTREAM_'))
       if (!isRejected && !isReported) return
       wanted.add(caller.view, {
         address: repository === undefined ? name : `git::https://${name}`,
@@ -33,7 +34,7 @@ export function withWantedListRecording(
         platform,
         directory,
         caller: fields.caller ?? client,
-        project: getTokenHolderName(fields),
+        project: getOidcTokenHolderName(fields),
       })
     },
   }

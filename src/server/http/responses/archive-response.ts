@@ -1,7 +1,7 @@
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import type { Context } from 'hono'
 import type { ProviderArchiveInfo } from '../../mirror/providers/archive-cache.ts'
-import type { CacheResult } from '../../mirror/request-context.ts'
+import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
 import { type ByteRange, parseByteRange } from '../requests/byte-range.ts'
 import { getCacheControlHeader } from '../requests/caller.ts'
@@ -16,7 +16,7 @@ const ZIP = 'application/zip'
  */
 export function respondToArchiveHead(
   context: Context<HonoNodeEnv>,
-  { value, outcome }: CacheResult<ProviderArchiveInfo>,
+  { value, outcome }: ValueWithCacheOutcome<ProviderArchiveInfo>,
   { mediaType, allowsUnconditionalRanges }: ArchiveResponseOptions,
 ): Response {
   getRequestLogContext(context.env.incoming).outcome = outcome
@@ -49,7 +49,7 @@ export function requestsWholeArchive({ req }: Context<HonoNodeEnv>): boolean {
 /** Writes an archive, or the requested range, directly to the socket, bypassing Hono. Disposes of the blob. */
 export async function sendArchive(
   context: Context<HonoNodeEnv>,
-  { value, outcome }: CacheResult<OpenBlobHandle>,
+  { value, outcome }: ValueWithCacheOutcome<OpenBlobHandle>,
   options: ArchiveResponseOptions,
 ): Promise<Response> {
   await using blob = value
@@ -81,7 +81,7 @@ export async function sendArchive(
  */
 export async function sendInFlightArchive(
   context: Context<HonoNodeEnv>,
-  { value, outcome }: CacheResult<ResponseBodySource & { readonly size: number | undefined }>,
+  { value, outcome }: ValueWithCacheOutcome<ResponseBodySource & { readonly size: number | undefined }>,
   mediaType?: string,
 ): Promise<Response> {
   await using archive = value

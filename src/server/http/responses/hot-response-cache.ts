@@ -19,9 +19,9 @@ export interface CachedResponseVariant {
 }
 
 /** A rendered response, with the fields under which requests for it are logged and counted. */
-export interface CacheableResponse {
+export interface HotResponseCacheEntry {
   readonly rendered: RenderedJsonResponse
-  /** See `CacheResult.isCurrent`. */
+  /** See `ValueWithCacheOutcome.isCurrent`. */
   readonly isCurrent: () => boolean
   readonly outcome: CacheOutcome
   readonly route: string
@@ -53,7 +53,7 @@ export class HotResponseCache {
     return undefined
   }
 
-  store(view: CallerView, incoming: IncomingMessage, response: CacheableResponse): void {
+  store(view: CallerView, incoming: IncomingMessage, response: HotResponseCacheEntry): void {
     // Query strings are ignored, so one response could otherwise fill the cache with keys.
     if (incoming.url?.includes('?')) return
     const entry = new Entry(response, this.#recorder)
@@ -69,13 +69,13 @@ export function getResponseCacheKey({ id }: CallerView, { headers, url }: Incomi
 
 class Entry {
   readonly isCurrent: () => boolean
-  readonly #response: CacheableResponse
+  readonly #response: HotResponseCacheEntry
   readonly #recorder: RequestLogAndMetricsRecorder
   readonly #plain: CachedResponseVariant
   readonly #unmodified: CachedResponseVariant
   #compressed: CachedResponseVariant | undefined
 
-  constructor(response: CacheableResponse, recorder: RequestLogAndMetricsRecorder) {
+  constructor(response: HotResponseCacheEntry, recorder: RequestLogAndMetricsRecorder) {
     this.isCurrent = response.isCurrent
     this.#response = response
     this.#recorder = recorder

@@ -5,7 +5,7 @@ import type { ProviderAddress } from '../../../terraform/protocol/provider-addre
 import type { ProviderDownloadLinks } from '../../../terraform/protocol/provider-registry.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { SignedLinkSegment } from '../../access/caller-authenticator.ts'
-import type { ModuleArchiveLocation } from '../../mirror/modules/module-archive-cache.ts'
+import type { ServedModuleArchiveLocation } from '../../mirror/modules/module-archive-cache.ts'
 
 /**
  * Every URL that this mirror sends is built here. URLs are relative to the response that contains them, so that they
@@ -71,7 +71,7 @@ export function buildProviderDownloadLinks(
  * There is no digest while the archive is being fetched. Clients detect the format from the file extension.
  */
 export function formatModuleDownloadLink(
-  { digest, subfolder }: ModuleArchiveLocation,
+  { digest, subfolder }: ServedModuleArchiveLocation,
   signed?: SignedLinkSegment,
 ): string {
   const base = ['.', ...signatureSegments(signed)].join('/')

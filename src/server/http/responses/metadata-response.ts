@@ -1,5 +1,5 @@
 import type { Context } from 'hono'
-import type { CacheResult } from '../../mirror/request-context.ts'
+import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
 import { getRequestLogContext, type HonoNodeEnv } from '../requests/request-log-context.ts'
 import type { HotResponseCache } from './hot-response-cache.ts'
@@ -11,7 +11,7 @@ import { parseNegotiationHeaders, RenderedJsonResponse } from './rendered-json-r
  */
 export function sendMetadataResponse(
   context: Context<HonoNodeEnv>,
-  result: CacheResult<unknown>,
+  result: ValueWithCacheOutcome<unknown>,
   responseCache?: HotResponseCache,
   vary?: readonly string[],
 ): Response {

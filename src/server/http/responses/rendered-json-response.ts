@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { gzipSync } from 'node:zlib'
-import type { CacheResult } from '../../mirror/request-context.ts'
+import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 
 /** Smaller bodies fit into one packet uncompressed. */
 const MIN_COMPRESSED_BYTES = 1_024
@@ -26,7 +26,7 @@ export class RenderedJsonResponse {
   readonly #tag: string
   #compressed: Buffer<ArrayBuffer> | undefined
 
-  constructor({ value, outcome }: CacheResult<unknown>, cacheControl: string, vary: readonly string[] = []) {
+  constructor({ value, outcome }: ValueWithCacheOutcome<unknown>, cacheControl: string, vary: readonly string[] = []) {
     this.bytes = Buffer.from(JSON.stringify(value))
     this.#tag = `"${createHash('sha256').update(this.bytes).digest('base64url').slice(0, 22)}"`
     this.headers = {

@@ -17,10 +17,10 @@ import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
 import {
   assertSealedMirrorHasRef,
   diagnoseFailedInitRequirement,
-  type RequirementCheckParts,
+  type FailedInitDiagnosisParts,
 } from '../../operations/wanted/check-requirement.ts'
 import { assertParentMirrorHasItem, assertParentMirrorHasRef } from '../../operations/wanted/query-parent.ts'
-import { LATEST_STABLE_VERSION, parseRequestedVersion } from '../../operations/warm/requested-version.ts'
+import { LATEST_STABLE_VERSION, parseVersionConstraintToWarm } from '../../operations/warm/requested-version.ts'
 import { getCallerView } from '../requests/caller.ts'
 import { createClientRequestContext } from '../requests/client-request-context.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
@@ -34,7 +34,7 @@ const PLAIN_REF = /^\w[\w./+@-]{0,127}$/
  * history.
  */
 export function createExplainMissingItemRoutes(
-  parts: RequirementCheckParts & { readonly instanceId: string },
+  parts: FailedInitDiagnosisParts & { readonly instanceId: string },
 ): Hono<HonoNodeEnv> {
   const routes = new Hono<HonoNodeEnv>()
   routes.get(`/${EXPLAIN_MISSING_VERSION_PATH}:address{.+}`, async (context) => {
@@ -42,7 +42,7 @@ export function createExplainMissingItemRoutes(
     const view = getCallerView(context)
     const query = context.req.query()
     const item = parseFullItemAddress(context.req.param('address'))
-    const { text, constraint } = parseRequestedVersion(query.version || LATEST_STABLE_VERSION.text, item.kind)
+    const { text, constraint } = parseVersionConstraintToWarm(query.version || LATEST_STABLE_VERSION.text, item.kind)
     const platform = item.kind === 'provider' && query.platform ? parsePlatform(query.platform) : undefined
     Object.assign(fields, { [item.kind]: formatItemAddress(item), constraint: text })
     if (platform !== undefined) fields.platform = formatPlatform(platform)

@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises'
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../../terraform/protocol/client-profile.ts'
+import { GIT_ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../../terraform/protocol/client-profile.ts'
 import { REVALIDATE_GIT_REFS_HEADER } from '../../../terraform/protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
@@ -79,7 +79,7 @@ export function createGitRoutes(
     context.env.outgoing.statusMessage = reasonPhrase
     const code = isMirrorError(logContext.error) ? logContext.error.code : undefined
     const isShown = code !== undefined && !(hasParent && UNFETCHABLE_REPOSITORY_CODES.test(code))
-    return new Response(body, { status, headers: { ...headers, ...(isShown && { [ERROR_CODE_HEADER]: code }) } })
+    return new Response(body, { status, headers: { ...headers, ...(isShown && { [GIT_ERROR_CODE_HEADER]: code }) } })
   })
 
   return routes

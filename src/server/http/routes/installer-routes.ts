@@ -4,7 +4,7 @@ import type { CliInstallerPackager } from '../../installer/installer.ts'
 import { getMirrorBaseUrl } from '../requests/base-url.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { sendBlobBody } from '../responses/archive-response.ts'
-import type { PageRouteParts } from './page-routes.ts'
+import type { PublicPageRouteParts } from './page-routes.ts'
 
 /** The content of a path changes with every upgrade of the mirror. */
 const HEADERS = { 'Cache-Control': 'no-store', 'X-Content-Type-Options': 'nosniff' }
@@ -13,7 +13,7 @@ const ARCHIVES = ['terramirror.tgz', 'node.tgz', 'glibc.tgz'] as const
 /** These paths need no credentials, because a job needs the command to get its token. */
 export const INSTALLER_PATH_PATTERN = /^\/install(?:\.sh|\/[a-z]+\.tgz)(?:\?|$)/
 
-export interface InstallerRouteParts extends Pick<PageRouteParts, 'publicUrl' | 'caPem'> {
+export interface InstallerRouteParts extends Pick<PublicPageRouteParts, 'publicUrl' | 'caPem'> {
   /** Loads its code at the first call. Undefined if the operator has turned it off. */
   readonly installer: () => Promise<CliInstallerPackager> | undefined
 }

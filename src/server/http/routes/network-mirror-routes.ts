@@ -4,10 +4,10 @@ import { HOPS_HEADER } from '../../../terraform/protocol/hops.ts'
 import { buildMirrorIndexJson, buildMirrorVersionJson } from '../../../terraform/protocol/network-mirror.ts'
 import type { PackageHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { UncompressedArchiveCache } from '../../mirror/providers/uncompressed-archives.ts'
-import { addCacheValidityCondition, type RequestContext } from '../../mirror/request-context.ts'
+import { addResponseCacheCondition, type RequestContext } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { getCallerView, signLinkForCaller } from '../requests/caller.ts'
 import { createClientRequestContext } from '../requests/client-request-context.ts'
@@ -18,7 +18,7 @@ import {
   parseRequestedProviderRelease,
 } from '../requests/provider-request.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
-import { acceptsOnlyH1Hashes, isOpenTofuUserAgent, prefersOnlyZhHashes } from '../requests/user-agent.ts'
+import { isOpenTofuUserAgent, prefersOnlyZhHashes, userAgentAcceptsOnlyH1Hashes } from '../requests/user-agent.ts'
 import { mapsToHttp404 } from '../responses/error-response.ts'
 import type { HotResponseCache } from '../responses/hot-response-cache.ts'
 import { formatProviderArchiveLink } from '../responses/links.ts'
@@ -60,7 +60,7 @@ export function createNetworkMirrorRoutes(
       const { address, version } = parseRequestedProviderRelease(context, '.json')
       const requestContext = createClientRequestContext(context, instanceId)
       const userAgent = context.req.header('user-agent')
-      if (acceptsOnlyH1Hashes(userAgent)) await ensureH1(providers, view, { address, version }, requestContext)
+      if (userAgentAcceptsOnlyH1Hashes(userAgent)) await ensureH1(providers, view, { address, version }, requestContext)
       const result = await providers.listPackages(view, { address, version }, requestContext)
       const signed = signLinkForCaller(context, formatReleaseId({ address, version }))
       // Another mirror would cache an uncompressed copy as if it were the publisher's archive.
@@ -73,7 +73,7 @@ export function createNetworkMirrorRoutes(
         return { platform, url, hashes: prefersOnlyZhHashes(userAgent) ? withoutRedundantH1(hashes) : hashes }
       })
       const metadata = {
-        ...addCacheValidityCondition(result, signed?.isCurrent),
+        ...addResponseCacheCondition(result, signed?.isCurrent),
         value: buildMirrorVersionJson(packages),
       }
       // Copies come and go without a change of the release.
@@ -122,7 +122,7 @@ function withoutRedundantH1(hashes: readonly PackageHash[]): readonly PackageHas
 async function ensureH1(
   providers: ProviderService,
   view: CallerView,
-  id: ReleaseId,
+  id: ProviderReleaseId,
   context: RequestContext,
 ): Promise<void> {
   const { value: packages } = await providers.listPackages(view, id, context)

@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import { accepts } from 'hono/accepts'
 import type { ContentfulStatusCode } from 'hono/utils/http-status'
-import { getTokenHolderName } from '../../../base/token-holder.ts'
+import { getOidcTokenHolderName } from '../../../base/token-holder.ts'
 import type { BrowserLogin } from '../../access/caller-authenticator.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { getMirrorBaseUrl } from '../requests/base-url.ts'
@@ -11,7 +11,7 @@ import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../r
 import { formatReturnToQuery } from '../requests/single-sign-on.ts'
 import { type ErrorResponseBody, toErrorResponse, toErrorResponseBody } from '../responses/error-response.ts'
 import { EXTRA_MANUAL_FILES, type InstalledManual, resolveMovedManualPage } from './manual.ts'
-import { createPageConcurrencyLimiter } from './page-view-limit.ts'
+import { createCatalogPageConcurrencyLimiter } from './page-view-limit.ts'
 
 /** What is wrong with the path that a browser requested, and the right base URL for clients. */
 export interface WrongPathHint {
@@ -20,7 +20,7 @@ export interface WrongPathHint {
   readonly baseUrl: string
 }
 
-export interface HtmlPageRequest {
+export interface PublicHtmlPageRequest {
   /** Where clients reach this mirror; ends with `/`. */
   readonly baseUrl: URL
   readonly wrongPath?: WrongPathHint
@@ -40,7 +40,7 @@ export interface PageVisitor {
 }
 
 /** A request for a page of the catalog or the manual. */
-export interface BrowsePageRequest extends HtmlPageRequest {
+export interface CatalogOrManualPageRequest extends PublicHtmlPageRequest {
   /** As requested, still percent-encoded. Only its path and query count. */
   readonly url: URL
   /** Logs an error with the request, and returns what the visitor may know about it. */
@@ -57,15 +57,15 @@ export interface HtmlPage {
 
 /** The pages for people. `src/server/ui` renders them; this directory does not know what they look like. */
 export interface PageRenderer {
-  setup(context: HtmlPageRequest): HtmlPage
-  catalog(context: BrowsePageRequest): Promise<HtmlPage>
+  setup(context: PublicHtmlPageRequest): HtmlPage
+  catalog(context: CatalogOrManualPageRequest): Promise<HtmlPage>
   /** `path` is that of a Markdown file, or `docs/` for the index and the search. Undefined if there is no such page. */
-  manual(path: string, context: BrowsePageRequest): Promise<HtmlPage | undefined>
+  manual(path: string, context: CatalogOrManualPageRequest): Promise<HtmlPage | undefined>
   /** `links` is set if the visitor can sign in at an OIDC provider. */
   signIn(denial: ErrorResponseBody, links?: Readonly<Record<'home' | 'sso' | 'token', string>>): HtmlPage
 }
 
-export interface PageRouteParts {
+export interface PublicPageRouteParts {
   /** Loads their code at the first call. */
   readonly pages: () => Promise<PageRenderer>
   readonly manual: InstalledManual
@@ -81,7 +81,7 @@ export interface PageRouteParts {
 const MEDIA_TYPES: Readonly<Record<string, string>> = { png: 'image/png', svg: 'image/svg+xml' }
 
 /** `/` (the setup page), `/browse/` (the catalog), the certificates to trust, and the documentation by its paths. */
-export function createPageRoutes(parts: PageRouteParts): Hono<HonoNodeEnv> {
+export function createPublicPageRoutes(parts: PublicPageRouteParts): Hono<HonoNodeEnv> {
   const routes = new Hono<HonoNodeEnv>()
   routes.get('/', (context) => {
     recordMatchedRoute(context)
@@ -95,7 +95,7 @@ export function createPageRoutes(parts: PageRouteParts): Hono<HonoNodeEnv> {
     recordMatchedRoute(context)
     return sendPem(context, 'ca-bundle.pem', await parts.readCaBundle())
   })
-  routes.use('/browse/modules/:host/*', createPageConcurrencyLimiter())
+  routes.use('/browse/modules/:host/*', createCatalogPageConcurrencyLimiter())
   routes.get('/browse/*', async (context) => {
     recordMatchedRoute(context)
     return sendHtml(context, await (await parts.pages()).catalog(toBrowsePageRequest(context, parts)))
@@ -110,7 +110,7 @@ export function createPageRoutes(parts: PageRouteParts): Hono<HonoNodeEnv> {
 }
 
 /** Browsers get Markdown as a rendered page. Other clients get the file itself. */
-async function sendManual(context: Context<HonoNodeEnv>, parts: PageRouteParts): Promise<Response> {
+async function sendManual(context: Context<HonoNodeEnv>, parts: PublicPageRouteParts): Promise<Response> {
   const path = context.req.path.slice(1)
   const vary = { Vary: 'Accept' }
   if (isBrowserRequest(context)) {
@@ -128,7 +128,11 @@ async function sendManual(context: Context<HonoNodeEnv>, parts: PageRouteParts):
 }
 
 /** `path` is below the base URL. */
-export function redirectBrowser(context: Context<HonoNodeEnv>, { publicUrl }: PageRouteParts, path: string): Response {
+export function redirectBrowser(
+  context: Context<HonoNodeEnv>,
+  { publicUrl }: PublicPageRouteParts,
+  path: string,
+): Response {
   return sendNoStoreBody(
     context,
     '',
@@ -140,7 +144,7 @@ export function redirectBrowser(context: Context<HonoNodeEnv>, { publicUrl }: Pa
 /** Responds to a failed request. After a 401 or a failed sign-in, a browser gets a page on how to sign in. */
 export async function sendErrorResponse(
   context: Context<HonoNodeEnv>,
-  parts: PageRouteParts,
+  parts: PublicPageRouteParts,
   error: unknown,
 ): Promise<Response> {
   const logContext = getRequestLogContext(context.env.incoming)
@@ -167,7 +171,7 @@ export async function sendErrorResponse(
 }
 
 /** Responds to every request with the error in its log context. It serves browsers that were denied access. */
-export function createAccessDeniedApp(parts: PageRouteParts): Hono<HonoNodeEnv> {
+export function createAccessDeniedPageApp(parts: PublicPageRouteParts): Hono<HonoNodeEnv> {
   return new Hono<HonoNodeEnv>().all('*', (context) =>
     sendErrorResponse(context, parts, getRequestLogContext(context.env.incoming).error),
   )
@@ -182,7 +186,7 @@ export function isBrowserRequest(context: Context<HonoNodeEnv>): boolean {
 /** Sends the setup page; with `wrongPath` as a 404. HEAD gets the same headers. */
 export async function sendSetupPage(
   context: Context<HonoNodeEnv>,
-  parts: PageRouteParts,
+  parts: PublicPageRouteParts,
   wrongPath?: WrongPathHint,
 ): Promise<Response> {
   const page = (await parts.pages()).setup({ ...toPageRequest(context, parts), ...(wrongPath && { wrongPath }) })
@@ -205,24 +209,27 @@ export function sendHtml(
 }
 
 /** Logs an error with its request, and returns what a page may show of it. */
-export function recordPageError(incoming: IncomingMessage, error: unknown): ReturnType<BrowsePageRequest['report']> {
+export function recordPageError(
+  incoming: IncomingMessage,
+  error: unknown,
+): ReturnType<CatalogOrManualPageRequest['report']> {
   const logContext = getRequestLogContext(incoming)
   logContext.error = error instanceof Error ? error : new Error(String(error))
   const { status, body } = toErrorResponse(error, logContext.id, logContext)
   return { ...(JSON.parse(body) as ErrorResponseBody), status }
 }
 
-function toPageRequest(context: Context<HonoNodeEnv>, { publicUrl }: PageRouteParts): HtmlPageRequest {
+function toPageRequest(context: Context<HonoNodeEnv>, { publicUrl }: PublicPageRouteParts): PublicHtmlPageRequest {
   const { auth, fields, caller } = getRequestLogContext(context.env.incoming)
   const visitor = {
     caller: fields.caller,
-    user: caller?.hasSession ? getTokenHolderName(fields) : undefined,
+    user: caller?.hasSession ? getOidcTokenHolderName(fields) : undefined,
     nextQuery: formatReturnToQuery(context),
   }
   return { baseUrl: getMirrorBaseUrl(context, publicUrl), view: getCallerView(context), auth: auth && visitor }
 }
 
-function toBrowsePageRequest(context: Context<HonoNodeEnv>, parts: PageRouteParts): BrowsePageRequest {
+function toBrowsePageRequest(context: Context<HonoNodeEnv>, parts: PublicPageRouteParts): CatalogOrManualPageRequest {
   const report = (error: unknown) => recordPageError(context.env.incoming, error)
   return { ...toPageRequest(context, parts), url: new URL(context.req.url), report }
 }

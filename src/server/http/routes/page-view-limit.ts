@@ -11,7 +11,7 @@ const MAX_SEND_MS = 60_000
  * Limits the pages that are being rendered or sent, because each can take megabytes.
  * @throws MirrorError `OVERLOADED`
  */
-export function createPageConcurrencyLimiter(): MiddlewareHandler<HonoNodeEnv> {
+export function createCatalogPageConcurrencyLimiter(): MiddlewareHandler<HonoNodeEnv> {
   const views = new ResourceBudget({ name: 'pages of modules', total: MAX_VIEWS, maxWaitMs: MAX_WAIT_MS })
   return async ({ env: { outgoing } }, next) => {
     const closed = new Promise((resolve) => outgoing.once('close', resolve))

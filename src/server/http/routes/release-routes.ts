@@ -14,7 +14,7 @@ import {
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { PublicSigningKey } from '../../../terraform/protocol/unverified-release.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { CacheResult } from '../../mirror/request-context.ts'
+import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import { assertProgramDownloadsEnabled, type CallerView } from '../../mirror/view.ts'
 import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
 import { createClientRequestContext } from '../requests/client-request-context.ts'
@@ -130,13 +130,17 @@ function versionIndex(program: MirroredProgram, version: Version, platforms: rea
 }
 
 /** The page has no other text, because installers take every number on it for a version. The names need no escaping. */
-function sendLinks(context: Context<HonoNodeEnv>, result: CacheResult<readonly string[]>): Response {
+function sendLinks(context: Context<HonoNodeEnv>, result: ValueWithCacheOutcome<readonly string[]>): Response {
   const directory = /[^/]+$/.exec(context.req.path)?.[0].concat('/') ?? ''
   const links = result.value.map((name) => `<li><a href="${directory}${name}">${name}</a></li>\n`)
   return send(context, { ...result, value: `<!DOCTYPE html>\n<ul>\n${links.join('')}</ul>\n` }, HTML)
 }
 
-function send(context: Context<HonoNodeEnv>, result: CacheResult<string | Uint8Array>, mediaType: string): Response {
+function send(
+  context: Context<HonoNodeEnv>,
+  result: ValueWithCacheOutcome<string | Uint8Array>,
+  mediaType: string,
+): Response {
   const { value, outcome, reason: error, staleForMs } = result
   Object.assign(getRequestLogContext(context.env.incoming), { outcome, error, staleForMs })
   const body = Buffer.from(value)

@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import type { JsonObject } from '../../../base/json.ts'
-import { getTokenHolderName } from '../../../base/token-holder.ts'
+import { getOidcTokenHolderName } from '../../../base/token-holder.ts'
 import {
   type CallerAccessProfile,
   CLIENT_PROFILE_PATH,
@@ -13,14 +13,14 @@ import {
   parseFullItemAddress,
   parseItemVersionOrThrow,
 } from '../../../terraform/protocol/item-address.ts'
-import { LOGIN_SETTINGS_PATH } from '../../../terraform/protocol/login.ts'
+import { OIDC_LOGIN_SETTINGS_PATH } from '../../../terraform/protocol/login.ts'
 import { buildDiscoveryDocument } from '../../../terraform/protocol/provider-registry.ts'
 import type { LoginServiceAdvertiser } from '../../access/caller-authenticator.ts'
 import { assertOriginAllowed, type CallerView } from '../../mirror/view.ts'
 import { findMatchingPublicUrl } from '../requests/base-url.ts'
 import { getCallerView } from '../requests/caller.ts'
 import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
-import { isTerraformOrOpenTofu } from '../requests/user-agent.ts'
+import { isTerraformOrOpenTofuUserAgent } from '../requests/user-agent.ts'
 import { buildServiceDiscoveryLinks } from '../responses/links.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
 
@@ -37,11 +37,10 @@ export interface ServiceDiscoveryRouteParts {
 
 /**
  * Service discovery for source addresses that begin with the mirror's own host. Both services point to the origin from
- * `resolveImplicitOrigin`. If that origin is not served and there is no login, a 404 tells clients that the host has no
- * services.
- * Below an origin's name, the discovery document points to that origin's services, for tools that take one registry
- * URL. It is served for every host name, so it does not reveal which origins exist. The client profile does, so it
- * needs credentials like any other metadata.
+ * `resolveOriginFromRequestHost`. If that origin is not served and there is no login, a 404 tells clients that the host
+ * has no services. Below an origin's name, the discovery document points to that origin's services, for tools that take
+ * one registry URL. It is served for every host name, so it does not reveal which origins exist. The client profile
+ * does, so it needs credentials like any other metadata.
  */
 export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryRouteParts): Hono<HonoNodeEnv> {
   const { unrestrictedView, getImplicitOrigin, publicUrl } = parts
@@ -67,7 +66,7 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryRouteParts):
     const ignoresToken = fields?.ignoredToken ? true : undefined
     const value = {
       ...parts.getClientProfile(getCallerView(context)),
-      caller: fields?.issuer ? getTokenHolderName(fields) : fields?.caller,
+      caller: fields?.issuer ? getOidcTokenHolderName(fields) : fields?.caller,
       identity: fields?.issuer && fields.caller,
       identityRank,
       ignoresToken,
@@ -84,7 +83,7 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryRouteParts):
     })
     return sendMetadataResponse(context, { value: { allowed }, outcome: 'hit' })
   })
-  routes.get(`/${LOGIN_SETTINGS_PATH}`, (context) => {
+  routes.get(`/${OIDC_LOGIN_SETTINGS_PATH}`, (context) => {
     recordMatchedRoute(context)
     const login = parts.login()
     return login ? sendMetadataResponse(context, { value: login.settings, outcome: 'hit' }) : context.notFound()
@@ -105,7 +104,7 @@ function getMirrorRootLink(
   context: Context<HonoNodeEnv>,
   { publicUrl, relative }: { publicUrl: string | undefined; relative: string },
 ): string {
-  if (isTerraformOrOpenTofu(context.req.header('user-agent'))) return relative
+  if (isTerraformOrOpenTofuUserAgent(context.req.header('user-agent'))) return relative
   // Only a relative path keeps the token without repeating it.
   if (getRequestLogContext(context.env.incoming).auth?.hasPathToken) return relative
   return findMatchingPublicUrl(context, publicUrl)?.href ?? '/'

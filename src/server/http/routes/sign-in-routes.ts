@@ -2,20 +2,20 @@ import { Hono } from 'hono'
 import { getCookie } from 'hono/cookie'
 import { MirrorError } from '../../../base/errors.ts'
 import { getMirrorBaseUrl } from '../requests/base-url.ts'
-import { SESSION_COOKIE } from '../requests/credentials.ts'
+import { CATALOG_SESSION_COOKIE } from '../requests/credentials.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { SESSION_LIFETIME_MS, type SessionCookieSigner } from '../requests/sessions.ts'
 import {
-  beginSignIn,
-  finishSignIn,
-  hasPendingSignIn,
+  beginBrowserSignIn,
+  finishBrowserSignIn,
+  hasPendingBrowserSignIn,
   parseReturnToPath,
   sendNoStoreRedirect,
   setHttpOnlyCookie,
 } from '../requests/single-sign-on.ts'
-import { type PageRouteParts, sendSetupPage } from './page-routes.ts'
+import { type PublicPageRouteParts, sendSetupPage } from './page-routes.ts'
 
-export interface SignInRouteParts extends PageRouteParts {
+export interface SignInRouteParts extends PublicPageRouteParts {
   readonly sessions: SessionCookieSigner
 }
 
@@ -35,15 +35,15 @@ export function createSignInRoutes(parts: SignInRouteParts): Hono<HonoNodeEnv> {
   routes.get('/sso', (context) => {
     recordMatchedRoute(context)
     const login = browserLogin()
-    return login ? beginSignIn(context, login, getMirrorBaseUrl(context, publicUrl)) : context.notFound()
+    return login ? beginBrowserSignIn(context, login, getMirrorBaseUrl(context, publicUrl)) : context.notFound()
   })
   routes.get('/callback', async (context) => {
     const login = browserLogin()
     if (login === undefined) return await context.notFound()
-    const session = sessions.find(getCookie(context, SESSION_COOKIE) ?? '', login.accounts)
-    if (session && !hasPendingSignIn(context)) return sendNoStoreRedirect(context, './')
-    const { account, holder, next, isSecure } = await finishSignIn(context, login)
-    setHttpOnlyCookie(context, SESSION_COOKIE, sessions.start(account, holder), {
+    const session = sessions.find(getCookie(context, CATALOG_SESSION_COOKIE) ?? '', login.accounts)
+    if (session && !hasPendingBrowserSignIn(context)) return sendNoStoreRedirect(context, './')
+    const { account, holder, next, isSecure } = await finishBrowserSignIn(context, login)
+    setHttpOnlyCookie(context, CATALOG_SESSION_COOKIE, sessions.start(account, holder), {
       lifetimeMs: SESSION_LIFETIME_MS,
       isSecure,
     })
@@ -51,10 +51,10 @@ export function createSignInRoutes(parts: SignInRouteParts): Hono<HonoNodeEnv> {
   })
   routes.get('/sign-out', (context) => {
     recordMatchedRoute(context)
-    const cookie = getCookie(context, SESSION_COOKIE)
+    const cookie = getCookie(context, CATALOG_SESSION_COOKIE)
     if (cookie && context.req.header('sec-fetch-site') !== 'cross-site') {
       if (sessions.find(cookie, browserLogin()?.accounts ?? [])) sessions.end(cookie)
-      setHttpOnlyCookie(context, SESSION_COOKIE, '', { lifetimeMs: 0, isSecure: false })
+      setHttpOnlyCookie(context, CATALOG_SESSION_COOKIE, '', { lifetimeMs: 0, isSecure: false })
     }
     return sendNoStoreRedirect(context, './')
   })

@@ -7,10 +7,10 @@ import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { type BlobReader, readBlobChunks } from '../../store/blob-store.ts'
 
 /** No configuration file that people write is larger. Bytes. */
-export const MAX_CONFIG_FILE_BYTES = 1_000_000
+export const MAX_MODULE_HCL_FILE_BYTES = 1_000_000
 /** All configuration files together. Bytes. */
-export const MAX_TOTAL_CONFIG_BYTES = 32_000_000
-export const MAX_CONFIG_FILE_COUNT = 5_000
+export const MAX_MODULE_HCL_TOTAL_BYTES = 32_000_000
+export const MAX_MODULE_HCL_FILE_COUNT = 5_000
 /** Everything in the archive, which must be unpacked to be read. Bytes. */
 const MAX_UNPACKED_BYTES = 1_000_000_000
 const HEADER_BYTES = 512
@@ -23,7 +23,7 @@ export class UnreadableArchive extends Error {}
  * path, or undefined for a file that is too large.
  * @throws UnreadableArchive if it is damaged, or larger than any module; MirrorError `STORAGE_FAILED`
  */
-export async function readConfigFilesFromArchive(
+export async function readHclFilesFromModuleArchive(
   blob: BlobReader,
   signal: AbortSignal,
   isWanted = (path: string): boolean => getTerraformFileKind(posix.basename(path)) !== undefined,
@@ -38,12 +38,12 @@ export async function readConfigFilesFromArchive(
       unpacked += size + HEADER_BYTES
       if (unpacked > MAX_UNPACKED_BYTES) throw new UnreadableArchive('it is too large when it is unpacked')
       if (!isFile || !isWanted(name)) continue
-      if (size > MAX_CONFIG_FILE_BYTES) {
+      if (size > MAX_MODULE_HCL_FILE_BYTES) {
         files.set(name, undefined)
         continue
       }
       total += size
-      if (files.size >= MAX_CONFIG_FILE_COUNT || total > MAX_TOTAL_CONFIG_BYTES)
+      if (files.size >= MAX_MODULE_HCL_FILE_COUNT || total > MAX_MODULE_HCL_TOTAL_BYTES)
         throw new UnreadableArchive('it has too many files')
       files.set(name, decode(name, await buffer(content)))
     }

@@ -8,11 +8,11 @@ import { formatModuleAddress } from '../../../terraform/protocol/module-address.
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { BlobStore, OpenBlobHandle } from '../../store/blob-store.ts'
-import type { CacheOutcome, CacheResult, RequestContext } from '../request-context.ts'
+import type { CacheOutcome, RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { notCachedError } from '../upstreams.ts'
 import type { ModuleFetchRequest } from './module-fetcher.ts'
 import type { FleetModuleSync, ModuleOriginFetchCallbacks } from './module-fleet.ts'
-import { listModuleContentSnapshots, type ModuleContentSnapshot, type ModuleRecord } from './module-record.ts'
+import { type CachedModuleContent, listCachedModuleContents, type ModuleRecord } from './module-record.ts'
 import { ModuleRefChecker, type ModuleRefCheckerParts } from './module-ref-checker.ts'
 import type { ModuleStore } from './module-store.ts'
 
@@ -28,7 +28,7 @@ export interface ModuleArchiveCacheParts extends ModuleRefCheckerParts {
 }
 
 /** Where clients get a module version. */
-export interface ModuleArchiveLocation {
+export interface ServedModuleArchiveLocation {
   /** Directory in the archive; empty for the root. */
   readonly subfolder: string
   /** The archive's digest, or undefined while it is being fetched. */
@@ -89,14 +89,14 @@ export class ModuleArchiveCache {
    * @throws MirrorError `MODULE_PENDING` at the deadline; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
    *   `UPSTREAM_*`, `STORAGE_*`
    */
-  async get(id: ModuleVersionId, context: RequestContext): Promise<CacheResult<ModuleContentSnapshot>> {
+  async get(id: ModuleVersionId, context: RequestContext): Promise<ValueWithCacheOutcome<CachedModuleContent>> {
     const found = await this.#getOrJoin(id, context)
     if ('value' in found) return found
     throw pendingError(id)
   }
 
   /** Like `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
-  async getShared(id: ModuleVersionId, context: RequestContext): Promise<CacheResult<ModuleContentSnapshot>> {
+  async getShared(id: ModuleVersionId, context: RequestContext): Promise<ValueWithCacheOutcome<CachedModuleContent>> {
     await awaitUnlessAborted(this.#parts.fleet.publish(id), context.cancelSignal)
     return await this.get(id, context)
   }
@@ -106,7 +106,10 @@ export class ModuleArchiveCache {
    * archive. So if the fetch outlasts the deadline, the result has no digest, and `openLatest` waits instead.
    * @throws MirrorError `MODULE_PENDING` if the origin has not even returned the source in time; any error from `get`
    */
-  async locate(id: ModuleVersionId, context: RequestContext): Promise<CacheResult<ModuleArchiveLocation>> {
+  async locate(
+    id: ModuleVersionId,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<ServedModuleArchiveLocation>> {
     const found = await this.#getOrJoin(id, context, { untilDelayed: true })
     if ('value' in found) return found
     const { subfolder } = found.progress
@@ -129,7 +132,11 @@ export class ModuleArchiveCache {
    * identical.
    * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; any error from `get`
    */
-  async open(id: ModuleVersionId, digest: Sha256, context: RequestContext): Promise<CacheResult<OpenBlobHandle>> {
+  async open(
+    id: ModuleVersionId,
+    digest: Sha256,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle>> {
     const { moduleStore, blobs, fleet } = this.#parts
     const openCached = async () => {
       const record = await moduleStore.find(id)
@@ -146,7 +153,7 @@ export class ModuleArchiveCache {
    * Opens the archive of the current state, which is fetched first if necessary. The caller disposes of it.
    * @throws the same errors as `get`
    */
-  async openLatest(id: ModuleVersionId, context: RequestContext): Promise<CacheResult<OpenBlobHandle>> {
+  async openLatest(id: ModuleVersionId, context: RequestContext): Promise<ValueWithCacheOutcome<OpenBlobHandle>> {
     return await this.#openLatest(id, context)
   }
 
@@ -154,7 +161,7 @@ export class ModuleArchiveCache {
    * Returns an archive's digest and size without opening or fetching it.
    * @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED`
    */
-  async describe(id: ModuleVersionId, digest: Sha256): Promise<CacheResult<ModuleArchiveInfo>> {
+  async describe(id: ModuleVersionId, digest: Sha256): Promise<ValueWithCacheOutcome<ModuleArchiveInfo>> {
     const own = await this.#parts.moduleStore.findIncludingRemoved(id)
     const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet.find(id)
     if (record === undefined || !hasArchive(record, digest)) throw unknownArchive(id)
@@ -202,7 +209,7 @@ export class ModuleArchiveCache {
     id: ModuleVersionId,
     context: RequestContext,
     { untilDelayed = false } = {},
-  ): Promise<CacheResult<ModuleContentSnapshot> | PendingFetch> {
+  ): Promise<ValueWithCacheOutcome<CachedModuleContent> | PendingFetch> {
     const name = formatModuleVersionId(id)
     const cached = await this.find(id)
     const { fleet, sources } = this.#parts
@@ -247,7 +254,7 @@ export class ModuleArchiveCache {
     id: ModuleVersionId,
     context: RequestContext,
     expected?: Sha256,
-  ): Promise<CacheResult<OpenBlobHandle>> {
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle>> {
     for (let tries = 0; tries < MAX_OPEN_ATTEMPTS; tries++) {
       const result = await this.get(id, context)
       const { digest } = result.value
@@ -279,7 +286,7 @@ export class ModuleArchiveCache {
 }
 
 function hasArchive(record: ModuleRecord, digest: Sha256): boolean {
-  return listModuleContentSnapshots(record).some((state) => state.digest === digest)
+  return listCachedModuleContents(record).some((state) => state.digest === digest)
 }
 
 function pendingError(id: ModuleVersionId): MirrorError<'MODULE_PENDING'> {

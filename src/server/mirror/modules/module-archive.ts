@@ -6,7 +6,7 @@ import { addTarFile } from '../../../base/files/tar.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
 import type { ModuleFileTree } from '../../upstream/module-upstream.ts'
 
-export interface PackModuleResult {
+export interface PackedModuleBlobInfo {
   /** SHA-256 of the tar inside, which identifies the files however they are compressed. Lowercase hexadecimal. */
   readonly tarDigest: string
   /** Bytes of all files together. */
@@ -22,11 +22,11 @@ const CHUNK_BYTES = 64 * 1024
  * output depends on its build and on the CPU (ADR 8).
  * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from reading the tree
  */
-export async function packModule(
+export async function packModuleIntoCacheBlob(
   tree: Pick<ModuleFileTree, 'files'>,
   blob: Pick<IncomingBlob, 'append'>,
   signal: AbortSignal,
-): Promise<PackModuleResult> {
+): Promise<PackedModuleBlobInfo> {
   const tar = createPack()
   const feeding = feed(tar, tree.files, signal)
   // The loop below reads the tar and fails with this error.

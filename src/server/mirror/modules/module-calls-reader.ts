@@ -6,9 +6,9 @@ import type { Log } from '../../../base/log.ts'
 import { scanModuleRequirements } from '../../../terraform/hcl/module-requirements.ts'
 import { type InitRequirements, startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import {
-  createInMemoryFiles,
-  getParentPath,
-  joinSourcePath,
+  createInMemorySourceFileSystem,
+  getSourceTreeParentPath,
+  joinSourceTreePath,
   type SourceDirectory,
   SourceTree,
 } from '../../../terraform/hcl/source-tree.ts'
@@ -17,9 +17,9 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import { readConfigFilesFromArchive, UnreadableArchive } from './configuration-files.ts'
+import { readHclFilesFromModuleArchive, UnreadableArchive } from './configuration-files.ts'
 import {
-  currentModuleCallsRecordSchema,
+  currentCachedModuleCallsSchema,
   type ModuleDependencySummary,
   summarizeModuleDependencies,
 } from './module-calls.ts'
@@ -66,7 +66,7 @@ export class ModuleCallsReader {
     await using blob = await blobs.open(state.digest)
     if (blob === undefined) return undefined
     try {
-      const texts = await this.#limit.run(() => readConfigFilesFromArchive(blob, shutdown))
+      const texts = await this.#limit.run(() => readHclFilesFromModuleArchive(blob, shutdown))
       return toModuleFiles(texts, `${address} ${version}`, state.subfolder)
     } catch (error) {
       if (!(error instanceof UnreadableArchive)) throw error
@@ -103,7 +103,7 @@ export class ModuleCallsReader {
   async #load(record: ModuleRecord): Promise<ModuleDependencySummary | null> {
     const { records } = this.#parts
     const { digest, subfolder } = record.state
-    let stored = currentModuleCallsRecordSchema.safeParse(await records.get(['calls', digest])).data
+    let stored = currentCachedModuleCallsSchema.safeParse(await records.get(['calls', digest])).data
     if (stored?.subfolder !== subfolder) {
       const files = await this.open(record)
       if (files === undefined) return null
@@ -131,10 +131,10 @@ function toModuleFiles(
   name: string,
   subfolder: string,
 ): ModuleConfigFiles {
-  const path = joinSourcePath('', subfolder)
-  const tree = new SourceTree({ ...createInMemoryFiles(texts), describe: (file) => `${name} //${file}` })
-  const all = [...new Set([...texts.keys()].map(getParentPath))]
-  const submodules = all.filter((each) => getParentPath(each) === joinSourcePath(path, 'modules'))
+  const path = joinSourceTreePath('', subfolder)
+  const tree = new SourceTree({ ...createInMemorySourceFileSystem(texts), describe: (file) => `${name} //${file}` })
+  const all = [...new Set([...texts.keys()].map(getSourceTreeParentPath))]
+  const submodules = all.filter((each) => getSourceTreeParentPath(each) === joinSourceTreePath(path, 'modules'))
   const directories = all.map((each) => posix.relative(`/${path}`, `/${each}`)).filter((each) => !each.startsWith('..'))
   return { tree, path, published: [path, ...submodules], directories }
 }

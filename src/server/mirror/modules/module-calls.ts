@@ -20,14 +20,17 @@ const ModuleDependencySummary = z.object({
 export type ModuleDependencySummary = z.infer<typeof ModuleDependencySummary>
 
 /** The calls of the module in `subfolder` of an archive; null if the archive could not be read. */
-export const currentModuleCallsRecordSchema = z.object({
+export const currentCachedModuleCallsSchema = z.object({
   format: z.literal(2),
   subfolder: z.string(),
   calls: ModuleDependencySummary.nullable(),
 })
 
 /** Format 1 is valid but never used: its reader missed calls, so the archive is read again. */
-export const moduleCallsRecordSchema = z.union([currentModuleCallsRecordSchema, z.object({ format: z.literal(1) })])
+export const cachedModuleCallsRecordSchema = z.union([
+  currentCachedModuleCallsSchema,
+  z.object({ format: z.literal(1) }),
+])
 
 /** Combines the requirements of several directories, each of which can be called on its own. */
 export function summarizeModuleDependencies(entries: readonly InitRequirements[]): ModuleDependencySummary {

@@ -6,7 +6,7 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import { METADATA_TIMEOUT_MS } from '../../../terraform/protocol/metadata-timeout.ts'
+import { MIRROR_METADATA_RESPONSE_TIMEOUT_MS } from '../../../terraform/protocol/metadata-timeout.ts'
 import type { ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { FetchObserver } from '../../cache/observer.ts'
@@ -22,7 +22,7 @@ import {
   moduleChangeNotAcceptedError,
 } from './module-change.ts'
 import type { FleetModuleSync, ModuleOriginFetchCallbacks } from './module-fleet.ts'
-import { listModuleContentSnapshots, type ModuleRecord } from './module-record.ts'
+import { listCachedModuleContents, type ModuleRecord } from './module-record.ts'
 import type { ModuleRecorder, ModuleRecordUpdate, PackedModuleArchive } from './module-recorder.ts'
 import type { ModuleStore } from './module-store.ts'
 import type { ModuleVersionLister } from './module-version-lister.ts'
@@ -91,7 +91,7 @@ export class ModuleFetcher {
     const { moduleStore, lists, sources } = this.#parts
     if (sources.isSealed(id.address.hostname)) throw notCachedError(formatModuleVersionId(id))
     const { hops, abandoned: cancelSignal } = request
-    const context = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
+    const context = { deadline: createDeadline(MIRROR_METADATA_RESPONSE_TIMEOUT_MS), hops, cancelSignal }
     const { spelling } = await lists.getVersion(id, context)
     const tieOrder = await lists.tieOrder(id)
     const location = await this.#locate(id, spelling, request)
@@ -107,7 +107,7 @@ export class ModuleFetcher {
         spelling,
         tieOrder,
         before: earlier,
-        earlier: listModuleContentSnapshots(earlier),
+        earlier: listCachedModuleContents(earlier),
       })
     }
   }
@@ -126,7 +126,7 @@ export class ModuleFetcher {
     if (revision.kind === 'archive') return cached
     const location = await this.#locate(id, cached.spelling, request)
     const { source } = location
-    const current = await this.#withTimeout(METADATA_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
+    const current = await this.#withTimeout(MIRROR_METADATA_RESPONSE_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
       this.#upstream(id).currentCommit(location, upstreamRequest),
     )
     const offeredCommit = current ?? (source.kind === 'git' ? source.ref : undefined)
@@ -139,7 +139,7 @@ export class ModuleFetcher {
       return await this.#record(id, packed, {
         spelling: cached.spelling,
         before: cached,
-        earlier: listModuleContentSnapshots(cached),
+        earlier: listCachedModuleContents(cached),
       })
     }
     this.#moved.set(formatModuleVersionId(id), { at: this.#parts.now(), offered: offeredCommit })
@@ -167,7 +167,7 @@ export class ModuleFetcher {
   ): Promise<ModuleRecord> {
     const { lists } = this.#parts
     const { hops, abandoned: cancelSignal } = request
-    const context = { deadline: createDeadline(METADATA_TIMEOUT_MS), hops, cancelSignal }
+    const context = { deadline: createDeadline(MIRROR_METADATA_RESPONSE_TIMEOUT_MS), hops, cancelSignal }
     const { spelling } = await lists.getVersion(id, context)
     const location = await this.#locate(id, spelling, request)
     const checkContent = (offered: FetchedModuleDigests): void => {
@@ -182,7 +182,7 @@ export class ModuleFetcher {
     return await this.#record(id, packed, {
       spelling,
       before: cached,
-      earlier: moving ? listModuleContentSnapshots(cached) : [],
+      earlier: moving ? listCachedModuleContents(cached) : [],
     })
   }
 
@@ -192,7 +192,7 @@ export class ModuleFetcher {
   }
 
   async #locate(id: ModuleVersionId, spelling: string, request: ModuleFetchRequest): Promise<ModuleDownloadLocation> {
-    return await this.#withTimeout(METADATA_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
+    return await this.#withTimeout(MIRROR_METADATA_RESPONSE_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
       this.#upstream(id).locate(id.address, spelling, upstreamRequest),
     )
   }

@@ -5,21 +5,21 @@ import { parseModuleVersion } from '../../../terraform/protocol/versions/version
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type {
   CachedFile,
+  CachedFilesOfVersion,
   ItemRecordSchemas,
   ItemRecordStore,
   RecordedVersionContents,
-  VersionFileGroup,
 } from '../../cache/inventory/item-records.ts'
 import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import { moduleCallsRecordSchema } from './module-calls.ts'
-import { listModuleContentSnapshots, ModuleRecord, toCachedModuleItem } from './module-record.ts'
+import { cachedModuleCallsRecordSchema } from './module-calls.ts'
+import { listCachedModuleContents, ModuleRecord, toCachedModuleItem } from './module-record.ts'
 import type { ModuleStore } from './module-store.ts'
 
 export class ModuleItemRecords implements ItemRecordStore, ItemRecordSchemas {
   readonly kind = 'module'
   readonly schemas = { 'modules/*/*/*/*/*': ModuleRecord }
-  readonly derivedSchemas = { calls: moduleCallsRecordSchema, 'tofu-calls': moduleCallsRecordSchema }
+  readonly derivedSchemas = { calls: cachedModuleCallsRecordSchema, 'tofu-calls': cachedModuleCallsRecordSchema }
   readonly #moduleStore: ModuleStore
 
   constructor(moduleStore: ModuleStore) {
@@ -55,7 +55,7 @@ export class ModuleItemRecords implements ItemRecordStore, ItemRecordSchemas {
     return this.#moduleStore.lock(id)
   }
 
-  async *files(prefix: string): AsyncIterable<VersionFileGroup> {
+  async *files(prefix: string): AsyncIterable<CachedFilesOfVersion> {
     for await (const address of this.#moduleStore.modules()) {
       const moduleName = formatModuleAddress(address)
       if (!moduleName.startsWith(prefix) && !prefix.startsWith(moduleName)) continue
@@ -71,7 +71,7 @@ export class ModuleItemRecords implements ItemRecordStore, ItemRecordSchemas {
     if (record === undefined) return []
     const id = { kind: 'module', address, version } as const
     const item = toCachedModuleItem(name, record)
-    return listModuleContentSnapshots(record).map(({ digest }, index) => {
+    return listCachedModuleContents(record).map(({ digest }, index) => {
       return { digest, use: { kind: 'item', item, id }, isRequired: index === 0 }
     })
   }

@@ -25,7 +25,7 @@ const contentSnapshotSchema = z.object({
   fetchedAt: z.string().optional(),
 })
 /** A module version's files at one point in time, and where they came from. Records store it as `state`. */
-export type ModuleContentSnapshot = z.infer<typeof contentSnapshotSchema>
+export type CachedModuleContent = z.infer<typeof contentSnapshotSchema>
 
 /** A cached module version, written after its blob. Its state never changes unless it follows a branch. */
 export const ModuleRecord = z.object({
@@ -46,7 +46,7 @@ export const ModuleRecord = z.object({
 export type ModuleRecord = z.infer<typeof ModuleRecord>
 
 /** Every snapshot that clients may still request, the newest first. */
-export function listModuleContentSnapshots(record: ModuleRecord | undefined): readonly ModuleContentSnapshot[] {
+export function listCachedModuleContents(record: ModuleRecord | undefined): readonly CachedModuleContent[] {
   return record === undefined ? [] : [record.state, ...record.earlier]
 }
 

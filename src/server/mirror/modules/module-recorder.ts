@@ -11,7 +11,7 @@ import { purgedDuringFetchError } from '../upstreams.ts'
 import type { ModuleContentCheck } from './module-change.ts'
 import { assertModuleUnchanged } from './module-change.ts'
 import type { FleetModuleSync } from './module-fleet.ts'
-import type { ModuleContentSnapshot, ModuleRecord } from './module-record.ts'
+import type { CachedModuleContent, ModuleRecord } from './module-record.ts'
 import type { ModuleStore } from './module-store.ts'
 
 const MAX_EARLIER_STATES = 5
@@ -28,13 +28,13 @@ export interface ModuleRecorderParts {
 }
 
 /** The files of a module version, and what its record says about them. */
-export interface ModuleFilesToPack extends Pick<ModuleContentSnapshot, 'source' | 'subfolder'> {
+export interface ModuleFilesToCache extends Pick<CachedModuleContent, 'source' | 'subfolder'> {
   readonly open: () => Promise<ModuleFileTree>
 }
 
 /** An archive whose blob is held. The caller disposes of it after `record`. */
 export interface PackedModuleArchive extends AsyncDisposable {
-  readonly state: ModuleContentSnapshot
+  readonly state: CachedModuleContent
   /** @throws MirrorError `ITEM_PURGED` if the version was forgotten or unpublished since its files were opened */
   assertWanted(): void
 }
@@ -47,7 +47,7 @@ export interface ModuleRecordUpdate {
   /** The record at the time when the archive was checked. */
   readonly before: ModuleRecord | undefined
   /** States that clients may still request, the newest first. */
-  readonly earlier: readonly ModuleContentSnapshot[]
+  readonly earlier: readonly CachedModuleContent[]
 }
 
 /** Stores modules: one archive with all files, then the record. */
@@ -64,7 +64,7 @@ export class ModuleRecorder {
    */
   async pack(
     id: ModuleVersionId,
-    { open, source, subfolder }: ModuleFilesToPack,
+    { open, source, subfolder }: ModuleFilesToCache,
     { checkContent, signal }: { checkContent: ModuleContentCheck; signal: AbortSignal },
   ): Promise<PackedModuleArchive> {
     const { moduleStore, blobs, holds, now, log } = this.#parts
@@ -76,10 +76,10 @@ export class ModuleRecorder {
       log.warn({ module: formatModuleVersionId(id), notes: tree.notes }, 'skipped an entry in a module')
     assertDirectory(id, tree, subfolder)
     // Loaded when it is first needed.
-    const { packModule } = await import('./module-archive.ts')
+    const { packModuleIntoCacheBlob } = await import('./module-archive.ts')
     const { revision } = tree
     const files = withEscapedCopy(tree.files, subfolder)
-    const { tarDigest, unpackedBytes } = await packModule({ files }, incoming, signal)
+    const { tarDigest, unpackedBytes } = await packModuleIntoCacheBlob({ files }, incoming, signal)
     checkContent({ tarDigest, digest: incoming.digest(), revision })
     await using held = new AsyncDisposableStack()
     held.use(await holds.hold(incoming.digest(), 'recording'))

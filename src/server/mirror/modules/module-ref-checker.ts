@@ -3,13 +3,13 @@ import { Revalidator } from '../../../base/concurrency/revalidator.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
-import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
+import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
 import type { FreshnessSettings } from '../freshness.ts'
-import { createRevalidationRequest } from '../origin-wait.ts'
-import type { CacheResult, RequestContext } from '../request-context.ts'
+import { createDeadlineBoundRevalidation } from '../origin-wait.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 import type { ModuleFetcher, ModuleFetchRequest } from './module-fetcher.ts'
-import type { ModuleContentSnapshot, ModuleRecord } from './module-record.ts'
+import type { CachedModuleContent, ModuleRecord } from './module-record.ts'
 
 export interface ModuleRefCheckerParts {
   readonly fetcher: ModuleFetcher
@@ -17,7 +17,7 @@ export interface ModuleRefCheckerParts {
   /** Branches and tags are cached for as long as version lists. */
   readonly freshness: Reloadable<FreshnessSettings>
   /** Counts the fetches and checks that clients wait for. */
-  readonly clientWork?: ClientFetchTracker
+  readonly clientWork?: ForegroundOriginFetchCounter
   readonly now: () => number
   readonly log: Log
 }
@@ -38,7 +38,7 @@ export class ModuleRefChecker {
     id: ModuleVersionId,
     cached: ModuleRecord,
     context: RequestContext,
-  ): Promise<CacheResult<ModuleContentSnapshot>> {
+  ): Promise<ValueWithCacheOutcome<CachedModuleContent>> {
     const { freshness, sources } = this.#parts
     const { hostname } = id.address
     const { revision } = cached.state
@@ -47,7 +47,7 @@ export class ModuleRefChecker {
     const name = formatModuleVersionId(id)
     const earlier = this.#revalidator.getLastFailure(name)?.error
     const known = { value: cached, at: this.#confirmedAt.get(name) ?? 0 }
-    const check = createRevalidationRequest(context, { name, hostname }, (abandoned) =>
+    const check = createDeadlineBoundRevalidation(context, { name, hostname }, (abandoned) =>
       this.#check(id, cached, { hops: context.hops, abandoned }),
     )
     const checking = this.#revalidator.get(name, known, freshness(), check)

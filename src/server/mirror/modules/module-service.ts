@@ -1,18 +1,18 @@
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { ModuleAddress } from '../../../terraform/protocol/module-address.ts'
-import type { ModuleVersionsAndSource } from '../../../terraform/protocol/module-registry.ts'
+import type { ModuleVersionsResponseInput } from '../../../terraform/protocol/module-registry.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
-import type { CacheResult, RequestContext } from '../request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { createInternalRequestContext } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 import { type CallerView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
 import { runIfListedByParent } from '../visibility/parent-listing.ts'
-import type { ModuleArchiveCache, ModuleArchiveInfo, ModuleArchiveLocation } from './module-archive-cache.ts'
-import type { ModuleContentSnapshot, ModuleRecord } from './module-record.ts'
+import type { ModuleArchiveCache, ModuleArchiveInfo, ServedModuleArchiveLocation } from './module-archive-cache.ts'
+import type { CachedModuleContent, ModuleRecord } from './module-record.ts'
 import type { ModuleVersionLister } from './module-version-lister.ts'
 
 export interface ModuleServiceParts {
@@ -42,7 +42,7 @@ export class ModuleService {
     view: CallerView,
     address: ModuleAddress,
     context: RequestContext,
-  ): Promise<CacheResult<readonly Version[]>> {
+  ): Promise<ValueWithCacheOutcome<readonly Version[]>> {
     return await listVisibleVersions(view, { kind: 'module', address }, context, {
       get: () => this.#parts.lists.list(address, context),
       getVersions: (versions) => versions,
@@ -63,7 +63,7 @@ export class ModuleService {
     view: CallerView,
     address: ModuleAddress,
     context: RequestContext,
-  ): Promise<CacheResult<ModuleVersionsAndSource>> {
+  ): Promise<ValueWithCacheOutcome<ModuleVersionsResponseInput>> {
     return await listVisibleVersions(view, { kind: 'module', address }, context, {
       get: () => this.#parts.lists.describe(address, context),
       getVersions: ({ versions }) => versions,
@@ -79,7 +79,7 @@ export class ModuleService {
     view: CallerView,
     id: ModuleVersionId,
     context: RequestContext,
-  ): Promise<CacheResult<ModuleContentSnapshot>> {
+  ): Promise<ValueWithCacheOutcome<CachedModuleContent>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.getShared(id, context))
     this.#parts.usage.touch(formatModuleVersionId(id), 0)
     return result
@@ -93,7 +93,7 @@ export class ModuleService {
     view: CallerView,
     id: ModuleVersionId,
     context: RequestContext,
-  ): Promise<CacheResult<ModuleArchiveLocation>> {
+  ): Promise<ValueWithCacheOutcome<ServedModuleArchiveLocation>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.locate(id, context))
     // The client fetches the archive next, so it counts as used.
     this.#parts.usage.touch(formatModuleVersionId(id), 0)
@@ -117,7 +117,7 @@ export class ModuleService {
     id: ModuleVersionId,
     digest: Sha256,
     context: RequestContext,
-  ): Promise<CacheResult<OpenBlobHandle>> {
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.open(id, digest, context))
     this.#parts.usage.touch(formatModuleVersionId(id))
     return result
@@ -131,7 +131,7 @@ export class ModuleService {
     view: CallerView,
     id: ModuleVersionId,
     context: RequestContext,
-  ): Promise<CacheResult<OpenBlobHandle>> {
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.openLatest(id, context))
     this.#parts.usage.touch(formatModuleVersionId(id))
     return result
@@ -145,7 +145,7 @@ export class ModuleService {
     view: CallerView,
     id: ModuleVersionId,
     digest: Sha256,
-  ): Promise<CacheResult<ModuleArchiveInfo>> {
+  ): Promise<ValueWithCacheOutcome<ModuleArchiveInfo>> {
     return await this.#ifVisible(view, id, undefined, () => this.#parts.archives.describe(id, digest))
   }
 
@@ -158,7 +158,7 @@ export class ModuleService {
     view: CallerView,
     id: ModuleVersionId,
     context: RequestContext | undefined,
-    work: () => Promise<CacheResult<T>>,
+    work: () => Promise<ValueWithCacheOutcome<T>>,
   ) {
     const item = toItemVersion(id)
     return runIfVisibleToCaller(view, item, context, () =>

@@ -14,8 +14,8 @@ import { readStoredRecord } from '../../cache/stored-record.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { findRecordKeyVariants } from '../../store/record-key-variants.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import { type CacheEpoch, CacheEpochTracker } from '../epochs.ts'
-import { listModuleContentSnapshots, ModuleRecord, toCachedModuleItem } from './module-record.ts'
+import { type ItemCacheValidityEpoch, ItemCacheValidityEpochTracker } from '../epochs.ts'
+import { listCachedModuleContents, ModuleRecord, toCachedModuleItem } from './module-record.ts'
 
 export interface ModuleStoreParts {
   readonly records: RecordStore
@@ -42,7 +42,7 @@ export class ModuleStore {
   readonly #parts: ModuleStoreParts
   /** Orders reads and changes of one version, so that a copy in memory is never older than the disk. */
   readonly #locks = new KeyedMutex()
-  readonly #epochs = new CacheEpochTracker()
+  readonly #epochs = new ItemCacheValidityEpochTracker()
   readonly #cache = new LRUCache<string, ModuleRecord>({ max: 1_000 })
 
   constructor(parts: ModuleStoreParts) {
@@ -137,7 +137,7 @@ export class ModuleStore {
   }
 
   /** Ends when the version is forgotten. Files that were fetched before that must not be recorded. */
-  epochOf(id: ModuleVersionId): CacheEpoch {
+  epochOf(id: ModuleVersionId): ItemCacheValidityEpoch {
     return this.#epochs.of(caseInsensitiveName(id))
   }
 
@@ -167,7 +167,7 @@ export class ModuleStore {
         return cached ? [toCachedModuleItem(name, cached)] : []
       },
       async save(record) {
-        const replaced = listModuleContentSnapshots(cached)
+        const replaced = listCachedModuleContents(cached)
         await write(record)
         for (const { digest } of replaced) await holds.deleteIfUnused(digest, { despiteReaders: true })
       },

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { isMirrorError } from '../../../base/errors.ts'
 import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
-import type { ModuleVersionsAndSource } from '../../../terraform/protocol/module-registry.ts'
+import type { ModuleVersionsResponseInput } from '../../../terraform/protocol/module-registry.ts'
 import type { ListedModuleVersion, ModuleVersionList } from '../../../terraform/protocol/module-versions.ts'
 import {
   compareVersionPrecedence,
@@ -13,7 +13,7 @@ import type { ModuleVersionId } from '../../cache/item-name.ts'
 import { moduleVersionStringSchema } from '../../cache/stored-record.ts'
 import { chooseOriginOrBucketError } from '../fleet-failure.ts'
 import type { FleetVersionSource } from '../fleet-versions.ts'
-import type { CacheResult, RequestContext } from '../request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, type ModuleUpstreamByHost, notCachedError } from '../upstreams.ts'
 import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../version-list-cache.ts'
 import type { ModuleRecord } from './module-record.ts'
@@ -58,7 +58,7 @@ export class ModuleVersionLister {
    * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `MODULE_NOT_FOUND`, `NO_MODULE_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async list(address: ModuleAddress, context: RequestContext): Promise<CacheResult<readonly Version[]>> {
+  async list(address: ModuleAddress, context: RequestContext): Promise<ValueWithCacheOutcome<readonly Version[]>> {
     const result = await this.describe(address, context)
     return { ...result, value: result.value.versions }
   }
@@ -67,7 +67,10 @@ export class ModuleVersionLister {
    * The same versions, with the source that the origin names.
    * @throws the same errors as `list`
    */
-  async describe(address: ModuleAddress, context: RequestContext): Promise<CacheResult<ModuleVersionsAndSource>> {
+  async describe(
+    address: ModuleAddress,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<ModuleVersionsResponseInput>> {
     const cached = this.#sources.parentOf?.(address.hostname) ? [] : await this.#moduleStore.cachedVersions(address)
     const withoutOrigin = async () => {
       const { entries, failure } = await this.#fleet.all(address, { context, hasOwn: cached.length > 0 })

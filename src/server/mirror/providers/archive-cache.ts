@@ -7,18 +7,18 @@ import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
 import { isBlobIntact, type OpenBlobHandle } from '../../store/blob-store.ts'
 import type { ArchiveDownloadStream } from '../../upstream/provider-upstream.ts'
-import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
-import type { CacheOutcome, CacheResult, RequestContext } from '../request-context.ts'
+import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
+import type { CacheOutcome, RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { notCachedError } from '../upstreams.ts'
 import { archiveVanishedError } from './archive-download.ts'
-import { type ArchiveFetchParts, fetchAndCacheArchive, verifyAndStoreArchive } from './archive-fetch.ts'
+import { fetchAndCacheArchive, type ProviderArchiveFetchParts, verifyAndStoreArchive } from './archive-fetch.ts'
 import { ArchiveRejectionCache, type ArchiveRejectionScope } from './archive-rejection-cache.ts'
 import {
   type DownloadByteCount,
   InProgressArchiveDownload,
   type InProgressArchiveReader,
 } from './in-progress-archive.ts'
-import type { ArchiveRecord } from './release-record.ts'
+import type { ProviderArchiveRecord } from './release-record.ts'
 
 /** How often the progress of a download is reported. */
 const PROGRESS_MS = 250
@@ -33,7 +33,7 @@ export interface ProviderArchiveInfo {
   readonly size: number | undefined
 }
 
-export interface GetArchiveOptions {
+export interface GetProviderArchiveOptions {
   readonly context: RequestContext
   /** Called several times a second while it is downloaded. */
   readonly onProgress?: (arrived: DownloadByteCount) => void
@@ -43,19 +43,19 @@ export interface GetArchiveOptions {
   readonly publish?: boolean
 }
 
-export interface ArchiveCacheParts extends ArchiveFetchParts {
+export interface ProviderArchiveCacheParts extends ProviderArchiveFetchParts {
   /** Counts the downloads that clients wait for. */
-  readonly clientWork?: ClientFetchTracker
+  readonly clientWork?: ForegroundOriginFetchCounter
 }
 
 /** The archives of packages: from the cache, or fetched once for all callers and verified before use. */
-export class ArchiveCache {
-  readonly #parts: ArchiveCacheParts
-  readonly #flights: SingleFlight<ArchiveRecord, InProgressArchiveDownload>
+export class ProviderArchiveCache {
+  readonly #parts: ProviderArchiveCacheParts
+  readonly #flights: SingleFlight<ProviderArchiveRecord, InProgressArchiveDownload>
   readonly #rejections: ArchiveRejectionCache
   readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
 
-  constructor(parts: ArchiveCacheParts) {
+  constructor(parts: ProviderArchiveCacheParts) {
     this.#parts = parts
     const { clientWork, now } = parts
     this.#rejections = new ArchiveRejectionCache(now)
@@ -68,7 +68,7 @@ export class ArchiveCache {
    * the same error for some minutes, without another download.
    * @throws MirrorError `*_NOT_FOUND`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, verification codes
    */
-  async open(id: PackageId, context: RequestContext): Promise<CacheResult<OpenBlobHandle>> {
+  async open(id: PackageId, context: RequestContext): Promise<ValueWithCacheOutcome<OpenBlobHandle>> {
     return await this.#retryIfEvicted(
       id,
       async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, context)),
@@ -84,7 +84,7 @@ export class ArchiveCache {
     id: PackageId,
     context: RequestContext,
     options: { sized: boolean },
-  ): Promise<CacheResult<OpenBlobHandle | InProgressArchiveReader>> {
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle | InProgressArchiveReader>> {
     return await this.#retryIfEvicted<OpenBlobHandle | InProgressArchiveReader>(id, async () => {
       const cached = await this.#openCached(id)
       if (cached !== undefined) return cached
@@ -98,7 +98,7 @@ export class ArchiveCache {
    * Returns an archive's digest and size without opening it. On a miss, starts the download in the background.
    * @throws the same errors as `open`
    */
-  async describe(id: PackageId, context: RequestContext): Promise<CacheResult<ProviderArchiveInfo>> {
+  async describe(id: PackageId, context: RequestContext): Promise<ValueWithCacheOutcome<ProviderArchiveInfo>> {
     const cached = await this.find(id)
     if (cached !== undefined) return { value: { digest: cached.digest, size: cached.size }, outcome: 'hit' }
     const digest = await this.getDigest(id, context)
@@ -111,8 +111,8 @@ export class ArchiveCache {
    */
   async get(
     id: PackageId,
-    { context, onProgress, onSize, publish = false }: GetArchiveOptions,
-  ): Promise<CacheResult<ArchiveRecord>> {
+    { context, onProgress, onSize, publish = false }: GetProviderArchiveOptions,
+  ): Promise<ValueWithCacheOutcome<ProviderArchiveRecord>> {
     const cached = await (publish ? this.findShared(id, context) : this.find(id))
     if (cached !== undefined) return { value: cached, outcome: 'hit' }
     const flight = this.#fetch(id, context)
@@ -133,7 +133,10 @@ export class ArchiveCache {
    * @throws MirrorError `CHECKSUM_MISSING` if its release is not recorded; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`,
    *   `STORAGE_*`; any error from `open`
    */
-  async accept(id: PackageId, open: () => Promise<ArchiveDownloadStream>): Promise<CacheResult<ArchiveRecord>> {
+  async accept(
+    id: PackageId,
+    open: () => Promise<ArchiveDownloadStream>,
+  ): Promise<ValueWithCacheOutcome<ProviderArchiveRecord>> {
     const cached = await this.findShared(id)
     if (cached !== undefined && (await isBlobIntact(this.#parts.blobs, cached.digest)))
       return { value: cached, outcome: 'hit' }
@@ -155,21 +158,21 @@ export class ArchiveCache {
    * The record of an archive if it is cached.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async find(id: PackageId): Promise<ArchiveRecord | undefined> {
+  async find(id: PackageId): Promise<ProviderArchiveRecord | undefined> {
     const record = await this.#findRecord(id)
     const stat = record && (await this.#parts.blobs.stat(record.digest))
     return stat !== undefined && stat.size === record?.size ? record : undefined
   }
 
   /** Like `find`, but first publishes the archive to a fleet's bucket, or removes it if the fleet has purged it. */
-  async findShared(id: PackageId, context?: RequestContext): Promise<ArchiveRecord | undefined> {
+  async findShared(id: PackageId, context?: RequestContext): Promise<ProviderArchiveRecord | undefined> {
     await this.#publish(id, context)
     return await this.find(id)
   }
 
   /**
    * The digest that an archive must have, as published. Starts no download.
-   * @throws MirrorError `NOT_CACHED` if sealed; any error from `ReleaseCache.getPackage`
+   * @throws MirrorError `NOT_CACHED` if sealed; any error from `ProviderReleaseCache.getPackage`
    */
   async getDigest(id: PackageId, context: RequestContext): Promise<Sha256> {
     const { sources, releases } = this.#parts
@@ -200,12 +203,12 @@ export class ArchiveCache {
     await awaitUnlessAborted(this.#parts.fleet.publish(id), context?.cancelSignal)
   }
 
-  async #findRecord(id: PackageId): Promise<ArchiveRecord | undefined> {
+  async #findRecord(id: PackageId): Promise<ProviderArchiveRecord | undefined> {
     const { archives } = await this.#parts.providerStore.find(id)
     return archives.get(formatPlatform(id.platform))
   }
 
-  async #openCached(id: PackageId): Promise<CacheResult<OpenBlobHandle> | undefined> {
+  async #openCached(id: PackageId): Promise<ValueWithCacheOutcome<OpenBlobHandle> | undefined> {
     const record = await this.#findRecord(id)
     const blob = record && (await this.#parts.blobs.open(record.digest))
     return blob && { value: blob, outcome: 'hit' }
@@ -213,8 +216,8 @@ export class ArchiveCache {
 
   /** Undefined if the archive was evicted or removed right after the download. */
   async #openFetched(
-    flight: SingleFlightHandle<ArchiveRecord, InProgressArchiveDownload>,
-  ): Promise<CacheResult<OpenBlobHandle> | undefined> {
+    flight: SingleFlightHandle<ProviderArchiveRecord, InProgressArchiveDownload>,
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle> | undefined> {
     const { digest } = await flight.done
     const blob = await this.#parts.blobs.open(digest)
     return blob && { value: blob, outcome: toCacheOutcome(flight) }
@@ -224,9 +227,12 @@ export class ArchiveCache {
   #fetch(
     id: PackageId,
     { hops, cancelSignal }: RequestContext,
-  ): SingleFlightHandle<ArchiveRecord, InProgressArchiveDownload> {
+  ): SingleFlightHandle<ProviderArchiveRecord, InProgressArchiveDownload> {
     const name = formatPackageId(id)
-    const work = async (progress: InProgressArchiveDownload, abandoned: AbortSignal): Promise<ArchiveRecord> => {
+    const work = async (
+      progress: InProgressArchiveDownload,
+      abandoned: AbortSignal,
+    ): Promise<ProviderArchiveRecord> => {
       try {
         const signal = AbortSignal.any([this.#parts.shutdown, abandoned])
         const record = await fetchAndCacheArchive(
@@ -249,7 +255,10 @@ export class ArchiveCache {
   }
 
   /** No request fails because its archive was evicted at the wrong moment. */
-  async #retryIfEvicted<T>(id: PackageId, open: () => Promise<CacheResult<T> | undefined>): Promise<CacheResult<T>> {
+  async #retryIfEvicted<T>(
+    id: PackageId,
+    open: () => Promise<ValueWithCacheOutcome<T> | undefined>,
+  ): Promise<ValueWithCacheOutcome<T>> {
     for (let tries = 0; tries < MAX_OPEN_ATTEMPTS; tries++) {
       const result = await open()
       if (result !== undefined) return result

@@ -16,16 +16,16 @@ import type { InProgressArchiveDownload } from './in-progress-archive.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
 import type { FleetArchiveSync } from './provider-fleet.ts'
 import type { ProviderStore } from './provider-store.ts'
-import type { ReleaseCache } from './release-cache.ts'
-import type { ArchiveRecord, ReleasePackage } from './release-record.ts'
+import type { ProviderReleaseCache } from './release-cache.ts'
+import type { ProviderArchiveRecord, ReleasePackage } from './release-record.ts'
 
 /** Clients that have an archive's URL wait for it without a timeout, but no one should wait for hours. */
 const MAX_RATE_LIMIT_WAIT_MS = 180_000
 
-export interface ArchiveFetchParts extends ArchiveDownloadParts {
+export interface ProviderArchiveFetchParts extends ArchiveDownloadParts {
   readonly providerStore: ProviderStore
   readonly holds: BlobHoldTracker
-  readonly releases: ReleaseCache
+  readonly releases: ProviderReleaseCache
   readonly hashes: PackageHashCache
   readonly sources: AllowedUpstreamSources
   readonly upstreamFor: ProviderUpstreamByHost
@@ -35,7 +35,7 @@ export interface ArchiveFetchParts extends ArchiveDownloadParts {
   readonly log: Log
 }
 
-export interface ArchiveFetchRequest {
+export interface ProviderArchiveFetchRequest {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
   readonly progress: InProgressArchiveDownload
@@ -48,13 +48,13 @@ export interface ArchiveFetchRequest {
  * Fetches an archive that is not cached: resolves what its origin published, then downloads, verifies and stores it.
  * The caller serves it, and ends `progress`. Readers learn of a final failure only then, so that their retry starts a
  * new download.
- * @throws the same errors as `ArchiveCache.open`
+ * @throws the same errors as `ProviderArchiveCache.open`
  */
 export async function fetchAndCacheArchive(
   id: PackageId,
-  fetch: ArchiveFetchRequest,
-  parts: ArchiveFetchParts,
-): Promise<ArchiveRecord> {
+  fetch: ProviderArchiveFetchRequest,
+  parts: ProviderArchiveFetchParts,
+): Promise<ProviderArchiveRecord> {
   const { sources, releases, holds, fleet, log } = parts
   if (!sources.canFetch(id.address.hostname)) throw notCachedError(formatPackageId(id))
   await fleet.prepare(id, fetch.signal)
@@ -88,8 +88,8 @@ export async function verifyAndStoreArchive(
   id: PackageId,
   published: ReleasePackage,
   source: Pick<ArchiveDownloadRequest, 'open' | 'progress' | 'signal'>,
-  parts: ArchiveFetchParts,
-): Promise<ArchiveRecord | undefined> {
+  parts: ProviderArchiveFetchParts,
+): Promise<ProviderArchiveRecord | undefined> {
   const { holds, fleet, hashes } = parts
   const name = formatPackageId(id)
   await using _hold = await holds.hold(published.digest, 'recording')
@@ -105,8 +105,8 @@ export async function verifyAndStoreArchive(
 
 async function resolvePackage(
   id: PackageId,
-  fetch: ArchiveFetchRequest,
-  parts: ArchiveFetchParts,
+  fetch: ProviderArchiveFetchRequest,
+  parts: ProviderArchiveFetchParts,
 ): Promise<ReleasePackage> {
   const isAnnounced = (await parts.providerStore.find(id)).release !== undefined
   const retryLimits = { rateLimitMs: isAnnounced ? MAX_RATE_LIMIT_WAIT_MS : 0, slowMs: 0, signal: fetch.signal }
@@ -114,7 +114,7 @@ async function resolvePackage(
     .value.published
 }
 
-function createMetadataContext({ hops, signal }: ArchiveFetchRequest): RequestContext {
+function createMetadataContext({ hops, signal }: ProviderArchiveFetchRequest): RequestContext {
   return { ...createInternalRequestContext(), hops, cancelSignal: signal }
 }
 
@@ -122,9 +122,9 @@ function createMetadataContext({ hops, signal }: ArchiveFetchRequest): RequestCo
 async function tryDownload(
   id: PackageId,
   published: ReleasePackage,
-  { hops, progress, signal, rejections, previous }: ArchiveFetchRequest & { previous?: { error?: unknown } },
-  parts: ArchiveFetchParts,
-): Promise<{ record?: ArchiveRecord | undefined; error?: unknown }> {
+  { hops, progress, signal, rejections, previous }: ProviderArchiveFetchRequest & { previous?: { error?: unknown } },
+  parts: ProviderArchiveFetchParts,
+): Promise<{ record?: ProviderArchiveRecord | undefined; error?: unknown }> {
   const upstream = parts.upstreamFor(id.address.hostname)
   const open = () =>
     upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCachedError(formatPackageId(id)))
@@ -145,8 +145,8 @@ async function tryDownload(
 async function recordArchive(
   id: PackageId,
   { published, size }: { published: ReleasePackage; size: number },
-  { providerStore, releases, now }: ArchiveFetchParts,
-): Promise<ArchiveRecord | undefined> {
+  { providerStore, releases, now }: ProviderArchiveFetchParts,
+): Promise<ProviderArchiveRecord | undefined> {
   using version = await providerStore.lock(id)
   const { release, frozen } = version.cached
   if (release?.platforms[formatPlatform(id.platform)]?.digest !== published.digest) {
@@ -156,7 +156,7 @@ async function recordArchive(
   }
   const { generation } = release
   const at = new Date(now()).toISOString()
-  const record: ArchiveRecord = {
+  const record: ProviderArchiveRecord = {
     format: 1,
     address: formatProviderAddress(id.address),
     version: id.version,

@@ -3,10 +3,10 @@ import type { MirrorError } from '../../../base/errors.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 
 /** The provider, or the one version of it, whose rejections are forgotten. */
-export type ArchiveRejectionScope = Pick<ReleaseId, 'address'> & Partial<Pick<ReleaseId, 'version'>>
+export type ArchiveRejectionScope = Pick<ProviderReleaseId, 'address'> & Partial<Pick<ProviderReleaseId, 'version'>>
 
 /** How long a rejected archive is not downloaded again. */
 const REJECTION_TTL_MS = 5 * 60_000

@@ -7,15 +7,15 @@ import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { isNonBlankString } from '../../../terraform/protocol/provider-registry.ts'
 import type { SignedChecksums } from '../../../terraform/protocol/unverified-release.ts'
 import { findPackagesFieldProblem, type KnownArchiveHashes } from '../../../terraform/verify/packages-field.ts'
-import { formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import { sha256Hex } from '../../store/digest.ts'
-import type { CacheResult, RequestContext } from '../request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { AllowedUpstreamSources, MirrorChecksumSigner } from '../upstreams.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
 import type { FleetReleaseSync } from './provider-fleet.ts'
 import type { ProviderStore } from './provider-store.ts'
-import type { PackageWithRelease, ReleaseCache } from './release-cache.ts'
-import { type ChecksumFileDigests, getChecksumFileDigests, type ReleaseRecord } from './release-record.ts'
+import type { PackageWithRelease, ProviderReleaseCache } from './release-cache.ts'
+import { type ChecksumFileDigests, getDigestsOfChecksumFiles, type ProviderReleaseRecord } from './release-record.ts'
 
 /** The origin's download metadata for one package, all from the same release record. */
 export interface PackageDownloadMetadata {
@@ -31,7 +31,7 @@ export interface PackageDownloadMetadata {
 
 export interface DownloadMetadataReaderParts {
   readonly providerStore: ProviderStore
-  readonly releases: ReleaseCache
+  readonly releases: ProviderReleaseCache
   readonly hashes: PackageHashCache
   readonly sources: AllowedUpstreamSources
   readonly signer?: MirrorChecksumSigner | undefined
@@ -56,9 +56,9 @@ export class DownloadMetadataReader {
   /**
    * The metadata of one package, whether or not its archive is cached. Lost parts are fetched again.
    * @throws MirrorError `STORAGE_FAILED` if the origin no longer provides a lost part; any error from
-   *   `ReleaseCache.getPackage`
+   *   `ProviderReleaseCache.getPackage`
    */
-  async get(id: PackageId, context: RequestContext): Promise<CacheResult<PackageDownloadMetadata>> {
+  async get(id: PackageId, context: RequestContext): Promise<ValueWithCacheOutcome<PackageDownloadMetadata>> {
     const { releases, sources } = this.#parts
     const result = await releases.getPackage(id, context)
     const { release, published } = result.value
@@ -87,10 +87,14 @@ export class DownloadMetadataReader {
    * @throws MirrorError `NOT_CACHED` if no metadata refers to it; the origin's error or `STORAGE_FAILED` if the file is
    *   lost and cannot be fetched again
    */
-  async readChecksums(id: ReleaseId, digest: Sha256, context: RequestContext): Promise<CacheResult<Uint8Array>> {
+  async readChecksums(
+    id: ProviderReleaseId,
+    digest: Sha256,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<Uint8Array>> {
     const { releases, providerStore, sources, signer, fleet } = this.#parts
     let stored = await releases.readVerificationFile(id, digest)
-    const findSigned = async (release: ReleaseRecord | undefined) => {
+    const findSigned = async (release: ProviderReleaseRecord | undefined) => {
       const signed = release && (await this.#sign(id, release))
       return [signed?.sums, signed?.signature].find((bytes) => bytes && sha256Hex(bytes) === digest) ?? 'unknown'
     }
@@ -120,7 +124,10 @@ export class DownloadMetadataReader {
    * Clients need a signature, but network mirrors and lock files have none. The mirror signs only its responses. The
    * record stays unsigned, so that policies, `explain` and exports do not mistake the signature for a publisher's.
    */
-  async #sign({ address }: ReleaseId, { platforms }: ReleaseRecord): Promise<SignedChecksums | undefined> {
+  async #sign(
+    { address }: ProviderReleaseId,
+    { platforms }: ProviderReleaseRecord,
+  ): Promise<SignedChecksums | undefined> {
     const { signer } = this.#parts
     const files = Object.values(platforms)
     const isFromLockFile = files.some(({ authentication }) => 'lockFile' in authentication)
@@ -131,7 +138,7 @@ export class DownloadMetadataReader {
   /** Undefined if a part of it is lost. */
   async #read(id: PackageId, { release, published }: PackageWithRelease): Promise<PackageDownloadMetadata | undefined> {
     const { document, signingKeys } = published
-    const checksums = getChecksumFileDigests(published)
+    const checksums = getDigestsOfChecksumFiles(published)
     for (const digest of Object.values(checksums)) {
       if ((await this.#readBytes(id, digest)) === undefined) return undefined
     }
@@ -141,7 +148,7 @@ export class DownloadMetadataReader {
     return { document, signingKeys: keys && parseJson(keys), packages, checksums }
   }
 
-  async #readBytes(id: ReleaseId, digest: Sha256): Promise<Uint8Array | undefined> {
+  async #readBytes(id: ProviderReleaseId, digest: Sha256): Promise<Uint8Array | undefined> {
     const bytes = await this.#parts.releases.readVerificationFile(id, digest)
     return typeof bytes === 'object' ? bytes : undefined
   }
@@ -155,7 +162,7 @@ export class DownloadMetadataReader {
     return isCompleted
   }
 
-  async #readPackages(id: PackageId, digest: Sha256, release: ReleaseRecord): Promise<JsonValue | undefined> {
+  async #readPackages(id: PackageId, digest: Sha256, release: ProviderReleaseRecord): Promise<JsonValue | undefined> {
     const bytes = await this.#readBytes(id, digest)
     if (bytes === undefined) return undefined
     const packages = parseJson(bytes)
@@ -177,7 +184,10 @@ export class DownloadMetadataReader {
     return undefined
   }
 
-  async #knownPackages(id: ReleaseId, release: ReleaseRecord): Promise<Map<string, KnownArchiveHashes>> {
+  async #knownPackages(
+    id: ProviderReleaseId,
+    release: ProviderReleaseRecord,
+  ): Promise<Map<string, KnownArchiveHashes>> {
     const { providerStore, hashes } = this.#parts
     const { archives } = await providerStore.find(id)
     const known = new Map<string, KnownArchiveHashes>()
@@ -205,13 +215,13 @@ function parseJson(bytes: Uint8Array): JsonValue {
   return JSON.parse(Buffer.from(bytes).toString('utf8'))
 }
 
-function verificationFilesLostError(id: ReleaseId): MirrorError<'STORAGE_FAILED'> {
+function verificationFilesLostError(id: ProviderReleaseId): MirrorError<'STORAGE_FAILED'> {
   const name = formatReleaseId(id)
   const message = `${name}: the checksums or signatures of this release were lost or damaged on disk, and could not be fetched again`
   return new MirrorError('STORAGE_FAILED', message, { operation: 'read' })
 }
 
-function unknownChecksumsError(id: ReleaseId, digest: Sha256): MirrorError<'NOT_CACHED'> {
+function unknownChecksumsError(id: ProviderReleaseId, digest: Sha256): MirrorError<'NOT_CACHED'> {
   const item = formatReleaseId(id)
   const message =
     `${item}: no metadata of this release references the checksums ${digest}; ` +

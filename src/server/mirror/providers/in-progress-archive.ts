@@ -9,7 +9,7 @@ const WAKE_BYTES = 256 * 1024
 const WAKE_MS = 20
 
 /** The bytes of one attempt to download an archive. */
-export interface DownloadAttemptInfo {
+export interface ProviderArchiveDownloadAttempt {
   readonly incoming: IncomingBlob
   /** The name of the package, for messages. */
   readonly name: string
@@ -46,7 +46,7 @@ export class InProgressArchiveDownload {
   #timer: NodeJS.Timeout | undefined
 
   /** Starts an attempt whose bytes may be read. Readers of an earlier attempt fail. */
-  begin(info: DownloadAttemptInfo): void {
+  begin(info: ProviderArchiveDownloadAttempt): void {
     this.#attempt?.abandon('the origin restarted the download')
     this.#attempt = new Attempt(info, this.#changes)
     this.#wake()
@@ -164,12 +164,12 @@ class Attempt {
   /** How many bytes from the start may be served. */
   ready = 0
   isComplete = false
-  readonly #info: DownloadAttemptInfo
+  readonly #info: ProviderArchiveDownloadAttempt
   #failure: { readonly error: unknown } | undefined
   /** The download itself, until it ends, and all readers. */
   #users = 1
 
-  constructor(info: DownloadAttemptInfo, changes: ChangeNotifier) {
+  constructor(info: ProviderArchiveDownloadAttempt, changes: ChangeNotifier) {
     this.#info = info
     this.size = info.size
     this.changes = changes

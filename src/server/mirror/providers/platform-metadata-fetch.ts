@@ -4,10 +4,10 @@ import { MirrorError } from '../../../base/errors.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
-import type { PlatformFetchResult, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
+import type { OriginPlatformMetadataResult, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
-import type { ProviderReleaseQuery, ProviderUpstream } from '../../upstream/provider-upstream.ts'
+import type { ProviderUpstream, UpstreamProviderReleaseQuery } from '../../upstream/provider-upstream.ts'
 
 /**
  * If the origin publishes a release while it is being fetched, all of it is fetched again. This limits the attempts.
@@ -91,7 +91,7 @@ export async function fetchPlatformMetadata(
     includeUnlistedPlatforms = false,
     deferred = [],
     stored,
-  }: Partial<Pick<ProviderReleaseQuery, 'includeUnlistedPlatforms' | 'stored'>> & {
+  }: Partial<Pick<UpstreamProviderReleaseQuery, 'includeUnlistedPlatforms' | 'stored'>> & {
     deferred?: readonly Platform[]
   } = {},
 ): Promise<AuthenticatedRelease> {
@@ -110,7 +110,7 @@ export async function fetchPlatformMetadata(
   }
 }
 
-function createDeferredPlatform(id: PackageId): PlatformFetchResult {
+function createDeferredPlatform(id: PackageId): OriginPlatformMetadataResult {
   const { hostname: host } = id.address
   const message = `${formatPackageId(id)}: its metadata was not fetched yet`
   const error = new MirrorError('UPSTREAM_TIMEOUT', message, { host })

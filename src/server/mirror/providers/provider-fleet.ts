@@ -1,7 +1,7 @@
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
+import type { PackageId, ProviderReleaseId } from '../../cache/item-name.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
-import type { CacheResult, RequestContext } from '../request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { InProgressArchiveDownload } from './in-progress-archive.ts'
 
 /**
@@ -16,18 +16,18 @@ export interface FleetReleaseSync {
    * marked stale.
    */
   syncAndLookUp<T>(
-    id: ReleaseId,
+    id: ProviderReleaseId,
     context: RequestContext,
-    lookUp: () => Promise<CacheResult<T>>,
-  ): Promise<CacheResult<T>>
+    lookUp: () => Promise<ValueWithCacheOutcome<T>>,
+  ): Promise<ValueWithCacheOutcome<T>>
   /** Makes the next `syncAndLookUp` read the bucket, however fresh the release is. False if there is no bucket. */
-  invalidate(id: ReleaseId): boolean
+  invalidate(id: ProviderReleaseId): boolean
   /** The origin was just queried. Compares a frozen release with the bucket, in the background. */
-  checked(id: ReleaseId): void
+  checked(id: ProviderReleaseId): void
   /**
    * True if the bucket had the archive of a platform (`OS_ARCH`) at the last read, or is unreadable and may have it.
    */
-  hasArchive(id: ReleaseId, platform: string): boolean
+  hasArchive(id: ProviderReleaseId, platform: string): boolean
 }
 
 /** The archives that any replica has fetched. Every method waits for a bucket that is down. */

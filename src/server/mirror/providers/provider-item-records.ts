@@ -6,20 +6,26 @@ import { parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type {
   CachedFile,
+  CachedFilesOfVersion,
   ItemRecordSchemas,
   ItemRecordStore,
   RecordedVersionContents,
-  VersionFileGroup,
 } from '../../cache/inventory/item-records.ts'
-import { formatPackageId, formatReleaseId, parseItemName, type ReleaseId, toPackageId } from '../../cache/item-name.ts'
+import {
+  formatPackageId,
+  formatReleaseId,
+  type ProviderReleaseId,
+  parseItemName,
+  toPackageId,
+} from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
 import type { ProviderStore } from './provider-store.ts'
 import {
-  ArchiveRecord,
-  getChecksumFileDigests,
+  getDigestsOfChecksumFiles,
   getVerificationFileDigests,
   PackageHashRecord,
-  ReleaseRecord,
+  ProviderArchiveRecord,
+  ProviderReleaseRecord,
   SignedOnlyTrustRecord,
   toCachedPackageItem,
   VersionFreezeRecord,
@@ -30,9 +36,9 @@ export class ProviderItemRecords implements ItemRecordStore, ItemRecordSchemas {
   readonly kind = 'provider'
   readonly schemas = {
     'providers/*/*/*/trust': SignedOnlyTrustRecord,
-    'providers/*/*/*/versions/*/release': ReleaseRecord,
+    'providers/*/*/*/versions/*/release': ProviderReleaseRecord,
     'providers/*/*/*/versions/*/pin': VersionFreezeRecord,
-    'providers/*/*/*/versions/*/archives/*': ArchiveRecord,
+    'providers/*/*/*/versions/*/archives/*': ProviderArchiveRecord,
   }
   readonly derivedSchemas = { hashes: PackageHashRecord }
   readonly #providerStore: ProviderStore
@@ -60,11 +66,11 @@ export class ProviderItemRecords implements ItemRecordStore, ItemRecordSchemas {
     return record && toCachedPackageItem(name, record)
   }
 
-  lock(id: ItemVersion & ReleaseId) {
+  lock(id: ItemVersion & ProviderReleaseId) {
     return this.#providerStore.lock(id)
   }
 
-  async *files(prefix: string): AsyncIterable<VersionFileGroup> {
+  async *files(prefix: string): AsyncIterable<CachedFilesOfVersion> {
     // A provider's or release's name can be shorter than a prefix that its packages match.
     const mayMatch = (name: string): boolean => name.startsWith(prefix) || prefix.startsWith(name)
     for await (const address of this.#providerStore.records.providers()) {
@@ -80,19 +86,19 @@ export class ProviderItemRecords implements ItemRecordStore, ItemRecordSchemas {
     }
   }
 
-  async #readContents(id: ReleaseId): Promise<RecordedVersionContents> {
+  async #readContents(id: ProviderReleaseId): Promise<RecordedVersionContents> {
     const { archives, release } = await this.#providerStore.read(id)
     const items: CachedItem[] = []
     const verificationFiles = new Set(release === undefined ? [] : getVerificationFileDigests(release))
     for (const [platformName, archive] of archives) {
       const platform = tryParsePlatform(platformName)
       if (platform !== undefined) items.push(toCachedPackageItem(formatPackageId({ ...id, platform }), archive))
-      for (const digest of Object.values(getChecksumFileDigests(archive))) verificationFiles.add(digest)
+      for (const digest of Object.values(getDigestsOfChecksumFiles(archive))) verificationFiles.add(digest)
     }
     return { items, verificationFiles }
   }
 
-  async #listFiles({ address, version }: ReleaseId): Promise<CachedFile[]> {
+  async #listFiles({ address, version }: ProviderReleaseId): Promise<CachedFile[]> {
     const { release, archives } = await this.#providerStore.read({ address, version })
     const files: CachedFile[] = []
     for (const [name, archive] of archives) {

@@ -3,18 +3,23 @@ import type { Log } from '../../../base/log.ts'
 import { formatPlatform, type Platform, tryParsePlatform } from '../../../terraform/protocol/platform.ts'
 import { asCanonicalProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { parseVersion, type Version } from '../../../terraform/protocol/versions/version.ts'
-import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
+import type { PackageId, ProviderReleaseId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import { ArchiveRecord, ReleaseRecord, SignedOnlyTrustRecord, VersionFreezeRecord } from './release-record.ts'
+import {
+  ProviderArchiveRecord,
+  ProviderReleaseRecord,
+  SignedOnlyTrustRecord,
+  VersionFreezeRecord,
+} from './release-record.ts'
 
 /** Everything that is recorded of one version of a provider. */
 export interface ProviderVersionRecords {
-  readonly release: ReleaseRecord | undefined
+  readonly release: ProviderReleaseRecord | undefined
   /** Set once an archive of the version was cached: from then on no known file may change. */
   readonly frozen: VersionFreezeRecord | undefined
   /** By `OS_ARCH`, without archives of a generation that was replaced. */
-  readonly archives: ReadonlyMap<string, ArchiveRecord>
+  readonly archives: ReadonlyMap<string, ProviderArchiveRecord>
 }
 
 /** A version without any record. */
@@ -57,37 +62,37 @@ export class ProviderRecordReader {
   }
 
   /** The platforms for which there is an archive record, readable or not. */
-  async platforms(id: ReleaseId): Promise<Platform[]> {
+  async platforms(id: ProviderReleaseId): Promise<Platform[]> {
     const names = await this.#records.children([...versionKey(id), 'archives'])
     return names.map(tryParsePlatform).filter((platform) => platform !== undefined)
   }
 
-  async readVersion(id: ReleaseId): Promise<ProviderVersionRecords> {
+  async readVersion(id: ProviderReleaseId): Promise<ProviderVersionRecords> {
     const names = await this.#records.children(versionKey(id))
     if (names.length === 0) return EMPTY_VERSION_RECORDS
     const archives = await this.#readArchives(id)
     const release = await this.readRelease(id)
     const frozen = (await this.readFreeze(id)) ?? inferFreezeRecord(archives)
-    return { release, frozen, archives: filterServableArchives(archives, release) }
+    return { release, frozen, archives: omitSupersededProviderArchives(archives, release) }
   }
 
   /** Archives of a replaced generation, by `OS_ARCH`: their records still exist, but they are not served any more. */
-  async readRetired(id: ReleaseId): Promise<ReadonlyMap<string, ArchiveRecord>> {
+  async readRetired(id: ProviderReleaseId): Promise<ReadonlyMap<string, ProviderArchiveRecord>> {
     const archives = await this.#readArchives(id)
-    const serving = filterServableArchives(archives, await this.readRelease(id))
+    const serving = omitSupersededProviderArchives(archives, await this.readRelease(id))
     return new Map([...archives].filter(([platform]) => !serving.has(platform)))
   }
 
-  readRelease(id: ReleaseId): Promise<ReleaseRecord | undefined> {
-    return this.#read(getReleaseRecordKey(id), ReleaseRecord)
+  readRelease(id: ProviderReleaseId): Promise<ProviderReleaseRecord | undefined> {
+    return this.#read(getReleaseRecordKey(id), ProviderReleaseRecord)
   }
 
-  readFreeze(id: ReleaseId): Promise<VersionFreezeRecord | undefined> {
-    return this.#read(getFreezeRecordKey(id), VersionFreezeRecord)
+  readFreeze(id: ProviderReleaseId): Promise<VersionFreezeRecord | undefined> {
+    return this.#read(getProviderFreezeRecordKey(id), VersionFreezeRecord)
   }
 
-  readArchive(id: PackageId): Promise<ArchiveRecord | undefined> {
-    return this.#read(getArchiveRecordKey(id), ArchiveRecord)
+  readArchive(id: PackageId): Promise<ProviderArchiveRecord | undefined> {
+    return this.#read(getArchiveRecordKey(id), ProviderArchiveRecord)
   }
 
   /** Set once a release of this provider was signed. */
@@ -98,8 +103,8 @@ export class ProviderRecordReader {
     )
   }
 
-  async #readArchives(id: ReleaseId): Promise<Map<string, ArchiveRecord>> {
-    const archives = new Map<string, ArchiveRecord>()
+  async #readArchives(id: ProviderReleaseId): Promise<Map<string, ProviderArchiveRecord>> {
+    const archives = new Map<string, ProviderArchiveRecord>()
     for (const platform of await this.platforms(id)) {
       const archive = await this.readArchive({ ...id, platform })
       if (archive !== undefined) archives.set(formatPlatform(platform), archive)
@@ -129,17 +134,17 @@ export class ProviderRecordReader {
  * The archives that may be served with a release. Writing the release record activates a new generation. From then on,
  * older archives with different bytes are ignored, even if a crash leaves their records behind.
  */
-export function filterServableArchives(
-  archives: ReadonlyMap<string, ArchiveRecord>,
-  release: ReleaseRecord | undefined,
-): ReadonlyMap<string, ArchiveRecord> {
-  const isRetired = (platform: string, { generation, digest }: ArchiveRecord): boolean =>
+export function omitSupersededProviderArchives(
+  archives: ReadonlyMap<string, ProviderArchiveRecord>,
+  release: ProviderReleaseRecord | undefined,
+): ReadonlyMap<string, ProviderArchiveRecord> {
+  const isRetired = (platform: string, { generation, digest }: ProviderArchiveRecord): boolean =>
     release !== undefined && generation < release.generation && release.platforms[platform]?.digest !== digest
   return new Map([...archives].filter(([platform, archive]) => !isRetired(platform, archive)))
 }
 
 /** Rebuilds a damaged freeze record from an archive, which is always written after that record. */
-function inferFreezeRecord(archives: ReadonlyMap<string, ArchiveRecord>): VersionFreezeRecord | undefined {
+function inferFreezeRecord(archives: ReadonlyMap<string, ProviderArchiveRecord>): VersionFreezeRecord | undefined {
   for (const { generation, cachedAt } of archives.values()) return { format: 1, generation, pinnedAt: cachedAt }
   return undefined
 }
@@ -152,16 +157,16 @@ export function getSignedOnlyTrustRecordKey(address: ProviderAddress): RecordKey
   return [...providerKey(address), 'trust']
 }
 
-function versionKey({ address, version }: ReleaseId): RecordKey {
+function versionKey({ address, version }: ProviderReleaseId): RecordKey {
   return [...providerKey(address), 'versions', version]
 }
 
-export function getReleaseRecordKey(id: ReleaseId): RecordKey {
+export function getReleaseRecordKey(id: ProviderReleaseId): RecordKey {
   return [...versionKey(id), 'release']
 }
 
 /** The record is called `pin` on disk. That name predates operators' pins, which are unrelated. */
-export function getFreezeRecordKey(id: ReleaseId): RecordKey {
+export function getProviderFreezeRecordKey(id: ProviderReleaseId): RecordKey {
   return [...versionKey(id), 'pin']
 }
 

@@ -8,27 +8,27 @@ import { formatProviderAddress, type ProviderAddress } from '../../../terraform/
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
 import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
-import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
-import type { CacheEpoch } from '../epochs.ts'
-import { addCacheValidityCondition, type CacheResult, type RequestContext } from '../request-context.ts'
+import type { ItemCacheValidityEpoch } from '../epochs.ts'
+import { addResponseCacheCondition, type RequestContext, type ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
 import { type CallerView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
 import { runIfListedByParent } from '../visibility/parent-listing.ts'
-import type { ArchiveCache, GetArchiveOptions, ProviderArchiveInfo } from './archive-cache.ts'
+import type { GetProviderArchiveOptions, ProviderArchiveCache, ProviderArchiveInfo } from './archive-cache.ts'
 import type { DownloadMetadataReader, PackageDownloadMetadata } from './download-metadata.ts'
 import type { InProgressArchiveReader } from './in-progress-archive.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
 import type { ProviderStore } from './provider-store.ts'
 import type { ProviderVersionLister, ProviderVersionListing } from './provider-version-lister.ts'
-import type { ReleaseCache } from './release-cache.ts'
+import type { ProviderReleaseCache } from './release-cache.ts'
 import {
-  type ArchiveRecord,
   type ChecksumFileDigests,
-  getChecksumFileDigests,
+  getDigestsOfChecksumFiles,
+  type ProviderArchiveRecord,
   type ReleasePackage,
 } from './release-record.ts'
-import type { VersionDetailsCache } from './version-details.ts'
+import type { ProviderVersionDetailsCache } from './version-details.ts'
 
 /** One installable package of a version, as clients see it. */
 export interface InstallablePackage {
@@ -41,7 +41,7 @@ export interface InstallablePackage {
 }
 
 /** A file in the checksums of a release. */
-export interface PublishedReleaseFile {
+export interface ProviderChecksumsEntry {
   /** False for the manifest. */
   readonly isPackage: boolean
   /** `zh:`, and then `h1:` if this mirror has computed it. */
@@ -51,11 +51,11 @@ export interface PublishedReleaseFile {
 export interface ProviderServiceParts {
   readonly providerStore: ProviderStore
   readonly lists: ProviderVersionLister
-  readonly releases: ReleaseCache
-  readonly archives: ArchiveCache
+  readonly releases: ProviderReleaseCache
+  readonly archives: ProviderArchiveCache
   readonly hashes: PackageHashCache
   readonly downloads: DownloadMetadataReader
-  readonly details: VersionDetailsCache
+  readonly details: ProviderVersionDetailsCache
   readonly usage: ItemUsageObserver
   readonly sources: AllowedUpstreamSources
 }
@@ -80,7 +80,7 @@ export class ProviderService {
     view: CallerView,
     address: ProviderAddress,
     context: RequestContext,
-  ): Promise<CacheResult<readonly Version[]>> {
+  ): Promise<ValueWithCacheOutcome<readonly Version[]>> {
     const { providerStore, lists } = this.#parts
     return await listVisibleVersions<readonly Version[]>(view, { kind: 'provider', address }, context, {
       get: async () =>
@@ -98,7 +98,7 @@ export class ProviderService {
     view: CallerView,
     address: ProviderAddress,
     context: RequestContext,
-  ): Promise<CacheResult<ProviderVersionListing>> {
+  ): Promise<ValueWithCacheOutcome<ProviderVersionListing>> {
     return await listVisibleVersions(view, { kind: 'provider', address }, context, {
       get: () => this.#parts.lists.describe(address, context),
       getVersions: ({ versions }) => versions.map(({ version }) => version),
@@ -111,9 +111,13 @@ export class ProviderService {
 
   /**
    * The origin's descriptive details of one version.
-   * @throws the same errors as `VersionDetailsCache.get`
+   * @throws the same errors as `ProviderVersionDetailsCache.get`
    */
-  async describeVersion(view: CallerView, id: ReleaseId, context: RequestContext): Promise<CacheResult<JsonObject>> {
+  async describeVersion(
+    view: CallerView,
+    id: ProviderReleaseId,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<JsonObject>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.details.get(id, context))
     const { versions } = result.value
     if (!view.filter?.isEnforced || !Array.isArray(versions)) return result
@@ -126,17 +130,21 @@ export class ProviderService {
 
   /**
    * Lists a version's packages for all platforms, or only the cached ones if sealed. Never waits for an archive.
-   * @throws the same errors as `ReleaseCache.get`; the origin's error for a platform about which nothing else is known
+   * @throws the same errors as `ProviderReleaseCache.get`; the origin's error for a platform about which nothing else
+   *   is known
    */
   async listPackages(
     view: CallerView,
-    id: ReleaseId,
+    id: ProviderReleaseId,
     context: RequestContext,
-  ): Promise<CacheResult<readonly InstallablePackage[]>> {
+  ): Promise<ValueWithCacheOutcome<readonly InstallablePackage[]>> {
     return await this.#ifVisible(view, id, context, () => this.#listPackages(id, context))
   }
 
-  async #listPackages(id: ReleaseId, context: RequestContext): Promise<CacheResult<readonly InstallablePackage[]>> {
+  async #listPackages(
+    id: ProviderReleaseId,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<readonly InstallablePackage[]>> {
     const { providerStore, releases, hashes, sources } = this.#parts
     const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
     const result = await releases.get(id, context)
@@ -172,7 +180,7 @@ export class ProviderService {
     view: CallerView,
     id: PackageId,
     context: RequestContext,
-  ): Promise<CacheResult<PackageDownloadMetadata>> {
+  ): Promise<ValueWithCacheOutcome<PackageDownloadMetadata>> {
     return await this.#ifVisible(view, id, context, () => this.#parts.downloads.get(id, context))
   }
 
@@ -182,29 +190,29 @@ export class ProviderService {
    */
   async readChecksums(
     view: CallerView,
-    id: ReleaseId,
+    id: ProviderReleaseId,
     digest: Sha256,
     context: RequestContext,
-  ): Promise<CacheResult<Uint8Array>> {
+  ): Promise<ValueWithCacheOutcome<Uint8Array>> {
     return await this.#ifVisible(view, id, context, () => this.#parts.downloads.readChecksums(id, digest, context))
   }
 
   /**
    * The SHA256SUMS that covers all platforms of a program, or its signature.
-   * @throws the same errors as `ReleaseCache.get`, `readChecksums`
+   * @throws the same errors as `ProviderReleaseCache.get`, `readChecksums`
    */
   async readProgramChecksums(
     view: CallerView,
-    id: ReleaseId,
+    id: ProviderReleaseId,
     file: keyof ChecksumFileDigests,
     context: RequestContext,
-  ): Promise<CacheResult<Uint8Array>> {
+  ): Promise<ValueWithCacheOutcome<Uint8Array>> {
     const { releases, downloads } = this.#parts
     return await this.#ifVisible(view, id, context, async () => {
       const result = await releases.get(id, context)
       // If the release has grown, the platform that was added last has the newest files.
       const published = Object.values(result.value.release.platforms).at(-1)
-      const digest = published && getChecksumFileDigests(published)[file]
+      const digest = published && getDigestsOfChecksumFiles(published)[file]
       if (digest === undefined) throw notCachedError(formatReleaseId(id))
       return { ...result, value: (await downloads.readChecksums(id, digest, context)).value }
     })
@@ -212,9 +220,13 @@ export class ProviderService {
 
   /**
    * Opens an archive, after downloading it if necessary. The caller disposes of it.
-   * @throws the same errors as `ArchiveCache.open`
+   * @throws the same errors as `ProviderArchiveCache.open`
    */
-  async openArchive(view: CallerView, id: PackageId, context: RequestContext): Promise<CacheResult<OpenBlobHandle>> {
+  async openArchive(
+    view: CallerView,
+    id: PackageId,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.open(id, context))
     if (!context.isProbe) this.#parts.usage.touch(formatPackageId(id))
     return result
@@ -222,14 +234,14 @@ export class ProviderService {
 
   /**
    * Like `openArchive`, but streams a running download if its bytes may already be served.
-   * @throws the same errors as `ArchiveCache.follow`
+   * @throws the same errors as `ProviderArchiveCache.follow`
    */
   async followArchive(
     view: CallerView,
     id: PackageId,
     context: RequestContext,
     options: { sized: boolean },
-  ): Promise<CacheResult<OpenBlobHandle | InProgressArchiveReader>> {
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle | InProgressArchiveReader>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.follow(id, context, options))
     if (!context.isProbe) this.#parts.usage.touch(formatPackageId(id))
     return result
@@ -237,38 +249,42 @@ export class ProviderService {
 
   /**
    * Returns an archive's digest and size without opening it.
-   * @throws the same errors as `ArchiveCache.describe`
+   * @throws the same errors as `ProviderArchiveCache.describe`
    */
   async describeArchive(
     view: CallerView,
     id: PackageId,
     context: RequestContext,
-  ): Promise<CacheResult<ProviderArchiveInfo>> {
+  ): Promise<ValueWithCacheOutcome<ProviderArchiveInfo>> {
     return await this.#ifVisible(view, id, context, () => this.#parts.archives.describe(id, context))
   }
 
   /**
    * Makes sure that an archive is cached, without opening it.
-   * @throws the same errors as `ArchiveCache.get`
+   * @throws the same errors as `ProviderArchiveCache.get`
    */
-  async getArchive(view: CallerView, id: PackageId, options: GetArchiveOptions): Promise<CacheResult<ArchiveRecord>> {
+  async getArchive(
+    view: CallerView,
+    id: PackageId,
+    options: GetProviderArchiveOptions,
+  ): Promise<ValueWithCacheOutcome<ProviderArchiveRecord>> {
     return await this.#ifVisible(view, id, options.context, () => this.#parts.archives.get(id, options))
   }
 
   /**
    * The record of an archive if it is cached.
-   * @throws the same errors as `ArchiveCache.find`
+   * @throws the same errors as `ProviderArchiveCache.find`
    */
-  async findArchive(view: CallerView, id: PackageId): Promise<ArchiveRecord | undefined> {
+  async findArchive(view: CallerView, id: PackageId): Promise<ProviderArchiveRecord | undefined> {
     return await findIfVisibleToCaller(view, toItemVersion(id), () => this.#parts.archives.find(id))
   }
 
   /**
    * The digest that an archive must have.
-   * @throws the same errors as `ArchiveCache.getDigest`
+   * @throws the same errors as `ProviderArchiveCache.getDigest`
    */
   async getArchiveDigest(view: CallerView, id: PackageId, context: RequestContext): Promise<Sha256> {
-    const get = async (): Promise<CacheResult<Sha256>> => ({
+    const get = async (): Promise<ValueWithCacheOutcome<Sha256>> => ({
       value: await this.#parts.archives.getDigest(id, context),
       outcome: 'hit',
     })
@@ -279,7 +295,11 @@ export class ProviderService {
    * Every file that the origin published for a version.
    * @throws the same errors as `listPackages`
    */
-  async listPublishedFiles(view: CallerView, id: ReleaseId, context: RequestContext): Promise<PublishedReleaseFile[]> {
+  async listPublishedFiles(
+    view: CallerView,
+    id: ProviderReleaseId,
+    context: RequestContext,
+  ): Promise<ProviderChecksumsEntry[]> {
     const { releases, hashes } = this.#parts
     const { release } = (await this.#ifVisible(view, id, context, () => releases.get(id, context))).value
     const files = new Map(
@@ -297,7 +317,7 @@ export class ProviderService {
    * All hashes of a cached archive, `zh:` first. Waits until `h1:` is computed.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async hashArchive({ digest, address, version, platform }: ArchiveRecord): Promise<readonly PackageHash[]> {
+  async hashArchive({ digest, address, version, platform }: ProviderArchiveRecord): Promise<readonly PackageHash[]> {
     return [toZhHash(digest), ...(await this.#parts.hashes.get(digest, `${address} ${version} ${platform}`))]
   }
 
@@ -305,7 +325,11 @@ export class ProviderService {
    * The lock file hashes of a package. Downloads the archive if necessary.
    * @throws the same errors as `getDownload` and `getArchive`
    */
-  async getLockHashes(view: CallerView, id: PackageId, context: RequestContext): Promise<CacheResult<LockFileHashes>> {
+  async getLockHashes(
+    view: CallerView,
+    id: PackageId,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<LockFileHashes>> {
     const { sums } = (await this.getDownload(view, id, context)).value.checksums
     const files = sums && parseSha256Sums((await this.readChecksums(view, id, sums, context)).value).entries
     const { value: archive, outcome } = await this.getArchive(view, id, { context })
@@ -327,16 +351,16 @@ export class ProviderService {
 
   #ifVisible<T>(
     view: CallerView,
-    id: ReleaseId | PackageId,
+    id: ProviderReleaseId | PackageId,
     context: RequestContext,
-    work: () => Promise<CacheResult<T>>,
+    work: () => Promise<ValueWithCacheOutcome<T>>,
   ) {
     const item = toItemVersion(id)
     return runIfVisibleToCaller(view, item, context, () => runIfListedByParent(item, context, this.#parts, work))
   }
 }
 
-function toItemVersion(id: ReleaseId | PackageId): ItemVersion & { kind: 'provider' } {
+function toItemVersion(id: ProviderReleaseId | PackageId): ItemVersion & { kind: 'provider' } {
   return { ...id, kind: 'provider' }
 }
 
@@ -346,6 +370,6 @@ function listHashes({ digest, statedHashes }: ReleasePackage, computed: readonly
 }
 
 /** A result that is current at most until its epoch ends. */
-function limitToEpoch<T>(epoch: CacheEpoch, result: CacheResult<T>): CacheResult<T> {
-  return addCacheValidityCondition(result, () => epoch.isCurrent)
+function limitToEpoch<T>(epoch: ItemCacheValidityEpoch, result: ValueWithCacheOutcome<T>): ValueWithCacheOutcome<T> {
+  return addResponseCacheCondition(result, () => epoch.isCurrent)
 }

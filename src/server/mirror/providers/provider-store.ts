@@ -4,9 +4,9 @@ import type { Log } from '../../../base/log.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import { CacheEpochTracker } from '../epochs.ts'
+import { ItemCacheValidityEpochTracker } from '../epochs.ts'
 import {
   EMPTY_VERSION_RECORDS,
   getSignedOnlyTrustRecordKey,
@@ -16,7 +16,7 @@ import {
 import type { SignedOnlyTrustRecord } from './release-record.ts'
 import { ProviderVersionWriteLock } from './version-write-lock.ts'
 
-export const MAX_VERSIONS_IN_MEMORY = 500
+export const MAX_PROVIDER_RECORDS_IN_MEMORY = 500
 
 /**
  * Stores the records of provider versions, with a bounded cache in memory. No other process writes to the data
@@ -24,15 +24,15 @@ export const MAX_VERSIONS_IN_MEMORY = 500
  */
 export class ProviderStore {
   /** By address. Every change of a record, of a version list or of a check with the origin ends the epoch. */
-  readonly epochs = new CacheEpochTracker()
+  readonly epochs = new ItemCacheValidityEpochTracker()
   /** The records on disk, for bulk reads that should not displace the cache in memory. */
   readonly records: ProviderRecordReader
   /** Called when all records of a version were deleted, while it is still locked. */
-  onForgotten: (id: ReleaseId) => void = () => undefined
+  onForgotten: (id: ProviderReleaseId) => void = () => undefined
   readonly #store: RecordStore
   readonly #inventory: CacheInventory
   readonly #locks = new KeyedMutex()
-  readonly #versions = new LRUCache<string, Promise<ProviderVersionRecords>>({ max: MAX_VERSIONS_IN_MEMORY })
+  readonly #versions = new LRUCache<string, Promise<ProviderVersionRecords>>({ max: MAX_PROVIDER_RECORDS_IN_MEMORY })
   readonly #installable = new LRUCache<string, Promise<Set<Version>>>({ max: 5_000 })
   readonly #trust = new LRUCache<string, Promise<SignedOnlyTrustRecord | undefined>>({ max: 5_000 })
 
@@ -47,7 +47,7 @@ export class ProviderStore {
    * What is recorded of a version; every part of it may be missing.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  find(id: ReleaseId): Promise<ProviderVersionRecords> {
+  find(id: ProviderReleaseId): Promise<ProviderVersionRecords> {
     return loadOnce(this.#versions, formatReleaseId(id), () => this.records.readVersion(id))
   }
 
@@ -55,7 +55,7 @@ export class ProviderStore {
    * Like `find`, but keeps no copy in memory: for code that reads many versions.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  read(id: ReleaseId): Promise<ProviderVersionRecords> {
+  read(id: ProviderReleaseId): Promise<ProviderVersionRecords> {
     return this.#versions.peek(formatReleaseId(id)) ?? this.records.readVersion(id)
   }
 
@@ -91,7 +91,7 @@ export class ProviderStore {
   }
 
   /** Waits for exclusive write access to a version. The caller disposes of the result. */
-  async lock(id: ReleaseId): Promise<ProviderVersionWriteLock> {
+  async lock(id: ProviderReleaseId): Promise<ProviderVersionWriteLock> {
     using lock = new DisposableStack()
     lock.use(await this.#locks.lock(formatReleaseId(id)))
     return new ProviderVersionWriteLock(id, await this.find(id), {
@@ -103,7 +103,7 @@ export class ProviderStore {
     })
   }
 
-  async #updateCaches(id: ReleaseId, cached: ProviderVersionRecords | undefined): Promise<void> {
+  async #updateCaches(id: ProviderReleaseId, cached: ProviderVersionRecords | undefined): Promise<void> {
     const provider = formatProviderAddress(id.address)
     const installable = await this.#installable.peek(provider)?.catch(() => undefined)
     this.#versions.set(formatReleaseId(id), cached && Promise.resolve(cached))

@@ -5,11 +5,11 @@ import { formatProviderAddress, type ProviderAddress } from '../../../terraform/
 import type { ProviderVersionEntry } from '../../../terraform/protocol/provider-registry.ts'
 import type { ListedProviderVersion, ProviderVersionList } from '../../../terraform/protocol/provider-versions.ts'
 import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
-import type { ReleaseId } from '../../cache/item-name.ts'
+import type { ProviderReleaseId } from '../../cache/item-name.ts'
 import { providerVersionStringSchema } from '../../cache/stored-record.ts'
 import { chooseOriginOrBucketError } from '../fleet-failure.ts'
 import type { FleetVersionSource } from '../fleet-versions.ts'
-import { addCacheValidityDeadline, type CacheResult, type RequestContext } from '../request-context.ts'
+import { addResponseCacheDeadline, type RequestContext, type ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError, type ProviderUpstreamByHost } from '../upstreams.ts'
 import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../version-list-cache.ts'
 import type { ProviderStore } from './provider-store.ts'
@@ -58,7 +58,7 @@ export class ProviderVersionLister {
    * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async list(address: ProviderAddress, context: RequestContext): Promise<CacheResult<readonly Version[]>> {
+  async list(address: ProviderAddress, context: RequestContext): Promise<ValueWithCacheOutcome<readonly Version[]>> {
     const result = await this.#join(address, context)
     return { ...result, value: result.value.versions }
   }
@@ -68,7 +68,10 @@ export class ProviderVersionLister {
    * described from their records, or omitted if they have none. A sealed mirror lists only cached platforms.
    * @throws the same errors as `list`
    */
-  async describe(address: ProviderAddress, context: RequestContext): Promise<CacheResult<ProviderVersionListing>> {
+  async describe(
+    address: ProviderAddress,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<ProviderVersionListing>> {
     const result = await this.#join(address, context)
     const { versions, origin, shared } = result.value
     const listed = new Map([...shared, ...(origin?.versions ?? [])].map((entry) => [entry.version, entry]))
@@ -86,7 +89,7 @@ export class ProviderVersionLister {
    * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
    * @throws the same errors as `VersionListCache.getVersion`
    */
-  getVersion({ address, version }: ReleaseId, context: RequestContext): Promise<ListedProviderVersion> {
+  getVersion({ address, version }: ProviderReleaseId, context: RequestContext): Promise<ListedProviderVersion> {
     return this.#lists.getVersion(address, version, context)
   }
 
@@ -108,7 +111,7 @@ export class ProviderVersionLister {
     return this.#lists.idle()
   }
 
-  async #join(address: ProviderAddress, context: RequestContext): Promise<CacheResult<JoinedVersions>> {
+  async #join(address: ProviderAddress, context: RequestContext): Promise<ValueWithCacheOutcome<JoinedVersions>> {
     const cached = this.#sources.parentOf?.(address.hostname)
       ? []
       : await this.#providerStore.installableVersions(address)
@@ -129,7 +132,7 @@ export class ProviderVersionLister {
     try {
       const result = await this.#lists.get(address, context)
       const value = join(await this.#fleet.unlisted(address, result.value.versions, context), result.value)
-      return addCacheValidityDeadline(performance.now() + this.#fleet.freshForMs, { ...result, value })
+      return addResponseCacheDeadline(performance.now() + this.#fleet.freshForMs, { ...result, value })
     } catch (error) {
       if (!isMirrorError(error)) throw error
       const { value, failure } = await withoutOrigin()
@@ -138,7 +141,7 @@ export class ProviderVersionLister {
     }
   }
 
-  async #describeRecorded(id: ReleaseId): Promise<ProviderVersionEntry | undefined> {
+  async #describeRecorded(id: ProviderReleaseId): Promise<ProviderVersionEntry | undefined> {
     const { release, archives } = await this.#providerStore.find(id)
     if (release === undefined) return undefined
     const isSealed = this.#sources.isSealed(id.address.hostname)

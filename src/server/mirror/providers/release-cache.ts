@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
-import { isNotFoundError } from '../../../base/errors.ts'
+import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
@@ -9,22 +9,22 @@ import type { ProviderAddress } from '../../../terraform/protocol/provider-addre
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
-import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
-import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
+import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
 import { createFreshnessCheck } from '../freshness.ts'
 import { awaitOriginOrTimeout, originTimeoutError } from '../origin-wait.ts'
-import type { CacheResult, RequestContext } from '../request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
 import { createReleaseFromLockFile } from './lock-file-release.ts'
 import type { FleetReleaseSync } from './provider-fleet.ts'
 import { type ReleaseFetchParts, verifyReleaseByOriginRules } from './release-fetch.ts'
 import {
-  hasNoPackages,
   platformNotFoundError,
   type ReleaseWithPlatformStatus,
+  releaseHasNoPackages,
   toReleaseWithPlatformStatus,
 } from './release-platform-status.ts'
-import { type ReleasePackage, type ReleaseRecord, referencesVerificationFile } from './release-record.ts'
+import { type ProviderReleaseRecord, type ReleasePackage, referencesVerificationFile } from './release-record.ts'
 import {
   ReleaseRecorder,
   type ReleaseRecorderParts,
@@ -32,23 +32,23 @@ import {
   type ReleaseToRecord,
 } from './release-recorder.ts'
 import {
-  type LastReleaseCheck,
-  type ReleaseCheckResult,
+  type LastReleaseRevalidation,
+  type ReleaseRevalidationResult,
   ReleaseRevalidator,
   toOriginFetchTarget,
 } from './release-revalidator.ts'
 import type { ProviderVersionWriteLock } from './version-write-lock.ts'
 
-export interface ReleaseCacheParts extends ReleaseFetchParts, ReleaseRecorderParts {
+export interface ProviderReleaseCacheParts extends ReleaseFetchParts, ReleaseRecorderParts {
   readonly sources: AllowedUpstreamSources
   /** Counts the checks that clients wait for. */
-  readonly clientWork?: ClientFetchTracker
+  readonly clientWork?: ForegroundOriginFetchCounter
   readonly fleet: FleetReleaseSync
 }
 
 /** What is published for one package, and the release that it belongs to. */
 export interface PackageWithRelease {
-  readonly release: ReleaseRecord
+  readonly release: ProviderReleaseRecord
   readonly published: ReleasePackage
 }
 
@@ -56,14 +56,14 @@ export interface PackageWithRelease {
  * Caches the authenticated metadata of provider versions. An expired release is revalidated with its origin, once for
  * all callers, and served stale if the origin is slow or down.
  */
-export class ReleaseCache {
-  readonly #parts: ReleaseCacheParts
+export class ProviderReleaseCache {
+  readonly #parts: ProviderReleaseCacheParts
   readonly #recorder: ReleaseRecorder
   readonly #revalidator: ReleaseRevalidator
   /** When the origin last failed to replace the derived metadata of each release. */
   readonly #unconfirmedAt = new LRUCache<string, number>({ max: 1_000 })
 
-  constructor(parts: ReleaseCacheParts) {
+  constructor(parts: ProviderReleaseCacheParts) {
     this.#parts = parts
     this.#recorder = new ReleaseRecorder(parts)
     this.#revalidator = new ReleaseRevalidator(parts, this.#recorder)
@@ -74,11 +74,14 @@ export class ReleaseCache {
    * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`; a
    *   verification code if no platform could be authenticated
    */
-  get(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseWithPlatformStatus>> {
+  get(id: ProviderReleaseId, context: RequestContext): Promise<ValueWithCacheOutcome<ReleaseWithPlatformStatus>> {
     return this.#parts.fleet.syncAndLookUp(id, context, () => this.#get(id, context))
   }
 
-  async #get(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseWithPlatformStatus>> {
+  async #get(
+    id: ProviderReleaseId,
+    context: RequestContext,
+  ): Promise<ValueWithCacheOutcome<ReleaseWithPlatformStatus>> {
     const { providerStore, sources, now } = this.#parts
     const cached = await providerStore.find(id)
     const check = this.#revalidator.find(id)
@@ -98,14 +101,14 @@ export class ReleaseCache {
   }
 
   async #revalidate(
-    id: ReleaseId,
+    id: ProviderReleaseId,
     context: RequestContext,
     { known, isFrozen }: { known: ReleaseWithPlatformStatus | undefined; isFrozen: boolean },
-  ): Promise<CacheResult<ReleaseWithPlatformStatus>> {
+  ): Promise<ValueWithCacheOutcome<ReleaseWithPlatformStatus>> {
     const { graceMs } = this.#parts.freshness()
     const check = this.#revalidator.find(id)
     const flight = this.#revalidator.startCheck(id, { context, platformMetadata: 'needed' })
-    if (known === undefined || hasNoPackages(known)) return await this.#waitForResponse(id, flight, context)
+    if (known === undefined || releaseHasNoPackages(known)) return await this.#waitForResponse(id, flight, context)
     // A frozen and complete release can only grow: no client waits for that.
     if (isFrozen && known.release.complete) {
       return check === undefined ? { value: known, outcome: 'hit' } : this.#toResult({ ...check, known }, 'hit')
@@ -121,16 +124,16 @@ export class ReleaseCache {
    * The metadata of one package. It is fetched from the origin if only the checksum is known so far.
    * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was rejected; any error from `get`
    */
-  async getPackage(id: PackageId, context: RequestContext): Promise<CacheResult<PackageWithRelease>> {
+  async getPackage(id: PackageId, context: RequestContext): Promise<ValueWithCacheOutcome<PackageWithRelease>> {
     const name = formatPlatform(id.platform)
     const result = await this.get(id, context)
     const { release, problems } = await this.#ensurePackageMetadata(id, result, context)
     const published = release.platforms[name]
     if (published !== undefined) return { ...result, value: { release, published } }
     const lastProblem = problems.get(name)
-    const outage = isNotFoundError(result.reason) ? undefined : result.reason
+    const outage = isNotFoundAtOriginError(result.reason) ? undefined : result.reason
     // During an outage, report the outage instead of an old 404 or timeout.
-    const isOutdated = isNotFoundError(lastProblem) || lastProblem?.is('UPSTREAM_TIMEOUT') === true
+    const isOutdated = isNotFoundAtOriginError(lastProblem) || lastProblem?.is('UPSTREAM_TIMEOUT') === true
     const problem = isOutdated ? (outage ?? lastProblem) : (lastProblem ?? outage)
     if (problem !== undefined) throw problem
     if (this.#parts.sources.isSealed(id.address.hostname)) throw notCachedError(formatPackageId(id))
@@ -142,7 +145,7 @@ export class ReleaseCache {
    */
   async #ensurePackageMetadata(
     id: PackageId,
-    { value, reason }: CacheResult<ReleaseWithPlatformStatus>,
+    { value, reason }: ValueWithCacheOutcome<ReleaseWithPlatformStatus>,
     context: RequestContext,
   ): Promise<ReleaseWithPlatformStatus> {
     const { sources, providerStore, freshness, now } = this.#parts
@@ -163,7 +166,7 @@ export class ReleaseCache {
    * Like `get`, but fetches the metadata of every platform, however fresh the release is.
    * @throws the same errors as `get`
    */
-  refresh(id: ReleaseId, context: RequestContext): Promise<CacheResult<ReleaseWithPlatformStatus>> {
+  refresh(id: ProviderReleaseId, context: RequestContext): Promise<ValueWithCacheOutcome<ReleaseWithPlatformStatus>> {
     return this.#waitForResponse(id, this.#revalidator.startCheck(id, { context, platformMetadata: 'all' }), context)
   }
 
@@ -174,7 +177,7 @@ export class ReleaseCache {
    *   lost; `STORAGE_*` if a new generation cannot be written (the old one stays)
    */
   async refetch(
-    id: ReleaseId,
+    id: ProviderReleaseId,
     { hops, replace }: { hops: readonly string[]; replace: boolean },
   ): Promise<ReleaseRecordingResult> {
     return await this.#revalidator.refetch(id, { hops, replace })
@@ -215,7 +218,7 @@ export class ReleaseCache {
   }
 
   /** True if the bucket of a fleet had the archive of a platform (`OS_ARCH`) at the last `get`. */
-  isInBucket(id: ReleaseId, platform: string): boolean {
+  isInBucket(id: ProviderReleaseId, platform: string): boolean {
     return this.#parts.fleet.hasArchive(id, platform)
   }
 
@@ -224,7 +227,7 @@ export class ReleaseCache {
    * `lost` if the file is no longer stored. Does not query the origin.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async readVerificationFile(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
+  async readVerificationFile(id: ProviderReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
     const { providerStore, blobs } = this.#parts
     const { release } = await providerStore.find(id)
     const unsaved = this.#revalidator.find(id)?.unsaved?.verificationFiles.get(digest)
@@ -234,7 +237,7 @@ export class ReleaseCache {
   }
 
   /** Does not query the origin. */
-  getLastCheck(id: ReleaseId): LastReleaseCheck {
+  getLastCheck(id: ProviderReleaseId): LastReleaseRevalidation {
     return this.#revalidator.getLastCheck(id)
   }
 
@@ -255,10 +258,10 @@ export class ReleaseCache {
   }
 
   async #waitForResponse(
-    id: ReleaseId,
-    { done, joined }: SingleFlightHandle<ReleaseCheckResult>,
+    id: ProviderReleaseId,
+    { done, joined }: SingleFlightHandle<ReleaseRevalidationResult>,
     { deadline }: RequestContext,
-  ): Promise<CacheResult<ReleaseWithPlatformStatus>> {
+  ): Promise<ValueWithCacheOutcome<ReleaseWithPlatformStatus>> {
     return this.#toResult(
       await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id)),
       joined ? 'coalesced' : 'miss',
@@ -266,15 +269,15 @@ export class ReleaseCache {
   }
 
   #toResult(
-    { known, failure, confirmedAt }: Pick<ReleaseCheckResult, 'known' | 'failure' | 'confirmedAt'>,
+    { known, failure, confirmedAt }: Pick<ReleaseRevalidationResult, 'known' | 'failure' | 'confirmedAt'>,
     outcome: 'hit' | 'miss' | 'coalesced',
-  ): CacheResult<ReleaseWithPlatformStatus> {
+  ): ValueWithCacheOutcome<ReleaseWithPlatformStatus> {
     if (failure === undefined) return { value: known, outcome }
     const staleForMs = Math.max(0, this.#parts.now() - confirmedAt)
     return { value: known, outcome: 'stale', reason: failure, staleForMs }
   }
 
-  #freshForMs({ address }: ReleaseId, { failure, unsaved, known }: ReleaseCheckResult): number {
+  #freshForMs({ address }: ProviderReleaseId, { failure, unsaved, known }: ReleaseRevalidationResult): number {
     const freshness = this.#parts.freshness(address.hostname)
     if (unsaved !== undefined || known.fetchError !== undefined) return 0
     if (failure !== undefined) return freshness.backOffMs

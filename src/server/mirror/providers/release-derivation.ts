@@ -1,6 +1,6 @@
 import { parseDownloadMetadata } from '../../../terraform/protocol/download-metadata.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import type { PublishedPlatformMetadata } from '../../../terraform/protocol/unverified-release.ts'
+import type { OriginPlatformMetadata } from '../../../terraform/protocol/unverified-release.ts'
 import { type AuthenticatedRelease, dropContradictingHashes } from '../../../terraform/verify/authenticate-release.ts'
 
 /**
@@ -29,7 +29,7 @@ export function deriveOtherPlatformMetadata(offered: AuthenticatedRelease): Auth
 }
 
 /** False if the archive's URL has a possibly unique part that the SHA256SUMS URL lacks, such as an ID or signature. */
-function hasPredictableUrl({ platform, archiveUrl, document, documentUrl }: PublishedPlatformMetadata): boolean {
+function hasPredictableUrl({ platform, archiveUrl, document, documentUrl }: OriginPlatformMetadata): boolean {
   const archive = URL.parse(archiveUrl)
   const sums = typeof document.shasums_url === 'string' ? URL.parse(document.shasums_url, documentUrl) : null
   if (!archive?.protocol.startsWith('http') || archive.search !== sums?.search) return false

@@ -8,10 +8,10 @@ import type { PublicSigningKey, UnverifiedRelease } from '../../../terraform/pro
 import {
   type AuthenticatedRelease,
   authenticateRelease,
-  type VerificationRules,
+  type ProviderVerificationRules,
 } from '../../../terraform/verify/authenticate-release.ts'
 import { overrideProgramKeysAndFilenames } from '../../../terraform/verify/program-keys.ts'
-import { formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { FreshnessSettingsLookup } from '../freshness.ts'
 import { notCachedError, type ProviderUpstreamByHost } from '../upstreams.ts'
@@ -26,7 +26,7 @@ import type { ProviderStore } from './provider-store.ts'
 import type { ProviderVersionLister } from './provider-version-lister.ts'
 import { deriveOtherPlatformMetadata } from './release-derivation.ts'
 import { matchesRecordedPackage } from './release-merge.ts'
-import { getChecksumFileDigests, type ReleaseRecord } from './release-record.ts'
+import { getDigestsOfChecksumFiles, type ProviderReleaseRecord } from './release-record.ts'
 
 /** After this time, clients get the platforms whose metadata has arrived, and those that the checksums name. */
 export const PLATFORM_METADATA_MAX_WAIT_MS = 6_500
@@ -38,7 +38,7 @@ export interface ReleaseFetchParts {
   readonly lists: Pick<ProviderVersionLister, 'getVersion' | 'peek'>
   readonly blobs: BlobStore
   readonly upstreamFor: ProviderUpstreamByHost
-  readonly rulesFor: (hostname: Hostname) => Omit<VerificationRules, 'everSigned'>
+  readonly rulesFor: (hostname: Hostname) => Omit<ProviderVerificationRules, 'everSigned'>
   readonly programKeys: (program: MirroredProgram) => PublicSigningKey
   readonly freshness: FreshnessSettingsLookup
   readonly shutdown: AbortSignal
@@ -61,7 +61,7 @@ export interface ReleaseFetchRequest {
 
 /** Either the unchanged release, or authenticated metadata that is not accepted yet. */
 type FetchedRelease =
-  | { readonly unchanged: ReleaseRecord; readonly comparedAt: number }
+  | { readonly unchanged: ProviderReleaseRecord; readonly comparedAt: number }
   | { readonly unchanged?: undefined; readonly listed: ListedProviderVersion; readonly offered: AuthenticatedRelease }
 
 /**
@@ -73,7 +73,7 @@ type FetchedRelease =
  *   `UPSTREAM_*`
  */
 export async function fetchAndVerifyRelease(
-  id: ReleaseId,
+  id: ProviderReleaseId,
   {
     cached,
     comparedAt,
@@ -123,7 +123,7 @@ export async function fetchAndVerifyPackageMetadata(
   if (checksums === 'current')
     return { listed, offered: await fetchPlatformMetadata(request, [platform], { deferred: others }) }
   const [sample] = Object.values(cached.release?.platforms ?? {})
-  const { sums, signature } = sample ? getChecksumFileDigests(sample) : {}
+  const { sums, signature } = sample ? getDigestsOfChecksumFiles(sample) : {}
   const stored = {
     sums: sums && (await parts.blobs.read(sums)),
     signature: signature && (await parts.blobs.read(signature)),
@@ -132,7 +132,7 @@ export async function fetchAndVerifyPackageMetadata(
 }
 
 async function createMetadataRequest(
-  id: ReleaseId,
+  id: ProviderReleaseId,
   { hops, abandoned, maxWaitMs }: Omit<ReleaseFetchRequest, 'platformMetadata'> & { readonly maxWaitMs: number },
   parts: ReleaseFetchParts,
 ): Promise<PlatformMetadataRequest> {
@@ -152,7 +152,7 @@ async function createMetadataRequest(
 
 /** Verification failures are returned as part of the result. */
 export async function verifyReleaseByOriginRules(
-  { address, version }: ReleaseId,
+  { address, version }: ProviderReleaseId,
   unverified: UnverifiedRelease,
   { providerStore, rulesFor, programKeys, now }: ReleaseFetchParts,
 ): Promise<AuthenticatedRelease> {
@@ -168,7 +168,7 @@ export async function verifyReleaseByOriginRules(
 function findProbe(
   { release, frozen, archives }: ProviderVersionRecords,
   listed: ListedProviderVersion,
-): { readonly release: ReleaseRecord; readonly platform: Platform } | undefined {
+): { readonly release: ProviderReleaseRecord; readonly platform: Platform } | undefined {
   if (release === undefined || frozen === undefined || !release.complete) return undefined
   if (listed.platforms.some((platform) => release.platforms[formatPlatform(platform)] === undefined)) return undefined
   const name = [...archives.keys(), ...Object.keys(release.platforms)].find((known) => known in release.platforms)
@@ -187,13 +187,13 @@ async function isListEnough(
   return failure === undefined && isFresh(parts.now() - (found?.at ?? 0), freshForMs)
 }
 
-function matchesRecord({ packages }: AuthenticatedRelease, { platforms }: ReleaseRecord): boolean {
+function matchesRecord({ packages }: AuthenticatedRelease, { platforms }: ProviderReleaseRecord): boolean {
   const isKnown = (offered: (typeof packages)[number]): boolean =>
     matchesRecordedPackage(platforms[formatPlatform(offered.published.platform)], offered)
   return packages.length > 0 && packages.every(isKnown)
 }
 
-function unionOfPlatforms(listed: readonly Platform[], release: ReleaseRecord | undefined): Platform[] {
+function unionOfPlatforms(listed: readonly Platform[], release: ProviderReleaseRecord | undefined): Platform[] {
   const names = new Set([...listed.map(formatPlatform), ...Object.keys(release?.platforms ?? {})])
   return [...names].map(parsePlatform)
 }

@@ -6,21 +6,21 @@ import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { AuthenticatedPackage, AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
-import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { ProviderVersionRecords } from './provider-records.ts'
 import {
-  getAllChecksumFileDigests,
-  getChecksumFileDigests,
+  getDigestsOfAllChecksumFiles,
+  getDigestsOfChecksumFiles,
+  type ProviderReleaseRecord,
   type ReleasePackage,
-  type ReleaseRecord,
 } from './release-record.ts'
 
 /** A record keeps this many outdated checksum files, for clients that read metadata before the release changed. */
 export const MAX_OUTDATED_CHECKSUM_FILES = 32
 
 /** An authenticated release that may become the record of its version. */
-export interface ProposedRelease {
-  readonly id: ReleaseId
+export interface ReleaseRecordCandidate {
+  readonly id: ProviderReleaseId
   readonly listed: ListedProviderVersion
   readonly offered: AuthenticatedRelease
   /** What is recorded of the version so far. */
@@ -36,7 +36,7 @@ export type VerificationFiles = ReadonlyMap<Sha256, Uint8Array>
 
 /** A release record and the files that it refers to. The files must be stored first. */
 export interface ReleaseWithVerificationFiles {
-  readonly release: ReleaseRecord
+  readonly release: ProviderReleaseRecord
   readonly verificationFiles: VerificationFiles
 }
 
@@ -50,7 +50,7 @@ export interface ChangedReleaseFile {
 }
 
 /** Every known file that a candidate changes or drops. */
-export function findChangedReleaseFiles({ cached, offered }: ProposedRelease): ChangedReleaseFile[] {
+export function findChangedReleaseFiles({ cached, offered }: ReleaseRecordCandidate): ChangedReleaseFile[] {
   const files = offeredFiles(offered)
   // Only a complete response can drop a file. Otherwise the file may be in a SHA256SUMS that was not fetched.
   const { filenames, rejected, unfetched } = offered
@@ -66,7 +66,10 @@ export function findChangedReleaseFiles({ cached, offered }: ProposedRelease): C
 }
 
 /** The error for a changed file. It names both digests. */
-export function releaseChangedError(id: ReleaseId, changed: ChangedReleaseFile): MirrorError<'RELEASE_CHANGED'> {
+export function releaseChangedError(
+  id: ProviderReleaseId,
+  changed: ChangedReleaseFile,
+): MirrorError<'RELEASE_CHANGED'> {
   const { filename, cached, offered = 'not listed' } = changed
   const message = `${formatReleaseId(id)} was republished with different content: ${filename} was ${cached}, and is now ${offered}`
   const { version } = id
@@ -75,7 +78,7 @@ export function releaseChangedError(id: ReleaseId, changed: ChangedReleaseFile):
 }
 
 /** The record for a candidate: the previous one with what is new, or a new generation if files changed. */
-export function buildReleaseRecord(candidate: ProposedRelease): ReleaseWithVerificationFiles {
+export function buildReleaseRecord(candidate: ReleaseRecordCandidate): ReleaseWithVerificationFiles {
   const { id, offered, cached, listed, at, missing } = candidate
   const previous = cached.release
   const verificationFiles = new Map(offered.verificationFiles)
@@ -93,12 +96,14 @@ export function buildReleaseRecord(candidate: ProposedRelease): ReleaseWithVerif
   }
   const files = new Map(grown?.files.map(({ filename, digest }) => [filename, digest]))
   for (const [filename, digest] of offeredFiles(offered)) files.set(filename, digest)
-  const release: ReleaseRecord = {
+  const release: ProviderReleaseRecord = {
     format: 1,
     address: formatProviderAddress(id.address),
     version: id.version,
     spelling: listed.spelling,
-    generation: isUnchanged ? Math.max(1, getLatestReleaseGeneration(cached)) : getLatestReleaseGeneration(cached) + 1,
+    generation: isUnchanged
+      ? Math.max(1, getLatestReleaseRecordGeneration(cached))
+      : getLatestReleaseRecordGeneration(cached) + 1,
     firstSeenAt: grown?.firstSeenAt ?? at,
     recordedAt: at,
     complete: missing.every((name) => platforms[name] !== undefined),
@@ -111,15 +116,15 @@ export function buildReleaseRecord(candidate: ProposedRelease): ReleaseWithVerif
 }
 
 /** Checks all records of the version, because the release record may have been lost. 0 if there are none. */
-export function getLatestReleaseGeneration({ release, frozen, archives }: ProviderVersionRecords): number {
+export function getLatestReleaseRecordGeneration({ release, frozen, archives }: ProviderVersionRecords): number {
   const generations = [...archives.values()].map(({ generation }) => generation)
   return Math.max(release?.generation ?? 0, frozen?.generation ?? 0, ...generations)
 }
 
-function outdatedChecksums(previous: ReleaseRecord | undefined, next: ReleaseRecord): Sha256[] {
+function outdatedChecksums(previous: ProviderReleaseRecord | undefined, next: ProviderReleaseRecord): Sha256[] {
   if (previous === undefined) return []
-  const current = getAllChecksumFileDigests(next)
-  const before = new Set([...(previous.outdatedChecksums ?? []), ...getAllChecksumFileDigests(previous)])
+  const current = getDigestsOfAllChecksumFiles(next)
+  const before = new Set([...(previous.outdatedChecksums ?? []), ...getDigestsOfAllChecksumFiles(previous)])
   return [...before].filter((digest) => !current.has(digest)).slice(-MAX_OUTDATED_CHECKSUM_FILES)
 }
 
@@ -133,7 +138,7 @@ export function matchesRecordedPackage(recorded: ReleasePackage | undefined, off
   const comparable = (each: ReleasePackage): string => {
     const { authentication, signingKeys, packages, protocols } = each
     const { digest, rule } = authentication
-    return JSON.stringify([digest, rule, getChecksumFileDigests(each), signingKeys, packages, protocols])
+    return JSON.stringify([digest, rule, getDigestsOfChecksumFiles(each), signingKeys, packages, protocols])
   }
   return comparable(recorded) === comparable(now)
 }
@@ -141,15 +146,16 @@ export function matchesRecordedPackage(recorded: ReleasePackage | undefined, off
 /** An unsigned release is accepted without its signature file, so keep the earlier file if it is missing now. */
 function keepSignature(now: ReleasePackage, recorded: ReleasePackage | undefined): ReleasePackage {
   if (recorded === undefined || now.authentication.rule !== 'unsigned-checksums') return now
-  const before = getChecksumFileDigests(recorded)
-  const current = getChecksumFileDigests(now)
+  const before = getDigestsOfChecksumFiles(recorded)
+  const current = getDigestsOfChecksumFiles(now)
   if (current.signature !== undefined || before.sums !== current.sums || before.signature === undefined) return now
   return { ...now, authentication: { ...now.authentication, signature: before.signature } }
 }
 
 /** True if recording `next` over `previous` would change nothing but the time. */
-export function isSameReleaseRecord(previous: ReleaseRecord | undefined, next: ReleaseRecord): boolean {
-  const comparable = (release: ReleaseRecord | undefined): string => JSON.stringify({ ...release, recordedAt: '' })
+export function isSameReleaseRecord(previous: ProviderReleaseRecord | undefined, next: ProviderReleaseRecord): boolean {
+  const comparable = (release: ProviderReleaseRecord | undefined): string =>
+    JSON.stringify({ ...release, recordedAt: '' })
   return comparable(previous) === comparable(next)
 }
 

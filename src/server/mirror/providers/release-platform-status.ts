@@ -2,12 +2,12 @@ import { MirrorError } from '../../../base/errors.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { AuthenticatedRelease, PackageFromChecksums } from '../../../terraform/verify/authenticate-release.ts'
-import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
-import type { ReleaseRecord } from './release-record.ts'
+import { formatReleaseId, type ProviderReleaseId } from '../../cache/item-name.ts'
+import type { ProviderReleaseRecord } from './release-record.ts'
 
 /** A release's record, and the platforms that the origin's last response left unresolved. */
 export interface ReleaseWithPlatformStatus {
-  readonly release: ReleaseRecord
+  readonly release: ProviderReleaseRecord
   /** Platforms without download metadata, whose archive is named in an accepted SHA256SUMS. By `OS_ARCH`. */
   readonly inferred: ReadonlyMap<string, PackageFromChecksums>
   /** Why a platform that was requested is not in `release`. By `OS_ARCH`. */
@@ -17,13 +17,13 @@ export interface ReleaseWithPlatformStatus {
 }
 
 /** True if there is nothing to serve: the origin responded with a 404 for every platform. */
-export function hasNoPackages({ release, inferred }: ReleaseWithPlatformStatus): boolean {
+export function releaseHasNoPackages({ release, inferred }: ReleaseWithPlatformStatus): boolean {
   return inferred.size === 0 && Object.keys(release.platforms).length === 0
 }
 
 /** Combines a record with the unresolved platforms of `before`, except those that are now recorded. */
 export function toReleaseWithPlatformStatus(
-  release: ReleaseRecord,
+  release: ProviderReleaseRecord,
   before?: ReleaseWithPlatformStatus,
 ): ReleaseWithPlatformStatus {
   if (before === undefined) return { release, inferred: new Map(), problems: new Map(), fetchError: undefined }
@@ -37,7 +37,7 @@ export function toReleaseWithPlatformStatus(
 
 /** Combines a record with the platforms that the origin's response left unresolved. */
 export function withUnresolvedPlatforms(
-  release: ReleaseRecord,
+  release: ProviderReleaseRecord,
   offered: AuthenticatedRelease,
   problems: ReadonlyMap<string, MirrorError>,
 ): ReleaseWithPlatformStatus {
@@ -54,7 +54,7 @@ export function withUnresolvedPlatforms(
 
 /** A frozen release whose origin now offers other files. New platforms in that offer are rejected, not absent. */
 export function withNewPlatformsRejected(
-  release: ReleaseRecord,
+  release: ProviderReleaseRecord,
   { packages }: AuthenticatedRelease,
   { changed, problems }: { changed: MirrorError; problems: ReadonlyMap<string, MirrorError> },
 ): ReleaseWithPlatformStatus {
@@ -65,17 +65,17 @@ export function withNewPlatformsRejected(
   }
 }
 
-function omitRecorded<T>(release: ReleaseRecord, byPlatform: ReadonlyMap<string, T>): Map<string, T> {
+function omitRecorded<T>(release: ProviderReleaseRecord, byPlatform: ReadonlyMap<string, T>): Map<string, T> {
   return new Map([...byPlatform].filter(([platform]) => release.platforms[platform] === undefined))
 }
 
 /** Platforms that were requested, or will be, and are not among the accepted packages. As `OS_ARCH`. */
-export function listMissingPlatforms({ rejected, unfetched, absent }: AuthenticatedRelease): string[] {
+export function listUnacceptedReleasePlatforms({ rejected, unfetched, absent }: AuthenticatedRelease): string[] {
   return [...rejected, ...unfetched, ...absent].map(({ platform }) => formatPlatform(platform))
 }
 
 /** Why platforms that were requested are not among the accepted packages, by `OS_ARCH`. */
-export function getErrorsByPlatform({ rejected, unfetched, absent }: AuthenticatedRelease, id: ReleaseId) {
+export function getErrorsByPlatform({ rejected, unfetched, absent }: AuthenticatedRelease, id: ProviderReleaseId) {
   const problems = new Map<string, MirrorError>()
   const failed = [...rejected, ...unfetched.filter(({ isDeferred }) => !isDeferred)]
   for (const { platform, error } of failed) problems.set(formatPlatform(platform), error)
@@ -89,7 +89,7 @@ export function getErrorsByPlatform({ rejected, unfetched, absent }: Authenticat
 
 /** The error for a platform for which a version is not published. `suffix` is appended to the message. */
 export function platformNotFoundError(
-  id: ReleaseId,
+  id: ProviderReleaseId,
   platform: string,
   { suffix = '', ...upstream }: { suffix?: string; upstreamUrl?: string; upstreamStatus?: number } = {},
 ): MirrorError<'PLATFORM_NOT_FOUND'> {

@@ -71,7 +71,7 @@ const releasePackageSchema = z.object({
 export type ReleasePackage = z.infer<typeof releasePackageSchema>
 
 /** The authenticated metadata of one version, for all platforms. SHA256SUMS, signatures and keys are separate blobs. */
-export const ReleaseRecord = z.object({
+export const ProviderReleaseRecord = z.object({
   format: z.literal(1),
   address: z.string(),
   version: providerVersionStringSchema,
@@ -90,7 +90,7 @@ export const ReleaseRecord = z.object({
   /** Blobs: SHA256SUMS and signatures that earlier metadata of this version named, the newest last. */
   outdatedChecksums: z.array(storedSha256Schema).exactOptional(),
 })
-export type ReleaseRecord = z.infer<typeof ReleaseRecord>
+export type ProviderReleaseRecord = z.infer<typeof ProviderReleaseRecord>
 
 /** The blobs of a package's SHA256SUMS and its signature. */
 export interface ChecksumFileDigests {
@@ -99,7 +99,7 @@ export interface ChecksumFileDigests {
 }
 
 /** The checksum files that a package was authenticated with. Empty if its metadata names no SHA256SUMS. */
-export function getChecksumFileDigests({
+export function getDigestsOfChecksumFiles({
   authentication,
 }: Pick<ReleasePackage, 'authentication'>): ChecksumFileDigests {
   if (authentication.rule === 'stated-checksum') return {}
@@ -108,29 +108,29 @@ export function getChecksumFileDigests({
 }
 
 /** True for a blob that a release refers to, or referred to before. */
-export function referencesVerificationFile(release: ReleaseRecord, digest: Sha256): boolean {
+export function referencesVerificationFile(release: ProviderReleaseRecord, digest: Sha256): boolean {
   return getVerificationFileDigests(release).has(digest)
 }
 
 /** Every blob that a release refers to, or referred to before. */
-export function getVerificationFileDigests(release: ReleaseRecord): Set<Sha256> {
+export function getVerificationFileDigests(release: ProviderReleaseRecord): Set<Sha256> {
   const { platforms, outdatedChecksums = [] } = release
   const metadataBlobs = Object.values(platforms).flatMap(({ signingKeys, packages }) => [signingKeys, packages])
   const named = metadataBlobs.filter((digest) => digest !== undefined)
-  return new Set([...named, ...getAllChecksumFileDigests(release), ...outdatedChecksums])
+  return new Set([...named, ...getDigestsOfAllChecksumFiles(release), ...outdatedChecksums])
 }
 
 /** Every SHA256SUMS and signature that the metadata of a release names. */
-export function getAllChecksumFileDigests(release: ReleaseRecord): Set<Sha256> {
+export function getDigestsOfAllChecksumFiles(release: ProviderReleaseRecord): Set<Sha256> {
   return new Set(
     Object.values(release.platforms)
-      .flatMap((platform) => Object.values(getChecksumFileDigests(platform)))
+      .flatMap((platform) => Object.values(getDigestsOfChecksumFiles(platform)))
       .filter((digest) => digest !== undefined),
   )
 }
 
 /** A cached archive, and how it was authenticated. Written after its blob and after its release. */
-export const ArchiveRecord = z.object({
+export const ProviderArchiveRecord = z.object({
   format: z.literal(1),
   address: z.string(),
   version: providerVersionStringSchema,
@@ -144,7 +144,7 @@ export const ArchiveRecord = z.object({
   archiveUrl: z.string(),
   cachedAt: z.string(),
 })
-export type ArchiveRecord = z.infer<typeof ArchiveRecord>
+export type ProviderArchiveRecord = z.infer<typeof ProviderArchiveRecord>
 
 /** Written before the first archive of a version is recorded; from then on no known file of the version may change. */
 export const VersionFreezeRecord = z.object({ format: z.literal(1), generation: z.number(), pinnedAt: z.string() })
@@ -168,6 +168,6 @@ export const PackageHashRecord = z.object({
 })
 export type PackageHashRecord = z.infer<typeof PackageHashRecord>
 
-export function toCachedPackageItem(name: string, { digest, size, cachedAt }: ArchiveRecord): CachedItem {
+export function toCachedPackageItem(name: string, { digest, size, cachedAt }: ProviderArchiveRecord): CachedItem {
   return { name, kind: 'provider', digest, size, cachedAt: Date.parse(cachedAt) }
 }

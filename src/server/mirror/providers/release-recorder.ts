@@ -15,14 +15,14 @@ import {
   type ChangedReleaseFile,
   findChangedReleaseFiles,
   isSameReleaseRecord,
-  type ProposedRelease,
+  type ReleaseRecordCandidate,
   type ReleaseWithVerificationFiles,
   releaseChangedError,
   type VerificationFiles,
 } from './release-merge.ts'
 import {
   getErrorsByPlatform,
-  listMissingPlatforms,
+  listUnacceptedReleasePlatforms,
   type ReleaseWithPlatformStatus,
   withNewPlatformsRejected,
   withUnresolvedPlatforms,
@@ -31,7 +31,7 @@ import type { ReleaseReplacer } from './release-replacer.ts'
 import type { ProviderVersionWriteLock } from './version-write-lock.ts'
 
 /** A release that could not be written. Until it can be, responses use the verification files in memory. */
-export interface ReleaseSaveFailure {
+export interface ProviderReleaseCacheWriteFailure {
   readonly error: MirrorError
   readonly verificationFiles: VerificationFiles
 }
@@ -42,7 +42,7 @@ export interface ReleaseRecordingResult {
   /** Milliseconds since 1970. */
   readonly at: number
   /** Set if the release could not be written; the next request tries again. */
-  readonly unsaved?: ReleaseSaveFailure | undefined
+  readonly unsaved?: ProviderReleaseCacheWriteFailure | undefined
   /** Known files that the new metadata changes, and whether the change was adopted. `error` names the first file. */
   readonly changed?: {
     readonly files: readonly ChangedReleaseFile[]
@@ -97,8 +97,8 @@ export class ReleaseRecorder {
     const { cached } = version
     const at = this.#parts.now()
     const problems = getErrorsByPlatform(offered, id)
-    const missing = listMissingPlatforms(offered)
-    const candidate: ProposedRelease = { id, listed, offered, cached, missing, at: new Date(at).toISOString() }
+    const missing = listUnacceptedReleasePlatforms(offered)
+    const candidate: ReleaseRecordCandidate = { id, listed, offered, cached, missing, at: new Date(at).toISOString() }
     const files = findChangedReleaseFiles(candidate)
     const adopted = replace || cached.frozen === undefined
     const changed = files[0] && { files, adopted, error: releaseChangedError(id, files[0]) }
@@ -136,7 +136,7 @@ export class ReleaseRecorder {
     version: ProviderVersionWriteLock,
     next: ReleaseToRecord,
     offered: AuthenticatedRelease,
-  ): Promise<ReleaseSaveFailure | undefined> {
+  ): Promise<ProviderReleaseCacheWriteFailure | undefined> {
     const { replacement, log } = this.#parts
     const { release, verificationFiles } = next
     if (next.replaces) {
@@ -156,7 +156,7 @@ export class ReleaseRecorder {
     }
   }
 
-  #reportChange({ id, cached }: ProposedRelease, err: MirrorError): void {
+  #reportChange({ id, cached }: ReleaseRecordCandidate, err: MirrorError): void {
     const adopted = cached.frozen === undefined
     this.#parts.log.warn({ release: formatReleaseId(id), err, adopted }, 'an origin changed a release')
     this.#parts.observer.releaseChanged(adopted ? undefined : formatReleaseId(id))

@@ -5,10 +5,10 @@ import { redactUrl } from '../../../base/redaction.ts'
 import { parseProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
-import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import type { ProviderStore } from './provider-store.ts'
-import type { ReleaseRecord } from './release-record.ts'
+import type { ProviderReleaseRecord } from './release-record.ts'
 import { toCachedPackageItem } from './release-record.ts'
 import type { ProviderVersionWriteLock } from './version-write-lock.ts'
 
@@ -38,7 +38,11 @@ export class ReleaseReplacer {
    * the next start tries again.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from `save`. Then the old generation stays
    */
-  async replace(version: ProviderVersionWriteLock, next: ReleaseRecord, save: () => Promise<void>): Promise<void> {
+  async replace(
+    version: ProviderVersionWriteLock,
+    next: ProviderReleaseRecord,
+    save: () => Promise<void>,
+  ): Promise<void> {
     const { records, log } = this.#parts
     const { generation, recordedAt: at } = next
     await records.put(intentKey(version.id), { format: 1, generation, at })
@@ -71,7 +75,7 @@ export class ReleaseReplacer {
     }
   }
 
-  async #retire(version: ProviderVersionWriteLock, release: ReleaseRecord, at: string): Promise<void> {
+  async #retire(version: ProviderVersionWriteLock, release: ProviderReleaseRecord, at: string): Promise<void> {
     const { providerStore, records, removal, log } = this.#parts
     const { id } = version
     try {
@@ -89,7 +93,10 @@ export class ReleaseReplacer {
   }
 
   /** Archives whose bytes did not change now belong to the new generation. */
-  async #updateArchives(version: ProviderVersionWriteLock, { platforms, generation }: ReleaseRecord): Promise<void> {
+  async #updateArchives(
+    version: ProviderVersionWriteLock,
+    { platforms, generation }: ProviderReleaseRecord,
+  ): Promise<void> {
     for (const [name, archive] of version.cached.archives) {
       const published = platforms[name]
       if (published?.digest !== archive.digest || archive.generation >= generation) continue
@@ -100,7 +107,7 @@ export class ReleaseReplacer {
   }
 }
 
-function intentKey({ address: { hostname, namespace, type }, version }: ReleaseId): RecordKey {
+function intentKey({ address: { hostname, namespace, type }, version }: ProviderReleaseId): RecordKey {
   return ['replacements', hostname, namespace, type, version]
 }
 

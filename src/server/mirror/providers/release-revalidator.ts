@@ -3,13 +3,13 @@ import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { SingleFlight, type SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
-import { isMirrorError, isNotFoundError, type MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { formatPackageId, formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
-import type { ClientFetchTracker } from '../client-fetch-tracker.ts'
+import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
+import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
 import type { OriginFetchTarget } from '../origin-wait.ts'
 import { awaitOriginOrTimeout } from '../origin-wait.ts'
 import type { RequestContext } from '../request-context.ts'
@@ -23,8 +23,8 @@ import {
 } from './release-fetch.ts'
 import {
   getErrorsByPlatform,
-  hasNoPackages,
   type ReleaseWithPlatformStatus,
+  releaseHasNoPackages,
   toReleaseWithPlatformStatus,
 } from './release-platform-status.ts'
 import type { ReleaseRecorder, ReleaseRecordingResult } from './release-recorder.ts'
@@ -33,7 +33,7 @@ import type { ReleaseRecorder, ReleaseRecordingResult } from './release-recorder
 const DEFERRED_FETCH_DELAY_MS = 1_000
 
 /** What is known of a release since the origin was last queried for it. */
-export interface ReleaseCheckResult extends ReleaseRecordingResult {
+export interface ReleaseRevalidationResult extends ReleaseRecordingResult {
   /** Why the origin could not confirm the release; `known` is then what was known before. */
   readonly failure?: MirrorError
   /** When the origin last confirmed what is known. Milliseconds since 1970. */
@@ -43,9 +43,9 @@ export interface ReleaseCheckResult extends ReleaseRecordingResult {
 }
 
 /** What is kept in memory of the last check with the origin. */
-export interface LastReleaseCheck {
+export interface LastReleaseRevalidation {
   /** Undefined if none succeeded since the start. */
-  readonly check: ReleaseCheckResult | undefined
+  readonly check: ReleaseRevalidationResult | undefined
   /** Why the last check failed, if nothing was known before. `at` is in milliseconds since 1970. */
   readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
 }
@@ -55,7 +55,7 @@ type Confirmation = ReleaseWithPlatformStatus | 'contradicted' | undefined
 
 export interface ReleaseRevalidatorParts extends ReleaseFetchParts {
   /** Counts the checks that clients wait for. */
-  readonly clientWork?: ClientFetchTracker
+  readonly clientWork?: ForegroundOriginFetchCounter
   readonly fleet: FleetReleaseSync
   readonly log: Log
 }
@@ -64,7 +64,7 @@ export interface ReleaseRevalidatorParts extends ReleaseFetchParts {
 export class ReleaseRevalidator {
   readonly #parts: ReleaseRevalidatorParts
   readonly #recorder: ReleaseRecorder
-  readonly #flights: SingleFlight<ReleaseCheckResult>
+  readonly #flights: SingleFlight<ReleaseRevalidationResult>
   readonly #confirmations: SingleFlight<Confirmation>
   /** Fetches of the metadata that the first response did not need. */
   readonly #deferredFetches = new SingleFlight<void>()
@@ -72,7 +72,7 @@ export class ReleaseRevalidator {
   readonly #originLimits = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
   /** The deferred fetches that are running, not those that are queued. */
   readonly #running = new Map<string, Promise<unknown>>()
-  readonly #checks = new LRUCache<string, ReleaseCheckResult>({ max: 1_000 })
+  readonly #checks = new LRUCache<string, ReleaseRevalidationResult>({ max: 1_000 })
   readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 1_000 })
 
   constructor(parts: ReleaseRevalidatorParts, recorder: ReleaseRecorder) {
@@ -84,18 +84,18 @@ export class ReleaseRevalidator {
   }
 
   /** The last check since the start. Does not query the origin. */
-  find(id: ReleaseId): ReleaseCheckResult | undefined {
+  find(id: ProviderReleaseId): ReleaseRevalidationResult | undefined {
     return this.#checks.get(formatReleaseId(id))
   }
 
   /** Like `find`, also with the last failure. */
-  getLastCheck(id: ReleaseId): LastReleaseCheck {
+  getLastCheck(id: ProviderReleaseId): LastReleaseRevalidation {
     const name = formatReleaseId(id)
     return { check: this.#checks.peek(name), failure: this.#failures.peek(name) }
   }
 
   /** Drops the cached check and failure of a release. */
-  forget(id: ReleaseId): void {
+  forget(id: ProviderReleaseId): void {
     this.#checks.delete(formatReleaseId(id))
     this.#failures.delete(formatReleaseId(id))
     this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
@@ -108,11 +108,11 @@ export class ReleaseRevalidator {
     await this.#deferredFetches.idle()
   }
 
-  /** See `ReleaseCache.refetch`. */
+  /** See `ProviderReleaseCache.refetch`. */
   async refetch(
-    id: ReleaseId,
+    id: ProviderReleaseId,
     { hops, replace }: { hops: readonly string[]; replace: boolean },
-  ): Promise<ReleaseCheckResult> {
+  ): Promise<ReleaseRevalidationResult> {
     const key = `${formatReleaseId(id)} (${replace ? 'replace' : 'review'})`
     const { done } = this.#flights.run(key, (_, abandoned) =>
       this.#fetch(id, { hops, platformMetadata: 'all', abandoned }, { replace }),
@@ -122,9 +122,9 @@ export class ReleaseRevalidator {
 
   /** Starts or joins a check. A check of all platforms runs separately, because it cannot use a partial result. */
   startCheck(
-    id: ReleaseId,
+    id: ProviderReleaseId,
     { context, platformMetadata }: { context: RequestContext; platformMetadata: 'needed' | 'all' },
-  ): SingleFlightHandle<ReleaseCheckResult> {
+  ): SingleFlightHandle<ReleaseRevalidationResult> {
     const name = formatReleaseId(id)
     return this.#flights.run(
       platformMetadata === 'all' ? `${name} (all)` : name,
@@ -140,7 +140,7 @@ export class ReleaseRevalidator {
     if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
     const { release } = await this.#parts.providerStore.find(id)
     if (release?.platforms[formatPlatform(id.platform)] !== undefined) return toReleaseWithPlatformStatus(release)
-    const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheckResult> => {
+    const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseRevalidationResult> => {
       const request = { cached: await this.#parts.providerStore.find(id), hops, abandoned }
       const first = await fetchAndVerifyPackageMetadata(id, { ...request, checksums: 'stored' }, this.#parts)
       // The release may have new files or a new key.
@@ -203,7 +203,7 @@ export class ReleaseRevalidator {
   }
 
   /** Fetches, in the background, the metadata that the first response did not need and that cannot be derived. */
-  #fetchDeferred(id: ReleaseId, hops: readonly string[]): void {
+  #fetchDeferred(id: ProviderReleaseId, hops: readonly string[]): void {
     const { shutdown, log } = this.#parts
     const { hostname } = id.address
     const release = formatReleaseId(id)
@@ -223,7 +223,7 @@ export class ReleaseRevalidator {
   }
 
   /** Queries the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
-  async #check(id: ReleaseId, request: ReleaseFetchRequest): Promise<ReleaseCheckResult> {
+  async #check(id: ProviderReleaseId, request: ReleaseFetchRequest): Promise<ReleaseRevalidationResult> {
     const name = formatReleaseId(id)
     const { now, log, providerStore } = this.#parts
     try {
@@ -235,9 +235,9 @@ export class ReleaseRevalidator {
       const before = this.#checks.get(name)
       const known =
         cached.release === undefined ? before?.known : toReleaseWithPlatformStatus(cached.release, before?.known)
-      if (known === undefined || hasNoPackages(known)) throw error
+      if (known === undefined || releaseHasNoPackages(known)) throw error
       // A version that was withdrawn before anyone installed it is not kept alive by its release record.
-      if (isNotFoundError(error) && cached.frozen === undefined) throw error
+      if (isNotFoundAtOriginError(error) && cached.frozen === undefined) throw error
       log.warn({ release: name, err: error }, 'an origin could not confirm a release; the cached one is served')
       const confirmedAt = before?.confirmedAt ?? Date.parse(known.release.recordedAt)
       return this.#cacheResult(id, { known, at: now(), failure: error, confirmedAt })
@@ -245,7 +245,11 @@ export class ReleaseRevalidator {
   }
 
   /** Fetches, authenticates and records the origin's current release. */
-  async #fetch(id: ReleaseId, request: ReleaseFetchRequest, { replace = false } = {}): Promise<ReleaseCheckResult> {
+  async #fetch(
+    id: ProviderReleaseId,
+    request: ReleaseFetchRequest,
+    { replace = false } = {},
+  ): Promise<ReleaseRevalidationResult> {
     const cached = await this.#parts.providerStore.find(id)
     const comparedAt = this.find(id)?.comparedAt ?? 0
     const fetched = await fetchAndVerifyRelease(id, { ...request, cached, comparedAt }, this.#parts)
@@ -269,7 +273,7 @@ export class ReleaseRevalidator {
     return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at, ...(matches && { comparedAt: accepted.at }) })
   }
 
-  #cacheResult(id: ReleaseId, check: ReleaseCheckResult): ReleaseCheckResult {
+  #cacheResult(id: ProviderReleaseId, check: ReleaseRevalidationResult): ReleaseRevalidationResult {
     this.#checks.set(formatReleaseId(id), check)
     if (check.failure === undefined) this.#failures.delete(formatReleaseId(id))
     this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
@@ -278,6 +282,6 @@ export class ReleaseRevalidator {
   }
 }
 
-export function toOriginFetchTarget(id: ReleaseId): OriginFetchTarget {
+export function toOriginFetchTarget(id: ProviderReleaseId): OriginFetchTarget {
   return { name: formatReleaseId(id), hostname: id.address.hostname }
 }

@@ -14,7 +14,7 @@ import {
   type OpenBlobHandle,
   readBlobChunks,
 } from '../../store/blob-store.ts'
-import type { CacheResult, RequestContext } from '../request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { CallerView } from '../view.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
 import type { ProviderService } from './provider-service.ts'
@@ -80,7 +80,7 @@ export class UncompressedArchiveCache {
     id: PackageId,
     digest: Sha256 | undefined,
     context: RequestContext,
-  ): Promise<CacheResult<OpenBlobHandle | StreamedCopy>> {
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle | StreamedCopy>> {
     if (digest === undefined) throw noCopyError(formatPackageId(id))
     // A purge may remove the original while its copy is rebuilt. The second attempt fetches it again.
     const copy = (await this.#open(view, id, digest, context)) ?? (await this.#open(view, id, digest, context))
@@ -98,7 +98,7 @@ export class UncompressedArchiveCache {
     id: PackageId,
     digest: Sha256,
     context: RequestContext,
-  ): Promise<CacheResult<OpenBlobHandle | StreamedCopy> | undefined> {
+  ): Promise<ValueWithCacheOutcome<OpenBlobHandle | StreamedCopy> | undefined> {
     const name = formatPackageId(id)
     await using stack = new AsyncDisposableStack()
     const original = stack.use((await this.#parts.providers.openArchive(view, id, context)).value)

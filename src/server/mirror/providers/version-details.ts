@@ -1,15 +1,15 @@
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { Revalidator } from '../../../base/concurrency/revalidator.ts'
-import { isNotFoundError } from '../../../base/errors.ts'
+import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
-import { formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
-import { createRevalidationRequest } from '../origin-wait.ts'
-import type { CacheResult, RequestContext } from '../request-context.ts'
+import { formatReleaseId, type ProviderReleaseId } from '../../cache/item-name.ts'
+import { createDeadlineBoundRevalidation } from '../origin-wait.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError, type ProviderUpstreamByHost } from '../upstreams.ts'
 import type { VersionListCacheParts } from '../version-list-cache.ts'
 import type { ProviderVersionLister } from './provider-version-lister.ts'
 
-export interface VersionDetailsCacheParts extends VersionListCacheParts {
+export interface ProviderVersionDetailsCacheParts extends VersionListCacheParts {
   readonly lists: Pick<ProviderVersionLister, 'getVersion'>
   readonly sources: AllowedUpstreamSources
   readonly upstreamFor: ProviderUpstreamByHost
@@ -25,11 +25,11 @@ interface Cached {
  * Caches the origin's descriptive details of a version, unmodified. Installation does not need them, so they are cached
  * like a version list: refreshed when they expire, and served stale while the origin is down.
  */
-export class VersionDetailsCache {
-  readonly #parts: VersionDetailsCacheParts
+export class ProviderVersionDetailsCache {
+  readonly #parts: ProviderVersionDetailsCacheParts
   readonly #revalidator: Revalidator<JsonObject>
 
-  constructor(parts: VersionDetailsCacheParts) {
+  constructor(parts: ProviderVersionDetailsCacheParts) {
     this.#parts = parts
     this.#revalidator = new Revalidator(parts)
   }
@@ -37,17 +37,17 @@ export class VersionDetailsCache {
   /**
    * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async get(id: ReleaseId, context: RequestContext): Promise<CacheResult<JsonObject>> {
+  async get(id: ProviderReleaseId, context: RequestContext): Promise<ValueWithCacheOutcome<JsonObject>> {
     const { sources, freshness } = this.#parts
     const { hostname } = id.address
     const name = formatReleaseId(id)
     const cached = await this.#find(id)
     if (cached !== undefined && sources.isSealed(hostname)) return { value: cached.value, outcome: 'hit' }
-    const refresh = createRevalidationRequest(context, { name, hostname }, (abandoned) =>
+    const refresh = createDeadlineBoundRevalidation(context, { name, hostname }, (abandoned) =>
       this.#fetch(id, context.hops, abandoned),
     )
     const result = await this.#revalidator.get(name, cached, freshness(), refresh)
-    if (isNotFoundError(result.reason)) throw result.reason
+    if (isNotFoundAtOriginError(result.reason)) throw result.reason
     return result
   }
 
@@ -56,7 +56,7 @@ export class VersionDetailsCache {
     return this.#revalidator.idle()
   }
 
-  async #fetch(id: ReleaseId, hops: readonly string[], abandoned: AbortSignal): Promise<JsonObject> {
+  async #fetch(id: ProviderReleaseId, hops: readonly string[], abandoned: AbortSignal): Promise<JsonObject> {
     const { upstreamFor, lists, freshness, shutdown, cache, now } = this.#parts
     const upstream = upstreamFor(id.address.hostname)
     if (upstream === undefined) throw notCachedError(`the description of ${formatReleaseId(id)}`)
@@ -69,13 +69,13 @@ export class VersionDetailsCache {
     return details
   }
 
-  async #find(id: ReleaseId): Promise<{ at: number; value: JsonObject } | undefined> {
+  async #find(id: ProviderReleaseId): Promise<{ at: number; value: JsonObject } | undefined> {
     const stored = (await this.#parts.cache.get(toCacheKey(id))) as Partial<Cached> | undefined
     const { at, details } = stored ?? {}
     return typeof at === 'number' && isJsonObject(details) ? { at, value: details } : undefined
   }
 }
 
-function toCacheKey(id: ReleaseId): string {
+function toCacheKey(id: ProviderReleaseId): string {
   return `details ${formatReleaseId(id)}`
 }

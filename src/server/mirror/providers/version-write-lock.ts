@@ -2,21 +2,21 @@ import { parsePlatform } from '../../../terraform/protocol/platform.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { VersionWriteLock } from '../../cache/inventory/item-records.ts'
-import { formatPackageId, formatReleaseId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatPackageId, formatReleaseId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import {
   EMPTY_VERSION_RECORDS,
-  filterServableArchives,
   getArchiveRecordKey,
-  getFreezeRecordKey,
+  getProviderFreezeRecordKey,
   getReleaseRecordKey,
+  omitSupersededProviderArchives,
   type ProviderRecordReader,
   type ProviderVersionRecords,
 } from './provider-records.ts'
 import {
-  type ArchiveRecord,
   getVerificationFileDigests,
-  type ReleaseRecord,
+  type ProviderArchiveRecord,
+  type ProviderReleaseRecord,
   toCachedPackageItem,
   type VersionFreezeRecord,
 } from './release-record.ts'
@@ -35,11 +35,11 @@ interface ProviderVersionWriteLockParts {
  * download. Methods throw MirrorError `STORAGE_FULL` and `STORAGE_FAILED`.
  */
 export class ProviderVersionWriteLock implements VersionWriteLock {
-  readonly id: ReleaseId
+  readonly id: ProviderReleaseId
   readonly #parts: ProviderVersionWriteLockParts
   #cached: ProviderVersionRecords
 
-  constructor(id: ReleaseId, cached: ProviderVersionRecords, parts: ProviderVersionWriteLockParts) {
+  constructor(id: ProviderReleaseId, cached: ProviderVersionRecords, parts: ProviderVersionWriteLockParts) {
     this.id = id
     this.#cached = cached
     this.#parts = parts
@@ -60,8 +60,8 @@ export class ProviderVersionWriteLock implements VersionWriteLock {
    * The caller must hold the verification files. Archives of an earlier generation with different bytes are no longer
    * served afterward.
    */
-  saveRelease(release: ReleaseRecord): Promise<void> {
-    const archives = filterServableArchives(this.#cached.archives, release)
+  saveRelease(release: ProviderReleaseRecord): Promise<void> {
+    const archives = omitSupersededProviderArchives(this.#cached.archives, release)
     return this.#write({ ...this.#cached, release, archives }, ({ store, inventory }) =>
       // After the write, because reconciling the inventory drops verification files that have no record.
       store
@@ -73,11 +73,13 @@ export class ProviderVersionWriteLock implements VersionWriteLock {
   /** From then on, no known file of the version may change. */
   freeze(generation: number, pinnedAt: string): Promise<void> {
     const frozen: VersionFreezeRecord = { format: 1, generation, pinnedAt }
-    return this.#write({ ...this.#cached, frozen }, ({ store }) => store.put(getFreezeRecordKey(this.id), frozen))
+    return this.#write({ ...this.#cached, frozen }, ({ store }) =>
+      store.put(getProviderFreezeRecordKey(this.id), frozen),
+    )
   }
 
   /** The caller must hold the archive's blob. */
-  saveArchive(archive: ArchiveRecord): Promise<void> {
+  saveArchive(archive: ProviderArchiveRecord): Promise<void> {
     return this.#setArchive(archive.platform, archive)
   }
 
@@ -97,7 +99,7 @@ export class ProviderVersionWriteLock implements VersionWriteLock {
     if (!forget) return false
     await this.#write(EMPTY_VERSION_RECORDS, async ({ store }) => {
       await store.delete(getReleaseRecordKey(this.id))
-      await store.delete(getFreezeRecordKey(this.id))
+      await store.delete(getProviderFreezeRecordKey(this.id))
     })
     return release !== undefined || frozen !== undefined
   }
@@ -106,7 +108,7 @@ export class ProviderVersionWriteLock implements VersionWriteLock {
     this.#parts.lock.dispose()
   }
 
-  #setArchive(platform: string, archive: ArchiveRecord | undefined): Promise<void> {
+  #setArchive(platform: string, archive: ProviderArchiveRecord | undefined): Promise<void> {
     const id = { ...this.id, platform: parsePlatform(platform) }
     const archives = new Map(this.#cached.archives)
     if (archive === undefined) archives.delete(platform)

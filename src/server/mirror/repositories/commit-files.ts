@@ -3,7 +3,7 @@ import { text } from 'node:stream/consumers'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
-import { getParentPath, joinSourcePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
 import { hasLfsRule, MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../../../terraform/protocol/git-lfs.ts'
 import {
   formatRepositoryAddress,
@@ -11,7 +11,7 @@ import {
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
 import type { CommitTree, GitRefLookupResult, GitSubmodule } from '../../upstream/git-repository-store.ts'
-import { MAX_CONFIG_FILE_BYTES, MAX_TOTAL_CONFIG_BYTES } from '../modules/configuration-files.ts'
+import { MAX_MODULE_HCL_FILE_BYTES, MAX_MODULE_HCL_TOTAL_BYTES } from '../modules/configuration-files.ts'
 import type { RepositoryParts } from './repository-parts.ts'
 
 /** The configuration files of one commit. */
@@ -72,11 +72,11 @@ export async function openCommitConfigFiles(
   const texts = new Map<string, string>()
   let bytes = 0
   const load = async (directory: string, { files }: CommitTree) => {
-    for (const path of names.get(directory)?.map((name) => joinSourcePath(directory, name)) ?? []) {
+    for (const path of names.get(directory)?.map((name) => joinSourceTreePath(directory, name)) ?? []) {
       const file = files.get(path)
-      if (file === undefined || file.size > MAX_CONFIG_FILE_BYTES) continue
+      if (file === undefined || file.size > MAX_MODULE_HCL_FILE_BYTES) continue
       bytes += file.size
-      if (bytes > MAX_TOTAL_CONFIG_BYTES) throw unreadable('its configuration files are too large')
+      if (bytes > MAX_MODULE_HCL_TOTAL_BYTES) throw unreadable('its configuration files are too large')
       texts.set(path, await text(file.read()))
     }
   }
@@ -109,7 +109,7 @@ export async function openCommitConfigFiles(
 async function findLfsFile({ files }: CommitTree): Promise<string | undefined> {
   let hasRule = false
   for (const [path, file] of files) {
-    if (posix.basename(path) === '.gitattributes' && file.size <= MAX_CONFIG_FILE_BYTES)
+    if (posix.basename(path) === '.gitattributes' && file.size <= MAX_MODULE_HCL_FILE_BYTES)
       hasRule ||= hasLfsRule(await text(file.read()))
   }
   if (!hasRule) return undefined
@@ -127,9 +127,10 @@ function unreadable(reason: string): MirrorError<'MODULE_INVALID'> {
 function indexDirectories({ files }: CommitTree): Map<string, string[]> {
   const names = new Map<string, string[]>([['', []]])
   for (const path of files.keys()) {
-    for (let above = getParentPath(path); !names.has(above); above = getParentPath(above)) names.set(above, [])
+    for (let above = getSourceTreeParentPath(path); !names.has(above); above = getSourceTreeParentPath(above))
+      names.set(above, [])
     if (getTerraformFileKind(posix.basename(path)) !== undefined)
-      names.get(getParentPath(path))?.push(posix.basename(path))
+      names.get(getSourceTreeParentPath(path))?.push(posix.basename(path))
   }
   return names
 }

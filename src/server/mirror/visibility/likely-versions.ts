@@ -1,6 +1,6 @@
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, isNotFoundError, isVerificationError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundAtOriginError, isVerificationError } from '../../../base/errors.ts'
 import { isPrerelease, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { RequestContext } from '../request-context.ts'
 
@@ -19,7 +19,7 @@ const RESERVE_MS = 1_000
  * `waiting` versions are checked too, because the registry may have an earlier date. Both lists are ascending. Returns
  * false if the origin failed or time ran out.
  */
-export async function checkLikelyChosenVersions(
+export async function checkPolicyOnLikelyVersions(
   { candidates, waiting }: { candidates: readonly Version[]; waiting: readonly Version[] },
   { deadline }: RequestContext,
   check: (version: Version) => Promise<'passes' | 'hidden'>,
@@ -32,7 +32,7 @@ export async function checkLikelyChosenVersions(
         return hasFailed || deadline.signal.aborted || (await check(version)) === 'passes'
       } catch (error) {
         if (!isMirrorError(error)) throw error
-        hasFailed ||= !isNotFoundError(error) && !isVerificationError(error)
+        hasFailed ||= !isNotFoundAtOriginError(error) && !isVerificationError(error)
         return hasFailed
       }
     })

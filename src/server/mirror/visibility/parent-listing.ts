@@ -3,12 +3,12 @@ import { formatItemAddress, type ItemVersion } from '../../../terraform/protocol
 import { EXPLAIN_MISSING_VERSION_PATH } from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { addCacheValidityCondition, type CacheResult, type RequestContext } from '../request-context.ts'
+import { addResponseCacheCondition, type RequestContext, type ValueWithCacheOutcome } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 
 /** The version lists of one kind. */
 interface Lists<Address> {
-  list(address: Address, context: RequestContext): Promise<CacheResult<readonly Version[]>>
+  list(address: Address, context: RequestContext): Promise<ValueWithCacheOutcome<readonly Version[]>>
   getVersion(id: { address: Address; version: Version }, context: RequestContext): Promise<unknown>
 }
 
@@ -20,14 +20,14 @@ export async function runIfListedByParent<Item extends ItemVersion, T>(
   item: Item,
   context: RequestContext,
   { lists, sources }: { lists: Lists<Item['address']>; sources: AllowedUpstreamSources },
-  work: () => Promise<CacheResult<T>>,
-): Promise<CacheResult<T>> {
+  work: () => Promise<ValueWithCacheOutcome<T>>,
+): Promise<ValueWithCacheOutcome<T>> {
   const parent = sources.parentOf?.(item.address.hostname)
   if (parent === undefined) return await work()
   try {
     const listed = await lists.list(item.address, context)
     if (!listed.value.includes(item.version)) await lists.getVersion(item, context)
-    return addCacheValidityCondition(await work(), listed.isCurrent ?? never)
+    return addResponseCacheCondition(await work(), listed.isCurrent ?? never)
   } catch (error) {
     if (!isUnexplainedMiss(error)) throw error
     // Only the parent knows whether it is banned or not cached. The request also puts it on the parent's wanted list.

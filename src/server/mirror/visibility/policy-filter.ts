@@ -1,5 +1,5 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, isNotFoundError, isVerificationError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundAtOriginError, isVerificationError } from '../../../base/errors.ts'
 import { matchesAddressPattern } from '../../../terraform/protocol/address-pattern.ts'
 import {
   formatItemAddress,
@@ -28,10 +28,10 @@ import {
   type PolicyViolation,
   type VersionDateAndSigners,
 } from '../../policy/policy.ts'
-import type { CacheResult, RequestContext } from '../request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 import type { FilterableVersionList, VisibilityFilter } from '../view.ts'
-import { checkLikelyChosenVersions } from './likely-versions.ts'
+import { checkPolicyOnLikelyVersions } from './likely-versions.ts'
 import {
   addressOrVersionNotFoundError,
   formatAddressAndVersion,
@@ -67,7 +67,7 @@ export class PolicyFilter implements VisibilityFilter {
     item: ItemAddress,
     context: RequestContext,
     listing: FilterableVersionList<Document>,
-  ): Promise<CacheResult<Document>> {
+  ): Promise<ValueWithCacheOutcome<Document>> {
     const { provenance, report, now } = this.#parts
     const addressViolations = this.evaluateAddress(item)
     this.#enforce(item, addressViolations)
@@ -111,8 +111,8 @@ export class PolicyFilter implements VisibilityFilter {
   async version<T>(
     item: ItemVersion,
     context: RequestContext | undefined,
-    work: () => Promise<CacheResult<T>>,
-  ): Promise<CacheResult<T>> {
+    work: () => Promise<ValueWithCacheOutcome<T>>,
+  ): Promise<ValueWithCacheOutcome<T>> {
     const { provenance, report, now } = this.#parts
     const addressViolations = this.evaluateAddress(item)
     this.#enforce(item, [...addressViolations, ...this.#evaluate(item, { version: item.version })])
@@ -219,7 +219,7 @@ export class PolicyFilter implements VisibilityFilter {
       return true
     const candidates = versions.filter((version) => !this.#evaluate(item, { version }).some(isViolationEnforced))
     const waiting = findWaiting(await this.evaluateVersions(item, candidates)).map(({ version }) => version)
-    return await checkLikelyChosenVersions({ candidates, waiting }, context, async (version) => {
+    return await checkPolicyOnLikelyVersions({ candidates, waiting }, context, async (version) => {
       const required = getRequiredFacts(this.#enforced, { ...item, version })
       if (required === undefined) return 'passes'
       const facts = await provenance.get({ ...item, version }, required, context).catch((error: unknown) => {
@@ -247,7 +247,7 @@ export class PolicyFilter implements VisibilityFilter {
       return await work
     } catch (error) {
       if (!this.isEnforced || !isMirrorError(error) || error.code === 'PLATFORM_NOT_FOUND') throw error
-      throw error.code === 'NOT_CACHED' || isNotFoundError(error)
+      throw error.code === 'NOT_CACHED' || isNotFoundAtOriginError(error)
         ? hiddenOrMissingError(item, error, this.#parts)
         : error
     }

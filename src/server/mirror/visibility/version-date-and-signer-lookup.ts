@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { createDeadline, settledWithin } from '../../../base/concurrency/deadline.ts'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
-import { isMirrorError, isNotFoundError, type MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
 import type { JsonObject } from '../../../base/json.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import {
@@ -16,7 +16,7 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { VersionDateAndSigners } from '../../policy/policy.ts'
 import type { UpstreamRequestContext } from '../../upstream/provider-upstream.ts'
 import { awaitOriginOrTimeout } from '../origin-wait.ts'
-import type { ReleaseRecord } from '../providers/release-record.ts'
+import type { ProviderReleaseRecord } from '../providers/release-record.ts'
 import type { RequestContext } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 import type { CachedVersionListState, OriginVersionList } from '../version-list-cache.ts'
@@ -41,9 +41,9 @@ export interface VersionMetadataSource {
   /** The registry's description of a version; undefined if the origin is sealed. */
   fetchDetails(spelling: string, request: UpstreamRequestContext): Promise<JsonObject> | undefined
   /** Only for signed kinds: the recorded releases among these versions. */
-  findReleases?(versions: readonly Version[]): Promise<Map<Version, ReleaseRecord | undefined>>
-  /** Only for signed kinds. See `ReleaseCache.get`. */
-  getRelease?(version: Version, context: RequestContext): Promise<ReleaseRecord>
+  findReleases?(versions: readonly Version[]): Promise<Map<Version, ProviderReleaseRecord | undefined>>
+  /** Only for signed kinds. See `ProviderReleaseCache.get`. */
+  getRelease?(version: Version, context: RequestContext): Promise<ProviderReleaseRecord>
 }
 
 export interface VersionDateAndSignerLookupParts {
@@ -94,8 +94,8 @@ export class VersionDateAndSignerLookup {
 
   /**
    * The facts of one version. The origin is queried for those that are needed and not known yet.
-   * @throws the same errors as `ReleaseCache.get` and `VersionListCache.getVersion`; only `STORAGE_FAILED` if the
-   *   version is cached
+   * @throws the same errors as `ProviderReleaseCache.get` and `VersionListCache.getVersion`; only `STORAGE_FAILED` if
+   *   the version is cached
    */
   async get(
     item: ItemVersion,
@@ -190,7 +190,7 @@ export class VersionDateAndSignerLookup {
 function hasNoDetails(error: unknown): boolean {
   if (!isMirrorError(error)) return false
   if (error.code === 'UPSTREAM_INVALID') return true
-  if (!error.is('UPSTREAM_STATUS')) return isNotFoundError(error)
+  if (!error.is('UPSTREAM_STATUS')) return isNotFoundAtOriginError(error)
   return [400, 401, 403, 405, 410, 501].includes(error.fields.upstreamStatus)
 }
 
@@ -204,7 +204,7 @@ interface Dates {
 function toProvenance(
   version: Version,
   { appeared, publishedAt }: Dates,
-  release: ReleaseRecord | undefined,
+  release: ProviderReleaseRecord | undefined,
 ): VersionDateAndSigners {
   const signers = Object.values(release?.platforms ?? {}).map(({ authentication }) =>
     authentication.rule === 'signed-checksums' ? authentication.signer : undefined,

@@ -44,7 +44,7 @@ export interface PolicyEditParts {
  * registries. Returns undefined if the origin is not served.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export async function proposePolicyEdits(
+export async function proposeBanOrEarlyReleaseEdits(
   address: string,
   version: Version,
   { rules: { global, named }, policyExplainer, isServed }: PolicyEditParts,

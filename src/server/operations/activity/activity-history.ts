@@ -49,7 +49,7 @@ const RejectedRequestSummary = CallerRequestSummary.extend({
 export type RejectedRequestSummary = z.infer<typeof RejectedRequestSummary>
 
 /** How complete the history is, and therefore what a missing fetch proves. */
-const HistoryCoverage = z.object({
+const StoredUsageHistoryCoverage = z.object({
   /** When the recording began. */
   startedAt: Time.optional(),
   /** A version whose last fetch was at this time or earlier may have no entry. */
@@ -57,7 +57,7 @@ const HistoryCoverage = z.object({
   /** The same for each caller of a version. */
   callersDroppedUntil: Time.optional(),
 })
-export type HistoryCoverage = z.infer<typeof HistoryCoverage>
+export type StoredUsageHistoryCoverage = z.infer<typeof StoredUsageHistoryCoverage>
 
 export interface ActivityHistory {
   readonly hours: HourlyTraffic[]
@@ -65,7 +65,7 @@ export interface ActivityHistory {
   readonly fetches: CallerRequestSummary[]
   /** Requests for version lists. Their items have no version, and their counts leave out repeated responses. */
   readonly lists: CallerRequestSummary[]
-  readonly coverage: HistoryCoverage
+  readonly coverage: StoredUsageHistoryCoverage
 }
 
 /** The stored form of an `ActivityHistory`. Older releases can read it, but drop the optional fields on rewrite. */
@@ -74,7 +74,7 @@ export const storedActivitySchema = z.object({
   rejections: z.array(RejectedRequestSummary),
   fetches: z.array(CallerRequestSummary),
   lists: z.array(CallerRequestSummary).optional(),
-  coverage: HistoryCoverage.optional(),
+  coverage: StoredUsageHistoryCoverage.optional(),
 })
 
 /** Estimates the fields that an older release did not store. The coverage estimate is conservative. */
@@ -93,7 +93,7 @@ export function anonymizeActivity({ hours, rejections }: ActivityHistory): Activ
   return { hours, rejections: anonymous, fetches: [], lists: [], coverage: {} }
 }
 
-function inferCoverage(fetches: readonly CallerRequestSummary[]): HistoryCoverage {
+function inferCoverage(fetches: readonly CallerRequestSummary[]): StoredUsageHistoryCoverage {
   const startedAt = fetches.map(({ firstAt }) => firstAt).sort((a, b) => a - b)[0]
   if (fetches.length < FEWEST_AFTER_DROP) return { startedAt }
   const times = fetches.map(({ lastAt }) => lastAt).sort((a, b) => a - b)

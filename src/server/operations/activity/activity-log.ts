@@ -2,10 +2,10 @@ import { isIP } from 'node:net'
 import {
   type ActivityHistory,
   type CallerRequestSummary,
-  type HistoryCoverage,
   HOUR_MS,
   HourlyTraffic,
   type RejectedRequestSummary,
+  type StoredUsageHistoryCoverage,
 } from './activity-history.ts'
 
 const MAX_HOURS = 31 * 24 + 100
@@ -29,7 +29,7 @@ export class ActivityLog {
   readonly #rejections = new Map<string, RejectedRequestSummary>()
   readonly #fetches = new Map<string, CallerRequestSummary>()
   readonly #lists = new Map<string, CallerRequestSummary>()
-  readonly #coverage: HistoryCoverage = {}
+  readonly #coverage: StoredUsageHistoryCoverage = {}
   #idCount = 0
 
   get isEmpty(): boolean {
@@ -91,7 +91,7 @@ export class ActivityLog {
   #trimFetches(): void {
     const room = MAX_FETCHES - this.#lists.size - Math.ceil(this.#idCount / IDS_PER_FETCH)
     const dropped = trim(this.#fetches, room, (all) =>
-      interleaveGroups(sortByLatestRequest(all), 1, ({ item, caller }) => `${item} ${isIP(caller) > 0}`),
+      interleaveGroups(sortActivityByLatestRequest(all), 1, ({ item, caller }) => `${item} ${isIP(caller) > 0}`),
     )
     if (dropped.length === 0) return
     const kept = new Set(Array.from(this.#fetches.values(), ({ item }) => item))
@@ -99,7 +99,7 @@ export class ActivityLog {
       this.#mergeCoverage({ callersDroppedUntil: lastAt, ...(!kept.has(item) && { versionsDroppedUntil: lastAt }) })
   }
 
-  #mergeCoverage(coverage: HistoryCoverage): void {
+  #mergeCoverage(coverage: StoredUsageHistoryCoverage): void {
     for (const key of ['startedAt', 'versionsDroppedUntil', 'callersDroppedUntil'] as const) {
       const time = coverage[key]
       if (time !== undefined)
@@ -128,7 +128,7 @@ function trim<Key, Entry>(entries: Map<Key, Entry>, max: number, rank: (all: Ent
   return [...dropped]
 }
 
-export function sortByLatestRequest<Entry extends CallerRequestSummary>(entries: readonly Entry[]): Entry[] {
+export function sortActivityByLatestRequest<Entry extends CallerRequestSummary>(entries: readonly Entry[]): Entry[] {
   return entries.toSorted((a, b) => b.lastAt - a.lastAt)
 }
 
@@ -156,7 +156,7 @@ function rankFairlyByCaller<Entry extends CallerRequestSummary & { code?: string
 ): Entry[] {
   const accountOf = ({ caller, project }: CallerRequestSummary) =>
     isIP(caller) === 0 ? caller : project === '' ? '(anonymous)' : '(rejected token)'
-  const all = sortByLatestRequest(entries)
+  const all = sortActivityByLatestRequest(entries)
   const recent = all.filter(({ lastAt }) => (all[0]?.lastAt ?? 0) - lastAt < WEEK_MS)
   // If callers are not recorded, interleave by error code instead.
   const fair = interleaveGroups(

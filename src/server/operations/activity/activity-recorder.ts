@@ -10,7 +10,7 @@ import {
   type RejectedRequestSummary,
 } from './activity-history.ts'
 import { ActivityLog } from './activity-log.ts'
-import { type FetchHistoryPage, type FetchHistoryQuery, queryFetchHistory } from './fetch-query.ts'
+import { queryUsageHistory, type UsageHistoryPage, type UsageHistoryQuery } from './fetch-query.ts'
 
 const SAVE_EVERY_MS = 60_000
 /**
@@ -122,8 +122,8 @@ export class ActivityRecorder {
    * Lists who fetched what.
    * @throws MirrorError `CONSTRAINT_INVALID`, `STORAGE_FAILED`, `BUCKET_*`
    */
-  async listFetches(query: FetchHistoryQuery): Promise<FetchHistoryPage> {
-    return queryFetchHistory(await this.read(), query)
+  async listFetches(query: UsageHistoryQuery): Promise<UsageHistoryPage> {
+    return queryUsageHistory(await this.read(), query)
   }
 
   /** Saves for the last time. Never rejects. */

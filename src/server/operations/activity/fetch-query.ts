@@ -1,16 +1,16 @@
-import type { FetchHistoryCoverage, FetchHistoryEntry } from '../../../admin-api/usage.ts'
+import type { UsageHistoryCoverage, UsageHistoryEntry } from '../../../admin-api/usage.ts'
 import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import { parseVersionConstraint, satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { CursorPage } from '../../cache/cursor-page.ts'
 import type { ActivityHistory, CallerRequestSummary } from './activity-history.ts'
-import { sortByLatestRequest } from './activity-log.ts'
-import { getAddressFromItemName, normalizeAddressForSearch, parseItemNameQuery } from './name-query.ts'
+import { sortActivityByLatestRequest } from './activity-log.ts'
+import { getAddressFromItemName, normalizeAddressForSearch, parseItemNameSearchTerm } from './name-query.ts'
 
 const MAX_SIMILAR = 5
 
 /** Selects fetches. Empty fields select all. */
-export interface FetchHistoryQuery {
+export interface UsageHistoryQuery {
   /** A full address, a module source, or consecutive segments of an address: `hashicorp/aws`, `vpc`. */
   readonly address?: string | undefined
   /** A version, a constraint such as `< 5`, or a series such as `4.x` or `4.1`. */
@@ -21,18 +21,18 @@ export interface FetchHistoryQuery {
   readonly limit: number
 }
 
-export type FetchHistoryPage = CursorPage<FetchHistoryEntry> & { readonly coverage: FetchHistoryCoverage }
+export type UsageHistoryPage = CursorPage<UsageHistoryEntry> & { readonly coverage: UsageHistoryCoverage }
 
 /**
  * Returns one page of fetches, most recent first, with the history's coverage.
  * @throws MirrorError `CONSTRAINT_INVALID`
  */
-export function queryFetchHistory(
+export function queryUsageHistory(
   { fetches, lists, coverage }: ActivityHistory,
-  query: FetchHistoryQuery,
-): FetchHistoryPage {
+  query: UsageHistoryQuery,
+): UsageHistoryPage {
   const { after, limit } = query
-  const { name, path, version: attached } = parseItemNameQuery(query.address ?? '')
+  const { name, path, version: attached } = parseItemNameSearchTerm(query.address ?? '')
   const matchesVersion = createVersionMatcher(query.version?.trim() || attached || '')
   const who = query.caller?.trim().toLowerCase() ?? ''
   const isByCaller = ({ caller, project }: CallerRequestSummary) => `${caller} ${project}`.toLowerCase().includes(who)
@@ -53,7 +53,7 @@ export function queryFetchHistory(
     .filter(({ key }) => after === undefined || key < after)
     .sort((a, b) => (a.key < b.key ? 1 : -1))
   const fetchers = new Set(fetches.map(toCallerAndItemKey))
-  const [listed] = sortByLatestRequest(
+  const [listed] = sortActivityByLatestRequest(
     lists.filter((each) => isSelected(each) && !fetchers.has(toCallerAndItemKey(each))),
   )
   // Git repositories are named `terraform-provider-NAME` and `terraform-SYSTEM-NAME`, but registries drop that prefix.
@@ -72,7 +72,7 @@ export function queryFetchHistory(
   }
 }
 
-function toFetch({ item, caller, project, firstAt, lastAt }: CallerRequestSummary): FetchHistoryEntry {
+function toFetch({ item, caller, project, firstAt, lastAt }: CallerRequestSummary): UsageHistoryEntry {
   const [firstFetchedAt, lastFetchedAt] = [new Date(firstAt).toISOString(), new Date(lastAt).toISOString()]
   return { item, caller, project: project || null, firstFetchedAt, lastFetchedAt }
 }

@@ -1,7 +1,7 @@
 import { percentDecode } from '../../../base/net/basic-auth.ts'
 
 /** What someone typed to name an item. */
-export interface ItemNameQuery {
+export interface ItemNameSearchTerm {
   /** Normalized with `normalizeAddressForSearch`. */
   readonly name: string
   /** `name` without its host, if it has one. */
@@ -11,7 +11,7 @@ export interface ItemNameQuery {
 }
 
 /** Reads an address, a part of one, or a module source, in any letter case. */
-export function parseItemNameQuery(text: string): ItemNameQuery {
+export function parseItemNameSearchTerm(text: string): ItemNameSearchTerm {
   const [, source = '', version] = /^(\S*?)(?:(?:\s+|@(?=v?\d[^/:]*$))(.*))?$/s.exec(text.trim()) ?? []
   const name = normalizeAddressForSearch(source)
   return { name, path: stripAddressHost(name), version }

@@ -20,7 +20,7 @@ import {
   type CatalogEntry,
   type CatalogItem,
   getCatalogItemPlatform,
-  getCatalogItemVersion,
+  getVersionOfCatalogItem,
   isCatalogItemCached,
 } from './catalog-entry.ts'
 import type { ModuleDocs } from './module-docs.ts'
@@ -65,7 +65,7 @@ export class CatalogDetailsReader {
     const isSealed = sources.isSealed(item.address.hostname)
     const found = isSealed ? undefined : (await dispatchByItemKind(kinds, item).peekList()).found
     const listed = new Map((found && 'list' in found ? found.list.versions : []).map((each) => [each.version, each]))
-    const cached = Map.groupBy(items, getCatalogItemVersion)
+    const cached = Map.groupBy(items, getVersionOfCatalogItem)
     const versions = sortVersions(new Set([...cached.keys(), ...listed.keys()])).reverse()
     const violations = await filter?.evaluateVersions(item, versions)
     return versions.flatMap((version) => {
@@ -104,7 +104,7 @@ export class CatalogDetailsReader {
     const rows: Pick<ListingRowByKind['provider'], 'platform' | 'digest' | 'size' | 'authentication'>[] = [
       ...(await this.rows('provider', address, version)),
     ]
-    const uncached = items.filter((item) => !isCatalogItemCached(item) && getCatalogItemVersion(item) === version)
+    const uncached = items.filter((item) => !isCatalogItemCached(item) && getVersionOfCatalogItem(item) === version)
     if (uncached.length === 0) return rows
     const context = createInternalRequestContext(WAIT_MS)
     const release = await dispatchByItemKind(this.#parts.kinds, parseFullItemAddress(address)).getRelease?.(
@@ -132,7 +132,7 @@ export class CatalogDetailsReader {
 
   /** The README, inputs and outputs of a module version. Undefined if it was removed meanwhile. */
   async moduleDocs({ address, items }: CatalogEntry, version: Version): Promise<ModuleDocs | undefined> {
-    const item = items.find((each) => getCatalogItemVersion(each) === version)
+    const item = items.find((each) => getVersionOfCatalogItem(each) === version)
     const publishedAt = item === undefined || isCatalogItemCached(item) ? undefined : item.publishedAt
     return await this.#parts.moduleDocs(
       { address: ADDRESS_SYNTAX_BY_ITEM_KIND.module.parse(address), version },

@@ -65,7 +65,7 @@ export function buildCatalogEntry(
 }
 
 /** Not for repositories. */
-export function getCatalogItemVersion({ name }: CatalogItem): Version {
+export function getVersionOfCatalogItem({ name }: CatalogItem): Version {
   return name.split(' ')[1] as Version
 }
 
@@ -75,7 +75,7 @@ export function getCatalogItemPlatform({ name }: CatalogItem): string {
 }
 
 /** True if each of these lowercase words is in the address, or in the version and platform of one item. */
-export function matchesSearchWords({ address, path, items }: CatalogEntry, words: readonly string[]): boolean {
+export function matchesCatalogSearchWords({ address, path, items }: CatalogEntry, words: readonly string[]): boolean {
   // Otherwise "terraform" would match everything from registry.terraform.io.
   const rest = words.filter((word) => !(word.includes('.') ? address : path).toLowerCase().includes(word))
   if (rest.length === 0) return true

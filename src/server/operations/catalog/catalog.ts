@@ -19,10 +19,10 @@ import {
   type CatalogEntry,
   type CatalogItem,
   type CatalogKind,
-  getCatalogItemVersion,
+  getVersionOfCatalogItem,
   groupItemsByAddress,
   isCatalogItemCached,
-  matchesSearchWords,
+  matchesCatalogSearchWords,
 } from './catalog-entry.ts'
 import { HiddenVersionCache } from './hidden-version-cache.ts'
 
@@ -116,7 +116,7 @@ export class Catalog {
     const served = groups[query.kind].filter((group) => isServed(viewer, group))
     const keyOf = ORDERS[query.order]
     const sorted = served
-      .filter((group) => [group.origin, ''].includes(query.origin) && matchesSearchWords(group, words))
+      .filter((group) => [group.origin, ''].includes(query.origin) && matchesCatalogSearchWords(group, words))
       .sort((a, b) => keyOf(a) - keyOf(b) || (a.address < b.address ? -1 : 1))
     const [, direction, key = '', address = ''] = /^([<>])(-?\d+) (.+)$/.exec(query.cursor) ?? []
     const side = (group: CatalogEntry) =>
@@ -128,7 +128,7 @@ export class Catalog {
     for (const group of isBack ? candidates.toReversed() : candidates) {
       if (deadline.remainingMs() === 0) return 'counting'
       const row = await this.#filterVisible(viewer, group)
-      if (row === undefined || !matchesSearchWords(row, words)) continue
+      if (row === undefined || !matchesCatalogSearchWords(row, words)) continue
       if (found.push({ row, position: `${keyOf(group)} ${group.address}` }) > CATALOG_PAGE_SIZE) break
     }
     const hasMore = found.splice(CATALOG_PAGE_SIZE).length > 0
@@ -232,7 +232,7 @@ export class Catalog {
     const known = isCurrent ? undefined : this.#hiddenVersions.find(filter, group)
     const hidden = known ?? (await this.#hiddenVersions.evaluate(filter, group))
     if (hidden.size === 0) return group
-    const items = group.items.filter((each) => !hidden.has(getCatalogItemVersion(each)))
+    const items = group.items.filter((each) => !hidden.has(getVersionOfCatalogItem(each)))
     return items.length === 0 ? undefined : this.buildEntry(group.address, items)
   }
 

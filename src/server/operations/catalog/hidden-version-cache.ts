@@ -3,7 +3,7 @@ import { parseFullItemAddress } from '../../../terraform/protocol/item-address.t
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { createInternalRequestContext } from '../../mirror/request-context.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
-import { type CatalogEntry, getCatalogItemVersion, isCatalogItemCached } from './catalog-entry.ts'
+import { type CatalogEntry, getVersionOfCatalogItem, isCatalogItemCached } from './catalog-entry.ts'
 
 /** The date and the signer of a cached version almost never change. */
 const TTL_MS = 600_000
@@ -47,7 +47,7 @@ export class HiddenVersionCache {
     const context = createInternalRequestContext(LOOKUP_TIMEOUT_MS)
     const hidden = new Set<Version>()
     // No client has requested these, so nothing is known about them yet, and a policy would allow them.
-    const unknown = [...new Set(group.items.filter((each) => !isCatalogItemCached(each)).map(getCatalogItemVersion))]
+    const unknown = [...new Set(group.items.filter((each) => !isCatalogItemCached(each)).map(getVersionOfCatalogItem))]
     // The version list has all dates. Only signers must be looked up for each version.
     for (const version of item.kind === 'provider' ? unknown : unknown.slice(-1)) {
       if (context.deadline.remainingMs() > 0) await filter.fetchProvenance({ ...item, version }, context)
@@ -55,7 +55,7 @@ export class HiddenVersionCache {
     // As in a client's version list, a version stays visible until its signer is known. A later run looks up more.
     let validUntil = this.#now() + (context.deadline.remainingMs() > 0 ? TTL_MS : RETRY_MS)
     for (const [version, violations] of await filter.evaluateVersions(item, [
-      ...new Set(group.items.map(getCatalogItemVersion)),
+      ...new Set(group.items.map(getVersionOfCatalogItem)),
     ])) {
       for (const { until = Infinity } of violations.filter(({ enforced }) => enforced)) {
         hidden.add(version)

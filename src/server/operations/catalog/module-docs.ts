@@ -5,18 +5,18 @@ import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts
 import { decodeWithGuessedEncoding } from '../../../base/files/guess-encoding.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { type ModuleInterface, readModuleInterface } from '../../../terraform/hcl/module-interface.ts'
-import { getParentPath, joinSourcePath } from '../../../terraform/hcl/source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath } from '../../../terraform/hcl/source-tree.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import {
-  MAX_CONFIG_FILE_BYTES,
-  MAX_CONFIG_FILE_COUNT,
-  MAX_TOTAL_CONFIG_BYTES,
-  readConfigFilesFromArchive,
+  MAX_MODULE_HCL_FILE_BYTES,
+  MAX_MODULE_HCL_FILE_COUNT,
+  MAX_MODULE_HCL_TOTAL_BYTES,
+  readHclFilesFromModuleArchive,
   UnreadableArchive,
 } from '../../mirror/modules/configuration-files.ts'
 import type { ModuleDependencySummary } from '../../mirror/modules/module-calls.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
-import type { ModuleContentSnapshot } from '../../mirror/modules/module-record.ts'
+import type { CachedModuleContent } from '../../mirror/modules/module-record.ts'
 import type { ModuleStore } from '../../mirror/modules/module-store.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
@@ -71,12 +71,13 @@ export function createModuleDocsReader({ moduleStore, blobs, calls, upstreamFor,
     }
     return docsCache.get(key) ?? (await limit.run(async () => docsCache.get(key) ?? (await load())))
   }
-  const readCached = async ({ digest, subfolder }: ModuleContentSnapshot, signal: AbortSignal): Promise<ModuleDocs> => {
+  const readCached = async ({ digest, subfolder }: CachedModuleContent, signal: AbortSignal): Promise<ModuleDocs> => {
     await using blob = await blobs.open(digest)
     if (blob === undefined) throw new UnreadableArchive('its archive is no longer cached')
-    const root = joinSourcePath('', subfolder)
-    const isWanted = (path: string) => getParentPath(path) === root && (isReadme(path) || isConfiguration(path))
-    return await buildDocs(await readConfigFilesFromArchive(blob, signal, isWanted, decode), root)
+    const root = joinSourceTreePath('', subfolder)
+    const isWanted = (path: string) =>
+      getSourceTreeParentPath(path) === root && (isReadme(path) || isConfiguration(path))
+    return await buildDocs(await readHclFilesFromModuleArchive(blob, signal, isWanted, decode), root)
   }
   const readPublished = async (id: ModuleVersionId, signal: AbortSignal): Promise<ModuleDocs> => {
     const texts = await readAtOrigin(id, upstreamFor(id), signal)
@@ -106,23 +107,23 @@ async function readAtOrigin(
   return await readModuleDocFiles(tree, signal)
 }
 
-/** Reads the configuration files and the README, with the limits of `readConfigFilesFromArchive`. */
+/** Reads the configuration files and the README, with the limits of `readHclFilesFromModuleArchive`. */
 export async function readModuleDocFiles(tree: ModuleFileTree, signal: AbortSignal): Promise<Texts> {
   const texts: Texts = new Map()
   let total = 0
   for (const [path, { size, read }] of tree.files) {
-    if (!isConfiguration(path) && !(isReadme(path) && getParentPath(path) === '')) continue
+    if (!isConfiguration(path) && !(isReadme(path) && getSourceTreeParentPath(path) === '')) continue
     signal.throwIfAborted()
-    total += size > MAX_CONFIG_FILE_BYTES ? 0 : size
-    if (texts.size >= MAX_CONFIG_FILE_COUNT || total > MAX_TOTAL_CONFIG_BYTES)
+    total += size > MAX_MODULE_HCL_FILE_BYTES ? 0 : size
+    if (texts.size >= MAX_MODULE_HCL_FILE_COUNT || total > MAX_MODULE_HCL_TOTAL_BYTES)
       throw new UnreadableArchive('it has too many files')
-    texts.set(path, size > MAX_CONFIG_FILE_BYTES ? undefined : decode(path, await buffer(read())))
+    texts.set(path, size > MAX_MODULE_HCL_FILE_BYTES ? undefined : decode(path, await buffer(read())))
   }
   return texts
 }
 
 async function buildDocs(texts: Texts, root: string): Promise<ModuleDocs> {
-  const own = [...texts].filter(([path]) => getParentPath(path) === root)
+  const own = [...texts].filter(([path]) => getSourceTreeParentPath(path) === root)
   const [, text = 'The README is too large to be shown.'] = own.find(([path]) => isReadme(path)) ?? ['', '']
   const readme =
     text.length > MAX_README_LENGTH

@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { JobObserver } from '../../cache/observer.ts'
-import type { ClientFetchTracker } from '../../mirror/client-fetch-tracker.ts'
+import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
 import type { InstanceStateStore } from '../../store/state-store.ts'
 import { EndedJobStore } from './ended-jobs.ts'
 import {
@@ -24,7 +24,7 @@ const TIME_DIGITS = 9
 
 export interface BackgroundJobServiceParts {
   readonly store: Pick<InstanceStateStore, 'journal' | 'journals' | 'deleteJournal'>
-  readonly clientWork: ClientFetchTracker
+  readonly clientWork: ForegroundOriginFetchCounter
   readonly observer?: JobObserver
   readonly now: () => number
   readonly log: Log

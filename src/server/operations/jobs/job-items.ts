@@ -1,5 +1,5 @@
 import { MirrorError } from '../../../base/errors.ts'
-import type { ItemOutcome, JobItemResult, ReadonlyJob, ReadonlyJobItem } from './job.ts'
+import type { BackgroundJobItemOutcome, JobItemResult, ReadonlyJob, ReadonlyJobItem } from './job.ts'
 
 export const MAX_JOB_ITEMS = 100_000
 
@@ -7,7 +7,7 @@ export const MAX_JOB_ITEMS = 100_000
 export interface JobItemFilter {
   readonly after?: string
   readonly limit: number
-  readonly outcome?: ItemOutcome
+  readonly outcome?: BackgroundJobItemOutcome
 }
 
 /** One page of a list. `next` is the `after` of the next page; without it, this is the last one. */
@@ -20,7 +20,13 @@ export interface JobListingPage<T> {
 export class JobItemList {
   readonly #items: ReadonlyJobItem[] = []
   readonly #indexes = new Map<string, number>()
-  readonly #outcomes: Record<ItemOutcome, number> = { done: 0, held: 0, notPublished: 0, refused: 0, failed: 0 }
+  readonly #outcomes: Record<BackgroundJobItemOutcome, number> = {
+    done: 0,
+    held: 0,
+    notPublished: 0,
+    refused: 0,
+    failed: 0,
+  }
   #bytes = 0
   #totalBytes = 0
   #sized = 0
@@ -135,7 +141,7 @@ export function isJobItemSuccessful({ outcome }: Pick<ReadonlyJobItem, 'outcome'
   return outcome === 'done' || outcome === 'held'
 }
 
-function matchesOutcome({ outcome }: ReadonlyJobItem, wanted: ItemOutcome | undefined): boolean {
+function matchesOutcome({ outcome }: ReadonlyJobItem, wanted: BackgroundJobItemOutcome | undefined): boolean {
   if (wanted === undefined) return true
   if (wanted === 'failed') return outcome !== null && !isJobItemSuccessful({ outcome })
   return outcome === wanted

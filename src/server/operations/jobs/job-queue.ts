@@ -1,6 +1,6 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import type { ClientFetchTracker } from '../../mirror/client-fetch-tracker.ts'
+import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
 import type { JobKindName, ReadonlyJob } from './job.ts'
 import type { JobHandler } from './job-handler.ts'
 import { type JobJournalStore, readJobJournal, writeFinalJobState } from './job-journal.ts'
@@ -13,7 +13,7 @@ const CONCURRENCY: Readonly<Record<JobKindName, number>> = { warm: 2, verify: 1 
 export interface JobQueueParts {
   readonly journals: JobJournalStore
   readonly findHandler: (name: JobKindName) => JobHandler<unknown> | undefined
-  readonly clientWork: ClientFetchTracker
+  readonly clientWork: ForegroundOriginFetchCounter
   /** Called once a job is in a final state. */
   readonly onEnd: (live: LiveJob) => void
   readonly now: () => number

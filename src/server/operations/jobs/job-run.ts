@@ -1,7 +1,7 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
 import type { PinnedGitRef } from '../../cache/pins/pinned-set.ts'
-import type { ClientFetchTracker } from '../../mirror/client-fetch-tracker.ts'
+import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { JobItemResult, ReadonlyJobItem, ReadonlyWarmCoverage } from './job.ts'
 import type { JobContext } from './job-handler.ts'
@@ -20,11 +20,11 @@ export class JobRun implements JobContext {
   readonly settled: ReadonlyMap<string, ReadonlyJobItem>
   readonly #live: LiveJob
   readonly #journal: Journal
-  readonly #clientWork: ClientFetchTracker
+  readonly #clientWork: ForegroundOriginFetchCounter
   readonly #abortController = new AbortController()
   readonly #writing = new Set<Promise<void>>()
 
-  constructor(live: LiveJob, { journal, clientWork }: { journal: Journal; clientWork: ClientFetchTracker }) {
+  constructor(live: LiveJob, { journal, clientWork }: { journal: Journal; clientWork: ForegroundOriginFetchCounter }) {
     this.#live = live
     this.#journal = journal
     this.#clientWork = clientWork

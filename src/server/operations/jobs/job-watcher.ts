@@ -4,7 +4,7 @@ import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent, type Readonly
 /** Time between two batches of events. Several changes of an item in that time become one event. */
 const BATCH_MS = 100
 
-export interface WatchedJob {
+export interface JobStateForEventStream {
   readonly job: ReadonlyJob
   item(name: string): ReadonlyJobItem | undefined
 }
@@ -14,12 +14,12 @@ export interface WatchedJob {
  * changed items are stored, so memory stays bounded.
  */
 export class JobWatcher {
-  readonly #watched: WatchedJob
+  readonly #watched: JobStateForEventStream
   #changed = new Set<string>()
   #jobChanged = false
   #next = Promise.withResolvers<void>()
 
-  constructor(watched: WatchedJob) {
+  constructor(watched: JobStateForEventStream) {
     this.#watched = watched
   }
 

@@ -6,14 +6,14 @@ export type ReadonlyJob = DeepReadonly<api.Job>
 export type JobKindName = ReadonlyJob['kind']
 export type JobState = ReadonlyJob['state']
 export type ReadonlyJobItem = DeepReadonly<api.JobItem>
-export type ItemOutcome = api.JobItemOutcome
+export type BackgroundJobItemOutcome = api.JobItemOutcome
 export type ReadonlyJobEvent = DeepReadonly<api.JobEvent>
 export type ReadonlyWarmCoverage = DeepReadonly<api.WarmCoverage>
 export type ReadonlyUncoveredDependency = DeepReadonly<api.UncoveredDependency>
 
 /** The result for one item. `bytes` is its size, if known. */
 export interface JobItemResult {
-  readonly outcome: ItemOutcome
+  readonly outcome: BackgroundJobItemOutcome
   readonly reason?: string | undefined
   readonly code?: string | undefined
   readonly bytes?: number

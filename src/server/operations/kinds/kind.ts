@@ -9,8 +9,8 @@ import type { RequestContext } from '../../mirror/request-context.ts'
 import type { OriginVersionList } from '../../mirror/version-list-cache.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { VersionMetadataSource } from '../../mirror/visibility/version-date-and-signer-lookup.ts'
-import type { VersionExplanation } from '../maintenance/explanation-summary.ts'
-import type { PrefetchResult } from '../prefetch/prefetch.ts'
+import type { VersionCacheExplanation } from '../maintenance/explanation-summary.ts'
+import type { NewReleasePrefetchResult } from '../prefetch/prefetch.ts'
 import type { ImportRecordReader, ItemToExport } from '../transfer/exported-item.ts'
 
 /** One version of an address, or one platform of that version. */
@@ -24,7 +24,7 @@ export interface ProviderOrModuleOperations extends VersionMetadataSource {
   cachedVersions(): Promise<Version[]>
   /** Findings about the address itself, which every explanation includes. */
   explainAddress?(): Promise<ExplainFinding[]>
-  explainVersion(version: Version): Promise<Omit<VersionExplanation, 'list'>>
+  explainVersion(version: Version): Promise<Omit<VersionCacheExplanation, 'list'>>
   /** Allows rejected archives to be downloaded again. */
   clearRejections?(version: Version | undefined): void
   /**
@@ -42,8 +42,11 @@ export interface ProviderOrModuleOperations extends VersionMetadataSource {
   restore(part: VersionAndPlatform, cancelSignal: AbortSignal): Promise<void>
   /** Fetches what policies need to check an item before it is prefetched. */
   preparePrefetch?(part: VersionAndPlatform, context: RequestContext): Promise<void>
-  /** See `PrefetchSource.fetch`. */
-  prefetch(part: VersionAndPlatform, options: { maxBytes: number; shutdown: AbortSignal }): Promise<PrefetchResult>
+  /** See `NewReleasePrefetchSource.fetch`. */
+  prefetch(
+    part: VersionAndPlatform,
+    options: { maxBytes: number; shutdown: AbortSignal },
+  ): Promise<NewReleasePrefetchResult>
   /** `isFirst`: the export has no other item of this version yet. Undefined if a record or file is missing. */
   export(part: VersionAndPlatform, options: { isFirst: boolean }): Promise<ItemToExport | undefined>
 }

@@ -11,7 +11,7 @@ import { stripPlatformFromName, toLastImportTimeKey } from '../../cache/inventor
 import { parseItemName } from '../../cache/item-name.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { ActivityRecorder } from '../activity/activity-recorder.ts'
-import { resolveNamePrefix } from '../name-prefix.ts'
+import { expandItemNamePrefix } from '../name-prefix.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { matchesNamePrefix } from '../transfer/export-selection.ts'
 
@@ -162,7 +162,7 @@ export class UnpinnedItemCleanup {
 
 function selectNamed({ prefix, only }: PurgeUnpinnedRequest, stored: readonly CleanupCandidate[]): CleanupCandidate[] {
   const names = stored.map(({ name }) => name)
-  const found = prefix === '' ? { prefix } : resolveNamePrefix(prefix, names)
+  const found = prefix === '' ? { prefix } : expandItemNamePrefix(prefix, names)
   if ('problem' in found) {
     const { problem, isAmbiguous } = found
     throw isAmbiguous ? invalid(problem) : new MirrorError('ITEM_NOT_FOUND', problem, { item: redactInput(prefix) })

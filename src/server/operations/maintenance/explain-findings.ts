@@ -9,7 +9,7 @@ export function createExplainFindingLabel(kind: 'platform' | 'archive' | 'tag', 
 }
 
 /** `at` is in milliseconds since 1970. */
-export function errorToFinding(topic: FindingLabel, error: MirrorError, at?: number): ExplainFinding {
+export function errorToExplainFinding(topic: FindingLabel, error: MirrorError, at?: number): ExplainFinding {
   const { upstreamUrl } = error.fields as { upstreamUrl?: unknown }
   return {
     ...topic,
@@ -51,7 +51,7 @@ export function createNotCachedFinding(topic: FindingLabel, isSealed: boolean): 
 }
 
 /** Says how a damaged or lost file is replaced. */
-export function getDamagedFileRemedy(isSealed: boolean): string {
+export function getDamagedCacheFileRemedy(isSealed: boolean): string {
   return isSealed
     ? 'import it again, because a sealed mirror fetches nothing'
     : 'it is fetched again on the next request'

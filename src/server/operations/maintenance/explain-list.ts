@@ -2,7 +2,7 @@ import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import { pluralize } from '../../../base/plural.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedVersionListState, OriginVersionList } from '../../mirror/version-list-cache.ts'
-import { describeTimeAgo, errorToFinding } from './explain-findings.ts'
+import { describeTimeAgo, errorToExplainFinding } from './explain-findings.ts'
 
 /** Whether an origin lists a version, as far as that is known. */
 type Listing = 'listed' | 'notListed' | 'unknown'
@@ -21,7 +21,7 @@ export function explainVersionList(
   version: Version | undefined,
   { now, freshForMs }: { now: number; freshForMs: number },
 ): VersionListExplanation {
-  const failed = failure === undefined ? [] : [errorToFinding({ about: 'origin' }, failure.error, failure.at)]
+  const failed = failure === undefined ? [] : [errorToExplainFinding({ about: 'origin' }, failure.error, failure.at)]
   if (found === undefined) {
     const text = 'No list of versions is cached: the next request fetches it from the origin.'
     return { listing: 'unknown', isStale: true, findings: [{ about: 'list', verdict: 'missing', text }, ...failed] }
@@ -32,7 +32,7 @@ export function explainVersionList(
     return {
       listing: 'notListed',
       isStale,
-      findings: [errorToFinding({ about: 'list' }, found.absent, found.at), ...failed],
+      findings: [errorToExplainFinding({ about: 'list' }, found.absent, found.at), ...failed],
     }
   }
   const { versions, problems } = found.list

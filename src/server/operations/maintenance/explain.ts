@@ -16,7 +16,7 @@ import type { CallerView } from '../../mirror/view.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
 import { formatNewestVersions } from './explain-findings.ts'
 import { explainVersionList, type VersionListExplanation } from './explain-list.ts'
-import { summarizeAddressFindings, summarizeVersionFindings } from './explanation-summary.ts'
+import { summarizeVersionAvailability, summarizeVersionListAvailability } from './explanation-summary.ts'
 
 /**
  * A sealed origin's version list is never used. The text names only this origin, because in-house origins are not
@@ -99,14 +99,14 @@ export class ItemExplainer {
     const general = (await operations.explainAddress?.()) ?? []
     if (version === undefined) {
       const cached = await operations.cachedVersions()
-      const summary = summarizeAddressFindings(list, cached.length, isSealed)
+      const summary = summarizeVersionListAvailability(list, cached.length, isSealed)
       return { summary, facts: [...list.findings, ...general, explainVersions(cached)] }
     }
     const explained = await operations.explainVersion(version)
     const isWithheld = list.listing !== 'listed' && sources.parentOf?.(item.address.hostname)
     const summary = isWithheld
       ? 'is not served until the parent lists it'
-      : summarizeVersionFindings({ list, ...explained }, isSealed)
+      : summarizeVersionAvailability({ list, ...explained }, isSealed)
     return { summary, facts: [...list.findings, ...explained.findings, ...general] }
   }
 }

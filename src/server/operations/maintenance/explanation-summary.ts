@@ -1,10 +1,10 @@
 import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import { pluralize } from '../../../base/plural.ts'
-import { getDamagedFileRemedy } from './explain-findings.ts'
+import { getDamagedCacheFileRemedy } from './explain-findings.ts'
 import type { VersionListExplanation } from './explain-list.ts'
 
 /** What the summary of one version is made from. */
-export interface VersionExplanation {
+export interface VersionCacheExplanation {
   readonly list: VersionListExplanation
   /** How many of its archives are cached. */
   readonly cached: number
@@ -14,7 +14,7 @@ export interface VersionExplanation {
 }
 
 /** Summarizes a provider or module with `cached` cached versions. Continues a sentence that starts with its name. */
-export function summarizeAddressFindings(
+export function summarizeVersionListAvailability(
   { listing, isStale, findings }: VersionListExplanation,
   cached: number,
   isSealed: boolean,
@@ -32,14 +32,14 @@ export function summarizeAddressFindings(
 }
 
 /** Summarizes one version, the most serious problem first. Continues a sentence that begins with its name. */
-export function summarizeVersionFindings(
-  { list, cached, known, findings }: VersionExplanation,
+export function summarizeVersionAvailability(
+  { list, cached, known, findings }: VersionCacheExplanation,
   isSealed: boolean,
 ): string {
   const isRejected = ({ verdict }: ExplainFinding): boolean => verdict === 'refused'
   const rejected = findings.find(isRejected)
   if (findings.some(({ verdict }) => verdict === 'damaged')) {
-    return `is recorded, but one of its files is missing or damaged; ${getDamagedFileRemedy(isSealed)}`
+    return `is recorded, but one of its files is missing or damaged; ${getDamagedCacheFileRemedy(isSealed)}`
   }
   if (isSealed) {
     return cached === 0
@@ -62,7 +62,7 @@ export function summarizeVersionFindings(
   return summarizeAvailable({ list, cached, known, findings })
 }
 
-function summarizeAvailable({ list, cached, known, findings }: VersionExplanation): string {
+function summarizeAvailable({ list, cached, known, findings }: VersionCacheExplanation): string {
   const outage = findOutage([...list.findings, ...findings], cached)
   if (outage !== undefined) {
     return cached === 0

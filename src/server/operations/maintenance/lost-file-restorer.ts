@@ -1,4 +1,4 @@
-import { isMirrorError, isNotFoundError, type MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
 import { dispatchByItemKind, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { CachedFile } from '../../cache/inventory/item-records.ts'
 import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
@@ -51,7 +51,7 @@ export class LostFileRestorer {
 
   /**
    * Fetches an item's files, or a version's checksums and signatures.
-   * @throws the same errors as `ArchiveCache.open` and `ModuleArchiveCache.get`
+   * @throws the same errors as `ProviderArchiveCache.open` and `ModuleArchiveCache.get`
    */
   async fetch(id: ItemVersion, cancelSignal: AbortSignal): Promise<void> {
     await dispatchByItemKind(this.#parts.kinds, id).restore(id, cancelSignal)
@@ -60,5 +60,5 @@ export class LostFileRestorer {
 
 /** True if the origin responded, but does not have these bytes any more. */
 function isWithdrawn(error: MirrorError): boolean {
-  return isNotFoundError(error) || error.is('RELEASE_CHANGED', 'CHECKSUM_MISMATCH')
+  return isNotFoundAtOriginError(error) || error.is('RELEASE_CHANGED', 'CHECKSUM_MISMATCH')
 }

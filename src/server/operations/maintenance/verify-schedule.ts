@@ -10,7 +10,7 @@ const STARTUP_DELAY_MS = 600_000
 
 const Schedule = z.object({ format: z.literal(1), lastAt: z.iso.datetime() })
 
-export interface VerifyScheduleParts {
+export interface CacheVerificationScheduleParts {
   /** The state of this instance. The schedule is in the record `verify-schedule`. */
   readonly records: RecordStore
   /** Milliseconds. */
@@ -26,10 +26,10 @@ export interface VerifyScheduleParts {
  * Starts a full verification at regular intervals, counted from the last one or, in a new directory, from the first
  * startup. Restarts do not change the schedule.
  */
-export class VerifySchedule {
-  readonly #parts: VerifyScheduleParts
+export class CacheVerificationSchedule {
+  readonly #parts: CacheVerificationScheduleParts
 
-  constructor(parts: VerifyScheduleParts) {
+  constructor(parts: CacheVerificationScheduleParts) {
     this.#parts = parts
   }
 

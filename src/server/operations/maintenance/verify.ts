@@ -5,7 +5,7 @@ import { redactInput } from '../../../base/redaction.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { CachedFile, VersionFileGroup } from '../../cache/inventory/item-records.ts'
+import type { CachedFile, CachedFilesOfVersion } from '../../cache/inventory/item-records.ts'
 import type { ScrubObserver } from '../../cache/observer.ts'
 import type { VerifyingBlobStore } from '../../store/verifying-blob-store.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
@@ -102,12 +102,12 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
     observer?.scrubEnded({ at: now(), orphans, dangling: run.dangling })
   }
 
-  async #groups(prefix: string): Promise<Map<string, VersionFileGroup[]>> {
+  async #groups(prefix: string): Promise<Map<string, CachedFilesOfVersion[]>> {
     const all = await Array.fromAsync(this.#files(prefix))
     return Map.groupBy(all, ({ name }) => (all.length > MAX_GROUPS ? name.replace(/ .*/, '') : name))
   }
 
-  async *#files(prefix: string): AsyncIterable<VersionFileGroup> {
+  async *#files(prefix: string): AsyncIterable<CachedFilesOfVersion> {
     for (const records of this.#parts.itemRecords) yield* records.files(prefix)
   }
 
@@ -121,7 +121,7 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
     return sizes
   }
 
-  async #verifyVersions(item: string, versions: readonly VersionFileGroup[], run: Run): Promise<void> {
+  async #verifyVersions(item: string, versions: readonly CachedFilesOfVersion[], run: Run): Promise<void> {
     const defects: CacheIntegrityDefect[] = []
     let bytes = 0
     for (const group of versions) {
@@ -155,7 +155,7 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
   /** Undefined if the file is intact. */
   async #verifyFile(
     file: CachedFile,
-    group: VersionFileGroup,
+    group: CachedFilesOfVersion,
     run: Run,
     onBytes: (count: number) => void,
   ): Promise<CacheIntegrityDefect | undefined> {
@@ -209,7 +209,7 @@ export class VerifyJobHandler implements JobHandler<VerifyJobRequest> {
 }
 
 /** False if the file was removed or replaced in the meantime. */
-async function isStillReferenced({ digest }: CachedFile, group: VersionFileGroup): Promise<boolean> {
+async function isStillReferenced({ digest }: CachedFile, group: CachedFilesOfVersion): Promise<boolean> {
   return (await group.files()).some((file) => file.digest === digest && file.isRequired)
 }
 

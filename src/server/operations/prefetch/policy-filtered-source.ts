@@ -1,11 +1,11 @@
 import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { createCancelableRequestContext } from '../../mirror/request-context.ts'
+import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import type { PolicyViolation } from '../../policy/policy.ts'
 import type { OperationsByKind } from '../kinds/kind.ts'
-import type { PrefetchResult, PrefetchSource } from './prefetch.ts'
+import type { NewReleasePrefetchResult, NewReleasePrefetchSource } from './prefetch.ts'
 import type { PrefetchCandidate } from './watch-list.ts'
 
 /** No client waits, so a slow origin gets more time than clients give it. */
@@ -23,7 +23,7 @@ export interface PolicyFilteredPrefetchSourceParts {
 }
 
 /** Fetches only versions that at least one caller may install, now or once they reach their minimum age. */
-export class PolicyFilteredPrefetchSource implements PrefetchSource {
+export class PolicyFilteredPrefetchSource implements NewReleasePrefetchSource {
   readonly #parts: PolicyFilteredPrefetchSourceParts
 
   constructor(parts: PolicyFilteredPrefetchSourceParts) {
@@ -34,7 +34,7 @@ export class PolicyFilteredPrefetchSource implements PrefetchSource {
     const { kinds, shutdown } = this.#parts
     if (this.#viewsOf(item).length === 0) return []
     const { versions } = await dispatchByItemKind(kinds, item).fetchList(
-      createCancelableRequestContext(shutdown, METADATA_TIMEOUT_MS),
+      createBackgroundRequestContext(shutdown, METADATA_TIMEOUT_MS),
     )
     return await this.#allowed(item, versions)
   }
@@ -44,12 +44,12 @@ export class PolicyFilteredPrefetchSource implements PrefetchSource {
     if (await fleet?.isPurged(id)) return false
     await dispatchByItemKind(kinds, id).preparePrefetch?.(
       id,
-      createCancelableRequestContext(shutdown, METADATA_TIMEOUT_MS),
+      createBackgroundRequestContext(shutdown, METADATA_TIMEOUT_MS),
     )
     return (await this.#allowed(id, [id])).length > 0
   }
 
-  async fetch(id: ItemVersion, maxBytes: number): Promise<PrefetchResult> {
+  async fetch(id: ItemVersion, maxBytes: number): Promise<NewReleasePrefetchResult> {
     const { kinds, shutdown } = this.#parts
     return await dispatchByItemKind(kinds, id).prefetch(id, { maxBytes, shutdown })
   }

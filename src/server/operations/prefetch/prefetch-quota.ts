@@ -5,14 +5,14 @@ import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
 import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import { parseItemName } from '../../cache/item-name.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
-import type { PrefetchTracker } from './prefetch-tracker.ts'
+import type { NewReleasePrefetchTracker } from './prefetch-tracker.ts'
 import { isNewerInSameSeries } from './watch-list.ts'
 
 export interface PrefetchQuotaParts {
   /** May be infinite. */
   readonly maxBytes: number
   readonly usedWithinMs: number
-  readonly prefetched: PrefetchTracker
+  readonly prefetched: NewReleasePrefetchTracker
   readonly usage: ItemUsageTracker
   readonly removal: ItemRemover
   readonly pins: PinSetStore

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import type { PrefetchStatistics } from '../../../admin-api/inventory.ts'
+import type { NewReleasePrefetchStatistics } from '../../../admin-api/inventory.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
@@ -17,7 +17,7 @@ const Stored = z.object({
   running: z.string().optional(),
 })
 
-export interface PrefetchTrackerParts {
+export interface NewReleasePrefetchTrackerParts {
   /** The state of this instance. */
   readonly records: RecordStore
   readonly inventory: Pick<CacheInventory, 'get'>
@@ -26,8 +26,8 @@ export interface PrefetchTrackerParts {
 }
 
 /** Records what was prefetched and removed, and detects when clients use a prefetched item. */
-export class PrefetchTracker {
-  readonly #parts: PrefetchTrackerParts
+export class NewReleasePrefetchTracker {
+  readonly #parts: NewReleasePrefetchTrackerParts
   /** Each item's `cachedAt`, oldest first. It distinguishes a prefetched copy from one refetched after an eviction. */
   readonly #unused: Map<string, number>
   /** When items were purged or evicted, prefetched or not, the oldest first. */
@@ -40,7 +40,7 @@ export class PrefetchTracker {
   #lastSave: Promise<unknown> = Promise.resolve()
   #nextSave: Promise<void> | undefined
 
-  private constructor(parts: PrefetchTrackerParts, stored: z.infer<typeof Stored> | undefined) {
+  private constructor(parts: NewReleasePrefetchTrackerParts, stored: z.infer<typeof Stored> | undefined) {
     this.#parts = parts
     this.#unused = new Map(stored?.unused)
     this.#removed = new Map(stored?.removed)
@@ -54,8 +54,8 @@ export class PrefetchTracker {
    * Starts from zero if the record is missing or damaged.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  static async load(parts: PrefetchTrackerParts): Promise<PrefetchTracker> {
-    return new PrefetchTracker(parts, Stored.safeParse(await parts.records.get(RECORD)).data)
+  static async load(parts: NewReleasePrefetchTrackerParts): Promise<NewReleasePrefetchTracker> {
+    return new NewReleasePrefetchTracker(parts, Stored.safeParse(await parts.records.get(RECORD)).data)
   }
 
   /** True if an item must not be prefetched, because it was prefetched, purged or evicted before. */
@@ -110,7 +110,7 @@ export class PrefetchTracker {
     return [...this.#unused.keys()].flatMap((name) => this.#findCopy(name) ?? [])
   }
 
-  statistics(): PrefetchStatistics {
+  statistics(): NewReleasePrefetchStatistics {
     const unusedBytes = this.unused().reduce((sum, { size }) => sum + size, 0)
     return { fetched: this.#fetched, used: this.#used, unusedBytes }
   }

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
-import { isNotFoundError } from '../../../base/errors.ts'
+import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import {
   formatItemAddress,
@@ -12,16 +12,16 @@ import {
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
-import type { ClientFetchTracker } from '../../mirror/client-fetch-tracker.ts'
+import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
 import type { PrefetchQuota } from './prefetch-quota.ts'
-import type { PrefetchTracker } from './prefetch-tracker.ts'
+import type { NewReleasePrefetchTracker } from './prefetch-tracker.ts'
 import {
   buildPrefetchWatchList,
-  findLikelyUpgrades,
+  findUpgradesToPrefetch,
   type PrefetchCandidate,
+  type PrefetchVersionInUse,
   type PrefetchWatchEntry,
-  type VersionInUse,
 } from './watch-list.ts'
 
 /** Startup is busy enough without prefetching. */
@@ -30,41 +30,41 @@ const STARTUP_DELAY_MS = 60_000
 const MAX_YIELD_MS = 60_000
 
 /** Only `miss` means that the prefetch itself downloaded the item. `bytes` is a lower bound of the archive's size. */
-export type PrefetchResult =
+export type NewReleasePrefetchResult =
   | { readonly outcome: CacheOutcome }
   | { readonly outcome: 'too large'; readonly bytes: number }
 
 /** The origins, as far as policies allow them. All methods throw what a client would get. */
-export interface PrefetchSource {
+export interface NewReleasePrefetchSource {
   /** The allowed versions that the origin lists now. */
   versions(item: ItemAddress): Promise<readonly PrefetchCandidate[]>
   /** Verifies the release of an item. False if a policy forbids it after all, or if the fleet has purged it. */
   approve(id: ItemVersion): Promise<boolean>
   /** Verifies and caches an item. Aborts a package over `maxBytes`. A module's size is known only afterward. */
-  fetch(id: ItemVersion, maxBytes: number): Promise<PrefetchResult>
+  fetch(id: ItemVersion, maxBytes: number): Promise<NewReleasePrefetchResult>
 }
 
-export interface PrefetcherParts {
+export interface NewReleasePrefetcherParts {
   readonly usedWithinMs: number
   readonly everyMs: number
   readonly quota: PrefetchQuota
-  readonly source: PrefetchSource
-  readonly prefetched: PrefetchTracker
+  readonly source: NewReleasePrefetchSource
+  readonly prefetched: NewReleasePrefetchTracker
   readonly inventory: CacheInventory
   readonly usage: ItemUsageTracker
-  readonly clientWork: ClientFetchTracker
+  readonly clientWork: ForegroundOriginFetchCounter
   readonly shutdown: AbortSignal
   readonly now: () => number
   readonly log: Log
 }
 
 /** Fetches new versions of items in use before clients request them, one at a time. Client fetches go first. */
-export class Prefetcher {
-  readonly #parts: PrefetcherParts
+export class NewReleasePrefetcher {
+  readonly #parts: NewReleasePrefetcherParts
   /** The bytes of archives that turned out larger than expected. */
   readonly #sizes = new LRUCache<string, number>({ max: 1_000 })
 
-  constructor(parts: PrefetcherParts) {
+  constructor(parts: NewReleasePrefetcherParts) {
     this.#parts = parts
   }
 
@@ -96,9 +96,9 @@ export class Prefetcher {
   async #check({ item, used }: PrefetchWatchEntry): Promise<void> {
     const { source, inventory, prefetched } = this.#parts
     const listed = await source.versions(item)
-    const wanted = new Map<string, { id: ItemVersion; from: VersionInUse }>()
+    const wanted = new Map<string, { id: ItemVersion; from: PrefetchVersionInUse }>()
     for await (const from of withEventLoopYields(used))
-      for (const id of findLikelyUpgrades(from.id, listed)) wanted.set(formatItemName(id), { id, from })
+      for (const id of findUpgradesToPrefetch(from.id, listed)) wanted.set(formatItemName(id), { id, from })
     for (const [name, { id, from }] of wanted) {
       // An operator may purge the version in use while this check waits.
       const isMissing = (): boolean =>
@@ -143,7 +143,7 @@ export class Prefetcher {
     } catch (error) {
       if (shutdown.aborted) return
       // Not every list says that a new release has dropped a platform.
-      const level = isNotFoundError(error) ? 'debug' : 'warn'
+      const level = isNotFoundAtOriginError(error) ? 'debug' : 'warn'
       log[level]({ ...about, err: error }, 'could not prefetch; trying again at the next check')
     }
   }

@@ -14,7 +14,7 @@ import { parseItemName } from '../../cache/item-name.ts'
 const ITEMS_PER_BATCH = 500
 
 /** A package or module version that clients have downloaded. */
-export interface VersionInUse {
+export interface PrefetchVersionInUse {
   readonly id: ItemVersion
   /** In bytes. */
   readonly size: number
@@ -24,7 +24,7 @@ export interface VersionInUse {
 export interface PrefetchWatchEntry {
   readonly item: ItemAddress
   /** The newest used version of each series. */
-  readonly used: readonly VersionInUse[]
+  readonly used: readonly PrefetchVersionInUse[]
 }
 
 /** A version that an origin lists and a policy allows. */
@@ -38,13 +38,13 @@ export interface PrefetchCandidate {
 
 /** Groups used items by their provider or module, and keeps their order. */
 export async function buildPrefetchWatchList(items: readonly CachedItem[]): Promise<PrefetchWatchEntry[]> {
-  const watched = new Map<string, { item: ItemAddress; newest: Map<string, VersionInUse> }>()
+  const watched = new Map<string, { item: ItemAddress; newest: Map<string, PrefetchVersionInUse> }>()
   for (const [index, { name, size }] of items.entries()) {
     if (index % ITEMS_PER_BATCH === 0) await setImmediate()
     const id = parseItemName(name)
     if (id === undefined) continue
     const { version: _, platform: __, ...item } = id
-    const entry = watched.get(formatItemAddress(item)) ?? { item, newest: new Map<string, VersionInUse>() }
+    const entry = watched.get(formatItemAddress(item)) ?? { item, newest: new Map<string, PrefetchVersionInUse>() }
     watched.set(formatItemAddress(item), entry)
     const other = entry.newest.get(seriesOf(id))
     if (other === undefined || isNewerInSameSeries(id, other.id)) entry.newest.set(seriesOf(id), { id, size })
@@ -56,7 +56,7 @@ export async function buildPrefetchWatchList(items: readonly CachedItem[]): Prom
  * Returns the newest release of the same major version, and the newest overall. Versions that can be installed today
  * come before those that wait for their minimum age. Pre-releases are excluded.
  */
-export function findLikelyUpgrades(used: ItemVersion, listed: readonly PrefetchCandidate[]): ItemVersion[] {
+export function findUpgradesToPrefetch(used: ItemVersion, listed: readonly PrefetchCandidate[]): ItemVersion[] {
   const newer = listed.filter(
     (each) =>
       !isPrerelease(each.version) && compareVersions(each.version, used.version) > 0 && hasPlatformOf(used, each),

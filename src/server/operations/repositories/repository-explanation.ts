@@ -8,7 +8,7 @@ import {
   createExplainFindingLabel,
   createNotCachedFinding,
   describeTimeAgo,
-  errorToFinding,
+  errorToExplainFinding,
 } from '../maintenance/explain-findings.ts'
 
 const LOOK_UP_MS = 30_000
@@ -91,7 +91,11 @@ function explainOrigin(
   const conflicts = overruled
     .filter((name) => ref === undefined || name.endsWith(`/${ref}`))
     .map((name): ExplainFinding => ({ about: name, part: { kind: 'ref', name }, verdict: 'refused', text }))
-  return [failure === undefined ? checked : errorToFinding({ about: 'origin' }, failure, at), ...moves, ...conflicts]
+  return [
+    failure === undefined ? checked : errorToExplainFinding({ about: 'origin' }, failure, at),
+    ...moves,
+    ...conflicts,
+  ]
 }
 
 function explainRename(to: RepositoryAddress | undefined): ExplainFinding[] {
@@ -129,6 +133,6 @@ function summarize(findings: readonly ExplainFinding[], isSealed: boolean): stri
 /** Explains a repository that the section `git` of the configuration does not include. */
 export function explainUnservedRepository(address: RepositoryAddress, ref: string | undefined): ExplainResult {
   const name = formatRepositoryAddress(address)
-  const finding = errorToFinding({ about: 'policy' }, repositoryNotServedError(address))
+  const finding = errorToExplainFinding({ about: 'policy' }, repositoryNotServedError(address))
   return { address: name, version: ref ?? null, summary: `${name} is hidden: ${finding.text}.`, findings: [finding] }
 }

@@ -75,7 +75,7 @@ async function toRow(
 }
 
 /** The error for an operator who names a repository that is not cached. */
-export function repositoryNotFoundError(address: RepositoryAddress): MirrorError<'ITEM_NOT_FOUND'> {
+export function repositoryNotCachedError(address: RepositoryAddress): MirrorError<'ITEM_NOT_FOUND'> {
   const item = formatRepositoryAddress(address)
   const message = `${item} is not cached; \`terramirror list --repositories\` shows the cached repositories`
   return new MirrorError('ITEM_NOT_FOUND', message, { item })

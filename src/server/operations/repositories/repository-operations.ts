@@ -9,10 +9,10 @@ import {
 } from '../../../terraform/protocol/repository-address.ts'
 import { openCommitConfigFiles, resolveRefToCommit } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
-import type { ItemOutcome } from '../jobs/job.ts'
+import type { BackgroundJobItemOutcome } from '../jobs/job.ts'
 import { readCachedRefs, readIfRepositoryCached } from './cached-refs.ts'
 import { explainRepository, explainUnservedRepository } from './repository-explanation.ts'
-import { listRepositories, repositoryNotFoundError } from './repository-listing.ts'
+import { listRepositories, repositoryNotCachedError } from './repository-listing.ts'
 import { refreshRepository } from './repository-refresh.ts'
 import { exportRepository, findPinnedRefsToExport, importRepository } from './repository-transfer.ts'
 import { verifyRepository } from './repository-verification.ts'
@@ -24,8 +24,8 @@ export type RepositoryOperations = ReturnType<typeof createRepositoryOperations>
 export const DISABLED_REPOSITORY_OPERATIONS: Pick<RepositoryOperations, 'list' | 'explain' | 'refresh' | 'purge'> = {
   list: async () => ({ items: [] }),
   explain: async (address, ref) => explainUnservedRepository(address, ref),
-  refresh: async ({ address }) => Promise.reject(repositoryNotFoundError(parseRepositoryFromGitSource(address))),
-  purge: (address) => Promise.reject(repositoryNotFoundError(address)),
+  refresh: async ({ address }) => Promise.reject(repositoryNotCachedError(parseRepositoryFromGitSource(address))),
+  purge: (address) => Promise.reject(repositoryNotCachedError(address)),
 }
 
 /** Binds the use cases to their parts. */
@@ -79,7 +79,7 @@ async function purgeRepository(
   const name = formatRepositoryAddress(address)
   await source.syncPins?.()
   const isCached = (await space.find(address)) !== undefined || (await source.isShared?.(address))
-  if (!isCached && !(forget && (await tags.read(address)).size > 0)) throw repositoryNotFoundError(address)
+  if (!isCached && !(forget && (await tags.read(address)).size > 0)) throw repositoryNotCachedError(address)
   const remove = () => updates.purge(address, { forget })
   const bytes = await (isCached ? pins.unlessPinned(name, remove) : remove())
   if (bytes === undefined) return { removed: [], pinned: [name], bytes: 0 }
@@ -101,7 +101,7 @@ async function findOutage(
 async function warmRepository(
   { gitStore, updates }: RepositoryParts,
   address: RepositoryAddress,
-): Promise<ItemOutcome> {
+): Promise<BackgroundJobItemOutcome> {
   try {
     return (await updates.fetch(address, { by: 'operator' })).isChanged ? 'done' : 'held'
   } catch (error) {

@@ -5,7 +5,7 @@ import {
   parseRepositoryFromGitSource,
 } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
-import { repositoryNotFoundError } from './repository-listing.ts'
+import { repositoryNotCachedError } from './repository-listing.ts'
 
 /**
  * Queries a repository's origin again. With `accept`, a release tag that has moved at the origin moves here too.
@@ -21,7 +21,7 @@ export async function refreshRepository(
   const name = formatRepositoryAddress(address)
   const before = await tags.read(address)
   const isKnown = before.size > 0 || (await gitStore.has(address)) || (await source.isShared?.(address))
-  if (!isKnown) throw repositoryNotFoundError(address)
+  if (!isKnown) throw repositoryNotCachedError(address)
   if (sources.isSealed(address.host))
     throw new MirrorError('NOT_CACHED', `this mirror is sealed: import ${name} to update it`, { item: name })
   const { releases, moved } = await updates.fetch(address, { by: 'operator', accepted: accept ? tag : undefined })

@@ -5,7 +5,7 @@ import type { RepositoryParts } from '../../mirror/repositories/repository-parts
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
 import type { RepositoryIntegrityCheckOptions } from '../../upstream/git-repository-store.ts'
 import type { JobItemResult } from '../jobs/job.ts'
-import { getDamagedFileRemedy } from '../maintenance/explain-findings.ts'
+import { getDamagedCacheFileRemedy } from '../maintenance/explain-findings.ts'
 
 const DAMAGED = 'its files were damaged'
 
@@ -36,7 +36,8 @@ export async function verifyRepository(
   }
   log.error({ item: name }, `verification: ${DAMAGED}`)
   if (!repair) return { outcome: 'failed', reason: DAMAGED }
-  if (!sources.canFetch(address.host)) return { outcome: 'failed', reason: `${DAMAGED}; ${getDamagedFileRemedy(true)}` }
+  if (!sources.canFetch(address.host))
+    return { outcome: 'failed', reason: `${DAMAGED}; ${getDamagedCacheFileRemedy(true)}` }
   try {
     await awaitUnlessAborted(updates.repair(address), check.signal)
     return { outcome: 'done', bytes, reason: `${DAMAGED}; it was fetched again` }

@@ -11,7 +11,7 @@ import {
   type VersionConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { CallerView } from '../../mirror/view.ts'
-import { parseRequestedVersion } from '../warm/requested-version.ts'
+import { parseVersionConstraintToWarm } from '../warm/requested-version.ts'
 
 /** The versions that a sealed mirror would offer if it had certain items. Addresses are in full. */
 export class AvailableVersionIndex {
@@ -58,7 +58,7 @@ export class AvailableVersionIndex {
     const filter = this.#view?.filter
     if (filter === undefined) return false
     const item = parseFullItemAddress(address)
-    const exact = parseOrUndefined(() => parseRequestedVersion(version, item.kind))
+    const exact = parseOrUndefined(() => parseVersionConstraintToWarm(version, item.kind))
     return exact !== undefined && filter.narrowConstraint(item, exact.constraint) === undefined
   }
 }

@@ -5,7 +5,7 @@ import { getOrCompute } from '../../../base/get-or-compute.ts'
 import type { Log } from '../../../base/log.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
-import { getParentPath, joinSourcePath } from '../../../terraform/hcl/source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath } from '../../../terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
@@ -21,7 +21,7 @@ import type { ModuleConfigFiles } from '../../mirror/modules/module-calls-reader
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
-import { createCancelableRequestContext } from '../../mirror/request-context.ts'
+import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import { notCachedError } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { repositoryNotServedError } from '../../mirror/view.ts'
@@ -32,7 +32,7 @@ import { WarmCoverageTracker } from '../warm/coverage.ts'
 import { ModuleCallWalker, type ModuleCallWalkerParts } from '../warm/module-walk.ts'
 import type { JobItemFailure } from '../warm/outcomes.ts'
 import type { ModuleToWarm, RepositoryToWarm } from '../warm/parsed-warm-request.ts'
-import { intersectRequestedVersions, type RequestedVersion } from '../warm/requested-version.ts'
+import { intersectVersionConstraintsToWarm, type VersionConstraintToWarm } from '../warm/requested-version.ts'
 import type { WarmItemProcessor } from '../warm/warm-item-processor.ts'
 import { WarmedGitRefTracker } from '../warm/warmed-refs.ts'
 import type { AvailableVersionIndex } from './available-versions.ts'
@@ -46,7 +46,7 @@ export type MissingDependency = Pick<WantedListEntry, 'address' | 'version' | 'p
 /** What `init` needs for one module call, with all that it calls. */
 export interface ModuleCallRequirements {
   /** By full address. */
-  readonly providers: ReadonlyMap<string, RequestedVersion>
+  readonly providers: ReadonlyMap<string, VersionConstraintToWarm>
   /** The modules and git refs that are not available. */
   readonly missing: readonly MissingDependency[]
   /** Other failures, such as a source that is not mirrored, by the item that failed. */
@@ -106,7 +106,9 @@ export class CachedRequirementsReader {
   async listChangedDirectories(address: RepositoryAddress, commits: readonly [string, string]): Promise<string[]> {
     const paths = (await this.#parts.repositories?.diff(address, commits, this.#signal)) ?? []
     const directories = [
-      ...new Set(paths.filter((path) => getTerraformFileKind(posix.basename(path)) === 'module').map(getParentPath)),
+      ...new Set(
+        paths.filter((path) => getTerraformFileKind(posix.basename(path)) === 'module').map(getSourceTreeParentPath),
+      ),
     ]
     const sides = await Promise.all(commits.map((commit) => this.#openCommit(address, commit)))
     for (const files of sides) await files.preload(directories)
@@ -115,7 +117,7 @@ export class CachedRequirementsReader {
       if (from?.ref === undefined) continue
       // The walk reports a submodule or a commit that is missing.
       const inner = await this.listChangedDirectories(from.address, [from.ref, to?.ref ?? from.ref]).catch(() => [])
-      directories.push(path, ...inner.map((directory) => joinSourcePath(path, directory)))
+      directories.push(path, ...inner.map((directory) => joinSourceTreePath(path, directory)))
     }
     return [...new Set(directories)]
   }
@@ -145,7 +147,10 @@ export class CachedRequirementsReader {
     const required = trees.flatMap((tree) => tree.unlocked())
     return {
       providers: new Map(
-        required.map(({ address, wanted }) => [formatProviderAddress(address), intersectRequestedVersions(wanted)]),
+        required.map(({ address, wanted }) => [
+          formatProviderAddress(address),
+          intersectVersionConstraintsToWarm(wanted),
+        ]),
       ),
       missing,
       failures,
@@ -194,7 +199,7 @@ export class CachedRequirementsReader {
   async #findRecord(id: ModuleVersionId, digest: string | undefined): Promise<ModuleRecord | undefined> {
     const { modules, view } = this.#parts
     if ((await modules.find(view, id)) === undefined)
-      await modules.get(view, id, createCancelableRequestContext(this.#signal))
+      await modules.get(view, id, createBackgroundRequestContext(this.#signal))
     const record = await modules.find(view, id)
     return record && { ...record, state: record.earlier.find((state) => state.digest === digest) ?? record.state }
   }

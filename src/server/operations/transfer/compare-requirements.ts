@@ -1,6 +1,10 @@
 import { getVersionNumbers } from '../../../terraform/protocol/versions/version.ts'
 import { lowestPossibleVersion, satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
-import { intersectRequestedVersions, parseRequestedVersion, type RequestedVersion } from '../warm/requested-version.ts'
+import {
+  intersectVersionConstraintsToWarm,
+  parseVersionConstraintToWarm,
+  type VersionConstraintToWarm,
+} from '../warm/requested-version.ts'
 import type { AvailableVersionIndex } from './available-versions.ts'
 import type { MissingDependency, ModuleCallRequirements } from './cached-requirements.ts'
 
@@ -16,7 +20,7 @@ export interface ExportImpactFinding {
 /**
  * Returns the `platforms` on which a module call can be installed. Assumes that clients can reach unmirrored sources.
  */
-export function findInstallablePlatforms(
+export function findPlatformsSatisfyingModuleCall(
   { providers, missing, failures }: ModuleCallRequirements,
   platforms: readonly string[],
   available: AvailableVersionIndex,
@@ -29,7 +33,7 @@ export function findInstallablePlatforms(
 }
 
 /** What a call lacks on the platforms where it worked before. Each reason continues a sentence about the call. */
-export function* compareModuleRequirements(
+export function* findModuleCallRegressions(
   { before, after }: { readonly before: ModuleCallRequirements; readonly after: ModuleCallRequirements },
   platforms: readonly string[],
   available: AvailableVersionIndex,
@@ -48,9 +52,9 @@ export function* compareModuleRequirements(
       reason: `needs ${address} ${wanted.text}, so roots that lock or require ${rejected} must upgrade`,
     }
     // Many roots stay within one major version, so a higher one does not help them.
-    const sameMajor = intersectRequestedVersions([
+    const sameMajor = intersectVersionConstraintsToWarm([
       wanted,
-      parseRequestedVersion(`~> ${getVersionNumbers(rejected)[0]}.0`, 'provider'),
+      parseVersionConstraintToWarm(`~> ${getVersionNumbers(rejected)[0]}.0`, 'provider'),
     ])
     const hasMatch = available.versionsOf(address, wanted.constraint).length > 0
     const used = platforms.filter((platform) => available.platformsOf(address, [rejected]).has(platform))
@@ -60,7 +64,7 @@ export function* compareModuleRequirements(
 }
 
 function checkProvider(
-  { address, wanted }: { address: string; wanted: RequestedVersion },
+  { address, wanted }: { address: string; wanted: VersionConstraintToWarm },
   platforms: readonly string[],
   available: AvailableVersionIndex,
 ): ExportImpactFinding[] {

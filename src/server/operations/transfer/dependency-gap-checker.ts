@@ -5,7 +5,7 @@ import type { ModuleAddress } from '../../../terraform/protocol/module-address.t
 import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
-import { parseRequestedVersion } from '../warm/requested-version.ts'
+import { parseVersionConstraintToWarm } from '../warm/requested-version.ts'
 import type { AvailableVersionIndex } from './available-versions.ts'
 import {
   CachedRequirementsReader,
@@ -13,14 +13,14 @@ import {
   type VersionsBeforeImport,
 } from './cached-requirements.ts'
 import {
-  compareModuleRequirements,
   type ExportImpactFinding,
-  findInstallablePlatforms,
+  findModuleCallRegressions,
+  findPlatformsSatisfyingModuleCall,
 } from './compare-requirements.ts'
 
 /** The check delays a response, and reverse proxies usually wait for one minute. */
 const CHECK_MS = 40_000
-export const DEPENDENCY_CHECK_TIMEOUT_MESSAGE = `the limit of ${CHECK_MS / 1000} seconds was reached`
+export const EXPORT_GAP_CHECK_TIMEOUT_MESSAGE = `the limit of ${CHECK_MS / 1000} seconds was reached`
 const MAX_PREVIOUS = 5
 /** Directories that no root calls. A `test` further down is often an environment. */
 const SAMPLES = /(?:^|\/)(?:examples?|tests|testdata|fixtures|\.[^/]+)(?:\/|$)|^test(?:\/|$)/i
@@ -37,15 +37,15 @@ export interface ResolvedVersionChange {
 }
 
 /** Call this when the client starts to wait, so that the work before the checks counts toward the limit. */
-export function startDependencyCheckTimeout(signal: AbortSignal): AbortSignal {
+export function startExportGapCheckTimeout(signal: AbortSignal): AbortSignal {
   return AbortSignal.any([signal, AbortSignal.timeout(CHECK_MS)])
 }
 
 /**
  * Finds the dependencies and platforms that are missing for a new version or commit, compared with the previous one.
- * Its signal comes from `startDependencyCheckTimeout`.
+ * Its signal comes from `startExportGapCheckTimeout`.
  */
-export class DependencyGapChecker {
+export class ExportDependencyGapChecker {
   readonly #parts: CachedRequirementsReaderParts
   readonly #available: AvailableVersionIndex
   readonly #requirements: CachedRequirementsReader
@@ -85,8 +85,8 @@ export class DependencyGapChecker {
     } catch (err) {
       const { aborted } = this.#signal
       if (!aborted) this.#parts.log.warn({ address, to, err }, 'could not check what a transfer changes')
-      const cause = aborted ? DEPENDENCY_CHECK_TIMEOUT_MESSAGE : toJobItemFailure(err).reason
-      return [{ kind: 'unchecked', reason: formatDependencyCheckFailure(describe(change, to), cause) }]
+      const cause = aborted ? EXPORT_GAP_CHECK_TIMEOUT_MESSAGE : toJobItemFailure(err).reason
+      return [{ kind: 'unchecked', reason: formatExportGapCheckFailure(describe(change, to), cause) }]
     }
   }
 
@@ -130,7 +130,7 @@ export class DependencyGapChecker {
     const read = (at: string, earlier?: VersionsBeforeImport) => {
       const call = hasGitSourcePrefix(address)
         ? { address: parseRepositoryFromGitSource(address), source: address, ref: abbreviateCommit(at), subfolder }
-        : { address: moduleAt(address), wanted: parseRequestedVersion(ref ?? at, 'module'), subfolder }
+        : { address: moduleAt(address), wanted: parseVersionConstraintToWarm(ref ?? at, 'module'), subfolder }
       return this.#requirements.read(call, { client, state: at, earlier })
     }
     const findings: ExportImpactFinding[] = []
@@ -139,20 +139,20 @@ export class DependencyGapChecker {
     for (const previous of from.slice(0, MAX_PREVIOUS)) {
       if (remaining.length === 0) break
       const before = await read(previous, this.#earlier)
-      const platforms = findInstallablePlatforms(before, remaining, this.#available)
+      const platforms = findPlatformsSatisfyingModuleCall(before, remaining, this.#available)
       if (platforms.length === 0) continue
       remaining = remaining.filter((platform) => !platforms.includes(platform))
       const after = await read(to)
       const subject = `${describe(change, to)}${subfolder ? ` //${subfolder}` : ''}`
       const effect = ref === undefined ? `can replace ${previous}` : `replaces ${abbreviateCommit(previous)}`
-      for (const each of compareModuleRequirements({ before, after }, platforms, this.#available))
+      for (const each of findModuleCallRegressions({ before, after }, platforms, this.#available))
         findings.push({ ...each, reason: `${subject} ${effect}, but ${each.reason}` })
     }
     return findings
   }
 }
 
-export function formatDependencyCheckFailure(subject: string, cause = 'unknown error'): string {
+export function formatExportGapCheckFailure(subject: string, cause = 'unknown error'): string {
   return `${subject} could not be checked: ${cause}. Test your roots with warm --strict on the sealed mirror`
 }
 

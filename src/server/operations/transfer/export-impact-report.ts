@@ -18,7 +18,7 @@ export interface ExportImpactReportParts extends CachedRequirementsReaderParts {
 }
 
 /** Also adds the missing items to the wanted list, attributed to `caller`. */
-export function reportExportImpactFindings(
+export function buildExportImpactReport(
   findings: readonly ExportImpactFinding[],
   caller: 'export' | 'import',
   { wanted, clientView, view }: ExportImpactReportParts,

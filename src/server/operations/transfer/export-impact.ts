@@ -9,16 +9,16 @@ import { AvailableVersionIndex } from './available-versions.ts'
 import type { ExportImpactFinding } from './compare-requirements.ts'
 import {
   abbreviateCommit,
-  DEPENDENCY_CHECK_TIMEOUT_MESSAGE,
-  DependencyGapChecker,
-  formatDependencyCheckFailure,
+  EXPORT_GAP_CHECK_TIMEOUT_MESSAGE,
+  ExportDependencyGapChecker,
+  formatExportGapCheckFailure,
   type ResolvedVersionChange,
 } from './dependency-gap-checker.ts'
 import {
+  buildExportImpactReport,
   type ExportImpactReport,
   type ExportImpactReportParts,
   mergeExportImpactReports,
-  reportExportImpactFindings,
 } from './export-impact-report.ts'
 
 export interface ExportImpactParts extends ExportImpactReportParts {
@@ -37,7 +37,7 @@ export interface ExportImpactInput {
 
 /**
  * Predicts what an export will change for clients, and adds the gaps to the wanted list. Only the import knows for
- * certain what the other mirror has. `limit` comes from `startDependencyCheckTimeout`.
+ * certain what the other mirror has. `limit` comes from `startExportGapCheckTimeout`.
  */
 export async function predictExportImpact(
   exported: ExportImpactInput,
@@ -46,7 +46,7 @@ export async function predictExportImpact(
 ): Promise<ExportImpactReport> {
   const index = (names: readonly string[]) =>
     yieldToEventLoop().then(() => new AvailableVersionIndex(names, parts.clientView()))
-  const checker = new DependencyGapChecker(parts, await index(exported.available), limit)
+  const checker = new ExportDependencyGapChecker(parts, await index(exported.available), limit)
   const findings: ExportImpactFinding[] = []
   for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, checker, parts, limit)))
   const changes = listChanges(await index(exported.items.map(({ name }) => name)), await index(exported.earlier))
@@ -55,7 +55,7 @@ export async function predictExportImpact(
     // Every export repeats these findings, so it has only those that the operator can fix.
     findings.push(...(await checker.check(change)).filter(({ kind, missing }) => missing || kind === 'unchecked'))
   }
-  return mergeExportImpactReports([reportExportImpactFindings(findings, 'export', parts)])
+  return mergeExportImpactReports([buildExportImpactReport(findings, 'export', parts)])
 }
 
 /** A module version that follows a branch is always exported in its newest state. */
@@ -81,7 +81,7 @@ function* listChanges(
 /** Compares the exported commit of each pinned ref with the current commit, and with those that sets have warmed. */
 async function reviewRefs(
   { name, address, pinned }: RepositoryToExport,
-  checker: DependencyGapChecker,
+  checker: ExportDependencyGapChecker,
   { pins, repositories }: ExportImpactParts,
   limit: AbortSignal,
 ): Promise<ExportImpactFinding[]> {
@@ -92,7 +92,7 @@ async function reviewRefs(
   // The export itself repairs or reports a damaged copy.
   const current = limit.aborted ? undefined : await repositories.readRefs(address, limit).catch(() => undefined)
   if (limit.aborted)
-    return [{ kind: 'unchecked', reason: formatDependencyCheckFailure(name, DEPENDENCY_CHECK_TIMEOUT_MESSAGE) }]
+    return [{ kind: 'unchecked', reason: formatExportGapCheckFailure(name, EXPORT_GAP_CHECK_TIMEOUT_MESSAGE) }]
   const releases = await repositories.releaseTags(address)
   const exported = new Map([...(pinned?.all ?? []), ...(pinned?.own ?? [])].map((each) => [each.ref, each]))
   const findings: ExportImpactFinding[] = []

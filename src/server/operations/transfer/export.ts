@@ -14,9 +14,9 @@ import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-s
 import type { ProviderUpstreamByHost } from '../../mirror/upstreams.ts'
 import type { ExportEntry } from '../../store/export-entry.ts'
 import { type InHouseItem, type ListInHouseItems, mergeInHouseItems } from '../in-house-inventory.ts'
-import { resolvePrefixLiteralFirst } from '../name-prefix.ts'
+import { expandItemNamePrefixLiteralFirst } from '../name-prefix.ts'
 import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
-import { startDependencyCheckTimeout } from './dependency-gap-checker.ts'
+import { startExportGapCheckTimeout } from './dependency-gap-checker.ts'
 import { type ExportContentParts, streamItemsForExport } from './export-content.ts'
 import { type ExportImpactInput, type ExportImpactParts, predictExportImpact } from './export-impact.ts'
 import { type ExportSelection, listUncachedPinWarnings, matchesNamePrefix } from './export-selection.ts'
@@ -79,7 +79,7 @@ export class CacheExporter {
    */
   async prepare(requested: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
     const { inventory, fleet, listPublished, pack, hashes, log } = this.#parts
-    const limit = startDependencyCheckTimeout(signal)
+    const limit = startExportGapCheckTimeout(signal)
     const isMirror = requested.layout === 'mirror'
     // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
     if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
@@ -94,7 +94,7 @@ export class CacheExporter {
     const all = mergeInHouseItems(mergeByName(inventory.all(), shared?.items ?? []), published?.items ?? [])
     const warnings = [...(published?.warnings ?? [])]
     const cached = [...all, ...(shared?.copies ?? []), ...((await this.#parts.repositories?.all()) ?? [])]
-    const found = resolvePrefixLiteralFirst(
+    const found = expandItemNamePrefixLiteralFirst(
       requested.prefix,
       cached.map(({ name }) => name),
     )

@@ -5,7 +5,7 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import type { ItemOutcome, JobItemResult } from '../jobs/job.ts'
+import type { BackgroundJobItemOutcome, JobItemResult } from '../jobs/job.ts'
 
 /**
  * In an export, each record precedes its blobs, and a release precedes its first archive. A record's key gives its
@@ -42,11 +42,11 @@ export interface ItemToImport {
    * Verifies and caches the archive.
    * @throws MirrorError if the item is rejected
    */
-  importArchive(archive: ExportBlobEntry): Promise<ItemOutcome | JobItemResult>
+  importArchive(archive: ExportBlobEntry): Promise<BackgroundJobItemOutcome | JobItemResult>
 }
 
 /** A record followed by verification files instead of an archive. `collect` returns false for an unrelated blob. */
-export interface VerificationFileCollector {
+export interface ImportVerificationFileCollector {
   collect(blob: ExportBlobEntry): Promise<boolean>
 }
 
@@ -54,7 +54,9 @@ export interface VerificationFileCollector {
  * Reads the records of one kind; undefined for others.
  * @throws MirrorError `REQUEST_INVALID`
  */
-export type ImportRecordReader = (entry: ExportRecordEntry) => ItemToImport | VerificationFileCollector | undefined
+export type ImportRecordReader = (
+  entry: ExportRecordEntry,
+) => ItemToImport | ImportVerificationFileCollector | undefined
 
 /** An extra key of a record in an export. Versions of the program that do not know it ignore it. */
 const Dated = z.object({ releasedAt: z.number().positive().max(Date.UTC(9999)) })
@@ -75,7 +77,7 @@ export async function* toExportEntries(
  * @throws MirrorError `REQUEST_INVALID` for any other input, or any error from `entries`
  */
 export async function* parseExportEntries(entries: AsyncIterable<ExportEntry>, readers: readonly ImportRecordReader[]) {
-  let collector: VerificationFileCollector | undefined
+  let collector: ImportVerificationFileCollector | undefined
   let next: (ItemToImport & Partial<z.infer<typeof Dated>>) | undefined
   for await (const entry of entries) {
     if (next !== undefined) {
@@ -96,7 +98,7 @@ export async function* parseExportEntries(entries: AsyncIterable<ExportEntry>, r
 function readRecord(
   entry: ExportRecordEntry,
   readers: readonly ImportRecordReader[],
-): ItemToImport | VerificationFileCollector {
+): ItemToImport | ImportVerificationFileCollector {
   const [read] = readers.flatMap((reader) => reader(entry) ?? [])
   if (read === undefined) throw invalidExportError(`the record ${entry.key.join('/')} does not belong in an export`)
   return read
@@ -109,7 +111,7 @@ export function parseExportRecord<T>({ key, document }: ExportRecordEntry, schem
   throw invalidExportError(`the record ${key.join('/')} cannot be read; is the export from a newer version?`, error)
 }
 
-export function damagedExportArchiveError(
+export function exportChecksumMismatchError(
   fields: ErrorFieldsByCode['CHECKSUM_MISMATCH'],
   cause?: unknown,
 ): MirrorError<'CHECKSUM_MISMATCH'> {

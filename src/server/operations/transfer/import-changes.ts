@@ -8,7 +8,7 @@ import {
 import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { AvailableVersionIndex } from './available-versions.ts'
 import type { ExportImpactFinding } from './compare-requirements.ts'
-import { abbreviateCommit, type DependencyGapChecker } from './dependency-gap-checker.ts'
+import { abbreviateCommit, type ExportDependencyGapChecker } from './dependency-gap-checker.ts'
 
 /** What clients get for one address. The maps have each ref with its commit, or each version. */
 interface States<After> {
@@ -22,7 +22,7 @@ interface States<After> {
 export async function assessImportedVersionImpact(
   address: string,
   { before, beforeGaps, after }: States<readonly Version[]>,
-  checker: DependencyGapChecker,
+  checker: ExportDependencyGapChecker,
 ): Promise<ExportImpactFinding[]> {
   const findings: ExportImpactFinding[] = []
   for await (const [index, to] of withEventLoopYields(after.entries())) {
@@ -41,7 +41,7 @@ export async function assessImportedVersionImpact(
 export async function assessImportedRefImpact(
   address: string,
   { before, beforeGaps, after }: States<ReadonlyMap<string, string>>,
-  checker: DependencyGapChecker,
+  checker: ExportDependencyGapChecker,
 ): Promise<ExportImpactFinding[]> {
   // Without any refs, it was purged.
   const changed = [...before].filter(([ref, commit]) => after.size > 0 && after.get(ref) !== commit)

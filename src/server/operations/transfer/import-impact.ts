@@ -11,15 +11,15 @@ import { isJobItemSuccessful } from '../jobs/job-items.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
 import { AvailableVersionIndex } from './available-versions.ts'
 import {
-  DependencyGapChecker,
-  formatDependencyCheckFailure,
-  startDependencyCheckTimeout,
+  ExportDependencyGapChecker,
+  formatExportGapCheckFailure,
+  startExportGapCheckTimeout,
 } from './dependency-gap-checker.ts'
 import {
+  buildExportImpactReport,
   type ExportImpactReport,
   type ExportImpactReportParts,
   mergeExportImpactReports,
-  reportExportImpactFindings,
 } from './export-impact-report.ts'
 import {
   assessImportedRefImpact,
@@ -93,7 +93,7 @@ export class ImportImpactReporter {
 
   /** Compares, and adds the gaps to the wanted list. Never rejects, because the import itself has succeeded. */
   async finish(items: readonly ImportItemResult[]): Promise<ExportImpactReport> {
-    const limit = startDependencyCheckTimeout(this.#signal)
+    const limit = startExportGapCheckTimeout(this.#signal)
     try {
       const { names, available: before } = await this.#listBefore()
       const imported = items.filter(isJobItemSuccessful).map(({ item }) => item)
@@ -108,7 +108,7 @@ export class ImportImpactReporter {
       this.#parts.log.warn({ err }, 'could not check what an import changes')
       return {
         changes: [],
-        gaps: [{ reason: formatDependencyCheckFailure('the changes', toJobItemFailure(err).reason) }],
+        gaps: [{ reason: formatExportGapCheckFailure('the changes', toJobItemFailure(err).reason) }],
       }
     }
   }
@@ -122,7 +122,7 @@ export class ImportImpactReporter {
     const reviews = [...this.#reviews.values()].filter(({ before, gaps }) => before?.length || gaps.length > 0)
     const listed = reviews.some(({ gaps }) => gaps.length > 0) ? await wanted.list(this.#signal) : []
     const earlier = new Map(reviews.map(({ address, before }) => [address, new Map(before)]))
-    const checker = new DependencyGapChecker(this.#parts, available, limit, earlier)
+    const checker = new ExportDependencyGapChecker(this.#parts, available, limit, earlier)
     const reports: ExportImpactReport[] = []
     const remaining: Review[] = []
     for (const review of reviews) {
@@ -139,7 +139,7 @@ export class ImportImpactReporter {
         : assessImportedVersionImpact(address, { ...states, after: available.versionsOf(address) }, checker))
       const report = mergeExportImpactReports([
         { changes: [], gaps: open },
-        reportExportImpactFindings(findings, 'import', this.#parts),
+        buildExportImpactReport(findings, 'import', this.#parts),
       ])
       reports.push(report)
       remaining.push({ address, beforeGaps, gaps: report.gaps.filter((gap) => gap.wanted) })

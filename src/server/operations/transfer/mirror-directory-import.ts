@@ -1,6 +1,6 @@
 import { basename } from 'node:path/posix'
 import type { ImportItemResult } from '../../../admin-api/transfer.ts'
-import { isMirrorError, isNotFoundError, MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundAtOriginError, MirrorError } from '../../../base/errors.ts'
 import type { TarEntry } from '../../../base/files/tar.ts'
 import type { LockedProvider, parseLockFile } from '../../../terraform/hcl/lock-file.ts'
 import { formatProviderZipName, parseMirrorDirectoryPath } from '../../../terraform/protocol/mirror-directory.ts'
@@ -12,10 +12,10 @@ import {
 } from '../../../terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
-import type { ArchiveCache } from '../../mirror/providers/archive-cache.ts'
+import type { ProviderArchiveCache } from '../../mirror/providers/archive-cache.ts'
 import type { PackageHashCache } from '../../mirror/providers/package-hash-cache.ts'
-import type { ReleaseCache } from '../../mirror/providers/release-cache.ts'
-import { createCancelableRequestContext } from '../../mirror/request-context.ts'
+import type { ProviderReleaseCache } from '../../mirror/providers/release-cache.ts'
+import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import { assertOriginAllowed, type CallerView } from '../../mirror/view.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { type BlobStore, isBlobIntact } from '../../store/blob-store.ts'
@@ -27,8 +27,8 @@ const LOCK_FILE = '.terraform.lock.hcl'
 const MAX_LOCK_FILE_BYTES = 1_000_000
 
 export interface MirrorDirectoryImporterParts {
-  readonly releases: ReleaseCache
-  readonly archives: ArchiveCache
+  readonly releases: ProviderReleaseCache
+  readonly archives: ProviderArchiveCache
   readonly hashes: Pick<PackageHashCache, 'get'>
   readonly blobs: BlobStore
   readonly holds: BlobHoldTracker
@@ -110,7 +110,7 @@ export class MirrorDirectoryImporter {
   ): Promise<void> {
     const { releases, beforeVersion } = this.#parts
     await beforeVersion?.({ kind: 'provider', ...id })
-    const published = await releases.getPackage(id, createCancelableRequestContext(signal)).catch((error: unknown) => {
+    const published = await releases.getPackage(id, createBackgroundRequestContext(signal)).catch((error: unknown) => {
       signal.throwIfAborted()
       if (!isMirrorError(error) || !isChecksumUnavailable(error)) throw error
       return error
@@ -152,7 +152,7 @@ export class MirrorDirectoryImporter {
 }
 
 /** The error for a tar that cannot be read to its end. */
-export function damagedTarError(cause: unknown): MirrorError<'REQUEST_INVALID'> {
+export function damagedImportTarError(cause: unknown): MirrorError<'REQUEST_INVALID'> {
   const problem = 'the tar of the directory is damaged or incomplete'
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
 }
@@ -160,7 +160,7 @@ export function damagedTarError(cause: unknown): MirrorError<'REQUEST_INVALID'> 
 /** True if the published checksum cannot be obtained now. A rejected release does not count: it fails the import. */
 function isChecksumUnavailable(error: MirrorError): boolean {
   return (
-    isNotFoundError(error) ||
+    isNotFoundAtOriginError(error) ||
     error.is('NOT_CACHED', 'NO_PROVIDER_SERVICE') ||
     error.is('UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_TIMEOUT', 'UPSTREAM_STATUS', 'UPSTREAM_RATE_LIMITED')
   )

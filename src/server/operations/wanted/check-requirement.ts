@@ -24,7 +24,7 @@ import type { PackageId } from '../../cache/item-name.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
-import type { CacheResult, RequestContext } from '../../mirror/request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import {
@@ -60,7 +60,7 @@ export interface FailedInitRequirement {
   readonly hashes: readonly string[]
 }
 
-export interface RequirementCheckParts {
+export interface FailedInitDiagnosisParts {
   readonly providers: ProviderService
   readonly modules: ModuleService
   readonly repositories?: GitRepositoryService | undefined
@@ -78,7 +78,7 @@ export async function diagnoseFailedInitRequirement(
   view: CallerView,
   requirement: FailedInitRequirement,
   context: RequestContext,
-  parts: RequirementCheckParts,
+  parts: FailedInitDiagnosisParts,
 ): Promise<Version> {
   const { item, constraint, platform } = requirement
   const address = formatItemAddress(item)
@@ -127,7 +127,7 @@ export async function assertSealedMirrorHasRef(
   view: CallerView,
   call: GitModuleCall,
   signal: AbortSignal,
-  { repositories, repositoryFiles, sources }: RequirementCheckParts,
+  { repositories, repositoryFiles, sources }: FailedInitDiagnosisParts,
 ): Promise<void> {
   const { address: requested, ref, directory } = call
   if (repositories === undefined || !sources.isSealed(requested.host)) return
@@ -165,7 +165,7 @@ async function suggestAlternativeAddress(
   view: CallerView,
   { item, constraint }: FailedInitRequirement,
   context: RequestContext,
-  parts: RequirementCheckParts,
+  parts: FailedInitDiagnosisParts,
 ): Promise<string> {
   const { hostname } = item.address
   const registries = Object.values(DEFAULT_REGISTRIES)
@@ -191,8 +191,8 @@ function listVersions(
   view: CallerView,
   { kind, address }: ItemAddress,
   context: RequestContext,
-  { providers, modules }: RequirementCheckParts,
-): Promise<CacheResult<readonly Version[]>> {
+  { providers, modules }: FailedInitDiagnosisParts,
+): Promise<ValueWithCacheOutcome<readonly Version[]>> {
   return kind === 'provider'
     ? providers.listVersions(view, address, context)
     : modules.listVersions(view, address, context)
@@ -203,7 +203,7 @@ async function findDenial(
   view: CallerView,
   { item, constraint }: FailedInitRequirement,
   context: RequestContext,
-  parts: RequirementCheckParts,
+  parts: FailedInitDiagnosisParts,
 ): Promise<Denial | undefined> {
   const { filter } = view
   if (!filter?.isEnforced) return undefined
@@ -238,7 +238,7 @@ async function checkPackage(
   id: PackageId,
   locked: readonly string[],
   context: RequestContext,
-  { providers, sources }: RequirementCheckParts,
+  { providers, sources }: FailedInitDiagnosisParts,
 ): Promise<void> {
   const name = formatAddressAndVersion({ ...id, kind: 'provider' })
   const platform = formatPlatform(id.platform)

@@ -6,7 +6,7 @@ import {
 import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { assertItemOriginServed, type CallerView } from '../../mirror/view.ts'
 import type { ParentMirror } from '../../upstream/parent-upstream.ts'
-import type { RequirementCheckParts } from './check-requirement.ts'
+import type { FailedInitDiagnosisParts } from './check-requirement.ts'
 
 /** A sidecar forwards the queries of `exec` to its parent, which knows the cause of a miss and has the wanted list. */
 
@@ -27,7 +27,7 @@ export async function assertParentMirrorHasItem(
   view: CallerView,
   item: ItemAddress,
   request: ParentRequest,
-  parts: RequirementCheckParts,
+  parts: FailedInitDiagnosisParts,
 ): Promise<void> {
   const parent = parts.sources.parentOf?.(item.address.hostname)
   if (parent === undefined || view.filter?.allowsAddress(item) === false) return
@@ -40,7 +40,7 @@ export async function assertParentMirrorHasRef(
   view: CallerView,
   address: RepositoryAddress,
   request: ParentRequest,
-  parts: RequirementCheckParts,
+  parts: FailedInitDiagnosisParts,
 ): Promise<void> {
   const parent = parts.sources.parentOf?.(address.host)
   if (parent && (await parts.repositories?.find(view, address)))

@@ -13,7 +13,7 @@ import {
 import { asWarmListSubdirectory, DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import { getAddressFromItemName } from '../activity/name-query.ts'
-import { LATEST_STABLE_VERSION, parseRequestedVersion } from '../warm/requested-version.ts'
+import { LATEST_STABLE_VERSION, parseVersionConstraintToWarm } from '../warm/requested-version.ts'
 import {
   formatWantedListLine,
   getWantedEntryKey,
@@ -212,7 +212,7 @@ function findAllowedVersion(view: CallerView | undefined, address: string, versi
   if (hasGitSourcePrefix(address)) return version
   return parseOrUndefined(() => {
     const item = parseFullItemAddress(address)
-    const { constraint } = parseRequestedVersion(version, item.kind)
+    const { constraint } = parseVersionConstraintToWarm(version, item.kind)
     if (lowestPossibleVersion(constraint) === undefined) return undefined
     const allowed = view?.filter ? view.filter.narrowConstraint(item, constraint) : constraint
     return allowed && (formatVersionConstraint(allowed) || LATEST_STABLE_VERSION.text)
@@ -227,7 +227,7 @@ function addressKey(address: string): string {
 /** `names` are the cached items of the same address. */
 function hasVersion({ address, version, platform }: WantedListEntry, names: readonly string[]): boolean {
   const { kind } = parseFullItemAddress(address)
-  const { constraint } = parseRequestedVersion(version, kind)
+  const { constraint } = parseVersionConstraintToWarm(version, kind)
   return names.some((name) => {
     const [, text = '', cachedPlatform] = name.split(' ')
     const cached = ADDRESS_SYNTAX_BY_ITEM_KIND[kind].parseVersion(text)

@@ -6,7 +6,7 @@ import { parseRepositoryModuleCall } from '../../../terraform/protocol/repositor
 import { redactModuleSource } from '../../mirror/modules/module-calls.ts'
 import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
 import type { ModuleToWarm, RepositoryToWarm } from './parsed-warm-request.ts'
-import { LATEST_STABLE_VERSION, parseRequestedVersion } from './requested-version.ts'
+import { LATEST_STABLE_VERSION, parseVersionConstraintToWarm } from './requested-version.ts'
 
 /**
  * Returns the module or repository that a call names, or why this mirror cannot serve it. `registry` is the default
@@ -27,7 +27,7 @@ export function resolveModuleCallTarget(
         `${parsed.kind === 'git' ? 'a git repository' : 'an archive at a URL'}, which clients fetch themselves`,
       )
     }
-    const wanted = version === undefined ? LATEST_STABLE_VERSION : parseRequestedVersion(version, 'module')
+    const wanted = version === undefined ? LATEST_STABLE_VERSION : parseVersionConstraintToWarm(version, 'module')
     return { address: parsed.address, subfolder: parsed.subfolder, wanted }
   } catch (error) {
     if (!isMirrorError(error)) throw error

@@ -4,11 +4,16 @@ import { getTerraformFileKind, selectFilesForClient } from '../../../terraform/h
 import { addLockedProvidersToScan } from '../../../terraform/hcl/module-requirements.ts'
 import { type RequirementScan, startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import { findTerragruntIncludeOnlyDirs, scanRootRequirements } from '../../../terraform/hcl/root-requirements.ts'
-import { createInMemoryFiles, getParentPath, joinSourcePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import {
+  createInMemorySourceFileSystem,
+  getSourceTreeParentPath,
+  joinSourceTreePath,
+  SourceTree,
+} from '../../../terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { LockFileEntryWithLocation, ModuleCallTree } from './parsed-warm-request.ts'
+import type { LockFileEntryWithLocation, WarmCallTreeRoot } from './parsed-warm-request.ts'
 import { getRequestedTerraformClients, type WarmJobRequest } from './warm-request.ts'
 
 /** The preferred one first: a `.tofu` file decides for OpenTofu, even beside a `.tf` file. */
@@ -27,7 +32,7 @@ export async function scanRootModulesToWarm(
     defaultOrigin,
   }: { readonly locked: readonly LockFileEntryWithLocation[]; readonly defaultOrigin: Hostname },
   signal: AbortSignal,
-): Promise<ModuleCallTree[]> {
+): Promise<WarmCallTreeRoot[]> {
   if (Object.keys(request.configuration).length === 0) return []
   const tree = buildSourceTree(request)
   const roots = (request.configurationRoots ?? ['']).map((path) => (path === '' ? '' : cleanPath(path)))
@@ -60,7 +65,7 @@ export async function scanRootModulesToWarm(
   for (const root of roots) first.set(root, await read(root, defaultClient, false))
   const elsewhere = new Set([...first.values()].flatMap(({ requirements }) => [...requirements.clients]))
   const parents = await findTerragruntIncludeOnlyDirs(tree, [...first.values()])
-  const trees: ModuleCallTree[] = []
+  const trees: WarmCallTreeRoot[] = []
   for (const [root, reading] of first) {
     const isTerragrunt = (await tree.files.list(root))?.some((name) =>
       getTerraformFileKind(name)?.startsWith('terragrunt'),
@@ -84,16 +89,16 @@ function buildSourceTree({ configuration, checkout }: WarmJobRequest): SourceTre
   const directories = new Set([''])
   for (const path of texts.keys()) {
     for (
-      let above = getParentPath(path);
+      let above = getSourceTreeParentPath(path);
       !directories.has(above) && !above.endsWith('..');
-      above = getParentPath(above)
+      above = getSourceTreeParentPath(above)
     )
       directories.add(above)
   }
   const links = new Map(Object.entries(checkout?.links ?? {}))
   const optional = new Set(checkout?.optional)
   return new SourceTree({
-    ...createInMemoryFiles(texts),
+    ...createInMemorySourceFileSystem(texts),
     exists: (path) => texts.has(path) || directories.has(path) || path.endsWith('..'),
     realPath: (directory) => links.get(directory) ?? directory,
     isOptional: (path) => optional.has(path),
@@ -113,12 +118,18 @@ async function reportTofuOnly(
     const [name] = selectFilesForClient(names, 'module', 'tofu')
     if (name === undefined || selectFilesForClient(names, 'module', 'terraform').length > 0) continue
     const reason = 'its directory has only .tofu files, which Terraform does not read; warm it with --for tofu'
-    requirements.problems.push({ file: joinSourcePath(directory, name), line: 1, optional, kind: 'unknown', reason })
+    requirements.problems.push({
+      file: joinSourceTreePath(directory, name),
+      line: 1,
+      optional,
+      kind: 'unknown',
+      reason,
+    })
   }
 }
 
 /** A root with a syntax error cannot be initialized, and the request has no other root. */
-function rejectSyntaxErrors(trees: readonly ModuleCallTree[]): void {
+function rejectSyntaxErrors(trees: readonly WarmCallTreeRoot[]): void {
   const problems = trees.flatMap(({ reading }) => reading.requirements.problems)
   const problem = problems.find(({ kind, optional }) => kind === 'syntax' && !optional)
   if (problem === undefined) return

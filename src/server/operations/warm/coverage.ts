@@ -1,12 +1,16 @@
 import type { MirrorError } from '../../../base/errors.ts'
-import type { RequirementLocation, ScanProblem, ScanProblemKind } from '../../../terraform/hcl/requirement-scan.ts'
+import type {
+  RequirementLocation,
+  RequirementScanProblem,
+  RequirementScanProblemKind,
+} from '../../../terraform/hcl/requirement-scan.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import type { JobItemResult, ReadonlyUncoveredDependency, ReadonlyWarmCoverage } from '../jobs/job.ts'
 import type { JobItemFailure } from './outcomes.ts'
 import type { ParsedWarmRequest, WarmCoverageGap } from './parsed-warm-request.ts'
 
 /** The source location of items that the request names directly. */
-export const NO_SOURCE_LOCATION: RequirementLocation = { file: '', line: 0, optional: false }
+export const NO_WARM_REQUIREMENT_LOCATION: RequirementLocation = { file: '', line: 0, optional: false }
 
 /** The report is part of every event and listing of its job, so it must stay small. */
 const MAX_LISTED = 500
@@ -14,7 +18,7 @@ const MAX_TEXT_LENGTH = 600
 
 const RETRY = 'Fix the cause, and run warm again.'
 const FIX_FILE = 'Correct the file, or skip its root with --exclude.'
-const PROBLEM_REMEDIES: Readonly<Record<ScanProblemKind, string>> = {
+const PROBLEM_REMEDIES: Readonly<Record<RequirementScanProblemKind, string>> = {
   syntax: FIX_FILE,
   invalid: FIX_FILE,
   unknown: 'Warm what it needs by name, or run init through this mirror before you export.',
@@ -31,7 +35,7 @@ const FAILURE_REMEDIES: Readonly<Record<string, string>> = {
 }
 
 /** Picks which of an item's two source locations to report: a required one, or else the first. */
-export function pickLocationToReport(
+export function pickWarmItemLocationToReport(
   earlier: RequirementLocation | undefined,
   later: RequirementLocation,
 ): RequirementLocation {
@@ -59,7 +63,7 @@ export class WarmCoverageTracker {
 
   /** Records where an item is required, in case it fails. Returns the item. */
   addRequirement(item: string, origin: RequirementLocation): string {
-    this.#origins.set(item, pickLocationToReport(this.#origins.get(item), origin))
+    this.#origins.set(item, pickWarmItemLocationToReport(this.#origins.get(item), origin))
     return item
   }
 
@@ -76,7 +80,14 @@ export class WarmCoverageTracker {
 
   /** `item` names the failed item of the job that stands for the problem, if there is one. */
   addProblem(
-    { file, line, reason, kind, remedy = PROBLEM_REMEDIES[kind], isExtra }: ScanProblem & RequirementLocation,
+    {
+      file,
+      line,
+      reason,
+      kind,
+      remedy = PROBLEM_REMEDIES[kind],
+      isExtra,
+    }: RequirementScanProblem & RequirementLocation,
     item?: string,
   ): void {
     this.add({ file, line, reason, remedy, ...(item === undefined ? { isExtra } : { item }) })
@@ -84,7 +95,7 @@ export class WarmCoverageTracker {
 
   /** Reports that the origin could not be checked for something newer than what is cached. */
   addOutdated(item: string, { code, message }: MirrorError): void {
-    const { file, line, isExtra } = this.#origins.get(item) ?? NO_SOURCE_LOCATION
+    const { file, line, isExtra } = this.#origins.get(item) ?? NO_WARM_REQUIREMENT_LOCATION
     const reason = `${item}: the cached state may be outdated: ${message} (${code})`
     this.add({ file, ...(line > 0 && { line }), reason, remedy: RETRY, isExtra })
   }
@@ -104,12 +115,13 @@ export class WarmCoverageTracker {
   report(failures: ReadonlyMap<string, JobItemResult>): ReadonlyWarmCoverage {
     let optionalFailures = 0
     for (const [item, result] of failures) {
-      const origin = this.#origins.get(item) ?? NO_SOURCE_LOCATION
+      const origin = this.#origins.get(item) ?? NO_WARM_REQUIREMENT_LOCATION
       const isHarmless = origin.isUnused && result.outcome === 'notPublished'
       // An outage says nothing about whether the item is needed.
       const isExtra = origin.isExtra === true && (origin.optional || !result.code?.startsWith('UPSTREAM_'))
       if (origin.optional || isHarmless || isExtra) optionalFailures += 1
-      if (origin.file !== NO_SOURCE_LOCATION.file && !isHarmless) this.#addFailure(item, { ...origin, isExtra }, result)
+      if (origin.file !== NO_WARM_REQUIREMENT_LOCATION.file && !isHarmless)
+        this.#addFailure(item, { ...origin, isExtra }, result)
     }
     const gaps = [...this.#gaps.values()].sort(
       (a, b) => a.file.localeCompare(b.file, 'en') || (a.line ?? 0) - (b.line ?? 0),

@@ -1,7 +1,7 @@
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import type { PublishedReleaseFile } from '../../mirror/providers/provider-service.ts'
+import type { ProviderChecksumsEntry } from '../../mirror/providers/provider-service.ts'
 import type { JobItemFailure } from './outcomes.ts'
 import type { LockFileEntryWithLocation } from './parsed-warm-request.ts'
 import type { PackageToWarm, WarmItemProcessor } from './warm-item-processor.ts'
@@ -42,13 +42,13 @@ export async function findLockFileMismatch<T extends Hashed>(
  * Adds lock files that only lack the package's platform to the coverage report. If lock files contradict the origin,
  * returns the failure for one of them, preferring a required file to an optional one.
  */
-export function reportLockFileMismatch(
+export function reportWarmLockFileMismatch(
   { name, id }: PackageToWarm,
   { locks, hashes }: LockFileMismatch,
   {
     published,
     work,
-  }: { readonly published: readonly PublishedReleaseFile[]; readonly work: Pick<WarmItemProcessor, 'coverage'> },
+  }: { readonly published: readonly ProviderChecksumsEntry[]; readonly work: Pick<WarmItemProcessor, 'coverage'> },
 ): JobItemFailure | undefined {
   const platform = formatPlatform(id.platform)
   const client = id.address.hostname === DEFAULT_REGISTRIES.tofu ? 'tofu' : 'terraform'
@@ -78,7 +78,7 @@ export function describeLockFileMismatch({ locks, hashes }: LockFileMismatch<Has
  * True if every hash of a lock can belong to a published file. A `zh:` hash must be in the checksums of the origin. An
  * `h1:` hash is only known for archives that are cached, so each archive that is not can explain one.
  */
-function mayBeOfOtherPlatforms(lock: LockFileEntryWithLocation, published: readonly PublishedReleaseFile[]): boolean {
+function mayBeOfOtherPlatforms(lock: LockFileEntryWithLocation, published: readonly ProviderChecksumsEntry[]): boolean {
   const known = new Set<string>(published.flatMap(({ hashes }) => hashes))
   const unhashed = published.filter(({ isPackage, hashes }) => isPackage && hashes.length === 1).length
   const unexplained = (scheme: string) => hashesOf(lock, scheme).filter((hash) => !known.has(hash)).length

@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
-import { isNotFoundError } from '../../../base/errors.ts'
+import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { CIRCULAR_CALL_PROBLEM, scanModuleRequirements } from '../../../terraform/hcl/module-requirements.ts'
@@ -11,7 +11,7 @@ import {
   type RequirementLocation,
   type RequirementScan,
 } from '../../../terraform/hcl/requirement-scan.ts'
-import { joinSourcePath, type SourceDirectory } from '../../../terraform/hcl/source-tree.ts'
+import { joinSourceTreePath, type SourceDirectory } from '../../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { findMirroredRepository } from '../../../terraform/protocol/git-rules.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
@@ -24,12 +24,12 @@ import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { resolveModuleCallTarget } from './call-target.ts'
-import { NO_SOURCE_LOCATION } from './coverage.ts'
+import { NO_WARM_REQUIREMENT_LOCATION } from './coverage.ts'
 import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
-import type { ModuleCallTree, ModuleToWarm, RepositoryToWarm } from './parsed-warm-request.ts'
+import type { ModuleToWarm, RepositoryToWarm, WarmCallTreeRoot } from './parsed-warm-request.ts'
 import { CallTreeProviders } from './tree-providers.ts'
 import type { WarmVersionResolver } from './version-resolver.ts'
-import { runOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
+import { runWarmStepOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 import { explainUnusableRef } from './warmed-refs.ts'
 
 /** Limit for nested remote calls; real configurations stay far below it. */
@@ -92,7 +92,7 @@ export class ModuleCallWalker {
    * Processes the modules of all trees, and returns each tree's providers.
    * @throws the reason of `work.signal`
    */
-  async walk(trees: readonly ModuleCallTree[]): Promise<CallTreeProviders[]> {
+  async walk(trees: readonly WarmCallTreeRoot[]): Promise<CallTreeProviders[]> {
     const growing = trees.map((tree) => ({
       tree,
       providers: new CallTreeProviders(tree.reading.client, 'root' in tree),
@@ -100,7 +100,9 @@ export class ModuleCallWalker {
     let steps = growing.flatMap(({ tree, providers }): Step[] => {
       const caller = { reading: tree.reading, providers, chain: [] }
       if ('module' in tree)
-        return [{ ...caller, target: tree.module, origin: NO_SOURCE_LOCATION, follow: scanModuleRequirements }]
+        return [
+          { ...caller, target: tree.module, origin: NO_WARM_REQUIREMENT_LOCATION, follow: scanModuleRequirements },
+        ]
       this.#failInvalid(tree)
       return this.#collectRequirements(tree.reading.requirements, caller)
     })
@@ -116,7 +118,7 @@ export class ModuleCallWalker {
    * Fails a job item for each problem that clients would reject in a root or its local modules. Values that cannot be
    * evaluated in their `.tf` and `.tofu` files fail too, because scripts rely on the exit code before they export.
    */
-  #failInvalid({ root, reading }: Extract<ModuleCallTree, { root: string }>): void {
+  #failInvalid({ root, reading }: Extract<WarmCallTreeRoot, { root: string }>): void {
     for (const problem of reading.requirements.problems) {
       const { kind, optional, directory = root, file, line } = problem
       if (optional || (kind === 'unknown' && getTerraformFileKind(posix.basename(file)) !== 'module')) continue
@@ -146,18 +148,18 @@ export class ModuleCallWalker {
     const { versionResolver, calls } = this.#parts
     const work = this.#work
     const request = work.coverage.addRequirement(nameOf(module), step.origin)
-    const choose = () => runOrRecordFailure(work, request, () => versionResolver.module(module, work))
+    const choose = () => runWarmStepOrRecordFailure(work, request, () => versionResolver.module(module, work))
     const version = await getOrCompute(this.#chosen, request, choose)
     if (version === undefined) return []
     const name = work.coverage.addRequirement(formatModuleVersionId({ address, version }), step.origin)
     const record = await getOrCompute(this.#fetched, name, () => work.module({ address, version }))
     if (record === undefined || !this.#follows) return []
     const location = work.coverage.addRequirement(`${name} //${subfolder ?? ''}`, step.origin)
-    const next = await runOrRecordFailure(work, location, async () => {
+    const next = await runWarmStepOrRecordFailure(work, location, async () => {
       const files = await getOrCompute(this.#modules, name, () => calls.open(record))
       if (!files) return this.#fail(location, step.origin, unreadable)
       const { tree, published } = files
-      const path = joinSourcePath(files.path, subfolder ?? '')
+      const path = joinSourceTreePath(files.path, subfolder ?? '')
       if (path !== files.path && (await tree.files.list(path)) === undefined)
         return this.#fail(location, step.origin, noDirectory(path))
       const found: Step[][] = []
@@ -180,12 +182,12 @@ export class ModuleCallWalker {
     if (!(await getOrCompute(this.#cloned, name, () => work.repository(address)))) return []
     const location = work.coverage.addRequirement(nameOf(repository), step.origin)
     const call = (other: string) => ({ ...step.origin, source: other, version: undefined })
-    const next = await runOrRecordFailure(work, location, async () => {
+    const next = await runWarmStepOrRecordFailure(work, location, async () => {
       const { tree, submodules } = await this.#openCommit(repositories, repository, step.origin)
       // Submodules belong to the repository, so they are fetched even if calls are not followed.
       const steps = submodules.flatMap((each) => this.#toSteps(call(each), asCaller(step)))
       if (!this.#follows || subfolder === undefined) return steps
-      const path = joinSourcePath('', subfolder)
+      const path = joinSourceTreePath('', subfolder)
       const inSubmodule = tree.files.submoduleSource?.(path)
       if (inSubmodule !== undefined)
         return [...steps, ...this.#toSteps({ ...call(inSubmodule), follow: step.follow }, asCaller(step))]
@@ -208,7 +210,7 @@ export class ModuleCallWalker {
     const found = await getOrCompute(this.#found, key, () => repositories.findCommit(address, call, signal)).catch(
       (error: unknown) => {
         // The origin may limit requests, and then this is tried again.
-        if (!isNotFoundError(error)) this.#found.delete(key)
+        if (!isNotFoundAtOriginError(error)) this.#found.delete(key)
         throw error
       },
     )

@@ -1,4 +1,4 @@
-import { isMirrorError, isNotFoundError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundAtOriginError } from '../../../base/errors.ts'
 import type { JobItemResult } from '../jobs/job.ts'
 
 /** Why an item could not be cached. */
@@ -9,7 +9,7 @@ export function toJobItemFailure(error: unknown): JobItemFailure {
   // The message of an unexpected error may contain secrets, so only the log shows it.
   if (!isMirrorError(error)) return { outcome: 'failed', reason: 'unexpected error; see the log of the mirror' }
   const { code, message: reason } = error
-  if (isNotFoundError(error)) return { outcome: 'notPublished', reason, code }
+  if (isNotFoundAtOriginError(error)) return { outcome: 'notPublished', reason, code }
   const refused = error.is(
     'ORIGIN_NOT_ALLOWED',
     'NOT_CACHED',

@@ -5,7 +5,7 @@ import type { Platform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { ReadonlyUncoveredDependency } from '../jobs/job.ts'
-import type { RequestedVersion } from './requested-version.ts'
+import type { VersionConstraintToWarm } from './requested-version.ts'
 
 /** The platforms to fetch; `all` means every published one. */
 export type PlatformSelection = readonly Platform[] | 'all'
@@ -13,7 +13,7 @@ export type PlatformSelection = readonly Platform[] | 'all'
 /** One version of a provider or program, to be chosen by its constraint. */
 export interface ProviderToWarm {
   readonly address: ProviderAddress
-  readonly wanted: RequestedVersion
+  readonly wanted: VersionConstraintToWarm
   readonly platforms: PlatformSelection
   /** Missing if the request names it. */
   readonly origin?: RequirementLocation
@@ -24,7 +24,7 @@ export type LockFileEntryWithLocation = LockedProvider & RequirementLocation
 
 export interface ModuleToWarm {
   readonly address: ModuleAddress
-  readonly wanted: RequestedVersion
+  readonly wanted: VersionConstraintToWarm
   /** The called directory of the module; undefined means its root and every published submodule. */
   readonly subfolder: string | undefined
 }
@@ -42,7 +42,7 @@ export interface RepositoryToWarm {
 }
 
 /** A root configuration or single module, for one client. The whole tree uses one version of each provider. */
-export type ModuleCallTree =
+export type WarmCallTreeRoot =
   /** `reading` has the requirements of the root and its local modules. */
   | { readonly reading: RequirementScan; readonly root: string }
   | { readonly reading: RequirementScan; readonly module: ModuleToWarm | RepositoryToWarm }
@@ -52,7 +52,7 @@ export interface ParsedWarmRequest {
   readonly providers: readonly ProviderToWarm[]
   /** From the lock files that were given on their own. */
   readonly locked: readonly LockFileEntryWithLocation[]
-  readonly trees: readonly ModuleCallTree[]
+  readonly trees: readonly WarmCallTreeRoot[]
   /** True if the request names its clients, so that no other needs to be served. */
   readonly namesClients: boolean
   /** What the sender of the request could not read. */

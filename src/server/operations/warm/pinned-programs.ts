@@ -2,7 +2,7 @@ import { tryOrUndefined } from '../../../base/errors.ts'
 import { parseProgramConstraint } from '../../../terraform/protocol/programs.ts'
 import { describeInvalidVersionPin, parseVersionPinFile } from '../../../terraform/protocol/version-files.ts'
 import type { ParsedWarmRequest, ProviderToWarm } from './parsed-warm-request.ts'
-import { intersectRequestedVersions } from './requested-version.ts'
+import { intersectVersionConstraintsToWarm } from './requested-version.ts'
 
 /** Adds the programs that version files pin. They are best effort, because the configuration works without them. */
 export function addProgramsFromVersionFiles(
@@ -22,7 +22,7 @@ export function addProgramsFromVersionFiles(
       }
       providers.push({
         address: program.address,
-        wanted: intersectRequestedVersions([{ text, constraint }]),
+        wanted: intersectVersionConstraintsToWarm([{ text, constraint }]),
         platforms: request.platforms,
         origin: { file, line, optional: true, isExtra },
       })

@@ -11,27 +11,27 @@ import {
 export type VersionConstraintSyntax = 'provider' | 'module'
 
 /** Stands for the newest version that satisfies the constraint. */
-export interface RequestedVersion {
+export interface VersionConstraintToWarm {
   /** For people: `~> 5.0`, or `latest`. */
   readonly text: string
   readonly constraint: VersionConstraint
 }
 
 /** The newest version that is not a pre-release. */
-export const LATEST_STABLE_VERSION: RequestedVersion = { text: 'latest', constraint: ANY_VERSION }
+export const LATEST_STABLE_VERSION: VersionConstraintToWarm = { text: 'latest', constraint: ANY_VERSION }
 
 /**
  * Parses `latest`, an exact version or a constraint.
  * @throws MirrorError `CONSTRAINT_INVALID`
  */
-export function parseRequestedVersion(text: string, kind: VersionConstraintSyntax): RequestedVersion {
+export function parseVersionConstraintToWarm(text: string, kind: VersionConstraintSyntax): VersionConstraintToWarm {
   if (text.trim() === LATEST_STABLE_VERSION.text) return LATEST_STABLE_VERSION
   const constraint = kind === 'provider' ? parseVersionConstraint(text) : parseModuleVersionConstraint(text)
   return { text: formatVersionConstraint(constraint), constraint }
 }
 
 /** Satisfied by versions that satisfy each of `wanted`. */
-export function intersectRequestedVersions(wanted: readonly RequestedVersion[]): RequestedVersion {
+export function intersectVersionConstraintsToWarm(wanted: readonly VersionConstraintToWarm[]): VersionConstraintToWarm {
   const constraint = wanted.reduce((all, each) => intersectConstraints(all, each.constraint), ANY_VERSION)
   return { text: formatVersionConstraint(constraint) || LATEST_STABLE_VERSION.text, constraint }
 }

@@ -1,5 +1,5 @@
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
-import { collectGarbage } from '../../../base/runtime/collect-garbage.ts'
+import { runV8GarbageCollection } from '../../../base/runtime/collect-garbage.ts'
 import { syntaxMemoryUsageListener } from '../../../terraform/hcl/syntax-memory-usage.ts'
 import type { WarmJobRequest } from './warm-request.ts'
 
@@ -44,7 +44,7 @@ export class ParsedHclMemoryBudget {
       return await syntaxMemoryUsageListener.run(onKept, work, onParsed)
     } finally {
       isRunning = false
-      if (kept > LARGE_NODES) await collectGarbage()
+      if (kept > LARGE_NODES) await runV8GarbageCollection()
     }
   }
 }

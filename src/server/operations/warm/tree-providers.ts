@@ -3,16 +3,20 @@ import type { TerraformOrTofu } from '../../../terraform/protocol/client-configu
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
-import { pickLocationToReport } from './coverage.ts'
+import { pickWarmItemLocationToReport } from './coverage.ts'
 import { deriveOpenTofuLockEntries } from './opentofu-locks.ts'
 import type { LockFileEntryWithLocation } from './parsed-warm-request.ts'
-import { intersectRequestedVersions, parseRequestedVersion, type RequestedVersion } from './requested-version.ts'
+import {
+  intersectVersionConstraintsToWarm,
+  parseVersionConstraintToWarm,
+  type VersionConstraintToWarm,
+} from './requested-version.ts'
 
 /** The constraints of all modules of a tree for one provider. */
-export interface RequiredProvider {
+export interface WarmProviderConstraints {
   readonly address: ProviderAddress
   /** Empty if any version will do. */
-  readonly wanted: readonly RequestedVersion[]
+  readonly wanted: readonly VersionConstraintToWarm[]
   readonly origin: RequirementLocation
 }
 
@@ -44,7 +48,7 @@ export class CallTreeProviders {
         this.#required.set(name, {
           address: each.source,
           constraints,
-          origin: pickLocationToReport(known?.origin, each),
+          origin: pickWarmItemLocationToReport(known?.origin, each),
         })
       }
     }
@@ -66,12 +70,12 @@ export class CallTreeProviders {
   }
 
   /** The entries of the lock file for required providers, and whether each satisfies the constraints. */
-  checkLocks(): { lock: LockFileEntryWithLocation; wanted: RequestedVersion; isSatisfied: boolean }[] {
+  checkLocks(): { lock: LockFileEntryWithLocation; wanted: VersionConstraintToWarm; isSatisfied: boolean }[] {
     return this.locked().flatMap((lock) => {
       const required = this.#required.get(formatProviderAddress(lock.address))
       if (required === undefined) return []
-      const wanted = intersectRequestedVersions(
-        Array.from(required.constraints, (text) => parseRequestedVersion(text, 'provider')),
+      const wanted = intersectVersionConstraintsToWarm(
+        Array.from(required.constraints, (text) => parseVersionConstraintToWarm(text, 'provider')),
       )
       return {
         lock,
@@ -84,12 +88,12 @@ export class CallTreeProviders {
   /**
    * The providers whose version must be chosen. As in clients, a locked version is used if it meets all constraints.
    */
-  unlocked(): RequiredProvider[] {
+  unlocked(): WarmProviderConstraints[] {
     const locked = this.locked()
     return [...this.#required].flatMap(([name, { address, constraints, origin }]) => {
-      const parsed = Array.from(constraints, (text) => parseRequestedVersion(text, 'provider'))
+      const parsed = Array.from(constraints, (text) => parseVersionConstraintToWarm(text, 'provider'))
       const wanted = [...new Map(parsed.map((each) => [each.text, each])).values()]
-      const { constraint } = intersectRequestedVersions(wanted)
+      const { constraint } = intersectVersionConstraintsToWarm(wanted)
       const isLocked = locked.some(
         (lock) => formatProviderAddress(lock.address) === name && satisfiesConstraint(lock.version, constraint),
       )

@@ -1,5 +1,5 @@
 import { LRUCache } from 'lru-cache'
-import { isMirrorError, isNotFoundError, MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isNotFoundAtOriginError, MirrorError } from '../../../base/errors.ts'
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -13,11 +13,11 @@ import {
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import { retryWhileOriginBusy } from '../../mirror/origin-wait.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import { type CacheResult, createCancelableRequestContext } from '../../mirror/request-context.ts'
+import { createBackgroundRequestContext, type ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { ModuleToWarm } from './parsed-warm-request.ts'
-import { LATEST_STABLE_VERSION, type RequestedVersion } from './requested-version.ts'
+import { LATEST_STABLE_VERSION, type VersionConstraintToWarm } from './requested-version.ts'
 import type { WarmItemProcessor } from './warm-item-processor.ts'
 
 /** How long a slow origin gets before its last list is used. */
@@ -26,7 +26,7 @@ const SLOW_MS = 5_000
 const REUSE_MS = 30_000
 
 type Work = Pick<WarmItemProcessor, 'signal' | 'coverage'>
-type Listed = CacheResult<readonly Version[]>
+type Listed = ValueWithCacheOutcome<readonly Version[]>
 
 export interface WarmVersionResolverParts {
   readonly providers: Pick<ProviderService, 'listVersions'>
@@ -60,23 +60,23 @@ export class WarmVersionResolver {
    * @throws MirrorError `VERSION_NOT_FOUND` with the newest version in its message, `NOT_CACHED` if sealed, or any
    *   error from `listVersions`
    */
-  async provider(address: ProviderAddress, wanted: RequestedVersion, work: Work): Promise<Version> {
+  async provider(address: ProviderAddress, wanted: VersionConstraintToWarm, work: Work): Promise<Version> {
     const list: ListVersions = (view, listedSince = 0) =>
-      this.#parts.providers.listVersions(view, address, { ...createCancelableRequestContext(work.signal), listedSince })
+      this.#parts.providers.listVersions(view, address, { ...createBackgroundRequestContext(work.signal), listedSince })
     return await this.#choose(formatProviderAddress(address), list, wanted, newestMatchingVersion, work)
   }
 
   /** Like `provider`, for a module, and with the same errors. */
   async module({ address, wanted }: ModuleToWarm, work: Work): Promise<Version> {
     const list: ListVersions = (view, listedSince = 0) =>
-      this.#parts.modules.listVersions(view, address, { ...createCancelableRequestContext(work.signal), listedSince })
+      this.#parts.modules.listVersions(view, address, { ...createBackgroundRequestContext(work.signal), listedSince })
     return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModuleVersion, work)
   }
 
   async #choose(
     name: string,
     list: ListVersions,
-    wanted: RequestedVersion,
+    wanted: VersionConstraintToWarm,
     choose: typeof newestMatchingVersion,
     { signal, coverage }: Work,
   ): Promise<Version> {
@@ -137,7 +137,8 @@ export class WarmVersionResolver {
     try {
       return await list(view)
     } catch (error) {
-      if (isNotFoundError(error) || (isMirrorError(error) && error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED'))) return none
+      if (isNotFoundAtOriginError(error) || (isMirrorError(error) && error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED')))
+        return none
       throw error
     }
   }

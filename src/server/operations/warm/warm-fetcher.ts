@@ -8,16 +8,16 @@ import { toPinKey } from '../../cache/pins/pinned-item.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import { createCancelableRequestContext } from '../../mirror/request-context.ts'
+import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { JobItemResult } from '../jobs/job.ts'
 import type { JobContext } from '../jobs/job-handler.ts'
 import { isJobItemSuccessful } from '../jobs/job-items.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import type { WarmCoverageTracker } from './coverage.ts'
-import { findLockFileMismatch, reportLockFileMismatch } from './lock-comparison.ts'
+import { findLockFileMismatch, reportWarmLockFileMismatch } from './lock-comparison.ts'
 import type { JobItemFailure } from './outcomes.ts'
-import { type PackageToWarm, runOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
+import { type PackageToWarm, runWarmStepOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 import { WarmedGitRefTracker } from './warmed-refs.ts'
 
 /** Time limit for the inventory to become complete. */
@@ -91,7 +91,7 @@ export class WarmFetcher implements WarmItemProcessor {
     // Another replica may have fetched it, and its files can only be read from a copy here.
     const isNeeded =
       settled === undefined || (isJobItemSuccessful(settled) && (await repositories.find(address)) === undefined)
-    const outcome = isNeeded ? await runOrRecordFailure(this, name, warm) : undefined
+    const outcome = isNeeded ? await runWarmStepOrRecordFailure(this, name, warm) : undefined
     const copy = await repositories.find(address)
     if (outcome !== undefined)
       await this.#settle(name, outcome === 'done' ? { outcome, bytes: copy?.bytes ?? 0 } : { outcome })
@@ -102,11 +102,11 @@ export class WarmFetcher implements WarmItemProcessor {
     const { modules, view } = this.#parts
     const name = formatModuleVersionId(id)
     this.#job.add([{ item: name }])
-    return await runOrRecordFailure(this, name, async () => {
+    return await runWarmStepOrRecordFailure(this, name, async () => {
       const settled = this.#job.settled.get(name)
       // Another replica may have fetched it, and its calls can only be read from a copy here.
       if (settled === undefined || (isJobItemSuccessful(settled) && (await modules.find(view, id)) === undefined)) {
-        const { value, outcome } = await modules.get(view, id, createCancelableRequestContext(this.signal, MODULE_MS))
+        const { value, outcome } = await modules.get(view, id, createBackgroundRequestContext(this.signal, MODULE_MS))
         const cached = outcome === 'hit' || outcome === 'stale'
         await this.#settle(name, cached ? { outcome: 'held' } : { outcome: 'done', bytes: value.size })
       }
@@ -148,9 +148,9 @@ export class WarmFetcher implements WarmItemProcessor {
   async #fetch(wanted: PackageToWarm, deferred: (() => Promise<void>)[]): Promise<void> {
     const { name, id, locks } = wanted
     const { providers, view } = this.#parts
-    await runOrRecordFailure(this, name, async () => {
+    await runWarmStepOrRecordFailure(this, name, async () => {
       const { value, outcome } = await providers.getArchive(view, id, {
-        context: createCancelableRequestContext(this.signal),
+        context: createBackgroundRequestContext(this.signal),
         publish: true,
         onProgress: ({ bytes, size }) => this.#job.progress(name, bytes, size),
       })
@@ -159,9 +159,9 @@ export class WarmFetcher implements WarmItemProcessor {
       const mismatch = await findLockFileMismatch(locks, value.digest, hashAll)
       if (mismatch === undefined) return await this.#settle(name, result)
       deferred.push(() =>
-        runOrRecordFailure(this, name, async () => {
-          const published = await providers.listPublishedFiles(view, id, createCancelableRequestContext(this.signal))
-          const conflict = reportLockFileMismatch(wanted, mismatch, { published, work: this })
+        runWarmStepOrRecordFailure(this, name, async () => {
+          const published = await providers.listPublishedFiles(view, id, createBackgroundRequestContext(this.signal))
+          const conflict = reportWarmLockFileMismatch(wanted, mismatch, { published, work: this })
           if (conflict === undefined) await this.#settle(name, result)
           else this.recordFailure(name, conflict)
         }),

@@ -50,7 +50,7 @@ export interface WarmItemProcessor {
  * returns undefined.
  * @throws the reason of `work.signal`
  */
-export async function runOrRecordFailure<T>(
+export async function runWarmStepOrRecordFailure<T>(
   work: WarmItemProcessor,
   item: string,
   action: () => Promise<T>,

@@ -1,4 +1,4 @@
-import type { WarmPlanItem } from '../../../admin-api/warm.ts'
+import type { WarmDryRunItem } from '../../../admin-api/warm.ts'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
@@ -8,15 +8,15 @@ import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-na
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import { createCancelableRequestContext } from '../../mirror/request-context.ts'
+import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../../mirror/upstreams.ts'
 import type { CallerView } from '../../mirror/view.ts'
 import type { ReadonlyWarmCoverage } from '../jobs/job.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import type { WarmCoverageTracker } from './coverage.ts'
-import { findLockFileMismatch, reportLockFileMismatch } from './lock-comparison.ts'
+import { findLockFileMismatch, reportWarmLockFileMismatch } from './lock-comparison.ts'
 import type { JobItemFailure } from './outcomes.ts'
-import { type PackageToWarm, runOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
+import { type PackageToWarm, runWarmStepOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 import { WarmedGitRefTracker } from './warmed-refs.ts'
 
 /** Items that are looked up in parallel. */
@@ -24,7 +24,7 @@ const CONCURRENCY = 4
 
 /** The result of a dry run. `bytes` is the sum of the known sizes of all items to fetch. */
 export interface WarmDryRunResult {
-  readonly items: readonly WarmPlanItem[]
+  readonly items: readonly WarmDryRunItem[]
   readonly bytes: number
   readonly unknownSizes: number
   readonly coverage: ReadonlyWarmCoverage
@@ -53,7 +53,7 @@ export class WarmPlanner implements WarmItemProcessor {
   readonly #parts: WarmPlannerParts
   readonly #failures = new Map<string, JobItemFailure>()
   readonly #endsAt: number
-  readonly #items = new Map<string, WarmPlanItem>()
+  readonly #items = new Map<string, WarmDryRunItem>()
 
   constructor(parts: WarmPlannerParts, signal: AbortSignal, coverage: WarmCoverageTracker) {
     this.coverage = coverage
@@ -94,14 +94,14 @@ export class WarmPlanner implements WarmItemProcessor {
   async repository(address: RepositoryAddress): Promise<boolean> {
     const item = formatRepositoryAddress(address)
     const copy = await this.#parts.repositories?.find(address)
-    await runOrRecordFailure(this, item, async () => this.#putModule(address.host, item, copy?.bytes))
+    await runWarmStepOrRecordFailure(this, item, async () => this.#putModule(address.host, item, copy?.bytes))
     return copy !== undefined
   }
 
   async module(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
     const { modules, view } = this.#parts
     const item = formatModuleVersionId(id)
-    return await runOrRecordFailure(this, item, async () => {
+    return await runWarmStepOrRecordFailure(this, item, async () => {
       const record = await modules.find(view, id)
       this.#putModule(id.address.hostname, item, record?.state.size)
       return record
@@ -109,7 +109,9 @@ export class WarmPlanner implements WarmItemProcessor {
   }
 
   async packages(packages: readonly PackageToWarm[]): Promise<void> {
-    await this.each(packages, (wanted) => runOrRecordFailure(this, wanted.name, () => this.#lookUpPackage(wanted)))
+    await this.each(packages, (wanted) =>
+      runWarmStepOrRecordFailure(this, wanted.name, () => this.#lookUpPackage(wanted)),
+    )
     // The order of the request, not the order in which the look-ups ended.
     for (const { name } of packages) this.#moveToEnd(name)
   }
@@ -119,12 +121,12 @@ export class WarmPlanner implements WarmItemProcessor {
     const { providers, view } = this.#parts
     const cached = await providers.findArchive(view, id)
     const digest =
-      cached?.digest ?? (await providers.getArchiveDigest(view, id, createCancelableRequestContext(this.signal)))
+      cached?.digest ?? (await providers.getArchiveDigest(view, id, createBackgroundRequestContext(this.signal)))
     const hashAll = cached && (() => awaitUnlessAborted(providers.hashArchive(cached), this.signal))
     const mismatch = await findLockFileMismatch(locks, digest, hashAll)
     if (mismatch !== undefined) {
-      const published = await providers.listPublishedFiles(view, id, createCancelableRequestContext(this.signal))
-      const conflict = reportLockFileMismatch(wanted, mismatch, { published, work: this })
+      const published = await providers.listPublishedFiles(view, id, createBackgroundRequestContext(this.signal))
+      const conflict = reportWarmLockFileMismatch(wanted, mismatch, { published, work: this })
       if (conflict !== undefined) return this.recordFailure(name, conflict)
     }
     this.#put(cached ? { item: name, outcome: 'held', size: cached.size } : { item: name, outcome: 'fetch' })
@@ -141,7 +143,7 @@ export class WarmPlanner implements WarmItemProcessor {
     this.#put(size === undefined ? { item, outcome: 'fetch', ...unknown } : { item, outcome: 'held', size })
   }
 
-  #put(item: WarmPlanItem): void {
+  #put(item: WarmDryRunItem): void {
     if (!this.#items.has(item.item)) this.#items.set(item.item, item)
   }
 

@@ -17,14 +17,14 @@ import { scanRootModulesToWarm } from './configuration-tree.ts'
 import { deriveOpenTofuLockEntries } from './opentofu-locks.ts'
 import type {
   LockFileEntryWithLocation,
-  ModuleCallTree,
   ModuleToWarm,
   ParsedWarmRequest,
   PlatformSelection,
   ProviderToWarm,
   RepositoryToWarm,
+  WarmCallTreeRoot,
 } from './parsed-warm-request.ts'
-import { parseRequestedVersion } from './requested-version.ts'
+import { parseVersionConstraintToWarm } from './requested-version.ts'
 import { getRequestedTerraformClients, type WarmJobRequest } from './warm-request.ts'
 
 /** Used when the request names no platform. */
@@ -60,7 +60,7 @@ export async function parseWarmRequest(
     const providers = await attemptAll('providers', request.providers, (each) => parseProvider(each, all, registry))
     const modules = await attemptAll('modules', request.modules, (each) => parseModule(each, registry))
     if (problems.length > 0) throw invalid(problems)
-    const trees = await Array.fromAsync(withEventLoopYields(distinctModules(modules)), (module): ModuleCallTree => {
+    const trees = await Array.fromAsync(withEventLoopYields(distinctModules(modules)), (module): WarmCallTreeRoot => {
       const host = 'wanted' in module ? module.address.hostname : registry
       const user = client ?? findClientByDefaultRegistry(host) ?? findClientByDefaultRegistry(registry) ?? 'terraform'
       return { module, reading: startRequirementScan({ client: user, defaultOrigin, signal }) }
@@ -115,7 +115,7 @@ function parseProvider(
   if (kind !== 'provider') throw wrongAddressKindError('provider', source)
   return {
     address,
-    wanted: parseRequestedVersion(version, 'provider'),
+    wanted: parseVersionConstraintToWarm(version, 'provider'),
     platforms: platforms === undefined || platforms.length === 0 ? all : parsePlatforms(platforms),
   }
 }
@@ -134,7 +134,7 @@ function parseModule(
   if (kind !== 'module') throw wrongAddressKindError('registry module', source)
   return {
     address,
-    wanted: parseRequestedVersion(version, 'module'),
+    wanted: parseVersionConstraintToWarm(version, 'module'),
     subfolder: directories.length === 0 ? undefined : directories.join('/'),
   }
 }

@@ -2,17 +2,17 @@ import type { RequirementLocation } from '../../../terraform/hcl/requirement-sca
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { formatReleaseId, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
-import { createCancelableRequestContext } from '../../mirror/request-context.ts'
+import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import type { CallerView } from '../../mirror/view.ts'
-import { NO_SOURCE_LOCATION, pickLocationToReport } from './coverage.ts'
+import { NO_WARM_REQUIREMENT_LOCATION, pickWarmItemLocationToReport } from './coverage.ts'
 import { ModuleCallWalker, type ModuleCallWalkerParts } from './module-walk.ts'
 import type { LockFileEntryWithLocation, ParsedWarmRequest, PlatformSelection } from './parsed-warm-request.ts'
-import { intersectRequestedVersions } from './requested-version.ts'
-import type { CallTreeProviders, RequiredProvider } from './tree-providers.ts'
+import { intersectVersionConstraintsToWarm } from './requested-version.ts'
+import type { CallTreeProviders, WarmProviderConstraints } from './tree-providers.ts'
 import type { WarmVersionResolver } from './version-resolver.ts'
-import { runOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
+import { runWarmStepOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 
 export interface WarmWalkParts extends ModuleCallWalkerParts {
   readonly versionResolver: WarmVersionResolver
@@ -21,7 +21,7 @@ export interface WarmWalkParts extends ModuleCallWalkerParts {
 }
 
 /** A provider whose version is to be chosen. */
-interface Choice extends RequiredProvider {
+interface Choice extends WarmProviderConstraints {
   /** True if each constraint may get its own version where no version satisfies all of them. */
   readonly separable: boolean
   readonly platforms: PlatformSelection
@@ -90,10 +90,10 @@ class WarmWalk {
       const texts = choice.wanted.map(({ text }) => text).sort()
       const where = choice.platforms === 'all' ? ['*'] : choice.platforms.map(formatPlatform)
       const key = JSON.stringify([formatProviderAddress(choice.address), texts, choice.separable, where])
-      choices.set(key, { ...choice, origin: pickLocationToReport(choices.get(key)?.origin, choice.origin) })
+      choices.set(key, { ...choice, origin: pickWarmItemLocationToReport(choices.get(key)?.origin, choice.origin) })
     }
     for (const { wanted, ...provider } of providers)
-      add({ origin: NO_SOURCE_LOCATION, ...provider, wanted: [wanted], separable: false })
+      add({ origin: NO_WARM_REQUIREMENT_LOCATION, ...provider, wanted: [wanted], separable: false })
     for (const tree of trees)
       for (const required of tree.unlocked()) add({ ...required, separable: !tree.isRoot, platforms })
     return choices.values()
@@ -103,7 +103,7 @@ class WarmWalk {
     const { address, origin } = provider
     const { versionResolver } = this.#parts
     const { signal, coverage } = this.#work
-    const all = intersectRequestedVersions(wanted)
+    const all = intersectVersionConstraintsToWarm(wanted)
     const separately = separable && wanted.length > 1
     if (separately) {
       const version = await versionResolver.provider(address, all, this.#work).catch(() => undefined)
@@ -112,7 +112,7 @@ class WarmWalk {
     }
     for (const each of separately ? wanted : [all]) {
       const name = coverage.addRequirement(`${formatProviderAddress(address)} ${each.text}`, origin)
-      const version = await runOrRecordFailure(this.#work, name, () =>
+      const version = await runWarmStepOrRecordFailure(this.#work, name, () =>
         versionResolver.provider(address, each, this.#work),
       )
       if (version !== undefined) await this.#addPackages({ ...provider, version })
@@ -132,7 +132,7 @@ class WarmWalk {
     const name = coverage.addRequirement(formatReleaseId({ address, version }), origin)
     const chosen =
       platforms === 'all'
-        ? await runOrRecordFailure(this.#work, name, () => this.#listPublishedPlatforms({ address, version }))
+        ? await runWarmStepOrRecordFailure(this.#work, name, () => this.#listPublishedPlatforms({ address, version }))
         : platforms
     for (const platform of chosen ?? []) {
       const item = coverage.addRequirement(`${name} ${formatPlatform(platform)}`, origin)
@@ -142,9 +142,9 @@ class WarmWalk {
     }
   }
 
-  async #listPublishedPlatforms(id: ReleaseId): Promise<Platform[]> {
+  async #listPublishedPlatforms(id: ProviderReleaseId): Promise<Platform[]> {
     const { providers, view } = this.#parts
-    const createContext = () => createCancelableRequestContext(this.#work.signal)
+    const createContext = () => createBackgroundRequestContext(this.#work.signal)
     let listed = await providers.listPackages(view, id, createContext())
     const derived = listed.outcome === 'hit' ? listed.value.filter((each) => each.derived) : []
     // A platform that its origin does not confirm leaves the list. Any other error shows when the archive is fetched.

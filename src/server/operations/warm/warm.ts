@@ -1,4 +1,4 @@
-import type { WarmPlanItem } from '../../../admin-api/warm.ts'
+import type { WarmDryRunItem } from '../../../admin-api/warm.ts'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
@@ -97,7 +97,7 @@ export class CacheWarmer {
       new WarmCoverageTracker(parsed),
     )
     await this.#walk(parsed, planner)
-    const items: WarmPlanItem[] = []
+    const items: WarmDryRunItem[] = []
     const { plan } = planner
     for await (const planned of withEventLoopYields(plan.items)) {
       const isAvailable = planned.outcome === 'fetch' || planned.outcome === 'held'

@@ -9,7 +9,7 @@ import { streamBucketObject } from './read-object.ts'
 import { StreamingBlobUpload, UPLOAD_PART_BYTES } from './streaming-blob-upload.ts'
 
 /** A blob without a record may be deleted from this age on. Modules and bundles are uploaded before their records. */
-export const MIN_ORPHAN_BLOB_AGE_MS = 10 * 60_000
+export const MIN_BUCKET_ORPHAN_BLOB_AGE_MS = 10 * 60_000
 /** How often `ensureStored` uploads a blob that keeps getting deleted. */
 const MAX_UPLOADS = 3
 /** For more blobs than this, listing all of them takes fewer requests. */
@@ -125,7 +125,7 @@ export class BucketBlobStore {
       const stored = await bucket.stat(name)
       const isStored =
         stored !== undefined && stored.size === (options.source ?? (await blobs.stat(digest)) ?? stored).size
-      if (isStored && !(renew && stored.modifiedAt < bucket.now() - MIN_ORPHAN_BLOB_AGE_MS / 2)) continue
+      if (isStored && !(renew && stored.modifiedAt < bucket.now() - MIN_BUCKET_ORPHAN_BLOB_AGE_MS / 2)) continue
       await using blob = options.source ? undefined : await blobs.open(digest)
       const source = options.source ?? (blob && { size: blob.size, read: () => readBlobChunks(blob) })
       if (source === undefined) return isStored ? result : 'lost'
@@ -181,7 +181,7 @@ export class BucketBlobStore {
     const decide = async (): Promise<string[]> => {
       const needed = await findNeeded()
       const chosen = objects.filter((object) => !needed.has(object))
-      for (const spare of [...needed].filter(isSpareBlobCopy)) {
+      for (const spare of [...needed].filter(isSpareBucketBlobObject)) {
         const main = blobObjectName(spare.digest)
         const isRedundant = async () => !(await deletions.read()).has(main) && (await bucket.stat(main)) !== undefined
         if (await retryPolicy.retryUntilOutageTimeout(isRedundant)) chosen.push(spare)
@@ -207,7 +207,8 @@ export class BucketBlobStore {
     for (const only of digests.size > MAX_SINGLE_LISTINGS ? [undefined] : digests) {
       for await (const object of this.list(only)) {
         const { name, digest, size } = object
-        if (!isSpareBlobCopy(object) || !digests.has(digest) || (await bucket.stat(blobObjectName(digest)))) continue
+        if (!isSpareBucketBlobObject(object) || !digests.has(digest) || (await bucket.stat(blobObjectName(digest))))
+          continue
         await bucket.upload(blobObjectName(digest), { size, read: () => streamBucketObject(bucket, name) })
       }
     }
@@ -219,7 +220,7 @@ export function blobObjectName(digest: string): string {
 }
 
 /** True for an object that does not have the usual name of its blob. */
-export function isSpareBlobCopy({ name, digest }: Pick<BucketBlobObject, 'name' | 'digest'>): boolean {
+export function isSpareBucketBlobObject({ name, digest }: Pick<BucketBlobObject, 'name' | 'digest'>): boolean {
   return name !== blobObjectName(digest)
 }
 

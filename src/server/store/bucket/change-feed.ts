@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import type { RecordStore } from '../record-store.ts'
 import { isBucketFailure } from './bucket.ts'
-import { type SignedRecordStore, skipInvalidRecord } from './signed-records.ts'
+import { type SignedRecordStore, skipInvalidBucketRecord } from './signed-records.ts'
 
 const KEY = ['changes']
 const MAX_CHANGES = 1_000
@@ -81,7 +81,9 @@ export class FleetChangeFeed {
    */
   async create(): Promise<void> {
     const first = [{ id: randomUUID(), topic: 'start', name: '' }]
-    await this.#records.update(KEY, ChangesSchema, (changes) => (changes ? undefined : first)).catch(skipInvalidRecord)
+    await this.#records
+      .update(KEY, ChangesSchema, (changes) => (changes ? undefined : first))
+      .catch(skipInvalidBucketRecord)
   }
 
   /**
@@ -97,7 +99,7 @@ export class FleetChangeFeed {
         await this.create()
       }
       if (etag === undefined || this.#handled !== etag)
-        await this.#handle((await this.#records.read(KEY, ChangesSchema).catch(skipInvalidRecord)) ?? [])
+        await this.#handle((await this.#records.read(KEY, ChangesSchema).catch(skipInvalidBucketRecord)) ?? [])
       this.#handled = etag
       await this.#recheckUnfinished()
     })
@@ -122,7 +124,7 @@ export class FleetChangeFeed {
     for (const change of this.#unfinished.values()) {
       const isDue = Number.isInteger(Math.log2(change.polls + 1))
       for (const name of isDue ? change.names : [])
-        await this.#followers.get(change.topic)?.changed(name).catch(skipInvalidRecord)
+        await this.#followers.get(change.topic)?.changed(name).catch(skipInvalidBucketRecord)
       change.polls += 1
     }
   }
@@ -143,7 +145,7 @@ export class FleetChangeFeed {
     const index = changes.findIndex(({ id }) => id === position)
     if (index >= 0) {
       for (const { id, topic, name } of changes.slice(index + 1)) {
-        await this.#followers.get(topic)?.changed(name).catch(skipInvalidRecord)
+        await this.#followers.get(topic)?.changed(name).catch(skipInvalidBucketRecord)
         this.#position = id
       }
     } else {

@@ -5,7 +5,7 @@ import { forEachConcurrently } from '../../../base/concurrency/for-each-concurre
 import type { Log } from '../../../base/log.ts'
 import type { Bucket } from './bucket.ts'
 import type { BucketRetryPolicy } from './bucket-retry-policy.ts'
-import { type SignedRecordStore, skipInvalidRecord } from './signed-records.ts'
+import { type SignedRecordStore, skipInvalidBucketRecord } from './signed-records.ts'
 
 const KEY = ['deletions']
 const CONCURRENCY = 8
@@ -39,7 +39,8 @@ export class BucketDeletionCoordinator {
 
   /** The announced objects. They may be deleted at any time, even if they are written again now. */
   async read(): Promise<ReadonlySet<string>> {
-    const announcements = (await this.#parts.records.read(KEY, AnnouncementsSchema).catch(skipInvalidRecord)) ?? {}
+    const announcements =
+      (await this.#parts.records.read(KEY, AnnouncementsSchema).catch(skipInvalidBucketRecord)) ?? {}
     return new Set(Object.values(announcements).flatMap(({ at, names }) => (this.#isExpired(at) ? [] : names)))
   }
 

@@ -11,7 +11,7 @@ import { FleetChangeFeed } from './change-feed.ts'
 import { BucketDeletionCoordinator } from './deletion-coordinator.ts'
 import { FetchLeaseCoordinator } from './fetch-leases.ts'
 import type { FleetKeyring } from './fleet-keys.ts'
-import { RecordGenerationTracker } from './record-generation-tracker.ts'
+import { BucketRecordGenerationTracker } from './record-generation-tracker.ts'
 import { SignedRecordStore } from './signed-records.ts'
 
 /** How long a stopping replica tries to release its leases. */
@@ -60,7 +60,7 @@ export class FleetStore implements AsyncDisposable {
 
   constructor(parts: FleetStoreParts) {
     const { bucket, keys, timing, state, observer, shutdown, log } = parts
-    const generations = new RecordGenerationTracker(state, log)
+    const generations = new BucketRecordGenerationTracker(state, log)
     this.#parts = parts
     this.bucket = bucket
     this.keys = keys

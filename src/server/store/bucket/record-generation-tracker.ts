@@ -4,7 +4,7 @@ import type { Log } from '../../../base/log.ts'
 import type { RecordKey, RecordStore } from '../record-store.ts'
 
 /** The newest generation of each bucket record that this replica has seen. Persisted in the state directory. */
-export class RecordGenerationTracker {
+export class BucketRecordGenerationTracker {
   readonly #state: RecordStore
   readonly #log: Log
   readonly #recent = new LRUCache<string, number>({ max: 10_000 })

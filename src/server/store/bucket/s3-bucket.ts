@@ -31,8 +31,8 @@ import {
   type AwsSdkError,
   bucketUnavailableError,
   explainS3Error,
-  ignoreMissingObject,
-  ignoreWriteConflict,
+  ignoreBucketWriteConflict,
+  ignoreMissingBucketObject,
   type S3Operation,
 } from './s3-error.ts'
 
@@ -134,7 +134,8 @@ class S3Bucket implements Bucket {
           request.restartTimeout()
           return this.#client.send(new PutObjectCommand({ ...object, ...condition, ...checksum }), request)
         }
-        return (await this.#dialect.upload(() => [text], send, request.abortSignal).catch(ignoreWriteConflict))?.ETag
+        return (await this.#dialect.upload(() => [text], send, request.abortSignal).catch(ignoreBucketWriteConflict))
+          ?.ETag
       })
     return replaces === undefined
       ? put({ IfNoneMatch: '*' })
@@ -185,7 +186,9 @@ class S3Bucket implements Bucket {
 
   async stat(name: string): Promise<BucketObjectStat | undefined> {
     const head = new HeadObjectCommand(this.#locate(name))
-    const found = await this.#request('read', (request) => this.#client.send(head, request).catch(ignoreMissingObject))
+    const found = await this.#request('read', (request) =>
+      this.#client.send(head, request).catch(ignoreMissingBucketObject),
+    )
     if (found === undefined) return undefined
     const { ETag: etag = '', ContentLength: size = 0, VersionId = 'null' } = found
     return {
@@ -200,7 +203,7 @@ class S3Bucket implements Bucket {
   async delete(name: string): Promise<{ isRepeated: boolean }> {
     const command = new DeleteObjectCommand(this.#locate(name))
     const { $metadata } = await this.#request('delete', (request) =>
-      this.#client.send(command, request).catch((error: AwsSdkError) => ignoreMissingObject(error) ?? error),
+      this.#client.send(command, request).catch((error: AwsSdkError) => ignoreMissingBucketObject(error) ?? error),
     )
     return { isRepeated: $metadata?.attempts !== 1 }
   }
@@ -252,7 +255,7 @@ class S3Bucket implements Bucket {
     const send = async ({ abortSignal, watch }: Request): Promise<T | undefined> => {
       const found = await this.#client
         .send(new GetObjectCommand(this.#locate(name)), { abortSignal })
-        .catch(ignoreMissingObject)
+        .catch(ignoreMissingBucketObject)
       if (found === undefined) return undefined
       // A body that fails before `receive` reads it throws then; without a listener it would end the process.
       const body = (found.Body as Readable).on('error', () => undefined)

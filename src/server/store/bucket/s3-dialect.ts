@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type AwsSdkError, isChecksumRequiredError } from './s3-error.ts'
+import { type AwsSdkError, isS3ChecksumRequiredError } from './s3-error.ts'
 
 /** Cloudflare R2 accepts one write a second for each object, and returns 429 for more. */
 const RATE_LIMIT_PAUSE_MS = 1_000
@@ -27,7 +27,7 @@ export class S3Dialect {
         return await send(checksum)
       } catch (error) {
         const failure = error as AwsSdkError
-        if (checksum.ContentMD5 === undefined && isChecksumRequiredError(failure)) this.#needsChecksum = true
+        if (checksum.ContentMD5 === undefined && isS3ChecksumRequiredError(failure)) this.#needsChecksum = true
         else if (failure.$metadata?.httpStatusCode !== 429 || tries >= MAX_TRIES) throw error
         else await sleep(RATE_LIMIT_PAUSE_MS * (1 + Math.random() / 4), undefined, { signal })
       }

@@ -46,7 +46,7 @@ export interface FailedS3Request {
  * Turns the error for an object that does not exist into undefined.
  * @throws any other error
  */
-export function ignoreMissingObject(error: AwsSdkError): undefined {
+export function ignoreMissingBucketObject(error: AwsSdkError): undefined {
   if (error.$metadata?.httpStatusCode !== 404 || error.name === 'NoSuchBucket') throw error
 }
 
@@ -54,13 +54,13 @@ export function ignoreMissingObject(error: AwsSdkError): undefined {
  * Turns a failed precondition into undefined. AWS returns 409 for a concurrent write.
  * @throws any other error
  */
-export function ignoreWriteConflict(error: AwsSdkError): undefined {
+export function ignoreBucketWriteConflict(error: AwsSdkError): undefined {
   const status = error.$metadata?.httpStatusCode
-  if (status !== 409 && status !== 412) ignoreMissingObject(error)
+  if (status !== 409 && status !== 412) ignoreMissingBucketObject(error)
 }
 
 /** True if the server requires a checksum with each upload, as AWS does for a bucket with Object Lock. */
-export function isChecksumRequiredError({ $metadata, name, message }: AwsSdkError): boolean {
+export function isS3ChecksumRequiredError({ $metadata, name, message }: AwsSdkError): boolean {
   return $metadata?.httpStatusCode === 400 && /content-?md5|checksum|object.?lock/i.test(`${name} ${message}`)
 }
 

@@ -6,7 +6,7 @@ import { parseRecordFilePath, recordDirectoryPath, recordFilePath } from '../dis
 import type { RecordKey } from '../record-store.ts'
 import type { Bucket, BucketMetricsObserver } from './bucket.ts'
 import type { FleetKeyring } from './fleet-keys.ts'
-import type { RecordGenerationTracker } from './record-generation-tracker.ts'
+import type { BucketRecordGenerationTracker } from './record-generation-tracker.ts'
 
 /** How often an update starts again because another replica wrote first. */
 const MAX_CONFLICTS = 20
@@ -14,7 +14,7 @@ const MAX_CONFLICTS = 20
 export interface SignedRecordStoreParts {
   readonly bucket: Bucket
   readonly keys: FleetKeyring
-  readonly generations: RecordGenerationTracker
+  readonly generations: BucketRecordGenerationTracker
   /** Awaited before each write. Throws if the bucket must not be written. */
   readonly assertUsable: () => Promise<void>
   readonly observer: BucketMetricsObserver
@@ -186,6 +186,6 @@ export class SignedRecordStore {
  * For `catch`: skips an invalid record, which has been reported already.
  * @throws any other error
  */
-export function skipInvalidRecord(error: unknown): undefined {
+export function skipInvalidBucketRecord(error: unknown): undefined {
   if (!isMirrorError(error) || !error.is('BUCKET_RECORD_INVALID')) throw error
 }

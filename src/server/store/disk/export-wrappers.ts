@@ -1,6 +1,6 @@
 import { isMirrorError } from '../../../base/errors.ts'
 import { ByteReader } from '../../../base/files/byte-reader.ts'
-import { decompress, isCompressed } from '../../../base/files/decompress.ts'
+import { decompress, startsWithGzipOrZstd } from '../../../base/files/decompress.ts'
 import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../../base/files/expansion-limit.ts'
 import { invalidExportError, unsupportedImportFileError } from '../export-entry.ts'
 
@@ -48,7 +48,7 @@ const WRAPPERS: readonly (readonly [signatures: readonly (string | RegExp)[], ex
  */
 export async function* decompressExport(file: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   using outer = new ByteReader(file)
-  using inner = (await isCompressed(outer)) ? new ByteReader(expand(outer)) : undefined
+  using inner = (await startsWithGzipOrZstd(outer)) ? new ByteReader(expand(outer)) : undefined
   const reader = inner ?? outer
   const head = await reader.peek(HEAD_BYTES)
   if (head.toString('latin1', 257, 262) === 'ustar') return yield* reader.read()
@@ -60,7 +60,8 @@ export async function* decompressExport(file: AsyncIterable<Uint8Array>): AsyncG
 }
 
 async function findWrapper(reader: ByteReader): Promise<string | undefined> {
-  if (await isCompressed(reader)) return 'still compressed with gzip or zstd. Decompress it, and import the result'
+  if (await startsWithGzipOrZstd(reader))
+    return 'still compressed with gzip or zstd. Decompress it, and import the result'
   const head = await reader.peek(HEAD_BYTES)
   const matches = (signature: string | RegExp): boolean =>
     typeof signature === 'string' ? head.indexOf(signature) === 0 : signature.test(head.toString('hex'))

@@ -11,7 +11,7 @@ import { DurableDirectoryTree, OWNER_ONLY_MODES } from './durable-directories.ts
 import { createStorageRoot, explainStorageRootError } from './root-directory.ts'
 import { StartupDiskReserve } from './start-reserve.ts'
 
-export interface StateDirectoryOptions {
+export interface ServerStateDirectoryOptions {
   /** Created if it does not exist, with its parents. Only one process may use it. */
   readonly stateDir: string
   readonly log: Log
@@ -35,8 +35,8 @@ export interface StateDirectoryOptions {
  * The caller disposes of it after all use, which closes every journal and releases the lock.
  * @throws MirrorError `CONFIGURATION` if it cannot be written or is in use; `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function openStateDirectory(
-  options: StateDirectoryOptions,
+export async function openServerStateDirectory(
+  options: ServerStateDirectoryOptions,
 ): Promise<InstanceStateStore & AsyncDisposable> {
   const stateDir = resolve(options.stateDir)
   const directories = new DurableDirectoryTree(stateDir, OWNER_ONLY_MODES)

@@ -6,7 +6,7 @@ import type { CatalogVersion } from '../../operations/catalog/catalog-details.ts
 import {
   type CatalogEntry,
   type CatalogKind,
-  getCatalogItemVersion,
+  getVersionOfCatalogItem,
   isCatalogItemCached,
 } from '../../operations/catalog/catalog-entry.ts'
 import { type CodeBlock, type HtmlMarkup, renderCodeBlock } from '../code-block.ts'
@@ -37,13 +37,15 @@ export function renderCatalogEntryHeader(
 
 /** The newest cached or in-house version; a prerelease only if there is nothing else. */
 export function getNewestCatalogVersion({ items }: CatalogEntry): Version {
-  const versions = sortVersions(new Set(items.map(getCatalogItemVersion)))
+  const versions = sortVersions(new Set(items.map(getVersionOfCatalogItem)))
   return (versions.findLast((version) => !isPrerelease(version)) ?? versions.at(-1)) as Version
 }
 
 /** The version that a URL selects, or else the newest, with the source and constraint for its snippet. */
-export function selectVersionFromUrl({ url }: CatalogPageContext, cached: CatalogEntry) {
-  const chosen = cached.items.map(getCatalogItemVersion).find((version) => version === url.searchParams.get('version'))
+export function selectCatalogVersionFromUrl({ url }: CatalogPageContext, cached: CatalogEntry) {
+  const chosen = cached.items
+    .map(getVersionOfCatalogItem)
+    .find((version) => version === url.searchParams.get('version'))
   const version = chosen ?? getNewestCatalogVersion(cached)
   const constraint = chosen !== undefined || isPrerelease(version) ? version : `~> ${version.split('.', 2).join('.')}`
   return { version, constraint, source: cached.origin === DEFAULT_REGISTRIES.terraform ? cached.path : cached.address }

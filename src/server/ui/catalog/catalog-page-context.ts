@@ -1,10 +1,10 @@
-import type { BrowsePageRequest } from '../../http/routes/page-routes.ts'
+import type { CatalogOrManualPageRequest } from '../../http/routes/page-routes.ts'
 import type { Catalog, CatalogPermissions } from '../../operations/catalog/catalog.ts'
 import type { CatalogKind } from '../../operations/catalog/catalog-entry.ts'
 import type { PublicSiteInfo } from '../public-layout.ts'
 
 /** Everything that a page of the catalog depends on. */
-export interface CatalogPageContext extends Pick<BrowsePageRequest, 'url' | 'report'> {
+export interface CatalogPageContext extends Pick<CatalogOrManualPageRequest, 'url' | 'report'> {
   readonly site: PublicSiteInfo
   readonly catalog: Catalog
   readonly viewer: CatalogPermissions

@@ -15,15 +15,15 @@ import {
   getSealedMirrorAdvice,
 } from './catalog-page-context.ts'
 import { CACHE_LOADING_NOTICE, renderCatalogListPage } from './list-page.ts'
-import { renderModulePage } from './module-page.ts'
-import { renderProviderPage } from './provider-page.ts'
-import { renderRepositoryPage } from './repository-page.ts'
+import { renderCatalogModulePage } from './module-page.ts'
+import { renderCatalogProviderPage } from './provider-page.ts'
+import { renderCatalogRepositoryPage } from './repository-page.ts'
 
 const ADDRESS_PAGES = {
-  provider: renderProviderPage,
-  module: renderModulePage,
-  repository: renderRepositoryPage,
-  program: renderProviderPage,
+  provider: renderCatalogProviderPage,
+  module: renderCatalogModulePage,
+  repository: renderCatalogRepositoryPage,
+  program: renderCatalogProviderPage,
 }
 
 /** Renders `/browse/KIND`, and `/browse/KIND/ADDRESS`. An error becomes a page too. */

@@ -5,7 +5,7 @@ import {
   type CatalogEntry,
   type CatalogKind,
   getCatalogItemPlatform,
-  getCatalogItemVersion,
+  getVersionOfCatalogItem,
 } from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
@@ -35,7 +35,7 @@ export const CACHE_LOADING_NOTICE = renderEmptyState(
 )
 
 /** It names no origin, because the visitor may not be allowed to see it. */
-export const INCOMPLETE_LISTING_NOTICE = html`<p class="note">Some in-house items may be missing, because their files could not be listed. <code>terramirror list</code> tells operators why.</p>`
+export const CATALOG_INCOMPLETE_NOTICE = html`<p class="note">Some in-house items may be missing, because their files could not be listed. <code>terramirror list</code> tells operators why.</p>`
 
 /** The search and the position in a URL. */
 export function readCatalogQuery({ searchParams }: URL): Pick<CatalogQuery, 'q' | 'origin' | 'cursor'> {
@@ -80,7 +80,7 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
     context.site.mode === 'sealed'
       ? `This mirror is sealed: it serves ${describeSealedMirrorScope(context.site)}.`
       : `These are cached${context.site.hasInHouse && context.listsAll ? ' or in-house' : ''}. Others are fetched on first use.`
-  return html`${renderPageHeading(title, lead)}${page.isIncomplete && context.listsAll && INCOMPLETE_LISTING_NOTICE}
+  return html`${renderPageHeading(title, lead)}${page.isIncomplete && context.listsAll && CATALOG_INCOMPLETE_NOTICE}
 <form class="search" role="search">
 <input type="search" name="q" value="${query.q}" aria-label="Search ${path}" placeholder="${hasPackages ? 'Name, version or platform' : kind === 'module' ? 'Name or version' : 'Name'}">
 ${renderOriginSelect(page, query.origin)}
@@ -95,7 +95,7 @@ export const NEWEST_VERSION_COLUMN: HtmlTableColumn<CatalogEntry> = {
   title: 'Newest',
   style: 'line',
   cell: (row) =>
-    html`${getNewestCatalogVersion(row)} <small>${formatCountWithNoun(new Set(row.items.map(getCatalogItemVersion)).size, 'version')}</small>`,
+    html`${getNewestCatalogVersion(row)} <small>${formatCountWithNoun(new Set(row.items.map(getVersionOfCatalogItem)).size, 'version')}</small>`,
 }
 
 /** A filter for the origins of a list. */

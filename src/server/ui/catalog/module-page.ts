@@ -21,7 +21,7 @@ import {
   renderCatalogEntryHeader,
   renderShortDigest,
   renderVersionLink,
-  selectVersionFromUrl,
+  selectCatalogVersionFromUrl,
   toTerraformIdentifier,
 } from './address-facts.ts'
 import { buildCatalogUrl, type CatalogPageContext } from './catalog-page-context.ts'
@@ -33,9 +33,9 @@ const MAX_PROBLEMS = 10
 type ModuleOutput = ModuleDocs['outputs'][number]
 
 /** A module: its snippet and versions, and the inputs, outputs, dependencies and README of one version. */
-export async function renderModulePage(context: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
+export async function renderCatalogModulePage(context: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
   const { catalog, viewer } = context
-  const { version, constraint, source } = selectVersionFromUrl(context, cached)
+  const { version, constraint, source } = selectCatalogVersionFromUrl(context, cached)
   const versions = await catalog.details.versions(viewer.filter, cached)
   const [details] = await catalog.details.rows('module', cached.address, version)
   const { docs, failure } = await catalog.details.moduleDocs(cached, version).then(

@@ -18,7 +18,7 @@ import {
   renderCatalogEntryHeader,
   renderSigner,
   renderVersionLink,
-  selectVersionFromUrl,
+  selectCatalogVersionFromUrl,
   toTerraformIdentifier,
 } from './address-facts.ts'
 import type { CatalogPageContext } from './catalog-page-context.ts'
@@ -26,9 +26,12 @@ import type { CatalogPageContext } from './catalog-page-context.ts'
 const USUAL_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
 
 /** Shows a provider or program: its snippet, signer, cached versions by platform, and the packages of one version. */
-export async function renderProviderPage(context: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
+export async function renderCatalogProviderPage(
+  context: CatalogPageContext,
+  cached: CatalogEntry,
+): Promise<HtmlMarkup> {
   const { catalog, viewer } = context
-  const { version, constraint, source } = selectVersionFromUrl(context, cached)
+  const { version, constraint, source } = selectCatalogVersionFromUrl(context, cached)
   const versions = await catalog.details.versions(viewer.filter, cached)
   // An in-house version may fail verification, which must not hide the other versions.
   const { packages, failure } = await catalog.details.packages(cached, version).then(

@@ -8,7 +8,10 @@ import { renderCatalogEntryHeader, toTerraformIdentifier } from './address-facts
 import type { CatalogPageContext } from './catalog-page-context.ts'
 
 /** A git repository: its snippet, and its release tags. */
-export async function renderRepositoryPage(context: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
+export async function renderCatalogRepositoryPage(
+  context: CatalogPageContext,
+  cached: CatalogEntry,
+): Promise<HtmlMarkup> {
   const { catalog, url } = context
   const tags = [...(await catalog.details.releaseTags(cached.address))]
     .map(([ref, commit]) => ({ tag: ref.replace('refs/tags/', ''), commit }))

@@ -41,7 +41,7 @@ export async function renderPoliciesPage(context: ConsolePageContext): Promise<C
 }
 
 /** The OIDC tokens that the mirror accepts. */
-export async function renderIdentitiesPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderOidcIdentitiesPage(context: ConsolePageContext): Promise<ConsolePage> {
   const identities = context.operations.accessRules.read().auth?.identities ?? []
   const list = renderHtmlTable('Identities, in the order in which they are tried', identities, [
     {

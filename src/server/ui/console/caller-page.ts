@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import type { ActivityHistory, CallerRequestSummary } from '../../operations/activity/activity-history.ts'
-import { sortByLatestRequest } from '../../operations/activity/activity-log.ts'
+import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import { toCallerAndItemKey } from '../../operations/activity/fetch-query.ts'
 import { type HtmlContent, renderEmptyState, renderHtmlTable, renderPageHeading, renderSection } from '../elements.ts'
 import { formatDayAndTime } from '../format.ts'
@@ -38,7 +38,7 @@ ${requests || (rejections.length === 0 && renderEmptyState('No request is record
 /** A section with the version lists and versions that a caller got. False if there are none. */
 export function renderRecentRequests(context: ConsolePageContext, history: ActivityHistory, name: string): HtmlContent {
   const [fetches, lists] = [history.fetches.filter(isBy(name)), new Set(history.lists.filter(isBy(name)))]
-  const rows = sortByLatestRequest([...fetches, ...lists])
+  const rows = sortActivityByLatestRequest([...fetches, ...lists])
   if (rows.length === 0) return false
   const fetchesOf = Map.groupBy(fetches, toCallerAndItemKey)
   const isUnused = (row: CallerRequestSummary) =>

@@ -14,7 +14,7 @@ import { parseReturnToPath, sendNoStoreRedirect } from '../../http/requests/sing
 import { type HtmlPage, recordPageError, sendHtml, sendNoStoreBody } from '../../http/routes/page-routes.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import { renderErrorNotice, renderPageHeading } from '../elements.ts'
-import { renderIdentitiesPage, renderPoliciesPage, renderTokensPage } from './access-pages.ts'
+import { renderOidcIdentitiesPage, renderPoliciesPage, renderTokensPage } from './access-pages.ts'
 import type { ConsoleAction } from './action.ts'
 import { renderAuditPage } from './audit-page.ts'
 import { renderCallerPage } from './caller-page.ts'
@@ -29,13 +29,13 @@ import { ConsoleSignIn, type ConsoleSignInParts } from './console-sign-in.ts'
 import { CONSOLE_ITEM_ACTIONS } from './item-actions.ts'
 import { renderItemPage } from './item-page.ts'
 import { renderItemListPage } from './items-page.ts'
-import { cancelJobAction, renderJobListPage, renderJobPage } from './job-pages.ts'
+import { cancelJobConsoleAction, renderJobListPage, renderJobPage } from './job-pages.ts'
 import { renderOverviewPage } from './overview-page.ts'
 import { renderPinSetListPage, renderPinSetPage } from './pin-pages.ts'
 import { renderConsoleSearchPage } from './search-page.ts'
 import { buildUsageCsv, renderUsagePage } from './usage-page.ts'
-import { dismissWantedEntryAction, renderWantedListPage } from './wanted-page.ts'
-import { warmCacheAction } from './warm-form.ts'
+import { dismissWantedEntryConsoleAction, renderWantedListPage } from './wanted-page.ts'
+import { warmCacheConsoleAction } from './warm-form.ts'
 
 const MAX_SIGN_IN_BYTES = 8_192
 const PAGES: Readonly<Record<string, (context: ConsolePageContext) => Promise<ConsolePage>>> = {
@@ -51,15 +51,15 @@ const PAGES: Readonly<Record<string, (context: ConsolePageContext) => Promise<Co
   pins: renderPinSetListPage,
   'pin-set': renderPinSetPage,
   policies: renderPoliciesPage,
-  identities: renderIdentitiesPage,
+  identities: renderOidcIdentitiesPage,
   tokens: renderTokensPage,
   audit: renderAuditPage,
 }
 const ACTIONS: Readonly<Record<string, ConsoleAction>> = {
   ...CONSOLE_ITEM_ACTIONS,
-  warm: warmCacheAction,
-  cancel: cancelJobAction,
-  dismiss: dismissWantedEntryAction,
+  warm: warmCacheConsoleAction,
+  cancel: cancelJobConsoleAction,
+  dismiss: dismissWantedEntryConsoleAction,
 }
 
 export interface ConsoleParts extends ConsoleSignInParts {

@@ -16,7 +16,7 @@ import { OPERATOR_CATALOG_PERMISSIONS } from '../../operations/catalog/catalog.t
 import {
   type CatalogEntry,
   type CatalogKind,
-  getCatalogItemVersion,
+  getVersionOfCatalogItem,
   isCatalogItemCached,
 } from '../../operations/catalog/catalog-entry.ts'
 import type { ConsolePageContext } from './console-page.ts'
@@ -54,7 +54,7 @@ export async function readConsoleItemFromForm(
       limit: 'inventory',
     })
   const items = (found?.items ?? []).filter(
-    (item) => isCatalogItemCached(item) && (version === undefined || getCatalogItemVersion(item) === version),
+    (item) => isCatalogItemCached(item) && (version === undefined || getVersionOfCatalogItem(item) === version),
   )
   return {
     kind,

@@ -2,7 +2,7 @@ import { html } from 'hono/html'
 import type { AuditLog } from '../../admin/audit-log.ts'
 import type { AdminOperations } from '../../admin/operations.ts'
 import type { AdminOperator, OperatorAuthenticator } from '../../admin/operators.ts'
-import type { BrowsePageRequest, HtmlPage } from '../../http/routes/page-routes.ts'
+import type { CatalogOrManualPageRequest, HtmlPage } from '../../http/routes/page-routes.ts'
 import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import type { HtmlMarkup } from '../code-block.ts'
@@ -18,7 +18,7 @@ export interface ConsoleSession {
 }
 
 /** Everything that a page of the console depends on. All pages are in one directory, so their links are plain names. */
-export interface ConsolePageContext extends Pick<BrowsePageRequest, 'url' | 'report'>, ConsoleSession {
+export interface ConsolePageContext extends Pick<CatalogOrManualPageRequest, 'url' | 'report'>, ConsoleSession {
   readonly operations: AdminOperations
   readonly catalog: Catalog
   readonly audit: AuditLog

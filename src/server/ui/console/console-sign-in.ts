@@ -4,7 +4,7 @@ import type { TLSSocket } from 'node:tls'
 import type { Context } from 'hono'
 import { getCookie } from 'hono/cookie'
 import { MirrorError } from '../../../base/errors.ts'
-import { getTokenHolderName } from '../../../base/token-holder.ts'
+import { getOidcTokenHolderName } from '../../../base/token-holder.ts'
 import type { BrowserLogin } from '../../access/caller-authenticator.ts'
 import type { AuditLog } from '../../admin/audit-log.ts'
 import { getAuditClientAddress } from '../../admin/audit-middleware.ts'
@@ -19,9 +19,9 @@ import { getMirrorBaseUrl } from '../../http/requests/base-url.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../../http/requests/request-log-context.ts'
 import { SESSION_LIFETIME_MS, SessionCookieSigner } from '../../http/requests/sessions.ts'
 import {
-  beginSignIn,
-  finishSignIn,
-  hasPendingSignIn,
+  beginBrowserSignIn,
+  finishBrowserSignIn,
+  hasPendingBrowserSignIn,
   sendNoStoreRedirect,
   setHttpOnlyCookie,
 } from '../../http/requests/single-sign-on.ts'
@@ -87,21 +87,21 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
     return sendNoStoreRedirect(context, `./${next}`)
   }
 
-  /** @throws the same errors as `beginSignIn` */
+  /** @throws the same errors as `beginBrowserSignIn` */
   beginAtProvider(context: Context<Env>): Promise<Response> {
     recordMatchedRoute(context)
-    return beginSignIn(context, this.#login(), getConsoleUrl(context))
+    return beginBrowserSignIn(context, this.#login(), getConsoleUrl(context))
   }
 
-  /** @throws MirrorError `ROLE_INSUFFICIENT`, or the same errors as `finishSignIn` */
+  /** @throws MirrorError `ROLE_INSUFFICIENT`, or the same errors as `finishBrowserSignIn` */
   async finishAtProvider(context: Context<Env>): Promise<Response> {
-    if (this.find(context) && !hasPendingSignIn(context)) return sendNoStoreRedirect(context, './')
-    const { account, holder, next, isSecure } = await finishSignIn(context, this.#login())
+    if (this.find(context) && !hasPendingBrowserSignIn(context)) return sendNoStoreRedirect(context, './')
+    const { account, holder, next, isSecure } = await finishBrowserSignIn(context, this.#login())
     const operator = identityToOperator({ identity: account.identity, holder })
     if (operator === undefined || !mayUseConsole(operator)) {
       const role = operator ? `the role ${operator.role}` : 'no admin role'
       throw roleInsufficient(
-        `the account ${getTokenHolderName(holder)} matches the identity ${account.name}, which has ${role}`,
+        `the account ${getOidcTokenHolderName(holder)} matches the identity ${account.name}, which has ${role}`,
       )
     }
     setHttpOnlyCookie(context, COOKIE, this.#sessions.start(account, holder), {

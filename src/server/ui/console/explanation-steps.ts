@@ -4,7 +4,7 @@ import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import { VERIFICATION_ERROR_CODES } from '../../../base/errors.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { renderStatusIcon } from './icon.ts'
-import { renderLogMessage } from './message.ts'
+import { renderLogMessageAsHtml } from './message.ts'
 
 const VERIFICATION_QUESTION = 'Was it verified?'
 const ORIGIN_QUESTION = 'What does its origin say now?'
@@ -28,7 +28,7 @@ const SEVERITY = {
 
 type Severity = (typeof SEVERITY)[keyof typeof SEVERITY]
 
-export function getHighestSeverity(findings: readonly DeepReadonly<ExplainFinding>[]): Severity {
+export function getWorstExplainFindingSeverity(findings: readonly DeepReadonly<ExplainFinding>[]): Severity {
   const levels = findings.map(({ about, verdict, code, isPartial }) => {
     if (isPartial) return 'ok'
     // An old version list is normal. If its origin fails, another finding says so.
@@ -65,8 +65,8 @@ export function renderExplanationSteps(findings: readonly DeepReadonly<ExplainFi
       const parts = group.flatMap(({ part }) => part?.name ?? [])
       const signer = group[0]?.authentication
       const details = [parts.join(', '), group[0]?.code].filter(Boolean)
-      return html`<p>${renderLogMessage(text)} ${details.map((detail) => html`<small><code>${detail}</code></small> `)}${signer?.rule === 'signed-checksums' && html`<small>signed by ${signer.signer.userId}</small>`}</p>`
+      return html`<p>${renderLogMessageAsHtml(text)} ${details.map((detail) => html`<small><code>${detail}</code></small> `)}${signer?.rule === 'signed-checksums' && html`<small>signed by ${signer.signer.userId}</small>`}</p>`
     })
-    return html`<li class="${getHighestSeverity(facts)}">${renderStatusIcon(getHighestSeverity(facts))}<div><h3>${question}</h3>${lines}</div></li>`
+    return html`<li class="${getWorstExplainFindingSeverity(facts)}">${renderStatusIcon(getWorstExplainFindingSeverity(facts))}<div><h3>${question}</h3>${lines}</div></li>`
   })}</ol>`
 }

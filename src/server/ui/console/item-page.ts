@@ -3,12 +3,12 @@ import type { DeepReadonly } from '../../../admin-api/common.ts'
 import type { ExplainResult } from '../../../admin-api/explain.ts'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
-import { sortByLatestRequest } from '../../operations/activity/activity-log.ts'
-import { queryFetchHistory } from '../../operations/activity/fetch-query.ts'
+import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
+import { queryUsageHistory } from '../../operations/activity/fetch-query.ts'
 import {
   type CatalogItem,
   getCatalogItemPlatform,
-  getCatalogItemVersion,
+  getVersionOfCatalogItem,
 } from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
@@ -32,11 +32,11 @@ import {
   renderOrErrorNotice,
   stripDefaultOrigin,
 } from './console-page.ts'
-import { getHighestSeverity, isVerificationFailure, renderExplanationSteps } from './explanation-steps.ts'
-import { renderLogMessage } from './message.ts'
+import { getWorstExplainFindingSeverity, isVerificationFailure, renderExplanationSteps } from './explanation-steps.ts'
+import { renderLogMessageAsHtml } from './message.ts'
 import { renderPolicyEditSection } from './policy-edit-section.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
-import { CALLERS_NOT_RECORDED_NOTICE, renderFetchHistoryTable, renderUsageCaveats } from './usage-page.ts'
+import { CALLERS_NOT_RECORDED_NOTICE, renderUsageCaveats, renderUsageHistoryTable } from './usage-page.ts'
 
 const MAX_CALLERS = 20
 
@@ -48,13 +48,15 @@ export async function renderItemPage(context: ConsolePageContext): Promise<Conso
   const explanation = await operations.explain.explain(address, version, url.searchParams.get('policy') || undefined)
   const { history, failure } = await readActivityHistory(context)
   const { summary, findings } = addRecordedVerificationFailure(explanation, subject, history)
-  const state = ({ bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const)[getHighestSeverity(findings)]
+  const state = ({ bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const)[
+    getWorstExplainFindingSeverity(findings)
+  ]
   const title = [cached.path, version].join(' ').trim()
   const up =
     version === undefined ? cached.origin : html`<a href="${buildConsoleUrl('item', { q: address })}">${address}</a>`
   const where = operations.replica === undefined ? '' : ', as this replica sees it'
   const main = html`<div class="head"><div><p class="up">${up}</p><h1>${renderBreakableName(title)}</h1>
-<p>${renderStatusBadge(cached.items.length === 0 && state === 'good' ? 'open' : state, renderLogMessage(summary.replace(name, 'It')))}</p></div></div>
+<p>${renderStatusBadge(cached.items.length === 0 && state === 'good' ? 'open' : state, renderLogMessageAsHtml(summary.replace(name, 'It')))}</p></div></div>
 ${renderSection('Why', `In the order that the mirror checks them${where}`, renderExplanationSteps(findings))}
 ${cached.items.length > 0 && renderSection('Cached', `${formatCountWithNoun(cached.items.length, 'archive')}, ${formatSizeForPage(cached.size)}`, archives(context, subject))}
 ${failure ?? callers(context, subject, history)}
@@ -70,9 +72,9 @@ function addRecordedVerificationFailure(
   { rejections, fetches }: ActivityHistory,
 ): DeepReadonly<ExplainResult> {
   const { findings } = explanation
-  if (subject.cached.items.length > 0 || getHighestSeverity(findings) === 'bad') return explanation
+  if (subject.cached.items.length > 0 || getWorstExplainFindingSeverity(findings) === 'bad') return explanation
   const failures = rejections.filter((each) => isAbout(subject, each) && isVerificationFailure(each))
-  const [last] = sortByLatestRequest(failures)
+  const [last] = sortActivityByLatestRequest(failures)
   if (last === undefined || fetches.some((each) => isAbout(subject, each) && each.lastAt > last.lastAt))
     return explanation
   const finding = { about: 'release', verdict: 'refused', text: last.message, code: last.code } as const
@@ -89,14 +91,14 @@ function callers(context: ConsolePageContext, subject: ConsoleItem, history: Act
   const { address, version } = subject
   const rejections = history.rejections.filter((each) => isAbout(subject, each))
   // A module's version need not be a valid constraint.
-  const all = queryFetchHistory(history, { address, limit: Number.POSITIVE_INFINITY })
+  const all = queryUsageHistory(history, { address, limit: Number.POSITIVE_INFINITY })
   const fetches = all.items.filter((each) => isAbout(subject, each))
   const more =
     fetches.length > MAX_CALLERS &&
     html`<div class="pager"><a href="${buildConsoleUrl('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
   const none = html`<p class="soft">${activity.recordsCallers ? 'No fetch is recorded.' : CALLERS_NOT_RECORDED_NOTICE}</p>`
   return html`${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
-${renderSection('Last fetched by', '', html`${fetches.length === 0 ? none : renderFetchHistoryTable(context, fetches.slice(0, MAX_CALLERS))}${more}${activity.recordsCallers && renderUsageCaveats(context, all.coverage)}`)}`
+${renderSection('Last fetched by', '', html`${fetches.length === 0 ? none : renderUsageHistoryTable(context, fetches.slice(0, MAX_CALLERS))}${more}${activity.recordsCallers && renderUsageCaveats(context, all.coverage)}`)}`
 }
 
 function actions({ catalog }: ConsolePageContext, { name, cached }: ConsoleItem): HtmlMarkup {
@@ -119,10 +121,10 @@ function archives(
 ): HtmlContent {
   const listsVersions = version === undefined && kind !== 'repository'
   const labelOf = (item: CatalogItem): string =>
-    listsVersions ? getCatalogItemVersion(item) : getCatalogItemPlatform(item) || (version ?? cached.path)
+    listsVersions ? getVersionOfCatalogItem(item) : getCatalogItemPlatform(item) || (version ?? cached.path)
   const groups = Map.groupBy(cached.items, labelOf)
   const labels: string[] = listsVersions
-    ? sortVersions(new Set(cached.items.map(getCatalogItemVersion))).reverse()
+    ? sortVersions(new Set(cached.items.map(getVersionOfCatalogItem))).reverse()
     : [...groups.keys()]
   const page = paginateRows(labels, url, (label) => label)
   const rows = page.rows.map((label) => ({ label, ...catalog.buildEntry(address, groups.get(label) ?? []) }))

@@ -3,7 +3,7 @@ import { type CatalogQuery, OPERATOR_CATALOG_PERMISSIONS } from '../../operation
 import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-page-context.ts'
 import {
   CACHE_LOADING_NOTICE,
-  INCOMPLETE_LISTING_NOTICE,
+  CATALOG_INCOMPLETE_NOTICE,
   NEWEST_VERSION_COLUMN,
   readCatalogQuery,
   renderOriginSelect,
@@ -49,7 +49,7 @@ export async function renderItemListPage({ catalog, url, now }: ConsolePageConte
     `No cached ${kind} matches`,
     html`<p class="soft">Items appear here when a client or a job fetches them.</p>`,
   )
-  const main = html`${renderPageHeading('Items', 'What is cached or published in-house, by size and last use.')}${page.isIncomplete && INCOMPLETE_LISTING_NOTICE}
+  const main = html`${renderPageHeading('Items', 'What is cached or published in-house, by size and last use.')}${page.isIncomplete && CATALOG_INCOMPLETE_NOTICE}
 <nav class="filter" aria-label="Kinds">${CATALOG_KINDS.map((each) => html`<a href="${updateQueryString(url, { kind: each, origin: '' })}"${each === kind && html` aria-current="true"`}>${CATALOG_SECTIONS[each].title}</a>`)}</nav>
 <form class="search" role="search" aria-label="Search items"><input type="hidden" name="kind" value="${kind}">
 <input type="search" name="q" value="${query.q}" aria-label="Search items" placeholder="Name, version or platform">

@@ -24,7 +24,7 @@ import {
   renderItemLink,
   renderPostForm,
 } from './console-page.ts'
-import { renderLogMessage } from './message.ts'
+import { renderLogMessageAsHtml } from './message.ts'
 import { renderWarmForm } from './warm-form.ts'
 
 const NAMES = { warm: 'Warm the cache', verify: 'Verify the cache' }
@@ -101,7 +101,7 @@ export async function renderJobPage(context: ConsolePageContext): Promise<Consol
     {
       title: 'Result',
       cell: (item) =>
-        html`${stateOf(item)} ${item.reason && html`<small>${renderLogMessage(item.reason)} <code>${item.code}</code></small>`}`,
+        html`${stateOf(item)} ${item.reason && html`<small>${renderLogMessageAsHtml(item.reason)} <code>${item.code}</code></small>`}`,
     },
     {
       title: 'Size',
@@ -118,7 +118,7 @@ ${notCovered(job)}</div>
 }
 
 /** Needs no confirmation, because the items that the job has fetched stay cached. */
-export const cancelJobAction: ConsoleAction = {
+export const cancelJobConsoleAction: ConsoleAction = {
   auditName: 'cancelJob',
   async run({ operations }, form, change) {
     change.target = jobIdIn(form)

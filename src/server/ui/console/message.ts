@@ -6,7 +6,7 @@ import { formatAsSentence, formatDate, formatTimeOfDay } from '../format.ts'
 const PARTS = /(`[^`]+`|\b[0-9a-f]{64}\b|(?<!::)https?:\/\/[^\s/]+\/\S*[^\s.,;:)]|\d{4}-\d\d-\d\dT[\d:.]+Z)/
 
 /** Makes a log message easier to read. URLs and digests are shortened, with the full value in a tooltip. */
-export function renderLogMessage(text: string): HtmlMarkup {
+export function renderLogMessageAsHtml(text: string): HtmlMarkup {
   const parts = formatAsSentence(text).split(PARTS)
   return html`${parts.map((part, index) => (index % 2 === 0 ? part : shorten(part)))}`
 }

@@ -10,7 +10,7 @@ import { formatSizeForPage } from '../status-line.ts'
 import { type ConsoleAlert, findConsoleAlerts, type OverviewPageData } from './alerts.ts'
 import type { ConsolePage, ConsolePageContext } from './console-page.ts'
 import { renderStatusIcon } from './icon.ts'
-import { renderLogMessage } from './message.ts'
+import { renderLogMessageAsHtml } from './message.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
 import { formatSvgPercent, renderTrafficPlots, TIME_RANGE_RADIO_GROUP } from './traffic-plots.ts'
 
@@ -76,7 +76,7 @@ function renderAlerts(alerts: readonly ConsoleAlert[]): HtmlMarkup {
     .slice(0, MAX_ALERTS)
     .map(
       ({ severity, title, text, link }) =>
-        html`<li><span class="${severity} square"></span><div><strong>${title}</strong><p>${renderLogMessage(text)}</p></div>${link && html`<a class="button" href="${link.href}">${link.label}</a>`}</li>`,
+        html`<li><span class="${severity} square"></span><div><strong>${title}</strong><p>${renderLogMessageAsHtml(text)}</p></div>${link && html`<a class="button" href="${link.href}">${link.label}</a>`}</li>`,
     )}${more > 0 && html`<li>And ${more} more.</li>`}</ul>`
 }
 
@@ -130,7 +130,7 @@ function originSection({ operations, now }: ConsolePageContext, origins: Overvie
     {
       title: 'State',
       cell: ({ health, lastError }) =>
-        html`${states[health]} ${health !== 'well' && lastError && html`<small>${formatDayAndTime(lastError.at, now)}: ${renderLogMessage(lastError.error)}</small>`}`,
+        html`${states[health]} ${health !== 'well' && lastError && html`<small>${formatDayAndTime(lastError.at, now)}: ${renderLogMessageAsHtml(lastError.error)}</small>`}`,
     },
     {
       title: 'Last response',

@@ -5,7 +5,7 @@ import type { HtmlMarkup } from '../code-block.ts'
 import { paginateRows, renderHtmlTable, renderPager } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime } from '../format.ts'
 import { type ConsolePageContext, renderCallerLinks, renderItemLink } from './console-page.ts'
-import { renderLogMessage } from './message.ts'
+import { renderLogMessageAsHtml } from './message.ts'
 
 const ROWS = 10
 const DETAILED_ROWS = 50
@@ -74,7 +74,7 @@ export function renderRejectedRequestsTable(
     {
       title: 'Why',
       cell: ({ message: text, token, code, requestId }) =>
-        html`${renderLogMessage(text)} ${token && renderLogMessage(token)} <small><code>${code}</code>${isDetailed && requestId && html`, request <code>${requestId}</code>`}</small>`,
+        html`${renderLogMessageAsHtml(text)} ${token && renderLogMessageAsHtml(token)} <small><code>${code}</code>${isDetailed && requestId && html`, request <code>${requestId}</code>`}</small>`,
     },
     { title: 'What to do', style: 'what', cell: remedyFor },
   ])

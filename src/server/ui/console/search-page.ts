@@ -1,10 +1,10 @@
 import { html } from 'hono/html'
 import type { ActivityHistory, CallerRequestSummary } from '../../operations/activity/activity-history.ts'
-import { sortByLatestRequest } from '../../operations/activity/activity-log.ts'
+import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import {
   getAddressFromItemName,
   normalizeAddressForSearch,
-  parseItemNameQuery,
+  parseItemNameSearchTerm,
   stripAddressHost,
 } from '../../operations/activity/name-query.ts'
 import type { HtmlMarkup } from '../code-block.ts'
@@ -39,14 +39,14 @@ export async function renderConsoleSearchPage(context: ConsolePageContext): Prom
   const text = (context.url.searchParams.get('q') ?? '').trim().slice(0, MAX_TEXT_LENGTH)
   const lowercase = text.toLowerCase()
   const [{ history, failure }, cached] = await Promise.all([readActivityHistory(context), context.catalog.addresses()])
-  const requests = sortByLatestRequest([...history.rejections, ...history.fetches, ...history.lists])
+  const requests = sortActivityByLatestRequest([...history.rejections, ...history.fetches, ...history.lists])
   const id = REQUEST_ID.exec(lowercase)?.[0]
   const failed = history.rejections.filter(
     ({ requestId, earlierIds = [] }) => id && [requestId, ...earlierIds].includes(id),
   )
   if (failed.length > 0) return requestPage(context, id ?? '', failed)
 
-  const { name, path } = parseItemNameQuery(text)
+  const { name, path } = parseItemNameSearchTerm(text)
   const known = [...new Set([...(cached ?? []), ...requests.map(({ item }) => getAddressFromItemName(item))])].filter(
     Boolean,
   )
@@ -106,7 +106,7 @@ function isUnambiguous(
   text: string,
   { addresses, callers }: { addresses: readonly string[]; callers: readonly FoundCaller[] },
 ): boolean {
-  const { name, path } = parseItemNameQuery(text)
+  const { name, path } = parseItemNameSearchTerm(text)
   const others = addresses.filter((each) => each !== address)
   const isKnown = others.length < addresses.length
   if (name !== path && (isKnown || text.startsWith('git::'))) return true

@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
-import type { FetchHistoryCoverage, FetchHistoryEntry } from '../../../admin-api/usage.ts'
-import { listFetchHistoryCaveats } from '../../../admin-api/usage-caveats.ts'
+import type { UsageHistoryCoverage, UsageHistoryEntry } from '../../../admin-api/usage.ts'
+import { listUsageHistoryCaveats } from '../../../admin-api/usage-caveats.ts'
 import { compareVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
 import { getAddressFromItemName } from '../../operations/activity/name-query.ts'
@@ -49,7 +49,7 @@ export async function renderUsagePage(context: ConsolePageContext): Promise<Cons
     if (group === 'version') return html`${versionTable(context, items)}${renderUsageCaveats(context, coverage)}`
     const first =
       'after' in part ? html`<a href="${updateQueryString(url, {})}">Back to the most recent</a>` : 'Most recent first'
-    return html`${renderFetchHistoryTable(context, items)}${renderPager(url, first, { next })}${renderUsageCaveats(context, coverage)}`
+    return html`${renderUsageHistoryTable(context, items)}${renderPager(url, first, { next })}${renderUsageCaveats(context, coverage)}`
   })
   const download =
     operations.activity.recordsCallers &&
@@ -87,18 +87,18 @@ export async function buildUsageCsv({ url, operations: { activity } }: ConsolePa
 }
 
 /** What a list of fetches may lack. */
-export function renderUsageCaveats({ operations }: ConsolePageContext, coverage: FetchHistoryCoverage): HtmlMarkup {
+export function renderUsageCaveats({ operations }: ConsolePageContext, coverage: UsageHistoryCoverage): HtmlMarkup {
   const isFleet = operations.replica !== undefined
-  const lines = listFetchHistoryCaveats(
+  const lines = listUsageHistoryCaveats(
     { ...coverage, isFleet },
     (time) => `${formatDate(time)} ${formatTimeOfDay(time)}`,
   )
   return html`<p class="note">${lines.map(formatAsSentence).join(' ')}</p>`
 }
 
-export function renderFetchHistoryTable(
+export function renderUsageHistoryTable(
   context: ConsolePageContext,
-  fetches: readonly FetchHistoryEntry[],
+  fetches: readonly UsageHistoryEntry[],
 ): HtmlMarkup {
   return renderHtmlTable('Fetches, the most recent first', fetches, [
     { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },
@@ -113,7 +113,7 @@ export function renderFetchHistoryTable(
 }
 
 /** One row for each version, by address, the newest version first. `fetches` are the most recent first. */
-function versionTable(context: ConsolePageContext, fetches: readonly FetchHistoryEntry[]): HtmlMarkup {
+function versionTable(context: ConsolePageContext, fetches: readonly UsageHistoryEntry[]): HtmlMarkup {
   const versions = Array.from(
     Map.groupBy(fetches, ({ item }) => item),
     ([item, group]) => ({
@@ -121,7 +121,7 @@ function versionTable(context: ConsolePageContext, fetches: readonly FetchHistor
       address: getAddressFromItemName(item),
       version: versionOf(item),
       callers: [...new Set(group.map(({ caller, project }) => project ?? caller))],
-      lastFetchedAt: (group[0] as FetchHistoryEntry).lastFetchedAt,
+      lastFetchedAt: (group[0] as UsageHistoryEntry).lastFetchedAt,
     }),
   ).sort((a, b) => a.address.localeCompare(b.address, 'en') || compareVersions(b.version, a.version))
   const page = paginateRows(versions, context.url, ({ item }) => item)

@@ -49,7 +49,7 @@ ${renderCodeBlock({ caption: 'Bring these items into an air-gapped network', cod
 }
 
 /** Needs no confirmation, because an entry that is still needed comes back with the next request. */
-export const dismissWantedEntryAction: ConsoleAction = {
+export const dismissWantedEntryConsoleAction: ConsoleAction = {
   auditName: 'clearWanted',
   async run({ operations }, form, change) {
     const lines = form.getAll('line')

@@ -26,7 +26,7 @@ ${PLATFORMS.map((name, index) => html`<label><input type="checkbox" name="platfo
 }
 
 /** The preview is a dry run. */
-export const warmCacheAction: ConsoleAction = {
+export const warmCacheConsoleAction: ConsoleAction = {
   auditName: 'warm',
   async preview(context, form) {
     const { items, bytes, unknownSizes, coverage } = await context.operations.warm.plan(

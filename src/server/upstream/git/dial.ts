@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import { getHostPort, getUnbracketedHostname, parseHostPort } from '../../../base/net/host-port.ts'
+import { getUnbracketedHostname, getUrlHostAndPort, parseHostPort } from '../../../base/net/host-port.ts'
 import type { HttpProxy, ProxySelector } from '../../../base/net/proxy.ts'
 import { connectThroughSocks } from '../../../base/net/socks.ts'
 import { sharedDnsLookup } from '../dns-lookup.ts'
@@ -24,7 +24,7 @@ export interface TcpDialerOptions {
  */
 export function createSsrfSafeDialer(options: TcpDialerOptions): TcpDialer {
   return async (url) => {
-    const address = getHostPort(url) === parseHostPort(options.hostname) ? options.address : undefined
+    const address = getUrlHostAndPort(url) === parseHostPort(options.hostname) ? options.address : undefined
     const proxy = address === undefined ? options.proxies.find(url) : undefined
     if (proxy === undefined) return await dialGuarded(url, address, options)
     if (proxy.kind === 'http') return await dialThroughProxy(proxy, url, options)
@@ -73,7 +73,7 @@ async function dialThroughProxy(
     headersTimeout: connectTimeoutMs,
   })
   try {
-    const target = getHostPort(url)
+    const target = getUrlHostAndPort(url)
     const { authorization } = proxy
     const { socket, statusCode } = await client.connect({
       path: target,

@@ -3,7 +3,7 @@ import { createServer, type IncomingMessage, type Server } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { getHostPort, type HostPort } from '../../../base/net/host-port.ts'
+import { getUrlHostAndPort, type HostPort } from '../../../base/net/host-port.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { AddressRefused } from '../address-guard.ts'
 import { blockedUrlError, type OutboundUrlGuard } from '../outbound-url-guard.ts'
@@ -61,7 +61,7 @@ export class GitEgressProxy implements AsyncDisposable {
 
   /** `user:password` for programs that may connect to the host of `url` only, because they carry its secrets. */
   credentialsFor(url: URL): string {
-    return this.#addLogin(getHostPort(url))
+    return this.#addLogin(getUrlHostAndPort(url))
   }
 
   /** Why the first failed connection was rejected or closed. Git and ssh do not learn the reason. */
@@ -83,7 +83,8 @@ export class GitEgressProxy implements AsyncDisposable {
     if (allowed === undefined) return void client.end('HTTP/1.1 407 Proxy Authentication Required\r\n\r\n')
     const url = URL.parse(`https://${request.url ?? ''}/`)
     if (url === null) return void client.end('HTTP/1.1 400 Bad Request\r\n\r\n')
-    if (allowed !== 'any' && allowed !== getHostPort(url)) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
+    if (allowed !== 'any' && allowed !== getUrlHostAndPort(url))
+      return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     try {
       this.#options.assertUrlAllowed(url)
       const server = await this.#options.dial(url)

@@ -1,5 +1,5 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
+import { rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
 import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import { GitFailed } from './git-command.ts'
 
@@ -20,7 +20,7 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
   ],
   [
     /cannot run ssh|\bssh: (?:command )?not found/i,
-    () => rejectedSourceError('git::ssh', "`ssh` is not installed on the mirror's machine"),
+    () => rejectedModuleSourceError('git::ssh', "`ssh` is not installed on the mirror's machine"),
   ],
   [
     /protocol .* (?:not supported|disabled)|transport .* not allowed/i,

@@ -1,13 +1,13 @@
 import type { Log } from '../../../base/log.ts'
 import type { ModuleFile, ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
 import { type LinkFreeModuleTree, resolveModuleTreeLinks } from '../../../terraform/module-archive/tree-links.ts'
-import { type GitModuleSource, rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
+import { type GitModuleSource, rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
 import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
 import type { UpstreamMetricsObserver } from '../observer.ts'
 import type { OutboundUrlGuard } from '../outbound-url-guard.ts'
 import { HostRateLimitTracker } from '../rate-limit-tracker.ts'
-import { RequestRetrier } from '../retry.ts'
+import { UpstreamRequestRetrier } from '../retry.ts'
 import type { TcpDialer } from './dial.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import { GitEgressProxy } from './git-egress-proxy.ts'
@@ -90,7 +90,7 @@ export class GitFetcher {
     this.#assertAllowed(source)
     const { retries, observer, log } = this.#options
     const { url } = source
-    const retrier = new RequestRetrier({
+    const retrier = new UpstreamRequestRetrier({
       url,
       signal,
       retries,
@@ -136,13 +136,13 @@ export class GitFetcher {
     const scheme = url.protocol.slice(0, -1)
     if (scheme === 'file' && this.#options.allowFile === true) return
     if (scheme !== 'https' && scheme !== 'ssh')
-      throw rejectedSourceError(`git::${scheme}`, 'only https and ssh are allowed for repositories')
+      throw rejectedModuleSourceError(`git::${scheme}`, 'only https and ssh are allowed for repositories')
     this.#options.assertUrlAllowed(new URL(`https://${url.hostname}:${url.port || (scheme === 'ssh' ? 22 : 443)}/`))
     if (scheme === 'https') return
     const host = formatSshHost(url)
     const { sshKeyFile, knownHostsFile } = this.#options.credentials.get(host) ?? {}
     if (sshKeyFile === undefined || knownHostsFile === undefined) {
-      throw rejectedSourceError(
+      throw rejectedModuleSourceError(
         'git::ssh',
         `set hosts.${host}.sshKeyFile and hosts.${host}.knownHostsFile, or let the registry name an https URL`,
       )

@@ -2,7 +2,7 @@ import { text } from 'node:stream/consumers'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { findGitVersionProblem } from '../../../terraform/protocol/git-version.ts'
-import { rejectedSourceError } from '../../../terraform/protocol/module-source.ts'
+import { rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
 import { cannotRunGitError, GitProcessLauncher } from './launcher/launcher.ts'
 import type { GitCwdAndEnv, GitExitStatus } from './launcher/messages.ts'
 
@@ -65,7 +65,7 @@ async function checkVersion(PATH: string | undefined): Promise<void> {
   git.end()
   const [output] = await Promise.all([text(git.output), git.exit])
   const problem = findGitVersionProblem(output)
-  if (problem !== undefined) throw rejectedSourceError('git', `${problem} on the mirror's machine`)
+  if (problem !== undefined) throw rejectedModuleSourceError('git', `${problem} on the mirror's machine`)
 }
 
 async function launch(args: readonly string[], { signal, ...context }: GitOptions): Promise<GitProcess> {
@@ -94,7 +94,7 @@ async function launch(args: readonly string[], { signal, ...context }: GitOption
 
 /** Callers treat a git failure as a sign of a damaged or empty repository. These exits mean neither, so they throw. */
 function assertRan(exit: GitExitStatus): GitExitStatus {
-  if (exit.code === NOT_FOUND) throw rejectedSourceError('git', "`git` is not installed on the mirror's machine")
+  if (exit.code === NOT_FOUND) throw rejectedModuleSourceError('git', "`git` is not installed on the mirror's machine")
   if (exit.code === NOT_EXECUTABLE) throw cannotRunGitError('the program cannot be executed')
   if (exit.signal !== null) throw cannotRunGitError(`it was killed (${exit.signal})`)
   return exit

@@ -7,7 +7,7 @@ import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/mod
 import {
   type GitModuleSource,
   parseRemoteModuleSource,
-  rejectedSourceError,
+  rejectedModuleSourceError,
 } from '../../../terraform/protocol/module-source.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
 import type { HostRateLimitTracker } from '../rate-limit-tracker.ts'
@@ -176,5 +176,5 @@ function submoduleSource(address: string, parent: GitModuleSource, commit: strin
   const text = relative ? new URL(address, `${parent.url.href.replace(/\/+$/, '')}/`).href : address
   const source = parseRemoteModuleSource(text.startsWith('git::') ? text : `git::${text}`)
   if (source.kind === 'git') return { ...source, ref: commit, login: relative ? parent.login : source.login }
-  throw rejectedSourceError('git', 'the URL of a submodule is not that of a git repository')
+  throw rejectedModuleSourceError('git', 'the URL of a submodule is not that of a git repository')
 }

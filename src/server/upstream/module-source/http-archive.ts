@@ -9,7 +9,10 @@ import type {
   ModuleSizeLimits,
 } from '../../../terraform/module-archive/module-tree.ts'
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
-import { findDigestInChecksumFile, type ModuleArchiveChecksum } from '../../../terraform/protocol/module-checksum.ts'
+import {
+  findModuleDigestInChecksumFile,
+  type ModuleArchiveChecksum,
+} from '../../../terraform/protocol/module-checksum.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
@@ -99,7 +102,7 @@ async function findExpectedDigest(
     const message = `the checksum file of a module returned status ${status} from ${fields.upstreamUrl}`
     throw new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: status })
   }
-  const digest = findDigestInChecksumFile(body.toString('utf8'), { listedIn, archive })
+  const digest = findModuleDigestInChecksumFile(body.toString('utf8'), { listedIn, archive })
   if (digest === undefined)
     throw invalidUpstreamResponseError(listedIn, `it has no checksum of ${basename(archive.pathname)}`)
   return digest

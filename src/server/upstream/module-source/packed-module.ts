@@ -21,7 +21,7 @@ export interface MirrorPackedModule {
  * the tree.
  * @throws MirrorError `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`; what `bytes` throws
  */
-export async function unpackModuleFromMirror(
+export async function unpackModulePackedByOtherMirror(
   { bytes, revision }: MirrorPackedModule,
   parts: { readonly workspaces: TempWorkspaceFactory; readonly limits: ModuleSizeLimits },
   signal: AbortSignal,

@@ -7,7 +7,7 @@ import type {
   ModuleFileTree,
   ModuleSizeLimits,
 } from '../../../terraform/module-archive/module-tree.ts'
-import type { SpoolFileOffset } from '../../../terraform/module-archive/spool.ts'
+import type { UnpackSpoolFileOffset } from '../../../terraform/module-archive/spool.ts'
 import {
   type LinkFreeModuleFile,
   type LinkFreeModuleTree,
@@ -62,7 +62,11 @@ class UnpackedTree implements ModuleFileTree {
   readonly notes: readonly string[]
   readonly #parts: UnpackedTreeParts
 
-  constructor(revision: ModuleCommitOrDigest, layout: LinkFreeModuleTree<SpoolFileOffset>, parts: UnpackedTreeParts) {
+  constructor(
+    revision: ModuleCommitOrDigest,
+    layout: LinkFreeModuleTree<UnpackSpoolFileOffset>,
+    parts: UnpackedTreeParts,
+  ) {
     this.revision = revision
     this.notes = layout.notes
     this.#parts = parts
@@ -75,7 +79,7 @@ class UnpackedTree implements ModuleFileTree {
     await this.#parts.resources[Symbol.asyncDispose]()
   }
 
-  async *#read({ size, content }: LinkFreeModuleFile<SpoolFileOffset>): AsyncGenerator<Uint8Array> {
+  async *#read({ size, content }: LinkFreeModuleFile<UnpackSpoolFileOffset>): AsyncGenerator<Uint8Array> {
     const { spool, workspace } = this.#parts
     for (let done = 0; done < size; ) {
       const buffer = Buffer.allocUnsafe(Math.min(READ_BYTES, size - done))

@@ -18,14 +18,14 @@ import {
 import { formatPlatform, type Platform, tryParsePlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { type ProviderVersionList, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
-import type { PlatformFetchResult, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
+import type { OriginPlatformMetadataResult, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import { parseVersionOrThrow } from '../../../terraform/protocol/versions/version.ts'
 import type { OriginClient } from '../http-client.ts'
 import type {
   ArchiveDownloadStream,
-  ProviderReleaseQuery,
   ProviderUpstream,
   UpstreamArchiveLocation,
+  UpstreamProviderReleaseQuery,
   UpstreamRequestContext,
 } from '../provider-upstream.ts'
 import { parseJsonResponse, unexpectedStatusError } from '../registry/origin-response.ts'
@@ -82,7 +82,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
   }
 
   /** Always has every platform, because the version list does not show that a release has grown. */
-  async release(query: ProviderReleaseQuery, request: UpstreamRequestContext): Promise<UnverifiedRelease> {
+  async release(query: UpstreamProviderReleaseQuery, request: UpstreamRequestContext): Promise<UnverifiedRelease> {
     const { address, spelling } = query
     const { url, members = {} } = await this.#fetch(address, spelling, 'archives', request)
     const upstreamUrl = redactUrl(url)
@@ -101,7 +101,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     const platforms = await Promise.all(listed.map((archive) => this.#describePlatform(archive, query, request)))
     const absent = query.platforms
       .filter((platform) => !Object.hasOwn(members, formatPlatform(platform)))
-      .map((platform): PlatformFetchResult => ({ kind: 'absent', platform, upstreamUrl }))
+      .map((platform): OriginPlatformMetadataResult => ({ kind: 'absent', platform, upstreamUrl }))
     return { platforms: [...platforms, ...absent], checksums: [] }
   }
 
@@ -111,9 +111,9 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
 
   async #describePlatform(
     archive: ListedArchive,
-    query: ProviderReleaseQuery,
+    query: UpstreamProviderReleaseQuery,
     { hops, signal }: UpstreamRequestContext,
-  ): Promise<PlatformFetchResult> {
+  ): Promise<OriginPlatformMetadataResult> {
     const { platform, entry, documentUrl, base } = archive
     const [link, hashes] = isJsonObject(entry)
       ? [getFieldIgnoringCase(entry, 'url'), getFieldIgnoringCase(entry, 'hashes')]
@@ -224,7 +224,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
  * A client needs only its own platform, so an unavailable archive is omitted. That does not apply to rate limits or to
  * this mirror's own failures, which say nothing about the archive.
  */
-function toFailedPlatform(platform: Platform, url: URL, error: MirrorError): PlatformFetchResult {
+function toFailedPlatform(platform: Platform, url: URL, error: MirrorError): OriginPlatformMetadataResult {
   if (error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 404) {
     return { kind: 'absent', platform, upstreamUrl: redactUrl(url) }
   }

@@ -1,4 +1,4 @@
-import { isRejectedByParent, MirrorError, NOT_FOUND_CODES } from '../../../base/errors.ts'
+import { isRejectedByParent, MirrorError, NOT_FOUND_AT_ORIGIN_CODES } from '../../../base/errors.ts'
 import { parseJsonObject } from '../../../base/json.ts'
 import type {
   OriginClient,
@@ -13,7 +13,7 @@ import type { RotatingTokenFile } from './token-file.ts'
 
 const MAX_BYTES = 1_000_000
 /** The parent's error codes that apply equally to the sidecar's clients. */
-const PARENT_404_CODES = [...NOT_FOUND_CODES, 'NOT_CACHED', 'ORIGIN_NOT_ALLOWED'] as const
+const PARENT_404_CODES = [...NOT_FOUND_AT_ORIGIN_CODES, 'NOT_CACHED', 'ORIGIN_NOT_ALLOWED'] as const
 /** Matches the version list of a provider, module or program. */
 const VERSION_LIST = /\/(?:versions)?$/
 const DOWNLOAD_METADATA = /\/download\/\w+\/\w+$/

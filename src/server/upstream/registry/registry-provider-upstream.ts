@@ -4,13 +4,13 @@ import { redactUrl } from '../../../base/redaction.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { type ProviderVersionList, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
-import type { PublishedPlatformMetadata, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
+import type { OriginPlatformMetadata, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import type { ServiceDiscoveryClient } from '../discovery.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
 import type {
   ArchiveDownloadStream,
-  ProviderReleaseQuery,
   ProviderUpstream,
+  UpstreamProviderReleaseQuery,
   UpstreamRequestContext,
 } from '../provider-upstream.ts'
 import { ChecksumsUrlPredictor } from './checksums-url-predictor.ts'
@@ -64,7 +64,7 @@ export class RegistryProviderUpstream implements ProviderUpstream {
     return details
   }
 
-  async release(query: ProviderReleaseQuery, request: UpstreamRequestContext): Promise<UnverifiedRelease> {
+  async release(query: UpstreamProviderReleaseQuery, request: UpstreamRequestContext): Promise<UnverifiedRelease> {
     const { client, discovery } = this.#options
     const { url } = await discovery.serviceBase('providers.v1', request)
     const base = providerBase(query.address, url)
@@ -72,7 +72,7 @@ export class RegistryProviderUpstream implements ProviderUpstream {
   }
 
   openArchive(
-    published: Pick<PublishedPlatformMetadata, 'archiveUrl'>,
+    published: Pick<OriginPlatformMetadata, 'archiveUrl'>,
     request: UpstreamRequestContext,
   ): Promise<ArchiveDownloadStream> {
     return this.#options.client.openArchive({

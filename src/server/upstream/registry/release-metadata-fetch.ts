@@ -3,13 +3,13 @@ import { redactUrl } from '../../../base/redaction.ts'
 import { type ProviderDownloadMetadata, parseDownloadMetadata } from '../../../terraform/protocol/download-metadata.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type {
-  PlatformFetchResult,
+  OriginPlatformMetadataResult,
   UnverifiedChecksums,
   UnverifiedRelease,
 } from '../../../terraform/protocol/unverified-release.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
 import { extractOriginErrorMessage } from '../origin-error-message.ts'
-import type { ProviderReleaseQuery, UpstreamRequestContext } from '../provider-upstream.ts'
+import type { UpstreamProviderReleaseQuery, UpstreamRequestContext } from '../provider-upstream.ts'
 import type { ChecksumsUrlPredictor, ChecksumsUrls } from './checksums-url-predictor.ts'
 import { parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
@@ -48,7 +48,7 @@ interface ReleaseOrigin {
  * request's signal fires, is reported as `UPSTREAM_TIMEOUT`.
  */
 export async function fetchRegistryReleaseMetadata(
-  query: ProviderReleaseQuery,
+  query: UpstreamProviderReleaseQuery,
   origin: ReleaseOrigin,
 ): Promise<UnverifiedRelease> {
   using fetch = new ReleaseFetch(query, origin)
@@ -65,20 +65,20 @@ interface ChecksumsRequests extends ChecksumsUrls {
 
 /** The state of one release while its responses arrive. */
 class ReleaseFetch implements Disposable {
-  readonly #query: ProviderReleaseQuery
+  readonly #query: UpstreamProviderReleaseQuery
   readonly #origin: ReleaseOrigin
   readonly #signal: AbortSignal
   /** Ends the requests that are still running. */
   readonly #enough = new AbortController()
   /** By `OS_ARCH`, in the order of requests; undefined before the response, and for a 404 that needs no report. */
-  readonly #platforms = new Map<string, PlatformFetchResult | undefined>()
+  readonly #platforms = new Map<string, OriginPlatformMetadataResult | undefined>()
   readonly #checksumsUrls: ChecksumsUrls[] = []
   /** Has the same indexes as `#checksumsUrls`. */
   readonly #checksums: UnverifiedChecksums[] = []
   /** Requested before any metadata arrived. Used only if the metadata has exactly these URLs. */
   #early: ChecksumsRequests | undefined
 
-  constructor(query: ProviderReleaseQuery, origin: ReleaseOrigin) {
+  constructor(query: UpstreamProviderReleaseQuery, origin: ReleaseOrigin) {
     this.#query = query
     this.#origin = origin
     this.#signal = AbortSignal.any([origin.request.signal, this.#enough.signal])
@@ -143,7 +143,7 @@ class ReleaseFetch implements Disposable {
 
   async #fetchPlatform(
     platform: Platform,
-  ): Promise<Exclude<PlatformFetchResult, { kind: 'published' }> | ProviderDownloadMetadata> {
+  ): Promise<Exclude<OriginPlatformMetadataResult, { kind: 'published' }> | ProviderDownloadMetadata> {
     const { client, base, request } = this.#origin
     const url = new URL(`${encodeVersion(this.#query.spelling)}/download/${platform.os}/${platform.arch}`, base)
     try {
@@ -192,7 +192,7 @@ class ReleaseFetch implements Disposable {
   #endIfEnough(): void {
     const { softDeadline } = this.#query
     if (!softDeadline.aborted) return
-    const isComplete = (entry: PlatformFetchResult | undefined): boolean =>
+    const isComplete = (entry: OriginPlatformMetadataResult | undefined): boolean =>
       entry?.kind === 'published' && (entry.checksums === undefined || this.#checksums[entry.checksums] !== undefined)
     if ([...this.#platforms.values()].some(isComplete)) this.#enough.abort(softDeadline.reason)
   }
@@ -251,7 +251,10 @@ function isSamePair(a: ChecksumsUrls, b: ChecksumsUrls): boolean {
   return a.sumsUrl === b.sumsUrl && a.signatureUrl === b.signatureUrl
 }
 
-function absent(platform: Platform, response: UpstreamMetadataResponse): PlatformFetchResult & { kind: 'absent' } {
+function absent(
+  platform: Platform,
+  response: UpstreamMetadataResponse,
+): OriginPlatformMetadataResult & { kind: 'absent' } {
   const detail = extractOriginErrorMessage(response.body, 'json')
   return { kind: 'absent', platform, upstreamUrl: redactUrl(response.url), ...(detail === undefined ? {} : { detail }) }
 }

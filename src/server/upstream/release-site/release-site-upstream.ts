@@ -19,9 +19,9 @@ import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
 import type {
   ArchiveDownloadStream,
-  ProviderReleaseQuery,
   ProviderUpstream,
   UpstreamArchiveLocation,
+  UpstreamProviderReleaseQuery,
   UpstreamRequestContext,
 } from '../provider-upstream.ts'
 import { unexpectedStatusError } from '../registry/origin-response.ts'
@@ -88,7 +88,7 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
    * @throws MirrorError `VERSION_NOT_FOUND`, `CHECKSUMS_INVALID`, `SIGNATURE_MISSING`, `UPSTREAM_*`
    */
   async release(
-    { spelling: version }: ProviderReleaseQuery,
+    { spelling: version }: UpstreamProviderReleaseQuery,
     request: UpstreamRequestContext,
   ): Promise<UnverifiedRelease> {
     const { program } = this.#options

@@ -3,7 +3,7 @@ import {
   FIRST_SIGNED_TERRAGRUNT,
   MIRRORED_PROGRAMS,
   type ProgramName,
-  parseExactVersion,
+  parseExactProgramVersion,
   parseVersionsFromHtmlLinks,
 } from '../../../terraform/protocol/programs.ts'
 import { compareVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
@@ -23,7 +23,7 @@ export const PROGRAM_VERSION_LIST_SOURCES: Readonly<Record<ProgramName, ProgramV
     parse(text) {
       const { versions } = parseJsonObject(text) ?? {}
       const entries = Array.isArray(versions) ? versions.filter(isJsonObject) : []
-      return entries.flatMap(({ id }) => parseExactVersion(String(id)) ?? [])
+      return entries.flatMap(({ id }) => parseExactProgramVersion(String(id)) ?? [])
     },
   },
   // The tags, as git's HTTP protocol advertises them.
@@ -32,7 +32,7 @@ export const PROGRAM_VERSION_LIST_SOURCES: Readonly<Record<ProgramName, ProgramV
     isGit: true,
     parse: (text) =>
       Array.from(text.matchAll(/ refs\/tags\/(v[\w.-]+)$/gm), ([, tag = '']) => tag)
-        .flatMap((tag) => parseExactVersion(tag) ?? [])
+        .flatMap((tag) => parseExactProgramVersion(tag) ?? [])
         .filter((version) => compareVersions(version, FIRST_SIGNED_TERRAGRUNT) >= 0),
   },
 }

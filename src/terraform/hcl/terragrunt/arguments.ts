@@ -1,22 +1,22 @@
 import { evaluateExpression, findDefiningExpression } from '../evaluation.ts'
 import { type HclBlock, type HclExpression, isExpressionKind } from '../hcl-body.ts'
-import { createRequirementLocation, evaluateOrReport, type RequirementScan } from '../requirement-scan.ts'
+import { createRequirementLocation, evaluateHclOrReportProblem, type RequirementScan } from '../requirement-scan.ts'
 import type { SourceDirectory } from '../source-tree.ts'
 import {
   asHclList,
   asHclObject,
   asHclString,
-  getMemberOrNull,
+  getHclMemberOrNull,
+  HclNotConstantError,
   type HclValue,
-  NotConstant,
-  tryEvaluate,
+  tryEvaluateHcl,
 } from '../value.ts'
 import { isUpgradeFlag, listInitArgsFromEnv, TF_CLI_ARGS_VARIABLES } from '../variable-arguments.ts'
 import type { VariableTypeConstraint } from '../variable-types.ts'
 import {
   evaluateTerragruntArgument,
-  getBlockArguments,
-  getTerraformSubblocks,
+  getTerragruntBlockArguments,
+  getTerragruntTerraformSubblocks,
   type TerragruntConfigLayer,
 } from './layers.ts'
 import { readVariableFile } from './variable-file.ts'
@@ -31,12 +31,12 @@ const CONFIGURATION_NAME = /\.(?:tf|tofu|tfvars|terraform\.lock)\b/
 /** What the `extra_arguments` blocks of a unit give to `init`. */
 export class TerragruntInitArguments {
   readonly #unit: SourceDirectory
-  readonly #blocks: ReturnType<typeof getTerraformSubblocks>
+  readonly #blocks: ReturnType<typeof getTerragruntTerraformSubblocks>
 
   /** Relative paths of variable files begin at `unit`. */
   constructor(unit: SourceDirectory, layers: readonly TerragruntConfigLayer[]) {
     this.#unit = unit
-    this.#blocks = getTerraformSubblocks(layers, 'extra_arguments').filter(({ layer, block }) =>
+    this.#blocks = getTerragruntTerraformSubblocks(layers, 'extra_arguments').filter(({ layer, block }) =>
       mayRunFor(['init'], () => evaluateTerragruntArgument(layer, 'commands', block.body)),
     )
   }
@@ -47,20 +47,22 @@ export class TerragruntInitArguments {
       const written = block.body.attributes.get('arguments')?.value ?? null
       const isComputed = !isExpressionKind(written, 'list')
       const values = isComputed
-        ? tryEvaluate(() => asHclList(evaluateExpression(written, layer.scope) ?? []))
+        ? tryEvaluateHcl(() => asHclList(evaluateExpression(written, layer.scope) ?? []))
         : written.items.map(({ value }) => value)
-      const more = tryEvaluate(() => listInitArgsFromEnv(new Map(getCliArgsVariables(getBlockArguments(block, layer)))))
-      return [values, more].some((args) => args instanceof NotConstant || args.some(isUpgradeFlag))
+      const more = tryEvaluateHcl(() =>
+        listInitArgsFromEnv(new Map(getCliArgsVariables(getTerragruntBlockArguments(block, layer)))),
+      )
+      return [values, more].some((args) => args instanceof HclNotConstantError || args.some(isUpgradeFlag))
     })
   }
 
   /**
    * The value from the last `-var` or variable file that sets it.
-   * @throws NotConstant
+   * @throws HclNotConstantError
    */
   variable(name: string, type: VariableTypeConstraint): HclValue | undefined {
     for (const { settings, layer, block } of this.#settings()) {
-      const list = (setting: string) => asHclList(getMemberOrNull(settings, setting) ?? []).map(asHclString)
+      const list = (setting: string) => asHclList(getHclMemberOrNull(settings, setting) ?? []).map(asHclString)
       const args = evaluateArguments(name, layer, block).flatMap(
         (arg) => /^(--?var(?:-file)?)=(.*)$/s.exec(arg)?.slice(1) ?? arg,
       )
@@ -81,11 +83,11 @@ export class TerragruntInitArguments {
 
   /**
    * The value that `env_vars` gives a variable.
-   * @throws NotConstant
+   * @throws HclNotConstantError
    */
   environmentVariable(name: string): string | undefined {
     for (const { settings } of this.#settings()) {
-      const value = getMemberOrNull(getMemberOrNull(settings, 'env_vars'), `TF_VAR_${name}`)
+      const value = getHclMemberOrNull(getHclMemberOrNull(settings, 'env_vars'), `TF_VAR_${name}`)
       if (value !== null) return asHclString(value)
     }
     return undefined
@@ -93,7 +95,7 @@ export class TerragruntInitArguments {
 
   /**
    * The environment of `init`, with the `TF_CLI_ARGS` variables that `env_vars` sets.
-   * @throws NotConstant
+   * @throws HclNotConstantError
    */
   environment(): ReadonlyMap<string, string> {
     const added = [...this.#settings()].reverse().flatMap(({ settings }) => getCliArgsVariables(settings))
@@ -103,8 +105,8 @@ export class TerragruntInitArguments {
   /** The last block first. */
   *#settings(): Generator<{ settings: HclValue; layer: TerragruntConfigLayer; block: HclBlock }> {
     for (const { layer, block } of this.#blocks.toReversed()) {
-      const settings = asHclObject(getBlockArguments(block, layer))
-      if (asHclList(getMemberOrNull(settings, 'commands')).includes('init')) yield { settings, layer, block }
+      const settings = asHclObject(getTerragruntBlockArguments(block, layer))
+      if (asHclList(getHclMemberOrNull(settings, 'commands')).includes('init')) yield { settings, layer, block }
     }
   }
 
@@ -124,16 +126,16 @@ export function reportHooksThatMayEditConfig(
   scan: RequirementScan,
 ): void {
   for (const [type, commands] of Object.entries(EARLY_HOOKS)) {
-    for (const { layer, block } of getTerraformSubblocks(layers, type)) {
+    for (const { layer, block } of getTerragruntTerraformSubblocks(layers, type)) {
       const command: HclExpression = block.body.attributes.get('execute')?.value ?? null
       if (!CONFIGURATION_NAME.test(JSON.stringify(command))) continue
       if (!mayRunFor(commands, () => evaluateTerragruntArgument(layer, 'commands', block.body))) continue
-      evaluateOrReport(
+      evaluateHclOrReportProblem(
         `the hook "${block.labels[0]}"`,
         createRequirementLocation({ tree, path: layer.path }, block.line, scan),
         scan,
         () => {
-          throw new NotConstant('it may change configuration files before init, and commands are never run')
+          throw new HclNotConstantError('it may change configuration files before init, and commands are never run')
         },
       )
     }
@@ -159,11 +161,11 @@ function evaluateArguments(variable: string, layer: TerragruntConfigLayer, { bod
 
 function getCliArgsVariables(settings: HclValue): [string, string][] {
   return TF_CLI_ARGS_VARIABLES.flatMap((name) => {
-    const value = getMemberOrNull(getMemberOrNull(settings, 'env_vars'), name)
+    const value = getHclMemberOrNull(getHclMemberOrNull(settings, 'env_vars'), name)
     return value === null ? [] : [[name, asHclString(value)]]
   })
 }
 
 function mayRunFor(commands: readonly string[], listed: () => HclValue): boolean {
-  return tryEvaluate(() => commands.some((command) => asHclList(listed()).includes(command))) !== false
+  return tryEvaluateHcl(() => commands.some((command) => asHclList(listed()).includes(command))) !== false
 }

@@ -6,38 +6,38 @@ import {
 } from '../evaluation.ts'
 import { withEvaluationBudget } from '../evaluation-budget.ts'
 import { type HclExpression, isExpressionKind } from '../hcl-body.ts'
-import { asHclBoolean, type HclValue, NotConstant, tryEvaluate } from '../value.ts'
+import { asHclBoolean, HclNotConstantError, type HclValue, tryEvaluateHcl } from '../value.ts'
 
 /**
  * One combination of outcomes for the unknown conditions of a unit. Conditions about the same value are consistent:
  * once `local.stage == "test"` is assumed, `local.stage == "live"` is false.
  */
-export class ConditionAssumptions {
+export class TerragruntConditionAssumptions {
   /** The outcomes that were chosen, in order. */
   readonly #choices: boolean[]
   #chosen = 0
   /** For each unknown expression, whether it equals the values that it was compared with. */
   readonly #facts = new Map<EvaluationScope, Map<string, Map<HclValue, boolean>>>()
   /** Why the first assumption was necessary. */
-  cause: NotConstant | undefined
+  cause: HclNotConstantError | undefined
 
   constructor(choices: readonly boolean[] = []) {
     this.#choices = [...choices]
   }
 
   /** The next combination to try after this one was used, or undefined if this was the last. */
-  next(): ConditionAssumptions | undefined {
+  next(): TerragruntConditionAssumptions | undefined {
     const last = this.#choices.lastIndexOf(true)
-    return last < 0 ? undefined : new ConditionAssumptions([...this.#choices.slice(0, last), false])
+    return last < 0 ? undefined : new TerragruntConditionAssumptions([...this.#choices.slice(0, last), false])
   }
 
   /**
    * The value of a condition, or else an assumption about it.
-   * @throws NotConstant if the evaluation takes too long
+   * @throws HclNotConstantError if the evaluation takes too long
    */
   holds(condition: ScopedExpression): boolean {
-    const known = tryEvaluate(() => asHclBoolean(evaluateExpression(condition.expression, condition.scope)))
-    if (!(known instanceof NotConstant)) return known
+    const known = tryEvaluateHcl(() => asHclBoolean(evaluateExpression(condition.expression, condition.scope)))
+    if (!(known instanceof HclNotConstantError)) return known
     this.cause ??= known
     return withEvaluationBudget(() => this.#assume(findDefiningExpression(condition)))
   }

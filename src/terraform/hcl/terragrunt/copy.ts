@@ -1,20 +1,20 @@
 import { posix } from 'node:path'
 import { getTerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType } from '../hcl-body.ts'
-import { createRequirementLocation, evaluateOrReport, type RequirementScan } from '../requirement-scan.ts'
-import { getParentPath, joinSourcePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
-import { asHclList, asHclString, type HclValue, NotConstant } from '../value.ts'
-import type { GeneratedFilesByPath, TerragruntGeneratedFile } from './generate.ts'
+import { createRequirementLocation, evaluateHclOrReportProblem, type RequirementScan } from '../requirement-scan.ts'
+import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import { asHclList, asHclString, HclNotConstantError, type HclValue } from '../value.ts'
+import type { TerragruntGeneratedFile, TerragruntGeneratedFilesByPath } from './generate.ts'
 import { evaluateTerragruntArgument, type TerragruntConfigLayer } from './layers.ts'
 
 const MAX_WILDCARDS = 4
 
 /** What Terragrunt puts together in its cache before it runs `init` there. */
-export interface UnitOverlayParts {
+export interface TerragruntUnitOverlayParts {
   readonly module: SourceDirectory
   /** Copied over the module, with its subdirectories. */
   readonly unit: SourceDirectory
-  readonly generated: GeneratedFilesByPath
+  readonly generated: TerragruntGeneratedFilesByPath
   /** True for a file that is left out, by its path from the unit or the module. */
   readonly isExcluded: (path: string, from: 'unit' | 'module') => boolean
 }
@@ -28,13 +28,13 @@ export function overlayTerragruntUnitOnModule({
   unit,
   generated,
   isExcluded,
-}: UnitOverlayParts): SourceDirectory {
+}: TerragruntUnitOverlayParts): SourceDirectory {
   const { files } = module.tree
   const inside = (path: string) => posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
   const copiesOf = (path: string) => {
     const relative = inside(path)
     const copies = [
-      { from: 'unit', tree: unit.tree, path: joinSourcePath(unit.path, relative) },
+      { from: 'unit', tree: unit.tree, path: joinSourceTreePath(unit.path, relative) },
       { from: 'module', tree: module.tree, path },
     ] as const
     return copies.slice(`${relative}/`.startsWith('../') ? 1 : 0).filter(({ from }) => !isExcluded(relative, from))
@@ -66,15 +66,15 @@ export function overlayTerragruntUnitOnModule({
         for (const name of found ?? []) {
           if (
             getTerraformFileKind(name) !== 'variables' &&
-            !isExcluded(inside(joinSourcePath(directory, name)), copy.from)
+            !isExcluded(inside(joinSourceTreePath(directory, name)), copy.from)
           )
             names.add(name)
         }
       }
       for (const [path, { action }] of generated) {
-        if (getParentPath(joinSourcePath(module.path, path)) !== directory) continue
+        if (getSourceTreeParentPath(joinSourceTreePath(module.path, path)) !== directory) continue
         if (action === 'remove') names.delete(posix.basename(path))
-        else if (findGenerated(joinSourcePath(module.path, path))) names.add(posix.basename(path))
+        else if (findGenerated(joinSourceTreePath(module.path, path))) names.add(posix.basename(path))
       }
       return exists || names.size > 0 ? [...names] : undefined
     },
@@ -123,7 +123,7 @@ export function createExcludeFromCopyMatcher(
     const read = () =>
       asHclList(evaluateTerragruntArgument(layer, 'exclude_from_copy', block.body) ?? []).map(checkPattern)
     return (
-      evaluateOrReport(
+      evaluateHclOrReportProblem(
         'exclude_from_copy',
         createRequirementLocation({ tree, path: layer.path }, block.line, scan),
         scan,
@@ -139,8 +139,8 @@ export function createExcludeFromCopyMatcher(
 
 /** The matcher backtracks, so a long pattern could block the process. */
 function checkPattern(pattern: HclValue): string {
-  const text = joinSourcePath('', asHclString(pattern))
+  const text = joinSourceTreePath('', asHclString(pattern))
   if (text.split(/\*+|,/).length > MAX_WILDCARDS + 1 || /\(|\{.*\.\./.test(text))
-    throw new NotConstant('a pattern is too complex')
+    throw new HclNotConstantError('a pattern is too complex')
   return text
 }

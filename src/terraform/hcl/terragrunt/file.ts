@@ -1,33 +1,33 @@
 import { createLazyHclObject, type EvaluationScope } from '../evaluation.ts'
-import { FileFault } from '../file-fault.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
+import { HclFileError } from '../hcl-file-error.ts'
 import type { HclJsonBlockSchema } from '../json-syntax.ts'
 import { createHclFileFunctions } from '../module-scope.ts'
-import { getParentPath, joinSourcePath, type SourceTree } from '../source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath, type SourceTree } from '../source-tree.ts'
 import {
   asHclBoolean,
   asHclNumber,
   asHclObject,
   asHclString,
   createHclObject,
+  HclNotConstantError,
   type HclObjectValue,
   type HclValue,
-  lazyValue,
-  NotConstant,
+  lazyHclValue,
 } from '../value.ts'
 import {
   createTerragruntFunctions,
   fileExistsForTerragrunt,
-  MISSING_FILE_REMEDY,
+  TERRAGRUNT_MISSING_FILE_REMEDY,
   type TerragruntContext,
-  throwEvaluationError,
+  throwCatchableHclError,
   throwFileNotSentToMirror,
 } from './functions.ts'
 import {
   evaluateTerragruntArgument,
+  findTerragruntArgumentOrBlock,
   findTerragruntInput,
-  findTerragruntSetting,
-  getBlockArguments,
+  getTerragruntBlockArguments,
   listGenerateBlocks,
   type TerragruntConfigLayer,
 } from './layers.ts'
@@ -78,7 +78,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
   readonly #tree: SourceTree
   readonly #included = new Map<HclBlock, TerragruntFile>()
 
-  /** @throws FileFault */
+  /** @throws HclFileError */
   constructor(path: string, context: TerragruntContext) {
     const { tree } = context.directory
     this.path = path
@@ -93,12 +93,12 @@ export class TerragruntFile implements TerragruntConfigLayer {
     })
     this.scope = {
       names: createHclObject({
-        local: lazyValue(() => createLazyHclObject(locals, () => this.scope)),
-        include: lazyValue(() => this.#exposed()),
-        feature: lazyValue(() => this.#features()),
+        local: lazyHclValue(() => createLazyHclObject(locals, () => this.scope)),
+        include: lazyHclValue(() => this.#exposed()),
+        feature: lazyHclValue(() => this.#features()),
         values: context.values,
       }),
-      functions: { ...createHclFileFunctions({ tree: context.visible, path: getParentPath(path) }), ...own },
+      functions: { ...createHclFileFunctions({ tree: context.visible, path: getSourceTreeParentPath(path) }), ...own },
     }
   }
 
@@ -109,7 +109,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
 
   /**
    * The file that an `include` block names.
-   * @throws NotConstant
+   * @throws HclNotConstantError
    */
   included(block: HclBlock): TerragruntFile {
     const file =
@@ -120,7 +120,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
 
   /**
    * The layer that an `include` block adds to this file, unless it is not merged.
-   * @throws NotConstant
+   * @throws HclNotConstantError
    */
   layersOf(block: HclBlock): TerragruntConfigLayer[] {
     const { path, body, scope } = this.included(block)
@@ -136,20 +136,20 @@ export class TerragruntFile implements TerragruntConfigLayer {
     try {
       return new TerragruntFile(path, context)
     } catch (error) {
-      if (!(error instanceof FileFault)) throw error
+      if (!(error instanceof HclFileError)) throw error
       const location = [this.#tree.describe(path), error.line].filter(Boolean).join(':')
       const isMissing = context.visible.files.exists?.(path) === false
       throw isMissing
-        ? new NotConstant(`${location} does not exist`, MISSING_FILE_REMEDY)
-        : new NotConstant(`${location}: ${error.message}`)
+        ? new HclNotConstantError(`${location} does not exist`, TERRAGRUNT_MISSING_FILE_REMEDY)
+        : new HclNotConstantError(`${location}: ${error.message}`)
     }
   }
 
   /** The file as `include.NAME` and `read_terragrunt_config()` return it. */
   #asValue(): HclObjectValue {
-    const layers = lazyValue(() => [...this.includes.flatMap((block) => this.layersOf(block)), this])
+    const layers = lazyHclValue(() => [...this.includes.flatMap((block) => this.layersOf(block)), this])
     const unknown = (name: string) => (): never => {
-      throw new NotConstant(`it refers to ${name} of another file, which is not evaluated`)
+      throw new HclNotConstantError(`it refers to ${name} of another file, which is not evaluated`)
     }
     const inputs = () => {
       const [only, ...more] = layers()
@@ -160,15 +160,15 @@ export class TerragruntFile implements TerragruntConfigLayer {
       return new Map(names.map((name) => [name, () => findTerragruntInput(layers(), name) ?? null]))
     }
     const terraform = (layer: TerragruntConfigLayer) =>
-      getBlocksOfType(layer.body, 'terraform').flatMap((block) => [...getBlockArguments(block, layer)])
+      getBlocksOfType(layer.body, 'terraform').flatMap((block) => [...getTerragruntBlockArguments(block, layer)])
     return new Map([
-      ...PLAIN_SETTINGS.map((name) => [name, () => findTerragruntSetting(layers(), name)] as const),
+      ...PLAIN_SETTINGS.map((name) => [name, () => findTerragruntArgumentOrBlock(layers(), name)] as const),
       ...OTHER_SETTINGS.map((name) => [name, unknown(name)] as const),
       ...createHclObject({
         locals: () => this.scope.names.get('local')?.() ?? null,
-        inputs: lazyValue(inputs),
+        inputs: lazyHclValue(inputs),
         terraform: () => new Map(layers().flatMap(terraform)),
-        generate: lazyValue(
+        generate: lazyHclValue(
           () =>
             new Map(
               layers()
@@ -219,8 +219,8 @@ export class TerragruntFile implements TerragruntConfigLayer {
   #parentDirectory(name: HclValue | undefined): string {
     const { directory, isIncluded } = this.#context
     const block = this.includes.find(({ labels }) => name === undefined || labels[0] === name)
-    if (block !== undefined) return this.#tree.absolute(getParentPath(this.#includedPath(block)))
-    return this.#tree.absolute(isIncluded ? getParentPath(this.path) : directory.path)
+    if (block !== undefined) return this.#tree.absolute(getSourceTreeParentPath(this.#includedPath(block)))
+    return this.#tree.absolute(isIncluded ? getSourceTreeParentPath(this.path) : directory.path)
   }
 
   #readConfig(written: string, fallback: HclValue | undefined): HclValue {
@@ -229,15 +229,15 @@ export class TerragruntFile implements TerragruntConfigLayer {
     const named = tree.resolve(directory.path, written)
     if (!fileExistsForTerragrunt(this.#context, named)) {
       return fallback === undefined
-        ? throwEvaluationError('read_terragrunt_config() does not find its file', MISSING_FILE_REMEDY)
+        ? throwCatchableHclError('read_terragrunt_config() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY)
         : fallback
     }
-    const inside = joinSourcePath(named, 'terragrunt.hcl')
+    const inside = joinSourceTreePath(named, 'terragrunt.hcl')
     const path = !tree.files.read(named) && visible.files.exists?.(inside) ? inside : named
     if (visible.files.read(path) === undefined) throwFileNotSentToMirror()
     const file = this.#open(path, {
       ...this.#context,
-      directory: { tree, path: getParentPath(path) },
+      directory: { tree, path: getSourceTreeParentPath(path) },
       isIncluded: false,
     })
     return path.endsWith('terragrunt.values.hcl')

@@ -1,13 +1,20 @@
 import { posix } from 'node:path'
 import { type EvaluationScope, evaluateExpression, type ScopedExpression } from '../evaluation.ts'
 import { parseHclTemplate } from '../expression-syntax.ts'
-import { FileFault, parseHclWithinLimits } from '../file-fault.ts'
 import { type HclFunctionTable, PURE_HCL_FUNCTIONS } from '../functions.ts'
+import { HclFileError, parseHclWithinLimits } from '../hcl-file-error.ts'
 import type { SourceDirectory, SourceTree } from '../source-tree.ts'
-import { asHclObject, asHclString, EvaluationError, type HclValue, isHclObject, NotConstant } from '../value.ts'
+import {
+  asHclObject,
+  asHclString,
+  CatchableHclError,
+  HclNotConstantError,
+  type HclValue,
+  isHclObject,
+} from '../value.ts'
 import { readVariableFile } from './variable-file.ts'
 
-export const MISSING_FILE_REMEDY = 'Add the missing file, or skip the unit with --exclude.'
+export const TERRAGRUNT_MISSING_FILE_REMEDY = 'Add the missing file, or skip the unit with --exclude.'
 
 /** The unit or stack that a file is evaluated for. */
 export interface TerragruntContext {
@@ -37,17 +44,17 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
   const own = tree.absolute(directory.path)
   const relative = (from: string, to: string) => posix.relative(from, to) || '.'
   const workTree = () =>
-    tree.files.location?.workTree ?? throwEvaluationError('the directory is not in a git work tree')
+    tree.files.location?.workTree ?? throwCatchableHclError('the directory is not in a git work tree')
   return {
     abspath: (path) => posix.resolve(own, asHclString(path)),
     find_in_parent_folders: (name = '', fallback) =>
       findInParentDirectories(context, asHclString(name) || 'terragrunt.hcl') ??
       fallback ??
-      throwEvaluationError('find_in_parent_folders() does not find its file', MISSING_FILE_REMEDY),
+      throwCatchableHclError('find_in_parent_folders() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY),
     get_env(name, fallback) {
       const value = tree.files.environment?.get(asHclString(name)) ?? fallback
       if (value !== undefined) return value
-      throw new NotConstant(
+      throw new HclNotConstantError(
         `it needs the environment variable ${asHclString(name)}`,
         `Pass --env ${asHclString(name)}=VALUE.`,
       )
@@ -79,7 +86,7 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
     read_tfvars_file: (written) => {
       const path = tree.resolve(directory.path, asHclString(written))
       if (!fileExistsForTerragrunt(context, path))
-        throwEvaluationError('read_tfvars_file() does not find its file', MISSING_FILE_REMEDY)
+        throwCatchableHclError('read_tfvars_file() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY)
       return readVariableFile(tree.files, path)
     },
     templatefile: (path = null, variables = null) => {
@@ -104,14 +111,14 @@ function findInParentDirectories(
   return isCertain ? undefined : throwFileNotSentToMirror()
 }
 
-/** @throws NotConstant if the file may exist without having been sent */
+/** @throws HclNotConstantError if the file may exist without having been sent */
 export function fileExistsForTerragrunt({ visible }: TerragruntContext, path: string): boolean {
   return visible.files.exists?.(path) ?? throwFileNotSentToMirror()
 }
 
 /**
  * The template that `templatefile()` evaluates in `scope`, with its variables.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function loadTemplateFile(
   { functions = {} }: EvaluationScope,
@@ -125,16 +132,16 @@ export function loadTemplateFile(
       scope: { names: asHclObject(variables), functions },
     }
   } catch (error) {
-    throw error instanceof FileFault
-      ? new NotConstant(`its template is invalid at line ${error.line ?? 1}: ${error.message}`)
+    throw error instanceof HclFileError
+      ? new HclNotConstantError(`its template is invalid at line ${error.line ?? 1}: ${error.message}`)
       : error
   }
 }
 
 export function throwFileNotSentToMirror(): never {
-  throw new NotConstant('it needs a file that was not sent to the mirror')
+  throw new HclNotConstantError('it needs a file that was not sent to the mirror')
 }
 
-export function throwEvaluationError(reason: string, remedy?: string): never {
-  throw new EvaluationError(reason, remedy)
+export function throwCatchableHclError(reason: string, remedy?: string): never {
+  throw new CatchableHclError(reason, remedy)
 }

@@ -5,10 +5,10 @@ import {
   type ScopedExpression,
 } from '../evaluation.ts'
 import { withEvaluationBudget } from '../evaluation-budget.ts'
-import { joinOrThrowIfTooLong, sortedObjectMembers } from '../functions.ts'
+import { joinHclStringsWithinLimit, sortedHclObjectMembers } from '../functions.ts'
 import { type HclExpression, isExpressionKind } from '../hcl-body.ts'
-import { asHclString, type HclValue, isHclObject, NotConstant, tryEvaluate } from '../value.ts'
-import type { ConditionAssumptions } from './assumptions.ts'
+import { asHclString, HclNotConstantError, type HclValue, isHclObject, tryEvaluateHcl } from '../value.ts'
+import type { TerragruntConditionAssumptions } from './assumptions.ts'
 import { loadTemplateFile } from './functions.ts'
 import { GeneratedHclFilter, type InterpolationInitRelevance } from './generated-hcl-filter.ts'
 
@@ -31,16 +31,16 @@ export class GenerateBlockRenderer {
   json = ''
   length = 0
   /** Why a part that may declare a provider or call a module is missing. */
-  gap: NotConstant | undefined
+  gap: HclNotConstantError | undefined
   /** Why a value is unknown. That matters only if something needs the value. */
-  unknown: NotConstant | undefined
-  readonly #assumptions: ConditionAssumptions
+  unknown: HclNotConstantError | undefined
+  readonly #assumptions: TerragruntConditionAssumptions
   #names = 0
   #isInJsonString = false
   #isAfterColon = false
 
-  /** @throws NotConstant if the evaluation takes too long */
-  constructor(contents: ScopedExpression, syntax: 'hcl' | 'json', assumptions: ConditionAssumptions) {
+  /** @throws HclNotConstantError if the evaluation takes too long */
+  constructor(contents: ScopedExpression, syntax: 'hcl' | 'json', assumptions: TerragruntConditionAssumptions) {
     this.hclFilter = syntax === 'hcl' ? new GeneratedHclFilter() : undefined
     this.#assumptions = assumptions
     this.#write(contents)
@@ -61,8 +61,8 @@ export class GenerateBlockRenderer {
         relevance === 'needed' ||
         MAY_AFFECT_INIT.test(withEvaluationBudget(() => collectLiteralText(expression)))
       ) {
-        const parts = tryEvaluate(() => this.#splitIntoParts(findDefiningExpression(part)))
-        if (!(parts instanceof NotConstant)) for (const each of parts) this.#write(each)
+        const parts = tryEvaluateHcl(() => this.#splitIntoParts(findDefiningExpression(part)))
+        if (!(parts instanceof HclNotConstantError)) for (const each of parts) this.#write(each)
         else if (relevance === 'needed') this.#appendUnknown(parts)
       }
     })
@@ -81,7 +81,7 @@ export class GenerateBlockRenderer {
 
   /**
    * Splits a text into parts, so that an unknown part does not affect the others.
-   * @throws NotConstant
+   * @throws HclNotConstantError
    */
   #splitIntoParts({ expression, scope }: ScopedExpression): ScopedExpression[] {
     const only = (part: HclExpression) => [{ expression: part, scope }]
@@ -112,8 +112,9 @@ export class GenerateBlockRenderer {
     const { expression, scope } = findDefiningExpression(list)
     if (isExpressionKind(expression, 'list')) return expression.items.map(({ value }) => ({ expression: value, scope }))
     if (!isExpressionKind(expression, 'for') || expression.key !== undefined) return undefined
-    const scopes = tryEvaluate(() => createForLoopScopes(expression, scope))
-    if (!(scopes instanceof NotConstant)) return scopes.map((inner) => ({ expression: expression.value, scope: inner }))
+    const scopes = tryEvaluateHcl(() => createForLoopScopes(expression, scope))
+    if (!(scopes instanceof HclNotConstantError))
+      return scopes.map((inner) => ({ expression: expression.value, scope: inner }))
     // An unknown collection is empty, or one unknown element stands for all of them.
     if (!this.#assumptions.holds({ expression: expression.collection, scope })) return []
     const names = new Map(scope.names)
@@ -126,28 +127,28 @@ export class GenerateBlockRenderer {
   }
 
   #encode(member: () => HclValue, path: string): string {
-    const value = JSON_SETTING.test(path) ? null : tryEvaluate(member)
-    if (value instanceof NotConstant) {
+    const value = JSON_SETTING.test(path) ? null : tryEvaluateHcl(member)
+    if (value instanceof HclNotConstantError) {
       this.unknown ??= value
       return JSON.stringify(UNKNOWN_IN_STRING)
     }
     const encode = (inner: () => HclValue, below: string) =>
       withEvaluationBudget(() => this.#encode(inner, path + below))
     if (Array.isArray(value))
-      return `[${joinOrThrowIfTooLong(
+      return `[${joinHclStringsWithinLimit(
         value.map((item) => encode(() => item, '')),
         ',',
       )}]`
     if (!isHclObject(value)) return JSON.stringify(value)
-    const members = sortedObjectMembers(value).map(
+    const members = sortedHclObjectMembers(value).map(
       ([name, inner]) => `${JSON.stringify(name)}:${encode(inner, `/${name}`)}`,
     )
-    return `{${joinOrThrowIfTooLong(members, ',')}}`
+    return `{${joinHclStringsWithinLimit(members, ',')}}`
   }
 
   #evaluateLater({ expression, scope }: ScopedExpression): string {
-    const text = tryEvaluate(() => asHclString(evaluateExpression(expression, scope)))
-    if (!(text instanceof NotConstant)) return text
+    const text = tryEvaluateHcl(() => asHclString(evaluateExpression(expression, scope)))
+    if (!(text instanceof HclNotConstantError)) return text
     this.unknown ??= text
     throw text
   }
@@ -161,7 +162,7 @@ export class GenerateBlockRenderer {
     for (const [mark] of text.matchAll(/\\.|"/g)) if (mark === '"') this.#isInJsonString = !this.#isInJsonString
   }
 
-  #appendUnknown(cause: NotConstant): void {
+  #appendUnknown(cause: HclNotConstantError): void {
     this.unknown ??= cause
     if (this.hclFilter !== undefined) {
       this.gap ??= cause

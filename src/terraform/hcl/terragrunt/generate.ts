@@ -6,24 +6,24 @@ import { type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.
 import {
   createRequirementLocation,
   createUnknownValueProblem,
-  evaluateOrReport,
+  evaluateHclOrReportProblem,
   type RequirementLocation,
   type RequirementScan,
-  type ScanProblem,
+  type RequirementScanProblem,
 } from '../requirement-scan.ts'
-import { joinSourcePath, type SourceDirectory } from '../source-tree.ts'
+import { joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
 import {
   asHclObject,
   asHclString,
-  getMemberOrNull,
+  getHclMemberOrNull,
+  HclNotConstantError,
   type HclValue,
-  lazyValue,
-  NotConstant,
-  tryEvaluate,
+  lazyHclValue,
+  tryEvaluateHcl,
 } from '../value.ts'
-import { ConditionAssumptions } from './assumptions.ts'
+import { TerragruntConditionAssumptions } from './assumptions.ts'
 import { GenerateBlockRenderer } from './generate-block-renderer.ts'
-import { findTerragruntSetting, listGenerateBlocks, type TerragruntConfigLayer } from './layers.ts'
+import { findTerragruntArgumentOrBlock, listGenerateBlocks, type TerragruntConfigLayer } from './layers.ts'
 
 /** A file that Terragrunt generates or removes before it runs `init`. */
 export interface TerragruntGeneratedFile {
@@ -36,15 +36,15 @@ export interface TerragruntGeneratedFile {
   readonly read: () => string | undefined
   /**
    * Undefined if `read` has the text to parse.
-   * @throws FileFault
+   * @throws HclFileError
    */
   readonly syntax?: () => HclBody | undefined
   /** Returns a problem if a value could not be generated. That problem replaces the file's own errors. */
-  readonly unknownValueProblem?: () => (ScanProblem & RequirementLocation) | undefined
+  readonly unknownValueProblem?: () => (RequirementScanProblem & RequirementLocation) | undefined
 }
 
 /** The generated files for one outcome of the unknown conditions, by their paths from the directory of the module. */
-export type GeneratedFilesByPath = ReadonlyMap<string, TerragruntGeneratedFile>
+export type TerragruntGeneratedFilesByPath = ReadonlyMap<string, TerragruntGeneratedFile>
 
 interface Block {
   readonly what: string
@@ -61,22 +61,23 @@ export async function generateTerragruntFiles(
   unit: SourceDirectory,
   layers: readonly TerragruntConfigLayer[],
   scan: RequirementScan,
-): Promise<GeneratedFilesByPath[]> {
+): Promise<TerragruntGeneratedFilesByPath[]> {
   const blocks = new Map<string, Block>()
   for (const layer of layers) {
     const at = (line = 1) => createRequirementLocation({ ...unit, path: layer.path }, line, scan)
     const attributeLocation = at(layer.body.attributes.get('generate')?.line)
     const found =
-      evaluateOrReport('the generate attribute', attributeLocation, scan, () => listGenerateBlocks(layer)) ?? []
+      evaluateHclOrReportProblem('the generate attribute', attributeLocation, scan, () => listGenerateBlocks(layer)) ??
+      []
     for (const { label, line, settings } of found)
       blocks.set(label, { what: `the generate block "${label}"`, origin: at(line), settings })
   }
   const backend = generateBackend(layers)
   let length = 0
-  let uncertain: (ScanProblem & RequirementLocation) | undefined
-  const outcomes: GeneratedFilesByPath[] = []
+  let uncertain: (RequirementScanProblem & RequirementLocation) | undefined
+  const outcomes: TerragruntGeneratedFilesByPath[] = []
   for (
-    let assumptions: ConditionAssumptions | undefined = new ConditionAssumptions();
+    let assumptions: TerragruntConditionAssumptions | undefined = new TerragruntConditionAssumptions();
     assumptions;
     assumptions = assumptions.next()
   ) {
@@ -88,8 +89,8 @@ export async function generateTerragruntFiles(
     const files = new Map(backend)
     const assumed = assumptions
     for (const block of blocks.values()) {
-      evaluateOrReport(block.what, block.origin, scan, () => {
-        if (length > MAX_TOTAL_LENGTH) throw new NotConstant('the generated files of its unit are too large')
+      evaluateHclOrReportProblem(block.what, block.origin, scan, () => {
+        if (length > MAX_TOTAL_LENGTH) throw new HclNotConstantError('the generated files of its unit are too large')
         const [path, file] = generateFile(block, unit, assumed, scan) ?? []
         length += file?.length ?? 0
         if (path !== undefined && file !== undefined) files.set(path, file)
@@ -107,44 +108,46 @@ export async function generateTerragruntFiles(
  * module's file is read.
  */
 function generateBackend(layers: readonly TerragruntConfigLayer[]): [string, TerragruntGeneratedFile][] {
-  const path = tryEvaluate(() => {
-    const settings = getMemberOrNull(findTerragruntSetting(layers, 'remote_state'), 'generate')
-    return getMemberOrNull(settings, 'if_exists') === 'overwrite' ? getMemberOrNull(settings, 'path') : null
+  const path = tryEvaluateHcl(() => {
+    const settings = getHclMemberOrNull(findTerragruntArgumentOrBlock(layers, 'remote_state'), 'generate')
+    return getHclMemberOrNull(settings, 'if_exists') === 'overwrite' ? getHclMemberOrNull(settings, 'path') : null
   })
-  return typeof path === 'string' ? [[joinSourcePath('', path), { label: path, action: 'write', read: () => '' }]] : []
+  return typeof path === 'string'
+    ? [[joinSourceTreePath('', path), { label: path, action: 'write', read: () => '' }]]
+    : []
 }
 
 function generateFile(
   { what, origin, settings }: Block,
   unit: SourceDirectory,
-  assumptions: ConditionAssumptions,
+  assumptions: TerragruntConditionAssumptions,
   { requirements }: RequirementScan,
 ): [string, TerragruntGeneratedFile] | undefined {
   const names = asHclObject(settings())
   const setting = (name: string): ScopedExpression => ({ expression: { kind: 'name', name }, scope: { names } })
-  const text = (name: string) => asHclString(getMemberOrNull(names, name))
-  const written = tryEvaluate(() => text('path'))
-  if (written instanceof NotConstant) {
+  const text = (name: string) => asHclString(getHclMemberOrNull(names, name))
+  const written = tryEvaluateHcl(() => text('path'))
+  if (written instanceof HclNotConstantError) {
     if (!mayBeConfiguration(findDefiningExpression(setting('path')).expression)) return undefined
     throw written
   }
   // A file that is written into the directory of the unit is copied from there, at the latest in the next run.
   const relative = posix.isAbsolute(written) ? posix.relative(unit.tree.absolute(unit.path), written) : written
-  const path = joinSourcePath('', relative)
+  const path = joinSourceTreePath('', relative)
   const kind = getTerraformFileKind(posix.basename(path))
   const label = `${origin.file} (generated ${path})`
-  if (tryEvaluate(() => getMemberOrNull(names, 'disable')) !== null && assumptions.holds(setting('disable'))) {
-    const removes = /^remove/.test(asHclString(getMemberOrNull(names, 'if_disabled') ?? ''))
+  if (tryEvaluateHcl(() => getHclMemberOrNull(names, 'disable')) !== null && assumptions.holds(setting('disable'))) {
+    const removes = /^remove/.test(asHclString(getHclMemberOrNull(names, 'if_disabled') ?? ''))
     return removes ? [path, { label, action: 'remove', read: () => undefined }] : undefined
   }
-  const action = getMemberOrNull(names, 'if_exists') === 'skip' ? 'yield' : 'write'
+  const action = getHclMemberOrNull(names, 'if_exists') === 'skip' ? 'yield' : 'write'
   if (kind !== undefined && posix.isAbsolute(written) && path.startsWith('../'))
-    throw new NotConstant('it writes a configuration file outside the unit')
+    throw new HclNotConstantError('it writes a configuration file outside the unit')
   const syntax = path.endsWith('.json') ? 'json' : 'hcl'
   if (kind === 'variables') {
     // Few sources depend on a variable, so this waits until one does. By then, it is too late for assumptions.
-    const generate = lazyValue(() => {
-      const late = new ConditionAssumptions()
+    const generate = lazyHclValue(() => {
+      const late = new TerragruntConditionAssumptions()
       const contents = new GenerateBlockRenderer(setting('contents'), syntax, late)
       const cause = contents.gap ?? late.cause
       if (cause !== undefined) throw cause

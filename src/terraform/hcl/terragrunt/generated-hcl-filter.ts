@@ -1,9 +1,9 @@
 import { parseHclExpression } from '../expression-syntax.ts'
-import { FileFault } from '../file-fault.ts'
-import { joinOrThrowIfTooLong } from '../functions.ts'
+import { joinHclStringsWithinLimit } from '../functions.ts'
 import { type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.ts'
+import { HclFileError } from '../hcl-file-error.ts'
 import { parseHcl } from '../hcl-syntax.ts'
-import { NotConstant } from '../value.ts'
+import { HclNotConstantError } from '../value.ts'
 
 /**
  * What the next interpolation of a generated file means for `init`.
@@ -103,7 +103,7 @@ export class GeneratedHclFilter {
     if (!this.#isInComment) this.#statement.push(generate)
   }
 
-  /** @throws FileFault */
+  /** @throws HclFileError */
   parse(): HclBody {
     this.#endStatement()
     return this.#bind(parseHcl(this.#text))
@@ -177,13 +177,15 @@ export class GeneratedHclFilter {
 
 /**
  * Parses the text of one expression.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 function parseValue(chunks: readonly Chunk[]): HclExpression {
-  const text = joinOrThrowIfTooLong(chunks.map((chunk) => (typeof chunk === 'string' ? chunk : chunk())))
+  const text = joinHclStringsWithinLimit(chunks.map((chunk) => (typeof chunk === 'string' ? chunk : chunk())))
   try {
     return parseHclExpression(`${text}\n`)
   } catch (error) {
-    throw error instanceof FileFault ? new NotConstant(`the generated value is invalid: ${error.message}`) : error
+    throw error instanceof HclFileError
+      ? new HclNotConstantError(`the generated value is invalid: ${error.message}`)
+      : error
   }
 }

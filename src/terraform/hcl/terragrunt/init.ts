@@ -3,13 +3,13 @@ import { LOCK_FILE_NAME } from '../lock-file.ts'
 import { followModuleCall, scanRootModule } from '../module-requirements.ts'
 import type { InputVariableLookup, TypedVariableLookup } from '../module-scope.ts'
 import { forkRequirementScan, InitRequirements, type RequirementScan } from '../requirement-scan.ts'
-import { createInMemoryFiles, joinSourcePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
-import { NotConstant, tryEvaluate } from '../value.ts'
+import { createInMemorySourceFileSystem, joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import { HclNotConstantError, tryEvaluateHcl } from '../value.ts'
 import { findVarInCliArgs } from '../variable-arguments.ts'
 import { AutoLoadedTfvars } from '../variable-files.ts'
 import { TerragruntInitArguments } from './arguments.ts'
 import { createExcludeFromCopyMatcher, overlayTerragruntUnitOnModule } from './copy.ts'
-import { type GeneratedFilesByPath, generateTerragruntFiles } from './generate.ts'
+import { generateTerragruntFiles, type TerragruntGeneratedFilesByPath } from './generate.ts'
 import { findTerragruntInput, type TerragruntConfigLayer } from './layers.ts'
 import type { TerragruntVisibleFiles } from './visible-files.ts'
 
@@ -22,7 +22,7 @@ export class TerragruntInitScanner {
   readonly #arguments: TerragruntInitArguments
   readonly #upgrades: boolean
   readonly #isExcluded: (path: string) => boolean
-  readonly #outcomes: readonly GeneratedFilesByPath[]
+  readonly #outcomes: readonly TerragruntGeneratedFilesByPath[]
 
   /** Call this before the module is fetched, so that a scan that fetches nothing opens the same files. */
   static async prepare(
@@ -39,7 +39,7 @@ export class TerragruntInitScanner {
     layers: readonly TerragruntConfigLayer[],
     visible: TerragruntVisibleFiles,
     scan: RequirementScan,
-    outcomes: readonly GeneratedFilesByPath[],
+    outcomes: readonly TerragruntGeneratedFilesByPath[],
   ) {
     this.#unit = unit
     this.#layers = layers
@@ -69,7 +69,7 @@ export class TerragruntInitScanner {
       for (const path of called) {
         const relative = posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
         if (module.tree === this.#unit.tree) requirements.called.add(path)
-        if (!relative.startsWith('..')) requirements.called.add(joinSourcePath(this.#unit.path, relative))
+        if (!relative.startsWith('..')) requirements.called.add(joinSourceTreePath(this.#unit.path, relative))
       }
     }
   }
@@ -77,7 +77,10 @@ export class TerragruntInitScanner {
   /** Reads the unit over an empty module, so that the files that it calls are sent before its real module is known. */
   async openOwnFiles(scan: RequirementScan): Promise<void> {
     const requirements = { ...new InitRequirements(), called: scan.requirements.called }
-    await this.read({ tree: new SourceTree(createInMemoryFiles(new Map())), path: '' }, { ...scan, requirements })
+    await this.read(
+      { tree: new SourceTree(createInMemorySourceFileSystem(new Map())), path: '' },
+      { ...scan, requirements },
+    )
   }
 
   #ignoresOwnLock(): boolean {
@@ -88,7 +91,7 @@ export class TerragruntInitScanner {
 
   async #readCopy(
     module: SourceDirectory,
-    generated: GeneratedFilesByPath,
+    generated: TerragruntGeneratedFilesByPath,
     scan: RequirementScan,
     subdirectory?: string,
   ): Promise<InitRequirements> {
@@ -96,7 +99,7 @@ export class TerragruntInitScanner {
     const isExcluded = (path: string, from: 'unit' | 'module') => {
       if (path === LOCK_FILE_NAME && this.#upgrades) return true
       if (from === 'unit') return this.#isExcluded(path)
-      return subdirectory !== undefined && this.#isExcluded(joinSourcePath(subdirectory, path))
+      return subdirectory !== undefined && this.#isExcluded(joinSourceTreePath(subdirectory, path))
     }
     const copy = overlayTerragruntUnitOnModule({ module, unit, generated, isExcluded })
     const given: InputVariableLookup = (name) =>
@@ -115,12 +118,12 @@ export class TerragruntInitScanner {
         const argument = findVarInCliArgs(name, this.#arguments.environment())
         return argument === undefined ? inFiles(name) : type.read(argument)
       }
-      const value = tryEvaluate(() => this.#arguments.variable(name, type) ?? lowerPrecedence())
-      if (!(value instanceof NotConstant)) return value
+      const value = tryEvaluateHcl(() => this.#arguments.variable(name, type) ?? lowerPrecedence())
+      if (!(value instanceof HclNotConstantError)) return value
       // Not `TF_VAR_…`: arguments and variable files override that.
       const declared = findVarInCliArgs(name, environment)
       const remedy = `Pass --env 'TF_CLI_ARGS=-var ${name}=VALUE' with the value that init gets.`
-      if (declared === undefined) throw new NotConstant(value.message, value.remedy ?? remedy)
+      if (declared === undefined) throw new HclNotConstantError(value.message, value.remedy ?? remedy)
       return type.read(declared)
     }
     const { called } = scan.requirements
@@ -161,7 +164,7 @@ async function readVariableFiles(directories: readonly VariableSource[]): Promis
       .map((files, n) => files.get(name, directories[n]?.isExcluded))
       .filter((each) => each !== undefined)
     if (others.every((other) => other === value)) return value
-    throw new NotConstant(
+    throw new HclNotConstantError(
       `var.${name} differs between the variable files of the unit and those that it replaces or adds to`,
     )
   }

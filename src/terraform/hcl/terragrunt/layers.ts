@@ -1,6 +1,6 @@
 import { createLazyHclObject, type EvaluationScope, evaluateExpression } from '../evaluation.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
-import { asHclObject, getMemberOrNull, type HclObjectValue, type HclValue, isHclObject } from '../value.ts'
+import { asHclObject, getHclMemberOrNull, type HclObjectValue, type HclValue, isHclObject } from '../value.ts'
 
 /** One of the configurations that Terragrunt merges for a unit. In a list of them, later ones override earlier ones. */
 export interface TerragruntConfigLayer {
@@ -12,13 +12,13 @@ export interface TerragruntConfigLayer {
 }
 
 /** The arguments of a block in a layer. */
-export function getBlockArguments({ body }: HclBlock, { scope }: TerragruntConfigLayer): HclObjectValue {
+export function getTerragruntBlockArguments({ body }: HclBlock, { scope }: TerragruntConfigLayer): HclObjectValue {
   return createLazyHclObject(body.attributes, () => scope)
 }
 
 /**
  * The value of an argument of a layer, or of a block in it; null if it is not set.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function evaluateTerragruntArgument(
   layer: TerragruntConfigLayer,
@@ -30,19 +30,20 @@ export function evaluateTerragruntArgument(
 
 /**
  * The last value of an argument or of a block with that name; null if there is none.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
-export function findTerragruntSetting(layers: readonly TerragruntConfigLayer[], name: string): HclValue {
+export function findTerragruntArgumentOrBlock(layers: readonly TerragruntConfigLayer[], name: string): HclValue {
   for (const layer of layers.toReversed()) {
     const [block] = getBlocksOfType(layer.body, name)
-    const value = block === undefined ? evaluateTerragruntArgument(layer, name) : getBlockArguments(block, layer)
+    const value =
+      block === undefined ? evaluateTerragruntArgument(layer, name) : getTerragruntBlockArguments(block, layer)
     if (value !== null) return value
   }
   return null
 }
 
 /** The blocks of one type inside `terraform`. A block replaces an earlier one with the same label. */
-export function getTerraformSubblocks(
+export function getTerragruntTerraformSubblocks(
   layers: readonly TerragruntConfigLayer[],
   type: string,
 ): { layer: TerragruntConfigLayer; block: HclBlock }[] {
@@ -56,7 +57,7 @@ export function getTerraformSubblocks(
 
 /**
  * The `generate` blocks of a layer, and the members of its `generate` attribute.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function listGenerateBlocks(
   layer: TerragruntConfigLayer,
@@ -67,7 +68,7 @@ export function listGenerateBlocks(
     ...getBlocksOfType(layer.body, 'generate').map((block) => ({
       label: block.labels[0] ?? '',
       line: block.line,
-      settings: () => getBlockArguments(block, layer),
+      settings: () => getTerragruntBlockArguments(block, layer),
     })),
     ...Array.from(members, ([label, settings]) => ({ label, line, settings })),
   ]
@@ -75,7 +76,7 @@ export function listGenerateBlocks(
 
 /**
  * The merged value of one input; undefined if no layer sets it.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function findTerragruntInput(layers: readonly TerragruntConfigLayer[], name: string): HclValue | undefined {
   let found: HclValue | undefined
@@ -95,7 +96,7 @@ function mergeDeeply(earlier: HclValue, later: HclValue): HclValue {
   for (const [name, member] of later) {
     merged.set(name, () => {
       const value = member()
-      return typeof value === 'object' ? mergeDeeply(getMemberOrNull(earlier, name), value) : value
+      return typeof value === 'object' ? mergeDeeply(getHclMemberOrNull(earlier, name), value) : value
     })
   }
   return merged

@@ -12,18 +12,25 @@ import {
 } from '../module-requirements.ts'
 import {
   createRequirementLocation,
-  evaluateOrReport,
-  evaluateStringArgument,
+  evaluateHclOrReportProblem,
+  evaluateHclStringArgument,
   forkRequirementScan,
-  parseOrReport,
+  parseScannedFileOrReport,
   type RequirementScan,
 } from '../requirement-scan.ts'
-import { getParentPath, joinSourcePath, type SourceDirectory } from '../source-tree.ts'
-import { asHclString, EvaluationError, type HclValue, lazyValue, NotConstant, tryEvaluate } from '../value.ts'
+import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
+import {
+  asHclString,
+  CatchableHclError,
+  HclNotConstantError,
+  type HclValue,
+  lazyHclValue,
+  tryEvaluateHcl,
+} from '../value.ts'
 import { reportHooksThatMayEditConfig } from './arguments.ts'
 import { TerragruntFile } from './file.ts'
 import { TerragruntInitScanner } from './init.ts'
-import { evaluateTerragruntArgument, findTerragruntSetting, type TerragruntConfigLayer } from './layers.ts'
+import { evaluateTerragruntArgument, findTerragruntArgumentOrBlock, type TerragruntConfigLayer } from './layers.ts'
 import { TerragruntVisibleFiles } from './visible-files.ts'
 
 const STACK_DIRECTORY = '.terragrunt-stack'
@@ -57,10 +64,10 @@ export async function scanTerragruntUnit(
   if (own === undefined) return await scanRootModule(unit, scan)
   const at = ({ path }: TerragruntConfigLayer, line: number) => createRequirementLocation({ tree, path }, line, scan)
   const included = own.includes.map((block) =>
-    evaluateOrReport('the include block', at(own, block.line), scan, () => {
+    evaluateHclOrReportProblem('the include block', at(own, block.line), scan, () => {
       const { path } = own.included(block)
       if (getTerraformFileKind(posix.basename(path)) === 'terragruntUnit') {
-        const parent = getParentPath(path)
+        const parent = getSourceTreeParentPath(path)
         scan.requirements.called.add(parent)
         if (tree.absolute(unit.path).startsWith(posix.join(tree.absolute(parent), '/')))
           scan.requirements.parents.add(parent)
@@ -77,8 +84,8 @@ export async function scanTerragruntUnit(
   const binary =
     given('TG_TF_PATH') ||
     given('TERRAGRUNT_TFPATH') ||
-    tryEvaluate(() => findTerragruntSetting(layers, 'terraform_binary'))
-  if (binary instanceof NotConstant) scan.requirements.clients.add('terraform').add('tofu')
+    tryEvaluateHcl(() => findTerragruntArgumentOrBlock(layers, 'terraform_binary'))
+  if (binary instanceof HclNotConstantError) scan.requirements.clients.add('terraform').add('tofu')
   else if (typeof binary === 'string')
     scan.requirements.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
   reportHooksThatMayEditConfig(unit, layers, scan)
@@ -106,16 +113,21 @@ function findSource(
       .flatMap((layer) =>
         getBlocksOfType(layer.body, 'terraform').map(({ body }) => ({ layer, item: body.attributes.get(name) })),
       )
-      .findLast(({ layer, item }) => tryEvaluate(() => evaluateStringArgument(item, layer.scope)) !== undefined)
+      .findLast(({ layer, item }) => tryEvaluateHcl(() => evaluateHclStringArgument(item, layer.scope)) !== undefined)
   const [source, version] = [setting('source'), setting('version')]
   if (source === undefined) return null
   const origin = createRequirementLocation({ ...unit, path: source.layer.path }, source.item?.line ?? 1, scan)
-  return evaluateOrReport(`the source of the unit ${unit.tree.describe(unit.path) || '.'}`, origin, scan, () => ({
-    from: unit,
+  return evaluateHclOrReportProblem(
+    `the source of the unit ${unit.tree.describe(unit.path) || '.'}`,
     origin,
-    source: evaluateStringArgument(source.item, source.layer.scope) ?? '.',
-    version: version && evaluateStringArgument(version.item, version.layer.scope),
-  }))
+    scan,
+    () => ({
+      from: unit,
+      origin,
+      source: evaluateHclStringArgument(source.item, source.layer.scope) ?? '.',
+      version: version && evaluateHclStringArgument(version.item, version.layer.scope),
+    }),
+  )
 }
 
 /** Reads a `terragrunt.stack.hcl`: each unit and stack, as if it were copied to where Terragrunt generates it. */
@@ -131,7 +143,7 @@ export async function scanTerragruntStack(
   const depth = (generated?.depth ?? 0) + 1
   const included = file.includes.flatMap(
     (block) =>
-      evaluateOrReport(
+      evaluateHclOrReportProblem(
         'the include block',
         createRequirementLocation({ tree, path: file.path }, block.line, scan),
         scan,
@@ -149,17 +161,18 @@ export async function scanTerragruntStack(
       body.attributes.get('source')?.line ?? line,
       scan,
     )
-    const found = evaluateOrReport(`the ${type} "${labels[0]}"`, origin, scan, () => {
-      if (depth > MAX_STACK_DEPTH) throw new NotConstant(`it is nested more than ${MAX_STACK_DEPTH} stacks deep`)
+    const found = evaluateHclOrReportProblem(`the ${type} "${labels[0]}"`, origin, scan, () => {
+      if (depth > MAX_STACK_DEPTH)
+        throw new HclNotConstantError(`it is nested more than ${MAX_STACK_DEPTH} stacks deep`)
       const below = evaluateTerragruntArgument(layer, 'no_dot_terragrunt_stack', body) === true ? '' : STACK_DIRECTORY
-      const path = joinSourcePath(
-        joinSourcePath(stack.path, below),
+      const path = joinSourceTreePath(
+        joinSourceTreePath(stack.path, below),
         asHclString(evaluateTerragruntArgument(layer, 'path', body)),
       )
       return { source: asHclString(evaluateTerragruntArgument(layer, 'source', body)), path }
     })
     if (found === undefined) continue
-    const values = lazyValue(() => evaluateTerragruntArgument(layer, 'values', body) ?? new Map())
+    const values = lazyHclValue(() => evaluateTerragruntArgument(layer, 'values', body) ?? new Map())
     const overrides = getBlocksOfType(body, 'autoinclude').map((block) => ({
       path: layer.path,
       scope: layer.scope,
@@ -191,15 +204,15 @@ async function openFile(
   const find = (wanted: TerraformFileKind) =>
     names
       .filter((name) => getTerraformFileKind(name) === wanted)
-      .map((name) => ({ tree, path: joinSourcePath(path, name) }))[0]
+      .map((name) => ({ tree, path: joinSourceTreePath(path, name) }))[0]
   const [file, valuesFile] = [find(kind), find('terragruntValues')]
-  const written = valuesFile && parseOrReport(valuesFile, scan, () => tree.parse(valuesFile.path, {}))
+  const written = valuesFile && parseScannedFileOrReport(valuesFile, scan, () => tree.parse(valuesFile.path, {}))
   const values = () => {
-    if (written === undefined) throw new EvaluationError('it needs the values of a stack')
+    if (written === undefined) throw new CatchableHclError('it needs the values of a stack')
     return createLazyHclObject(written.attributes, () => EMPTY_EVALUATION_SCOPE)
   }
   const context = { directory, visible: visible.tree, original: path, values: generated?.values ?? values }
-  return file && parseOrReport(file, scan, () => new TerragruntFile(file.path, context))
+  return file && parseScannedFileOrReport(file, scan, () => new TerragruntFile(file.path, context))
 }
 
 /** Translates a source of Terragrunt into that of a module block, and follows it. */

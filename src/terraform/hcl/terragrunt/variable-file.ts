@@ -1,5 +1,5 @@
-import { createInMemoryFiles, type SourceFileSystem, SourceTree } from '../source-tree.ts'
-import { type HclObjectValue, NotConstant } from '../value.ts'
+import { createInMemorySourceFileSystem, type SourceFileSystem, SourceTree } from '../source-tree.ts'
+import { HclNotConstantError, type HclObjectValue } from '../value.ts'
 import { AutoLoadedTfvars } from '../variable-files.ts'
 
 /** Appended to the path of a variable file to name its redacted form. */
@@ -17,12 +17,12 @@ export class TerragruntVariableFile {
     const name = path.endsWith('.json') ? 'terraform.tfvars.json' : 'terraform.tfvars'
     this.#path = path
     this.#variables = AutoLoadedTfvars.of(
-      { tree: new SourceTree(createInMemoryFiles(new Map([[name, text]]))), path: '' },
+      { tree: new SourceTree(createInMemorySourceFileSystem(new Map([[name, text]]))), path: '' },
       [name],
     )
   }
 
-  /** @throws NotConstant if the file is invalid */
+  /** @throws HclNotConstantError if the file is invalid */
   values(): HclObjectValue {
     return new Map(this.#variables.names().map((name) => [name, () => this.#variables.get(name) ?? null]))
   }
@@ -35,12 +35,12 @@ export class TerragruntVariableFile {
 
 /**
  * The values of the variable file at `path`, from the file itself or from its redacted form.
- * @throws NotConstant
+ * @throws HclNotConstantError
  */
 export function readVariableFile(files: SourceFileSystem, path: string): HclObjectValue {
   const tracked = files.variables?.(path)
   if (tracked !== undefined) return tracked
   const text = files.read(path + REDACTED)
-  if (text === undefined) throw new NotConstant('it reads a variable file that is not available')
+  if (text === undefined) throw new HclNotConstantError('it reads a variable file that is not available')
   return new TerragruntVariableFile(path + REDACTED, text).values()
 }

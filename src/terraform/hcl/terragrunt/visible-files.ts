@@ -1,4 +1,4 @@
-import { getParentPath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import { getSourceTreeParentPath, type SourceDirectory, SourceTree } from '../source-tree.ts'
 
 /**
  * The files that the functions of a unit or stack can see. The command sends only the files that it reads itself, and
@@ -17,7 +17,7 @@ export class TerragruntVisibleFiles {
     const isShared = (path: string) =>
       isInStack &&
       path.endsWith('.hcl') &&
-      `${tree.absolute(directory)}/`.startsWith(tree.absolute(getParentPath(path)).replace(/\/?$/, '/'))
+      `${tree.absolute(directory)}/`.startsWith(tree.absolute(getSourceTreeParentPath(path)).replace(/\/?$/, '/'))
     const wasSent = (requested: Set<string>, path: string) => {
       if (!this.#isClosed) requested.add(path)
       return requested.has(path) || isShared(path)

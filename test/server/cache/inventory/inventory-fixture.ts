@@ -4,11 +4,14 @@ import { CacheInventory } from '../../../../src/server/cache/inventory/inventory
 import type { ItemRecordStore } from '../../../../src/server/cache/inventory/item-records.ts'
 import type { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
 import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-item-records.ts'
-import type { ModuleContentSnapshot, ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
+import type { CachedModuleContent, ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
 import { ModuleStore } from '../../../../src/server/mirror/modules/module-store.ts'
 import { ProviderItemRecords } from '../../../../src/server/mirror/providers/provider-item-records.ts'
 import { ProviderStore } from '../../../../src/server/mirror/providers/provider-store.ts'
-import type { ArchiveRecord, ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
+import type {
+  ProviderArchiveRecord,
+  ProviderReleaseRecord,
+} from '../../../../src/server/mirror/providers/release-record.ts'
 import type { CachedItemListerParts } from '../../../../src/server/operations/cached-item-lister.ts'
 import { readModuleListingRows } from '../../../../src/server/operations/kinds/module/module-rows.ts'
 import { readPackageListingRows } from '../../../../src/server/operations/kinds/provider/package-rows.ts'
@@ -56,7 +59,7 @@ export function parseTestPackageId(text: string) {
 }
 
 /** The record of a package whose blob is `content`. */
-export function createArchiveRecord(text: string, content = text): ArchiveRecord {
+export function createArchiveRecord(text: string, content = text): ProviderArchiveRecord {
   const { address, version, platform } = parseTestPackageId(text)
   const digest = sha256OfText(content)
   return {
@@ -75,7 +78,7 @@ export function createArchiveRecord(text: string, content = text): ArchiveRecord
 }
 
 /** A release with one platform that is authenticated by these sums. */
-export function createReleaseRecord(text: string, sums: string): ReleaseRecord {
+export function createReleaseRecord(text: string, sums: string): ProviderReleaseRecord {
   const { address, version, platform } = parseTestPackageId(text)
   const digest = sha256OfText(text)
   return {
@@ -112,7 +115,7 @@ export function parseTestModuleId(text: string) {
 /** The record of a module's version whose blob is `content`, and whose blobs before were `earlier`. */
 export function createModuleRecord(text: string, content = text, earlier: readonly string[] = []): ModuleRecord {
   const { version } = parseTestModuleId(text)
-  const state = (bytes: string): ModuleContentSnapshot => ({
+  const state = (bytes: string): CachedModuleContent => ({
     digest: sha256OfText(bytes),
     size: bytes.length,
     tarDigest: sha256OfText(`tar ${bytes}`),

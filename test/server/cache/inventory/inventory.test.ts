@@ -3,9 +3,9 @@ import { createLog } from '../../../../src/base/log.ts'
 import type { CachedItem } from '../../../../src/server/cache/inventory/cached-item.ts'
 import { CacheInventory } from '../../../../src/server/cache/inventory/inventory.ts'
 import type {
+  CachedFilesOfVersion,
   ItemRecordStore,
   RecordedVersionContents,
-  VersionFileGroup,
 } from '../../../../src/server/cache/inventory/item-records.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
 import type { ItemVersion } from '../../../../src/terraform/protocol/item-address.ts'
@@ -64,7 +64,7 @@ class BlockedRecords implements ItemRecordStore {
     return this.#inner.lock(id)
   }
 
-  files(prefix: string): AsyncIterable<VersionFileGroup> {
+  files(prefix: string): AsyncIterable<CachedFilesOfVersion> {
     return this.#inner.files(prefix)
   }
 }

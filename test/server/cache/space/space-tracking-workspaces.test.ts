@@ -2,7 +2,7 @@ import { mkdir, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
-import { SpaceTrackingWorkspaces } from '../../../../src/server/cache/space/space-tracking-workspaces.ts'
+import { DiskSpaceTrackingTempWorkspaces } from '../../../../src/server/cache/space/space-tracking-workspaces.ts'
 import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
 import { captureRejection } from '../../mirror/parts-fixture.ts'
 import { createTempDirectory } from '../../store/temp-directory.ts'
@@ -23,7 +23,7 @@ function openLedger(maxSize: number): DiskSpaceLedger {
 it('a temporary workspace counts as reserved disk space until it is deleted', async () => {
   await using directory = await createTempDirectory()
   const ledger = openLedger(100 * MB)
-  const workspaces = new SpaceTrackingWorkspaces(new DiskTempWorkspaceFactory(directory.path), ledger)
+  const workspaces = new DiskSpaceTrackingTempWorkspaces(new DiskTempWorkspaceFactory(directory.path), ledger)
   const workspace = await workspaces.create()
   await workspace.run(() => mkdir(join(workspace.path, 'objects')))
   await writeFile(join(workspace.path, 'spool'), Buffer.alloc(3 * MB, 1))
@@ -38,7 +38,7 @@ it('a full cache creates no temporary workspace, and leaves no space reserved', 
   await using directory = await createTempDirectory()
   const ledger = openLedger(MB)
   ledger.setUsed(2 * MB, { isWhole: true })
-  const workspaces = new SpaceTrackingWorkspaces(new DiskTempWorkspaceFactory(directory.path), ledger)
+  const workspaces = new DiskSpaceTrackingTempWorkspaces(new DiskTempWorkspaceFactory(directory.path), ledger)
   expect(await captureRejection(workspaces.create())).toMatchObject({ code: 'STORAGE_FULL' })
   expect([ledger.reserved, await readdir(directory.path)]).toEqual([0, []])
 })

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { packModule } from '../../../../src/server/mirror/modules/module-archive.ts'
+import { packModuleIntoCacheBlob } from '../../../../src/server/mirror/modules/module-archive.ts'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
@@ -108,7 +108,7 @@ describe.skipIf(!ready)('large modules', () => {
     await using blob = await new MemoryBlobStore().create()
     const others = new AbortController()
     let ticks = 0
-    const packing = packModule(tree, blob, new AbortController().signal).finally(() => others.abort())
+    const packing = packModuleIntoCacheBlob(tree, blob, new AbortController().signal).finally(() => others.abort())
     while (!others.signal.aborted) {
       await new Promise((resolve) => setImmediate(resolve))
       ticks++

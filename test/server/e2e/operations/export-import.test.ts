@@ -8,7 +8,7 @@ import { Readable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import type { ImportItemResult } from '../../../../src/admin-api/transfer.ts'
-import { ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
+import { ProviderReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
 import { packExportArchive, unpackExportArchive } from '../../../../src/server/store/disk/export-archive.ts'
 import type { ExportEntry } from '../../../../src/server/store/export-entry.ts'
 import { getAdminEndpoint, readAdminToken } from '../../../fixtures/admin-client.ts'
@@ -514,7 +514,7 @@ describe('verification on import', () => {
 function withOversizedChecksums(entries: Entries): Entries {
   const release = entries.find((entry) => entry.kind === 'record' && entry.key.at(-1) === 'release')
   if (release?.kind !== 'record') throw new Error('there is no release')
-  const document = ReleaseRecord.parse(release.document)
+  const document = ProviderReleaseRecord.parse(release.document)
   const [platform] = Object.values(document.platforms)
   const blobs = Array.from({ length: 9 }, (_, at) => {
     const bytes = Buffer.alloc(4_000_000, at)

@@ -1,7 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { zipSync } from 'fflate'
 import { describe, expect, test } from 'vitest'
-import { sendProbeRequest } from '../../../../src/doctor/probe-request.ts'
+import { sendDoctorProbeRequest } from '../../../../src/doctor/probe-request.ts'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { fetchModuleFiles } from '../../../fixtures/module-client.ts'
@@ -57,8 +57,8 @@ test('a download by doctor does not count as a use of a prefetched archive', asy
   await testbed.publish('1.1.0')
   await testbed.cachedAfterCheck()
   const url = new URL(testbed.mirror.archivePath(PROVIDER, '1.1.0', LINUX), testbed.mirror.url)
-  expect((await sendProbeRequest(url, {}, signal)).status).toBe(200)
-  expect((await sendProbeRequest(url, { headers: { range: 'bytes=0-3' } }, signal)).status).toBe(206)
+  expect((await sendDoctorProbeRequest(url, {}, signal)).status).toBe(200)
+  expect((await sendDoctorProbeRequest(url, { headers: { range: 'bytes=0-3' } }, signal)).status).toBe(206)
   expect(await testbed.figures()).toMatchObject({ fetched: 1, used: 0 })
 })
 

@@ -196,7 +196,7 @@ describe('an origin that echoes credentials', () => {
   })
 })
 
-describe('signed download URLs', () => {
+describe("secrets in an origin's download URLs", () => {
   const faultCases: [string, FaultBehavior][] = [
     ['works', {}],
     ['is 403', { status: 403 }],
@@ -274,7 +274,7 @@ describe('signed download URLs', () => {
     ['user-info and a query', `https://planted@127.0.0.1/x.zip${SIGNED_QUERY}`],
     ['an unsupported scheme', `s3::https://planted:planted@bucket/x.zip${SIGNED_QUERY}`],
     ['a malformed host', 'https://planted:planted@[planted/x.zip'],
-  ])('a download URL with %s is rejected without being revealed', async (_what, url) => {
+  ])("an origin's download_url with %s is rejected, and its secret is not revealed", async (_what, url) => {
     const document = (each: JsonResponseBody): JsonResponseBody => ({ ...each, download_url: url })
     await origin.publish({ provider, version: '1.0.0', document })
     const responses = await requestAllRoutes(mirror)

@@ -89,7 +89,7 @@ test.runIf(HEAVY)(
 )
 
 test.runIf(HEAVY)(
-  'memory use stays flat while 100 clients stream one download at different speeds',
+  'memory use stays flat while 99 clients stream one download at different speeds',
   {
     timeout: 120_000,
   },

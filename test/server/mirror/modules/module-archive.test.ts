@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { gunzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
-import { packModule } from '../../../../src/server/mirror/modules/module-archive.ts'
+import { packModuleIntoCacheBlob } from '../../../../src/server/mirror/modules/module-archive.ts'
 import type { ModuleFileTree } from '../../../../src/server/upstream/module-upstream.ts'
 import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
@@ -29,7 +29,7 @@ async function* chunks(bytes: Buffer, length: number): AsyncGenerator<Buffer> {
 async function pack(module: ModuleFileTree) {
   const blobs = new MemoryBlobStore()
   await using blob = await blobs.create()
-  const packed = await packModule(module, blob, NEVER)
+  const packed = await packModuleIntoCacheBlob(module, blob, NEVER)
   const { digest } = await blob.commit()
   return { packed, digest, bytes: (await blobs.read(digest)) ?? Buffer.alloc(0) }
 }
@@ -83,5 +83,5 @@ test('packing a module fails if a file is unreadable or has the wrong size', asy
 test('packing a module stops when the signal aborts', async () => {
   const blobs = new MemoryBlobStore()
   await using blob = await blobs.create()
-  await expect(packModule(tree(FILES), blob, AbortSignal.abort(new Error('stop')))).rejects.toThrow('stop')
+  await expect(packModuleIntoCacheBlob(tree(FILES), blob, AbortSignal.abort(new Error('stop')))).rejects.toThrow('stop')
 })

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it, vi } from 'vitest'
-import { packModule } from '../../../../src/server/mirror/modules/module-archive.ts'
+import { packModuleIntoCacheBlob } from '../../../../src/server/mirror/modules/module-archive.ts'
 import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
 import { parseSha256OrThrow, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
@@ -29,7 +29,7 @@ async function pack(blobs: MemoryBlobStore, files: Readonly<Record<string, strin
   })
   const revision = { kind: 'archive', digest: '' } as const
   const tree = { revision, files: new Map(entries), notes: [], [Symbol.asyncDispose]: async () => undefined }
-  await packModule(tree, blob, new AbortController().signal)
+  await packModuleIntoCacheBlob(tree, blob, new AbortController().signal)
   return parseSha256OrThrow((await blob.commit()).digest)
 }
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import type { PackageId } from '../../../../src/server/cache/item-name.ts'
-import type { ArchiveRecord } from '../../../../src/server/mirror/providers/release-record.ts'
+import type { ProviderArchiveRecord } from '../../../../src/server/mirror/providers/release-record.ts'
 import type { IncomingBlob, OpenBlobHandle } from '../../../../src/server/store/blob-store.ts'
 import type { RecordKey } from '../../../../src/server/store/record-store.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
@@ -55,7 +55,7 @@ function describeArchive({ archives }: ProviderTestParts, id = linux) {
   return archives.describe(id, createTestContext())
 }
 
-async function recordOf({ providerStore }: ProviderTestParts, id = linux): Promise<ArchiveRecord | undefined> {
+async function recordOf({ providerStore }: ProviderTestParts, id = linux): Promise<ProviderArchiveRecord | undefined> {
   return (await providerStore.find(id)).archives.get(`${id.platform.os}_${id.platform.arch}`)
 }
 
@@ -431,7 +431,7 @@ describe('an archive that is cached', () => {
   })
 })
 
-describe('ArchiveCache.describe', () => {
+describe('ProviderArchiveCache.describe', () => {
   it('describing an uncached archive starts its download in the background', async () => {
     const parts = await published()
     const gate = Promise.withResolvers<void>()

@@ -4,8 +4,8 @@ import { MirrorError } from '../../../../src/base/errors.ts'
 import { CacheInventory } from '../../../../src/server/cache/inventory/inventory.ts'
 import { ProviderStore } from '../../../../src/server/mirror/providers/provider-store.ts'
 import type {
-  ArchiveRecord,
-  ReleaseRecord,
+  ProviderArchiveRecord,
+  ProviderReleaseRecord,
   SignedOnlyTrustRecord,
   VersionFreezeRecord,
 } from '../../../../src/server/mirror/providers/release-record.ts'
@@ -33,7 +33,7 @@ const linux = parsePlatform('linux_amd64')
 const darwin = parsePlatform('darwin_arm64')
 const VERSION_KEY: RecordKey = ['providers', 'registry.example.test', 'acme', 'widget', 'versions', '1.0.0']
 
-const release: ReleaseRecord = {
+const release: ProviderReleaseRecord = {
   format: 1,
   address: 'registry.example.test/acme/widget',
   version: VERSION_1_0_0,
@@ -66,7 +66,7 @@ const trust: SignedOnlyTrustRecord = {
   fingerprint: 'abcd',
 }
 
-function archive(version: Version = VERSION_1_0_0, platform = linux): ArchiveRecord {
+function archive(version: Version = VERSION_1_0_0, platform = linux): ProviderArchiveRecord {
   return {
     format: 1,
     address: 'registry.example.test/acme/widget',

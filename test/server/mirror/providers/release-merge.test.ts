@@ -7,10 +7,13 @@ import {
   findChangedReleaseFiles,
   isSameReleaseRecord,
   matchesRecordedPackage,
-  type ProposedRelease,
+  type ReleaseRecordCandidate,
   releaseChangedError,
 } from '../../../../src/server/mirror/providers/release-merge.ts'
-import { getAllChecksumFileDigests, ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
+import {
+  getDigestsOfAllChecksumFiles,
+  ProviderReleaseRecord,
+} from '../../../../src/server/mirror/providers/release-record.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import type {
   AuthenticatedPackage,
@@ -85,25 +88,29 @@ function withSignature(response: AuthenticatedRelease, text: string): Authentica
 
 function candidate(
   response: AuthenticatedRelease,
-  previous?: ReleaseRecord,
-  fields: Partial<ProposedRelease> = {},
-): ProposedRelease {
+  previous?: ProviderReleaseRecord,
+  fields: Partial<ReleaseRecordCandidate> = {},
+): ReleaseRecordCandidate {
   const cached: ProviderVersionRecords = { release: previous, frozen: undefined, archives: new Map() }
   const listed = { version: VERSION_1_0_0, spelling: 'v1.0', protocols: [], platforms: [] }
   return { id: widgetV1ReleaseId, listed, offered: response, cached, missing: [], at: AT, ...fields }
 }
 
 /** The error for the first known file that a candidate changes. */
-function findChange(change: ProposedRelease): MirrorError | undefined {
+function findChange(change: ReleaseRecordCandidate): MirrorError | undefined {
   const [file] = findChangedReleaseFiles(change)
   return file && releaseChangedError(change.id, file)
 }
 
-function adopt(files: Files, previous?: ReleaseRecord, options?: Parameters<typeof authenticated>[1]): ReleaseRecord {
+function adopt(
+  files: Files,
+  previous?: ProviderReleaseRecord,
+  options?: Parameters<typeof authenticated>[1],
+): ProviderReleaseRecord {
   return buildReleaseRecord(candidate(authenticated(files, options), previous)).release
 }
 
-function digestsOf(release: ReleaseRecord): Record<string, string> {
+function digestsOf(release: ProviderReleaseRecord): Record<string, string> {
   return Object.fromEntries(release.files.map(({ filename, digest }) => [filename, digest]))
 }
 
@@ -124,7 +131,7 @@ describe('the first response for a release', () => {
       platforms: { linux_amd64: { document: { os: 'x', unknown: 'kept' } } },
     })
     expect(release.files.map(({ filename }) => filename)).toEqual([filenameOf('linux_amd64'), filenameOf('manifest')])
-    expect(ReleaseRecord.parse(JSON.parse(JSON.stringify(release)))).toEqual(release)
+    expect(ProviderReleaseRecord.parse(JSON.parse(JSON.stringify(release)))).toEqual(release)
     // The blobs are SHA256SUMS and the large fields that all platforms share.
     const { signingKeys, packages, document } = release.platforms.linux_amd64 ?? {}
     expect(document).not.toHaveProperty('signing_keys')
@@ -222,7 +229,7 @@ describe('later responses for a release', () => {
   })
 
   it('a release record keeps up to 32 outdated checksum files for clients that still request them', () => {
-    const sums = (release: ReleaseRecord | undefined) => [...getAllChecksumFileDigests(release ?? first)]
+    const sums = (release: ProviderReleaseRecord | undefined) => [...getDigestsOfAllChecksumFiles(release ?? first)]
     expect(first).not.toHaveProperty('outdatedChecksums')
     const grown = adopt({ linux_amd64: 'a', manifest: 'm', darwin_arm64: 'b' }, first)
     expect(grown.outdatedChecksums).toEqual(sums(first))
@@ -325,7 +332,7 @@ describe('any sequence of responses', () => {
   it('no recorded file changes or disappears within a generation of a release', () => {
     fc.assert(
       fc.property(fc.array(responses, { minLength: 1, maxLength: 8 }), (history) => {
-        let release: ReleaseRecord | undefined
+        let release: ProviderReleaseRecord | undefined
         for (const response of history) {
           const next = candidate(authenticated(response.files, response), release)
           const changed = findChange(next)

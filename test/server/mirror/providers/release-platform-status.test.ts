@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
 import {
   getErrorsByPlatform,
-  hasNoPackages,
+  releaseHasNoPackages,
   toReleaseWithPlatformStatus,
   withUnresolvedPlatforms,
 } from '../../../../src/server/mirror/providers/release-platform-status.ts'
-import type { ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
+import type { ProviderReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import type { AuthenticatedRelease } from '../../../../src/terraform/verify/authenticate-release.ts'
 import { VERSION_1_0_0, widgetV1ReleaseId } from '../parts-fixture.ts'
@@ -24,7 +24,7 @@ const platform = {
   documentUrl: 'https://registry.example.test/',
 }
 
-function release(...platforms: string[]): ReleaseRecord {
+function release(...platforms: string[]): ProviderReleaseRecord {
   return {
     format: 1,
     address: 'registry.example.test/acme/widget',
@@ -108,7 +108,7 @@ describe('platforms without a response', () => {
 })
 
 it('a release is empty only if it has neither recorded nor inferred platforms', () => {
-  expect(hasNoPackages(toReleaseWithPlatformStatus(release()))).toBe(true)
-  expect(hasNoPackages(toReleaseWithPlatformStatus(release('linux_amd64')))).toBe(false)
-  expect(hasNoPackages(withUnresolvedPlatforms(release(), gaps, new Map()))).toBe(false)
+  expect(releaseHasNoPackages(toReleaseWithPlatformStatus(release()))).toBe(true)
+  expect(releaseHasNoPackages(toReleaseWithPlatformStatus(release('linux_amd64')))).toBe(false)
+  expect(releaseHasNoPackages(withUnresolvedPlatforms(release(), gaps, new Map()))).toBe(false)
 })

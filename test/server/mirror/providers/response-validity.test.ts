@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import { CacheEpochTracker } from '../../../../src/server/mirror/epochs.ts'
-import type { CacheResult } from '../../../../src/server/mirror/request-context.ts'
+import { ItemCacheValidityEpochTracker } from '../../../../src/server/mirror/epochs.ts'
+import type { ValueWithCacheOutcome } from '../../../../src/server/mirror/request-context.ts'
 import { parsePackageHash } from '../../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
@@ -26,9 +26,9 @@ import { originUnreachableError } from '../scripted-upstream.ts'
 const YEAR = 365 * 86_400_000
 
 const requests = {
-  'index.json': ({ providers }: ProviderTestParts): Promise<CacheResult<unknown>> =>
+  'index.json': ({ providers }: ProviderTestParts): Promise<ValueWithCacheOutcome<unknown>> =>
     providers.listVersions(unrestrictedView, widgetProviderAddress, createTestContext()),
-  'VERSION.json': ({ providers }: ProviderTestParts): Promise<CacheResult<unknown>> =>
+  'VERSION.json': ({ providers }: ProviderTestParts): Promise<ValueWithCacheOutcome<unknown>> =>
     providers.listPackages(unrestrictedView, widgetV1ReleaseId, createTestContext()),
 }
 type Route = keyof typeof requests
@@ -70,7 +70,7 @@ async function withCachedArchive(
 async function getCacheable(
   parts: ProviderTestParts,
   route: Route,
-): Promise<CacheResult<unknown> & { isCurrent: () => boolean }> {
+): Promise<ValueWithCacheOutcome<unknown> & { isCurrent: () => boolean }> {
   const { isCurrent, ...result } = await requests[route](parts)
   if (isCurrent === undefined) throw new Error(`the ${result.outcome} says nothing of how long it holds`)
   return { ...result, isCurrent }
@@ -273,7 +273,7 @@ describe('cache epochs', () => {
   })
 
   it('a cache epoch is invalidated when it is evicted from memory', () => {
-    const epochs = new CacheEpochTracker()
+    const epochs = new ItemCacheValidityEpochTracker()
     const first = epochs.of(formatProviderAddress(widgetProviderAddress))
     for (let each = 0; each < 5_000; each++) epochs.of(`registry.example.test/acme/p${each}`)
     expect(first.isCurrent).toBe(false)

@@ -4,8 +4,8 @@ import {
   type CallerRequestSummary,
   upgradeStoredActivity,
 } from '../../../../src/server/operations/activity/activity-history.ts'
-import { type FetchHistoryQuery, queryFetchHistory } from '../../../../src/server/operations/activity/fetch-query.ts'
-import { parseItemNameQuery } from '../../../../src/server/operations/activity/name-query.ts'
+import { queryUsageHistory, type UsageHistoryQuery } from '../../../../src/server/operations/activity/fetch-query.ts'
+import { parseItemNameSearchTerm } from '../../../../src/server/operations/activity/name-query.ts'
 
 const AWS = 'registry.opentofu.org/hashicorp/aws 5.0.0'
 const MODULE = 'a.example/Team/Network/azurerm 1.0.0'
@@ -18,10 +18,10 @@ function requestOf(item: string, at = 1, caller = 'ci'): CallerRequestSummary {
 
 function select(
   fetches: CallerRequestSummary[],
-  query: Partial<FetchHistoryQuery>,
+  query: Partial<UsageHistoryQuery>,
   lists: CallerRequestSummary[] = [],
 ) {
-  return queryFetchHistory(upgradeStoredActivity({ hours: [], rejections: [], fetches, lists }), { limit: 9, ...query })
+  return queryUsageHistory(upgradeStoredActivity({ hours: [], rejections: [], fetches, lists }), { limit: 9, ...query })
 }
 
 const all = [AWS, MODULE, TOFU, REPOSITORY].map((item) => requestOf(item))
@@ -98,7 +98,7 @@ test('parsing any search text gives a name that ends with the parsed path', () =
     '1',
   )
   const endsWithPath = (parts: string[]) => {
-    const { name, path } = parseItemNameQuery(parts.join(''))
+    const { name, path } = parseItemNameSearchTerm(parts.join(''))
     return name.endsWith(path)
   }
   fc.assert(fc.property(fc.array(fragments), endsWithPath), { seed: 1, numRuns: 1_000 })

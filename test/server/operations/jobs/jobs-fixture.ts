@@ -1,6 +1,6 @@
 import { setTimeout } from 'node:timers/promises'
 import { z } from 'zod'
-import { ClientFetchTracker } from '../../../../src/server/mirror/client-fetch-tracker.ts'
+import { ForegroundOriginFetchCounter } from '../../../../src/server/mirror/client-fetch-tracker.ts'
 import {
   BackgroundJobService,
   type BackgroundJobServiceParts,
@@ -43,7 +43,7 @@ export function createTestJobScheduler(
   const { log, lines } = createRecordingLog()
   const clock = new ManualClock()
   const store = parts.store ?? new MemoryStateStore()
-  const clientWork = parts.clientWork ?? new ClientFetchTracker()
+  const clientWork = parts.clientWork ?? new ForegroundOriginFetchCounter()
   const jobs = new BackgroundJobService({ now: clock.now, log, ...parts, store, clientWork })
   for (const kind of kinds) jobs.register(kind)
   return { jobs, store, clock, clientWork, log, lines }

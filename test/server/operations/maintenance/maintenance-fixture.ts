@@ -1,5 +1,5 @@
 import { ItemRemover } from '../../../../src/server/cache/inventory/item-remover.ts'
-import type { ReleaseId } from '../../../../src/server/cache/item-name.ts'
+import type { ProviderReleaseId } from '../../../../src/server/cache/item-name.ts'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-item-records.ts'
 import { ProviderItemRecords } from '../../../../src/server/mirror/providers/provider-item-records.ts'
@@ -53,7 +53,7 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
 /** Returns a version's digests by platform: those in its metadata, and those of its stored archives. */
 export async function readServedDigests(
   { providerStore, blobs }: Pick<ProviderTestParts, 'providerStore' | 'blobs'>,
-  id: ReleaseId,
+  id: ProviderReleaseId,
 ) {
   const { release, archives } = await providerStore.find(id)
   const advertised = Object.entries(release?.platforms ?? {}).map(([name, { digest }]) => [name, digest] as const)

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
-import { VerifySchedule } from '../../../../src/server/operations/maintenance/verify-schedule.ts'
+import { CacheVerificationSchedule } from '../../../../src/server/operations/maintenance/verify-schedule.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
 const HOUR = 3_600_000
@@ -15,7 +15,7 @@ function createScheduleRunner(records = new MemoryRecordStore()) {
     let last = times[0] ?? 0
     const now = (): number => last
     const begin = async (): Promise<void> => void begun.push(last)
-    const schedule = new VerifySchedule({
+    const schedule = new CacheVerificationSchedule({
       records,
       every: 7 * DAY,
       begin,
@@ -55,7 +55,14 @@ it('starts exactly one verification when the interval has passed', async () => {
   // The first call is at startup. At all later calls, the startup delay and the week have both passed.
   const now = (): number => (calls++ === 0 ? 7 * DAY : 7 * DAY + HOUR)
   const begin = async (): Promise<void> => void begun.push(now())
-  const schedule = new VerifySchedule({ records, every: 7 * DAY, begin, shutdown: stop.signal, now, log: silentLog() })
+  const schedule = new CacheVerificationSchedule({
+    records,
+    every: 7 * DAY,
+    begin,
+    shutdown: stop.signal,
+    now,
+    log: silentLog(),
+  })
   const running = schedule.run()
   await expect.poll(() => begun.length).toBe(1)
   await new Promise((resolve) => setTimeout(resolve, 30))
@@ -81,7 +88,14 @@ it('does not delay a due verification if the clock is set back after startup', a
   const times = [800 * DAY, 20 * DAY]
   const now = (): number => times.shift() ?? 21 * DAY
   const begin = async (): Promise<void> => void begun.push(now())
-  const schedule = new VerifySchedule({ records, every: 7 * DAY, begin, shutdown: stop.signal, now, log: silentLog() })
+  const schedule = new CacheVerificationSchedule({
+    records,
+    every: 7 * DAY,
+    begin,
+    shutdown: stop.signal,
+    now,
+    log: silentLog(),
+  })
   const running = schedule.run()
   await expect.poll(() => begun).toEqual([21 * DAY])
   stop.abort()

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { ScrubObserver } from '../../../../src/server/cache/observer.ts'
-import { ClientFetchTracker } from '../../../../src/server/mirror/client-fetch-tracker.ts'
+import { ForegroundOriginFetchCounter } from '../../../../src/server/mirror/client-fetch-tracker.ts'
 import { BackgroundJobService } from '../../../../src/server/operations/jobs/background-job-service.ts'
 import { LostFileRestorer } from '../../../../src/server/operations/maintenance/lost-file-restorer.ts'
 import { VerifyJobHandler, type VerifyJobRequest } from '../../../../src/server/operations/maintenance/verify.ts'
@@ -88,7 +88,7 @@ async function createFilledCache({ isSealed = false } = {}) {
   })
   const jobs = new BackgroundJobService({
     store: new MemoryStateStore(),
-    clientWork: new ClientFetchTracker(),
+    clientWork: new ForegroundOriginFetchCounter(),
     now: Date.now,
     log,
   })

@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import { ParsedHclMemoryBudget } from '../../../../src/server/operations/warm/syntax-budget.ts'
-import { createInMemoryFiles, SourceTree } from '../../../../src/terraform/hcl/source-tree.ts'
+import { createInMemorySourceFileSystem, SourceTree } from '../../../../src/terraform/hcl/source-tree.ts'
 import { buildWarmJobRequest } from './warm-fixture.ts'
 
 const LARGE = buildWarmJobRequest({ configuration: { 'a.tf': ' '.repeat(3_000_000) } })
@@ -35,7 +35,7 @@ it('modules opened by a small warm request count against the memory budget', asy
   const open = () =>
     budget.run(buildWarmJobRequest({}), signal, async () => {
       await setImmediate()
-      new SourceTree(createInMemoryFiles(new Map())).retain(Array(600_000).fill({}))
+      new SourceTree(createInMemorySourceFileSystem(new Map())).retain(Array(600_000).fill({}))
     })
   const large = start(budget)
   await expect(open()).rejects.toMatchObject({ code: 'OVERLOADED' })

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import { ClientFetchTracker } from '../../../../src/server/mirror/client-fetch-tracker.ts'
+import { ForegroundOriginFetchCounter } from '../../../../src/server/mirror/client-fetch-tracker.ts'
 import { ModuleArchiveCache } from '../../../../src/server/mirror/modules/module-archive-cache.ts'
 import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
 import { ModuleFetcher } from '../../../../src/server/mirror/modules/module-fetcher.ts'
@@ -16,8 +16,8 @@ import { CacheWarmer } from '../../../../src/server/operations/warm/warm.ts'
 import type { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../../../../src/server/upstream/module-upstream.ts'
 import type {
-  ProviderReleaseQuery,
   ProviderUpstream,
+  UpstreamProviderReleaseQuery,
   UpstreamRequestContext,
 } from '../../../../src/server/upstream/provider-upstream.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
@@ -78,7 +78,7 @@ export class InMemoryProviderRegistry implements ProviderUpstream {
     return await this.#of(address).details(address, spelling)
   }
 
-  async release(query: ProviderReleaseQuery, request: UpstreamRequestContext) {
+  async release(query: UpstreamProviderReleaseQuery, request: UpstreamRequestContext) {
     return await this.#of(query.address).release(query, request)
   }
 
@@ -209,7 +209,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
     defaultOrigin: parseHostname(HOST),
   })
   const store = options.store ?? new MemoryStateStore()
-  const jobs = new BackgroundJobService({ store, clientWork: new ClientFetchTracker(), now, log })
+  const jobs = new BackgroundJobService({ store, clientWork: new ForegroundOriginFetchCounter(), now, log })
   jobs.register(warm.jobHandler)
   return {
     providersUpstream,

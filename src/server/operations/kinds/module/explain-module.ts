@@ -8,12 +8,12 @@ import type { BlobStore } from '../../../store/blob-store.ts'
 import {
   createNotCachedFinding,
   describeTimeAgo,
-  errorToFinding,
-  getDamagedFileRemedy,
+  errorToExplainFinding,
+  getDamagedCacheFileRemedy,
 } from '../../maintenance/explain-findings.ts'
-import type { VersionExplanation } from '../../maintenance/explanation-summary.ts'
+import type { VersionCacheExplanation } from '../../maintenance/explanation-summary.ts'
 
-export interface ExplainModuleParts {
+export interface ExplainModuleAvailabilityParts {
   readonly sources: AllowedUpstreamSources
   readonly moduleStore: ModuleStore
   readonly moduleArchives: Pick<ModuleArchiveCache, 'getFetchStatus'>
@@ -25,10 +25,10 @@ export interface ExplainModuleParts {
  * What is known of one version of a module.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export async function explainModuleVersion(
+export async function explainModuleAvailability(
   id: ModuleVersionId,
-  parts: ExplainModuleParts,
-): Promise<Omit<VersionExplanation, 'list'>> {
+  parts: ExplainModuleAvailabilityParts,
+): Promise<Omit<VersionCacheExplanation, 'list'>> {
   const record = await parts.moduleStore.read(id)
   const isSealed = parts.sources.isSealed(id.address.hostname)
   const cached = record === undefined ? 0 : 1
@@ -41,7 +41,7 @@ export async function explainModuleVersion(
 
 async function explainModuleRecord(
   { state }: ModuleRecord,
-  { blobs }: ExplainModuleParts,
+  { blobs }: ExplainModuleAvailabilityParts,
   isSealed: boolean,
 ): Promise<ExplainFinding[]> {
   const { revision, source, digest, size, cachedAt } = state
@@ -54,12 +54,12 @@ async function explainModuleRecord(
       : {
           about: 'archive',
           verdict: 'damaged',
-          text: `The file ${digest} is missing: ${getDamagedFileRemedy(isSealed)}.`,
+          text: `The file ${digest} is missing: ${getDamagedCacheFileRemedy(isSealed)}.`,
         },
   ]
 }
 
-function explainSource(id: ModuleVersionId, { moduleArchives, now }: ExplainModuleParts): ExplainFinding[] {
+function explainSource(id: ModuleVersionId, { moduleArchives, now }: ExplainModuleAvailabilityParts): ExplainFinding[] {
   const { checkedAt, failure, movedTag } = moduleArchives.getFetchStatus(id)
   const findings: ExplainFinding[] = []
   if (movedTag !== undefined) {
@@ -71,6 +71,6 @@ function explainSource(id: ModuleVersionId, { moduleArchives, now }: ExplainModu
     const text = `The source was checked ${describeTimeAgo(checkedAt, now())}.`
     findings.push({ about: 'origin', verdict: 'ok', text, at: new Date(checkedAt).toISOString() })
   }
-  if (failure !== undefined) findings.push(errorToFinding({ about: 'origin' }, failure.error, failure.at))
+  if (failure !== undefined) findings.push(errorToExplainFinding({ about: 'origin' }, failure.error, failure.at))
   return findings
 }

@@ -1,12 +1,12 @@
 import type { ModuleAddress } from '../../../../terraform/protocol/module-address.ts'
 import type { ModuleArchiveCache } from '../../../mirror/modules/module-archive-cache.ts'
 import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
-import { listModuleContentSnapshots } from '../../../mirror/modules/module-record.ts'
+import { listCachedModuleContents } from '../../../mirror/modules/module-record.ts'
 import type { ModuleVersionLister } from '../../../mirror/modules/module-version-lister.ts'
-import { createCancelableRequestContext, createInternalRequestContext } from '../../../mirror/request-context.ts'
+import { createBackgroundRequestContext, createInternalRequestContext } from '../../../mirror/request-context.ts'
 import type { ModuleUpstreamByHost } from '../../../mirror/upstreams.ts'
 import type { ItemKindOperations, ProviderOrModuleOperations } from '../kind.ts'
-import { type ExplainModuleParts, explainModuleVersion } from './explain-module.ts'
+import { type ExplainModuleAvailabilityParts, explainModuleAvailability } from './explain-module.ts'
 import { readModuleListingRows } from './module-rows.ts'
 import { createModuleImportReader, exportModule, type ModuleTransferParts } from './module-transfer.ts'
 
@@ -14,8 +14,8 @@ import { createModuleImportReader, exportModule, type ModuleTransferParts } from
 const RESTORE_MS = 15 * 60_000
 const PREFETCH_MS = 20 * 60_000
 
-export interface ModuleOperationsParts extends ExplainModuleParts, ModuleTransferParts {
-  readonly blobs: ExplainModuleParts['blobs'] & ModuleTransferParts['blobs']
+export interface ModuleOperationsParts extends ExplainModuleAvailabilityParts, ModuleTransferParts {
+  readonly blobs: ExplainModuleAvailabilityParts['blobs'] & ModuleTransferParts['blobs']
   readonly moduleLists: ModuleVersionLister
   readonly moduleArchives: ModuleArchiveCache
   readonly calls: Pick<ModuleCallsReader, 'read'>
@@ -40,7 +40,7 @@ function createAddressOperations(address: ModuleAddress, parts: ModuleOperations
     cachedVersions: () => moduleStore.cachedVersions(address),
     isCached: async (version) => (await moduleStore.find({ address, version })) !== undefined,
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
-    explainVersion: (version) => explainModuleVersion({ address, version }, parts),
+    explainVersion: (version) => explainModuleAvailability({ address, version }, parts),
     async refresh(version, { accept }) {
       const { before, record } = await archives.refetch({ address, version }, { hops: [], replace: accept })
       const { source: filename, digest: held } = before.state
@@ -52,9 +52,7 @@ function createAddressOperations(address: ModuleAddress, parts: ModuleOperations
       const found = []
       for (const variant of await moduleStore.listCaseVariants(address)) {
         const id = { kind: 'module', address: variant, version } as const
-        const digests = listModuleContentSnapshots(await moduleStore.findIncludingRemoved(id)).map(
-          ({ digest }) => digest,
-        )
+        const digests = listCachedModuleContents(await moduleStore.findIncludingRemoved(id)).map(({ digest }) => digest)
         if (digests.length > 0) found.push({ id, digests })
       }
       return found
@@ -63,7 +61,7 @@ function createAddressOperations(address: ModuleAddress, parts: ModuleOperations
       await archives.get({ address, version }, { ...createInternalRequestContext(RESTORE_MS), cancelSignal })
     },
     prefetch: ({ version }, { shutdown }) =>
-      archives.get({ address, version }, createCancelableRequestContext(shutdown, PREFETCH_MS)),
+      archives.get({ address, version }, createBackgroundRequestContext(shutdown, PREFETCH_MS)),
     export: ({ version }) => exportModule({ address, version }, parts),
   }
 }

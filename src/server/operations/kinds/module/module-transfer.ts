@@ -3,8 +3,8 @@ import { parseModuleAddressText } from '../../../../terraform/protocol/module-ad
 import type { ModuleVersionId } from '../../../cache/item-name.ts'
 import { assertModuleUnchanged, type FetchedModuleDigests } from '../../../mirror/modules/module-change.ts'
 import {
-  listModuleContentSnapshots,
-  type ModuleContentSnapshot,
+  type CachedModuleContent,
+  listCachedModuleContents,
   ModuleRecord,
 } from '../../../mirror/modules/module-record.ts'
 import type { ModuleRecorder } from '../../../mirror/modules/module-recorder.ts'
@@ -12,10 +12,10 @@ import { getModuleRecordKey, type ModuleStore } from '../../../mirror/modules/mo
 import { assertOriginAllowed, type CallerView } from '../../../mirror/view.ts'
 import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
 import type { ModuleCommitOrDigest, ModuleFileTree } from '../../../upstream/module-upstream.ts'
-import type { ItemOutcome } from '../../jobs/job.ts'
+import type { BackgroundJobItemOutcome } from '../../jobs/job.ts'
 import {
-  damagedExportArchiveError,
   type ExportBlobEntry,
+  exportChecksumMismatchError,
   type ImportRecordReader,
   type ItemToExport,
   parseExportRecord,
@@ -67,7 +67,7 @@ async function importModule(
   record: ModuleRecord,
   { view, signal, bytes }: { view: CallerView; signal: AbortSignal; bytes: ExportBlobEntry['bytes'] },
   { moduleStore, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
-): Promise<ItemOutcome> {
+): Promise<BackgroundJobItemOutcome> {
   const { version, spelling, tieOrder, state: exported } = record
   const id: ModuleVersionId = { address: parseModuleAddressText(record.address), version }
   assertOriginAllowed(view, id.address.hostname)
@@ -78,14 +78,14 @@ async function importModule(
   const verify = (offered: FetchedModuleDigests): void => {
     const { tarDigest: expected, source: filename } = exported
     if (offered.tarDigest !== expected)
-      throw damagedExportArchiveError({ filename, expected, actual: offered.tarDigest })
+      throw exportChecksumMismatchError({ filename, expected, actual: offered.tarDigest })
     if (before !== undefined) assertModuleUnchanged(id, before.state, offered)
   }
   const { source, subfolder, revision } = exported
   const open = (): Promise<ModuleFileTree> => openPackedModule({ bytes, revision }, signal)
   await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { checkContent: verify, signal })
   const state = { ...packed.state, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
-  const change = { spelling, tieOrder, before, earlier: listModuleContentSnapshots(before) }
+  const change = { spelling, tieOrder, before, earlier: listCachedModuleContents(before) }
   const recorded = await moduleRecorder.record(id, { ...packed, state }, change)
   // Another replica may have been first.
   assertModuleUnchanged(id, recorded.state, state)
@@ -94,7 +94,7 @@ async function importModule(
 
 /** True for an earlier state of a branch. An old export must not replace a newer state. */
 function isOutdated(
-  { revision, cachedAt, fetchedAt = cachedAt }: ModuleContentSnapshot,
+  { revision, cachedAt, fetchedAt = cachedAt }: CachedModuleContent,
   { state, earlier }: ModuleRecord,
 ): boolean {
   const isBranch = state.revision.kind === 'commit' && state.revision.moving

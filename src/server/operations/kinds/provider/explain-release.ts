@@ -1,13 +1,13 @@
 import type { ExplainFinding } from '../../../../admin-api/explain.ts'
 import { pluralize } from '../../../../base/plural.ts'
 import { tryParsePlatform } from '../../../../terraform/protocol/platform.ts'
-import type { ReleaseId } from '../../../cache/item-name.ts'
-import type { ArchiveCache } from '../../../mirror/providers/archive-cache.ts'
+import type { ProviderReleaseId } from '../../../cache/item-name.ts'
+import type { ProviderArchiveCache } from '../../../mirror/providers/archive-cache.ts'
 import type { ProviderVersionRecords } from '../../../mirror/providers/provider-records.ts'
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
-import type { ReleaseCache } from '../../../mirror/providers/release-cache.ts'
+import type { ProviderReleaseCache } from '../../../mirror/providers/release-cache.ts'
 import type { ChangedReleaseFile } from '../../../mirror/providers/release-merge.ts'
-import type { ReleaseRecord, SignedOnlyTrustRecord } from '../../../mirror/providers/release-record.ts'
+import type { ProviderReleaseRecord, SignedOnlyTrustRecord } from '../../../mirror/providers/release-record.ts'
 import { summarizePackageVerification } from '../../../mirror/providers/verification-summary.ts'
 import type { AllowedUpstreamSources } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
@@ -16,16 +16,16 @@ import {
   createExplainFindingLabel,
   createNotCachedFinding,
   describeTimeAgo,
-  errorToFinding,
-  getDamagedFileRemedy,
+  errorToExplainFinding,
+  getDamagedCacheFileRemedy,
 } from '../../maintenance/explain-findings.ts'
-import type { VersionExplanation } from '../../maintenance/explanation-summary.ts'
+import type { VersionCacheExplanation } from '../../maintenance/explanation-summary.ts'
 
 export interface ExplainReleaseParts {
   readonly sources: AllowedUpstreamSources
   readonly providerStore: ProviderStore
-  readonly releases: Pick<ReleaseCache, 'getLastCheck'>
-  readonly archives: Pick<ArchiveCache, 'getLastFailure'>
+  readonly releases: Pick<ProviderReleaseCache, 'getLastCheck'>
+  readonly archives: Pick<ProviderArchiveCache, 'getLastFailure'>
   readonly blobs: Pick<BlobStore, 'stat'>
   readonly checked: Pick<VerifyingBlobStore, 'checkedAt'>
   readonly now: () => number
@@ -36,9 +36,9 @@ export interface ExplainReleaseParts {
  * @throws MirrorError `STORAGE_FAILED`
  */
 export async function explainRelease(
-  id: ReleaseId,
+  id: ProviderReleaseId,
   parts: ExplainReleaseParts,
-): Promise<Omit<VersionExplanation, 'list'>> {
+): Promise<Omit<VersionCacheExplanation, 'list'>> {
   const cached = await parts.providerStore.read(id)
   const findings = [explainRecord(cached.release), ...explainFreeze(cached), ...explainCheck(id, parts)]
   for (const [name, { filename, digest, authentication }] of Object.entries(cached.release?.platforms ?? {})) {
@@ -53,7 +53,7 @@ export async function explainRelease(
   return { cached: cached.archives.size, known: Object.keys(cached.release?.platforms ?? {}).length, findings }
 }
 
-function explainRecord(release: ReleaseRecord | undefined): ExplainFinding {
+function explainRecord(release: ProviderReleaseRecord | undefined): ExplainFinding {
   if (release === undefined) {
     const text = 'There is no record of this version: no client has requested it, or all of it was rejected.'
     return { about: 'release', verdict: 'missing', text }
@@ -75,13 +75,13 @@ function explainFreeze({ frozen }: ProviderVersionRecords): ExplainFinding[] {
   return [{ about: 'first copy', verdict: 'ok', text, at: frozen.pinnedAt }]
 }
 
-function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): ExplainFinding[] {
+function explainCheck(id: ProviderReleaseId, { releases, now }: ExplainReleaseParts): ExplainFinding[] {
   const { check, failure } = releases.getLastCheck(id)
   const findings: ExplainFinding[] =
-    failure === undefined ? [] : [errorToFinding({ about: 'origin' }, failure.error, failure.at)]
+    failure === undefined ? [] : [errorToExplainFinding({ about: 'origin' }, failure.error, failure.at)]
   if (check === undefined) return findings
   if (check.failure !== undefined) {
-    if (failure === undefined) findings.push(errorToFinding({ about: 'origin' }, check.failure, check.at))
+    if (failure === undefined) findings.push(errorToExplainFinding({ about: 'origin' }, check.failure, check.at))
   } else {
     const at = check.comparedAt ?? check.at
     const text = `The origin was last checked for this version ${describeTimeAgo(at, now())}.`
@@ -89,13 +89,13 @@ function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): Ex
   }
   if (check.changed?.adopted === false) findings.push(explainChange(check.changed.files, check.at))
   for (const [name, problem] of check.known.problems)
-    findings.push(errorToFinding(createExplainFindingLabel('platform', name), problem, check.at))
+    findings.push(errorToExplainFinding(createExplainFindingLabel('platform', name), problem, check.at))
   for (const [name, { digest }] of check.known.inferred) {
     const text = `Its metadata was not fetched yet. SHA256SUMS states ${digest}, which is checked on the first request.`
     findings.push({ ...createExplainFindingLabel('platform', name), verdict: 'stale', text })
   }
   if (check.known.fetchError !== undefined)
-    findings.push(errorToFinding({ about: 'release' }, check.known.fetchError, check.at))
+    findings.push(errorToExplainFinding({ about: 'release' }, check.known.fetchError, check.at))
   return findings
 }
 
@@ -109,21 +109,21 @@ function explainChange(files: readonly ChangedReleaseFile[], at: number): Explai
 }
 
 async function explainArchive(
-  { id, name, cached }: { id: ReleaseId; name: string; cached: ProviderVersionRecords },
+  { id, name, cached }: { id: ProviderReleaseId; name: string; cached: ProviderVersionRecords },
   { sources, archives, blobs, checked, now }: ExplainReleaseParts,
 ): Promise<ExplainFinding[]> {
   const isSealed = sources.isSealed(id.address.hostname)
   const topic = createExplainFindingLabel('archive', name)
   const platform = tryParsePlatform(name)
   const failure = platform && archives.getLastFailure({ ...id, platform })
-  const failed = failure === undefined ? [] : [errorToFinding(topic, failure.error, failure.at)]
+  const failed = failure === undefined ? [] : [errorToExplainFinding(topic, failure.error, failure.at)]
   const archive = cached.archives.get(name)
   if (archive === undefined) return failed.length > 0 ? failed : [createNotCachedFinding(topic, isSealed)]
   const { digest, size, cachedAt } = archive
   const stat = await blobs.stat(digest)
   if (stat?.size !== size) {
     const problem = stat === undefined ? 'is missing' : 'has the wrong size'
-    const text = `Recorded, but the file ${digest} ${problem}: ${getDamagedFileRemedy(isSealed)}.`
+    const text = `Recorded, but the file ${digest} ${problem}: ${getDamagedCacheFileRemedy(isSealed)}.`
     return [{ ...topic, verdict: 'damaged', text, at: cachedAt }, ...failed]
   }
   const checkedAt = checked.checkedAt(digest)

@@ -3,20 +3,20 @@ import { parseDownloadMetadata } from '../../../../terraform/protocol/download-m
 import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../terraform/protocol/platform.ts'
 import type {
-  PublishedPlatformMetadata,
+  OriginPlatformMetadata,
   UnverifiedChecksums,
   UnverifiedRelease,
 } from '../../../../terraform/protocol/unverified-release.ts'
 import {
-  getChecksumFileDigests,
+  getDigestsOfChecksumFiles,
+  type ProviderReleaseRecord,
   type ReleasePackage,
-  type ReleaseRecord,
 } from '../../../mirror/providers/release-record.ts'
 import { invalidExportError } from '../../../store/export-entry.ts'
 
 /** A release in an export, with every blob that `listVerificationFileDigests` names. */
 export interface ExportedRelease {
-  readonly release: ReleaseRecord
+  readonly release: ProviderReleaseRecord
   readonly verificationFiles: ReadonlyMap<Sha256, Uint8Array>
 }
 
@@ -24,7 +24,10 @@ export interface ExportedRelease {
  * Reduces a release to what another mirror needs to verify it. Redacts secrets in URLs. Leaves out unsigned hashes, and
  * outdated checksums that only this mirror's clients may still request.
  */
-export function redactReleaseForExport({ outdatedChecksums: _, ...release }: ReleaseRecord): ReleaseRecord {
+export function redactReleaseForExport({
+  outdatedChecksums: _,
+  ...release
+}: ProviderReleaseRecord): ProviderReleaseRecord {
   const platforms = Object.entries(release.platforms).map(([name, { packages: _, ...platform }]) => {
     const source = { documentUrl: platform.documentUrl, platform: parsePlatform(name) }
     const { archiveUrl, sumsUrl, signatureUrl } = parseDownloadMetadata(platform.document, source)
@@ -47,9 +50,9 @@ export function redactReleaseForExport({ outdatedChecksums: _, ...release }: Rel
 }
 
 /** The blobs that verify a release: SHA256SUMS, signatures and keys. */
-export function listVerificationFileDigests({ platforms }: ReleaseRecord): Set<Sha256> {
+export function listVerificationFileDigests({ platforms }: ProviderReleaseRecord): Set<Sha256> {
   const named = Object.values(platforms).flatMap((platform) => {
-    const { sums, signature } = getChecksumFileDigests(platform)
+    const { sums, signature } = getDigestsOfChecksumFiles(platform)
     return [sums, signature, platform.signingKeys]
   })
   return new Set(named.filter((digest) => digest !== undefined))
@@ -62,10 +65,10 @@ export function listVerificationFileDigests({ platforms }: ReleaseRecord): Set<S
  */
 export function exportedToUnverifiedRelease(
   { release, verificationFiles }: ExportedRelease,
-  cached: ReleaseRecord | undefined,
+  cached: ProviderReleaseRecord | undefined,
 ): UnverifiedRelease {
   const checksums = new Map<string, UnverifiedChecksums>()
-  const platforms: PublishedPlatformMetadata[] = []
+  const platforms: OriginPlatformMetadata[] = []
   for (const [name, platform] of Object.entries(release.platforms)) {
     if (isKnown(platform, cached?.platforms[name])) continue
     const source = { documentUrl: platform.documentUrl, platform: parsePlatform(name) }
@@ -77,7 +80,7 @@ export function exportedToUnverifiedRelease(
       platforms.push({ ...published, checksums: undefined })
       continue
     }
-    const { sums, signature } = getChecksumFileDigests(platform)
+    const { sums, signature } = getDigestsOfChecksumFiles(platform)
     const pair = `${sums} ${signature}`
     if (!checksums.has(pair)) {
       const signed = signature && { signatureUrl, signature: getVerificationFile(verificationFiles, signature) }

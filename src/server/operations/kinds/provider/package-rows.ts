@@ -12,7 +12,7 @@ import {
 } from '../../../cache/item-name.ts'
 import type { PackageHashCache } from '../../../mirror/providers/package-hash-cache.ts'
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
-import type { ArchiveRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
+import type { ProviderArchiveRecord, ProviderReleaseRecord } from '../../../mirror/providers/release-record.ts'
 import { summarizePackageVerification } from '../../../mirror/providers/verification-summary.ts'
 import type { ItemUsageLookup } from '../kind.ts'
 
@@ -22,7 +22,7 @@ export async function readPackageListingRows(
   items: readonly CachedItem[],
   usageOf: ItemUsageLookup,
 ): Promise<CachedPackage[]> {
-  const releases = new Map<string, Promise<ReleaseRecord | undefined>>()
+  const releases = new Map<string, Promise<ProviderReleaseRecord | undefined>>()
   const rows = mapInBatches(items, async ({ name }): Promise<CachedPackage | undefined> => {
     const id = toPackageId(parseItemName(name))
     if (id === undefined) return undefined
@@ -39,8 +39,8 @@ export async function readPackageListingRows(
 /** The fields of a listing row that come from the records. */
 export function toPackageListingRow(
   id: PackageId,
-  archive: Pick<ArchiveRecord, 'digest' | 'size' | 'filename' | 'archiveUrl' | 'authentication' | 'cachedAt'>,
-  release: ReleaseRecord | undefined,
+  archive: Pick<ProviderArchiveRecord, 'digest' | 'size' | 'filename' | 'archiveUrl' | 'authentication' | 'cachedAt'>,
+  release: ProviderReleaseRecord | undefined,
 ) {
   const { digest, size, filename, archiveUrl, cachedAt } = archive
   return {

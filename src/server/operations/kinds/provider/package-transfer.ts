@@ -6,21 +6,21 @@ import { formatPlatform, parsePlatform } from '../../../../terraform/protocol/pl
 import { findProgramByAddress } from '../../../../terraform/protocol/programs.ts'
 import { parseProviderAddressText } from '../../../../terraform/protocol/provider-address.ts'
 import { formatPackageId, type PackageId } from '../../../cache/item-name.ts'
-import type { ArchiveCache } from '../../../mirror/providers/archive-cache.ts'
+import type { ProviderArchiveCache } from '../../../mirror/providers/archive-cache.ts'
 import { getArchiveRecordKey, getReleaseRecordKey } from '../../../mirror/providers/provider-records.ts'
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
-import type { ReleaseCache } from '../../../mirror/providers/release-cache.ts'
+import type { ProviderReleaseCache } from '../../../mirror/providers/release-cache.ts'
 import type { ReleaseWithPlatformStatus } from '../../../mirror/providers/release-platform-status.ts'
-import { ArchiveRecord, ReleaseRecord } from '../../../mirror/providers/release-record.ts'
+import { ProviderArchiveRecord, ProviderReleaseRecord } from '../../../mirror/providers/release-record.ts'
 import { assertOriginAllowed, type CallerView } from '../../../mirror/view.ts'
 import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
 import { sha256Hex } from '../../../store/digest.ts'
 import { type ExportEntry, invalidExportError } from '../../../store/export-entry.ts'
 import type { ArchiveDownloadChunk, ArchiveDownloadStream } from '../../../upstream/provider-upstream.ts'
-import type { ItemOutcome } from '../../jobs/job.ts'
+import type { BackgroundJobItemOutcome } from '../../jobs/job.ts'
 import {
-  damagedExportArchiveError,
   type ExportBlobEntry,
+  exportChecksumMismatchError,
   type ImportRecordReader,
   type ItemToExport,
   type ItemToImport,
@@ -39,8 +39,8 @@ const NOT_SERVED = 'it is cached, but not served until you add "programs: {}" to
 
 export interface PackageTransferParts {
   readonly providerStore: ProviderStore
-  readonly releases: ReleaseCache
-  readonly archives: ArchiveCache
+  readonly releases: ProviderReleaseCache
+  readonly archives: ProviderArchiveCache
   readonly blobs: BlobStore
   /** Larger archives are rejected. */
   readonly maxArchiveBytes: Reloadable<number>
@@ -82,14 +82,14 @@ export function createPackageImportReader(view: CallerView, parts: PackageTransf
     if (entry.key[0] !== 'providers') return undefined
     if (entry.key.at(-1) === 'release') {
       const exported: CollectedRelease = {
-        release: parseExportRecord(entry, ReleaseRecord),
+        release: parseExportRecord(entry, ProviderReleaseRecord),
         verificationFiles: new Map(),
       }
       last = exported
       return { collect: (blob) => collectVerificationFile(exported, blob) }
     }
     if (entry.key.at(-2) !== 'archives') return undefined
-    const record = parseExportRecord(entry, ArchiveRecord)
+    const record = parseExportRecord(entry, ProviderArchiveRecord)
     const { address, version, platform, digest } = record
     const exported = last
     if (exported?.release.address !== address || exported.release.version !== version)
@@ -148,7 +148,7 @@ async function importRelease(
 
 /** Repairs lost or damaged verification files of a cached release. A sealed mirror has no other source for them. */
 async function restoreVerificationFiles(
-  cached: ReleaseRecord,
+  cached: ProviderReleaseRecord,
   { verificationFiles }: ExportedRelease,
   { blobs }: PackageTransferParts,
 ): Promise<void> {
@@ -158,10 +158,10 @@ async function restoreVerificationFiles(
 }
 
 async function importPackage(
-  record: ArchiveRecord,
+  record: ProviderArchiveRecord,
   { size, bytes }: ExportBlobEntry,
   { archives, maxArchiveBytes }: PackageTransferParts,
-): Promise<ItemOutcome> {
+): Promise<BackgroundJobItemOutcome> {
   const address = parseProviderAddressText(record.address)
   const id: PackageId = { address, version: record.version, platform: parsePlatform(record.platform) }
   const open = async (): Promise<ArchiveDownloadStream> => {
@@ -172,7 +172,7 @@ async function importPackage(
     return (await archives.accept(id, open)).outcome === 'hit' ? 'held' : 'done'
   } catch (error) {
     // The original message blames the origin, but the export is damaged.
-    if (isMirrorError(error) && error.is('CHECKSUM_MISMATCH')) throw damagedExportArchiveError(error.fields, error)
+    if (isMirrorError(error) && error.is('CHECKSUM_MISMATCH')) throw exportChecksumMismatchError(error.fields, error)
     throw error
   }
 }
@@ -188,7 +188,11 @@ function toStream(size: number, bytes: ExportBlobEntry['bytes']): ArchiveDownloa
   }
 }
 
-function tooLarge(id: PackageId, { archiveUrl }: ArchiveRecord, maxBytes: number): MirrorError<'UPSTREAM_TOO_LARGE'> {
+function tooLarge(
+  id: PackageId,
+  { archiveUrl }: ProviderArchiveRecord,
+  maxBytes: number,
+): MirrorError<'UPSTREAM_TOO_LARGE'> {
   const message = `the archive of ${formatPackageId(id)} is larger than the limit of ${maxBytes} bytes`
   const { hostname: host } = id.address
   return new MirrorError('UPSTREAM_TOO_LARGE', message, { host, upstreamUrl: redactUrl(archiveUrl), maxBytes })

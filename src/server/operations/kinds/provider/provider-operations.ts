@@ -1,16 +1,16 @@
 import type { ProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../../terraform/protocol/versions/version.ts'
-import type { PackageId, ReleaseId } from '../../../cache/item-name.ts'
-import type { ArchiveCache } from '../../../mirror/providers/archive-cache.ts'
+import type { PackageId, ProviderReleaseId } from '../../../cache/item-name.ts'
+import type { ProviderArchiveCache } from '../../../mirror/providers/archive-cache.ts'
 import type { PackageHashCache } from '../../../mirror/providers/package-hash-cache.ts'
-import { MAX_VERSIONS_IN_MEMORY } from '../../../mirror/providers/provider-store.ts'
+import { MAX_PROVIDER_RECORDS_IN_MEMORY } from '../../../mirror/providers/provider-store.ts'
 import type { ProviderVersionLister } from '../../../mirror/providers/provider-version-lister.ts'
-import type { ReleaseCache } from '../../../mirror/providers/release-cache.ts'
-import type { ReleaseRecord } from '../../../mirror/providers/release-record.ts'
-import { createCancelableRequestContext, createInternalRequestContext } from '../../../mirror/request-context.ts'
+import type { ProviderReleaseCache } from '../../../mirror/providers/release-cache.ts'
+import type { ProviderReleaseRecord } from '../../../mirror/providers/release-record.ts'
+import { createBackgroundRequestContext, createInternalRequestContext } from '../../../mirror/request-context.ts'
 import type { ProviderUpstreamByHost } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
-import type { PrefetchResult } from '../../prefetch/prefetch.ts'
+import type { NewReleasePrefetchResult } from '../../prefetch/prefetch.ts'
 import type { ItemKindOperations, ProviderOrModuleOperations, VersionAndPlatform } from '../kind.ts'
 import { type ExplainReleaseParts, explainRelease, explainSignatureRequirement } from './explain-release.ts'
 import { readPackageListingRows } from './package-rows.ts'
@@ -19,8 +19,8 @@ import { refreshRelease } from './refresh-release.ts'
 
 export interface ProviderOperationsParts extends ExplainReleaseParts, PackageTransferParts {
   readonly providerLists: ProviderVersionLister
-  readonly releases: ReleaseCache
-  readonly archives: ArchiveCache
+  readonly releases: ProviderReleaseCache
+  readonly archives: ProviderArchiveCache
   readonly blobs: BlobStore
   readonly hashes: PackageHashCache
   readonly upstreamFor: ProviderUpstreamByHost
@@ -50,12 +50,12 @@ function createAddressOperations(address: ProviderAddress, parts: ProviderOperat
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
     getRelease: async (version, context) => (await releases.get({ address, version }, context)).value.release,
     async findReleases(versions) {
-      const found = new Map<Version, ReleaseRecord | undefined>()
+      const found = new Map<Version, ProviderReleaseRecord | undefined>()
       // Of the hundreds of versions in a list, few have a record.
       const recorded = new Set(versions.length > 1 ? await providerStore.records.versions(address) : versions)
       // With too many versions, `find` would read all their records each time, and displace those that clients need.
-      const read = async (id: ReleaseId) =>
-        recorded.size > MAX_VERSIONS_IN_MEMORY
+      const read = async (id: ProviderReleaseId) =>
+        recorded.size > MAX_PROVIDER_RECORDS_IN_MEMORY
           ? await providerStore.records.readRelease(id)
           : (await providerStore.find(id)).release
       for (const version of versions) {
@@ -97,10 +97,10 @@ function createAddressOperations(address: ProviderAddress, parts: ProviderOperat
 async function prefetchPackage(
   id: PackageId,
   { maxBytes, shutdown }: { maxBytes: number; shutdown: AbortSignal },
-  archives: ArchiveCache,
-): Promise<PrefetchResult> {
+  archives: ProviderArchiveCache,
+): Promise<NewReleasePrefetchResult> {
   const tooLarge = new AbortController()
-  const context = createCancelableRequestContext(AbortSignal.any([shutdown, tooLarge.signal]))
+  const context = createBackgroundRequestContext(AbortSignal.any([shutdown, tooLarge.signal]))
   let bytes = 0
   const onSize = (size: number): void => {
     bytes = size

@@ -1,15 +1,15 @@
 import type { RefreshResult } from '../../../../admin-api/changes.ts'
 import { MirrorError } from '../../../../base/errors.ts'
 import { formatProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
-import type { ReleaseId } from '../../../cache/item-name.ts'
+import type { ProviderReleaseId } from '../../../cache/item-name.ts'
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
-import type { ReleaseCache } from '../../../mirror/providers/release-cache.ts'
+import type { ProviderReleaseCache } from '../../../mirror/providers/release-cache.ts'
 
 /** Implements `ProviderOrModuleOperations.refresh`. */
 export async function refreshRelease(
-  id: ReleaseId,
+  id: ProviderReleaseId,
   { accept }: { accept: boolean },
-  { providerStore, releases }: { providerStore: ProviderStore; releases: ReleaseCache },
+  { providerStore, releases }: { providerStore: ProviderStore; releases: ProviderReleaseCache },
 ): Promise<Omit<RefreshResult, 'address' | 'version'>> {
   const { release: before } = await providerStore.find(id)
   const { known, changed, unsaved } = await requireAcceptOnChange(releases.refetch(id, { hops: [], replace: accept }))
@@ -27,8 +27,8 @@ export async function refreshRelease(
 
 /** If the record of a release was lost, only the first changed file is known. */
 async function requireAcceptOnChange(
-  refetching: ReturnType<ReleaseCache['refetch']>,
-): ReturnType<ReleaseCache['refetch']> {
+  refetching: ReturnType<ProviderReleaseCache['refetch']>,
+): ReturnType<ProviderReleaseCache['refetch']> {
   try {
     return await refetching
   } catch (error) {

@@ -22,7 +22,7 @@ import {
   writeFinalJobState,
 } from '../operations/jobs/job-journal.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
-import { skipInvalidRecord } from '../store/bucket/signed-records.ts'
+import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import { FleetJobReader, type ListedFleetJob } from './fleet-job-reader.ts'
 import { readJobJournalChunks, SharedJobJournal, SharedJobRecord } from './shared-journal.ts'
 
@@ -39,7 +39,7 @@ const LISTINGS_PER_HINT = 2
  * job runs at one replica, but any replica can report on it. Another replica continues the job when its owner stops or
  * becomes unresponsive.
  */
-export class FleetJobScheduler {
+export class FleetBackgroundJobService {
   readonly #store: FleetStore
   readonly #log: Log
   readonly #local: BackgroundJobService
@@ -189,7 +189,7 @@ export class FleetJobScheduler {
       current?.owner === previous && !isFinalJobState(current.job.state) ? { ...current, owner } : undefined,
     )
     if (shared?.owner !== owner) return
-    const inChunks = (await readJobJournalChunks(this.#store, id, shared.pieces).catch(skipInvalidRecord)) ?? []
+    const inChunks = (await readJobJournalChunks(this.#store, id, shared.pieces).catch(skipInvalidBucketRecord)) ?? []
     const journal = this.#createJournal(id, owner, { ...shared, inChunks })
     const stored = await readJobJournal(journal).catch(() => undefined)
     const end = findFinalState(shared, stored)

@@ -2,10 +2,10 @@ import { readFileSync, statSync } from 'node:fs'
 import { join, posix, sep } from 'node:path'
 import type { UncoveredDependency } from '../../admin-api/jobs.ts'
 import { tryDecodeTextFile } from '../../base/files/text-file.ts'
-import { usageError } from '../../command-line/command-error.ts'
-import type { LocalDirectory, LocalDirectoryEntry } from '../../command-line/local-directory.ts'
+import { cliUsageError } from '../../command-line/command-error.ts'
+import type { ConfinedLocalDirectory, ConfinedLocalDirectoryEntry } from '../../command-line/local-directory.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
-import { getParentPath, joinSourcePath, type SourceFileSystem } from '../../terraform/hcl/source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath, type SourceFileSystem } from '../../terraform/hcl/source-tree.ts'
 import { TerragruntVariableFile } from '../../terraform/hcl/terragrunt/variable-file.ts'
 import type { HclObjectValue } from '../../terraform/hcl/value.ts'
 import { redactVersionPinFile } from '../../terraform/protocol/version-files.ts'
@@ -17,7 +17,7 @@ const MAX_PATH_LENGTH = 1_000
 const PULL_THROUGH = 'or run init through the mirror before you export.'
 
 /** Reads the files of a local directory, and records what the mirror needs in order to come to the same results. */
-export class RecordingFileReader {
+export class WarmInputCollector {
   /** By path, in the order of reading. A file whose existence alone mattered is empty. */
   readonly texts = new Map<string, string>()
   /** Called directories that are symbolic links, and where they lead. */
@@ -32,10 +32,10 @@ export class RecordingFileReader {
   /** The size of `texts` as JSON. */
   bytes = 0
   readonly files: SourceFileSystem
-  readonly #local: LocalDirectory
+  readonly #local: ConfinedLocalDirectory
   readonly #variableFiles = new Map<string, TerragruntVariableFile>()
 
-  constructor(local: LocalDirectory, environment: Readonly<Record<string, string>>) {
+  constructor(local: ConfinedLocalDirectory, environment: Readonly<Record<string, string>>) {
     const slashed = (path: string) => posix.join('/', path.replaceAll(sep, '/'))
     this.#local = local
     this.files = {
@@ -58,11 +58,11 @@ export class RecordingFileReader {
     return this.listed.get(directory)
   }
 
-  #isUsableConfigFile(directory: string, { name, kind, isLink, isDirectory }: LocalDirectoryEntry): boolean {
+  #isUsableConfigFile(directory: string, { name, kind, isLink, isDirectory }: ConfinedLocalDirectoryEntry): boolean {
     if (isDirectory || getTerraformFileKind(name) === undefined) return false
     // A variable file that cannot be read only matters if a source needs a variable, which is then reported.
     if (getTerraformFileKind(name) === 'variables') return kind !== 'broken'
-    const path = joinSourcePath(directory, name)
+    const path = joinSourceTreePath(directory, name)
     if (this.#local.find(path) === undefined)
       this.#skip(path, 'its name is not UTF-8, or its directory lacks the execute permission')
     if (this.#read(path) !== undefined) return true
@@ -71,7 +71,7 @@ export class RecordingFileReader {
     return false
   }
 
-  #entries(directory: string): LocalDirectoryEntry[] {
+  #entries(directory: string): ConfinedLocalDirectoryEntry[] {
     try {
       return this.#local.list(directory)
     } catch (error) {
@@ -109,8 +109,8 @@ export class RecordingFileReader {
     }
     const decoded = tryDecodeTextFile(bytes)
     if ('problem' in decoded) {
-      const isOwn = getParentPath(path) === '' && !entry.isLink && (kind === 'module' || kind === 'lock')
-      if (isOwn) throw usageError(`${file} ${decoded.problem}`)
+      const isOwn = getSourceTreeParentPath(path) === '' && !entry.isLink && (kind === 'module' || kind === 'lock')
+      if (isOwn) throw cliUsageError(`${file} ${decoded.problem}`)
       return this.#skip(path, `it ${decoded.problem}`, 'Correct the file.')
     }
     if (entry.isLink) this.linkedFiles.add(path)
