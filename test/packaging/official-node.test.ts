@@ -63,6 +63,6 @@ test.each([
   ['a replaced key', forged, 'is not a release key'],
   ['no signature', { ...forged, [SIGNATURE]: undefined }, 'HTTP 404'],
   ['the checksums of another version', unlisted, 'does not match the signed checksums'],
-])('a package with a changed Node.js is rejected if the server has %s', async (_, files, reason) => {
+])('a package with a changed Node.js is rejected if the Node.js download site has %s', async (_, files, reason) => {
   await expect(verify('changed', files)).rejects.toThrow(reason)
 })

@@ -45,10 +45,10 @@ import {
   type ReleaseSiteRouteParts,
 } from './routes/release-routes.ts'
 import { createServiceDiscoveryRoutes } from './routes/service-discovery-routes.ts'
-import { createSignInRoutes, type SignInRouteParts } from './routes/sign-in-routes.ts'
+import { type BrowserSignInRouteParts, createBrowserSignInRoutes } from './routes/sign-in-routes.ts'
 
 export interface PublicAppParts
-  extends SignInRouteParts,
+  extends BrowserSignInRouteParts,
     InstallerRouteParts,
     Pick<ReleaseSiteRouteParts, 'programKeys'> {
   readonly providers: ProviderService
@@ -97,7 +97,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HonoNodeEnv> {
   app.route(PROGRAM_RELEASES_ROUTE_PREFIX, createReleaseSiteRoutes(parts))
   app.route('/', createHealthRoutes(parts))
   app.route('/', createInstallerRoutes(parts))
-  app.route('/', createSignInRoutes(parts))
+  app.route('/', createBrowserSignInRoutes(parts))
   app.route('/', createPublicPageRoutes(parts))
   app.notFound((context) => {
     getRequestLogContext(context.env.incoming).route = 'not found'

@@ -20,7 +20,7 @@ export interface InHouseModuleUnpackingParts {
 }
 
 /** A module as it is served. */
-export interface NormalizedModuleTree extends ModuleFileTree {
+export interface CleanedInHouseModuleTree extends ModuleFileTree {
   /** Sentences that say how it differs from its source. */
   readonly changes: readonly string[]
 }
@@ -86,7 +86,7 @@ export async function openInHouseModuleArchive(
   read: () => AsyncIterable<Uint8Array>,
   parts: InHouseModuleUnpackingParts,
   signal: AbortSignal,
-): Promise<NormalizedModuleTree> {
+): Promise<CleanedInHouseModuleTree> {
   const bytes = { [Symbol.asyncIterator]: () => read()[Symbol.asyncIterator]() }
   await using opened = new AsyncDisposableStack()
   const tree = opened.use(
@@ -103,7 +103,7 @@ export function hasTerraformExtension(path: string): boolean {
 }
 
 /** Removes working files and enclosing directories. The revision is a digest of the files, however they were packed. */
-async function toModule(tree: Omit<ModuleFileTree, 'revision'>): Promise<NormalizedModuleTree> {
+async function toModule(tree: Omit<ModuleFileTree, 'revision'>): Promise<CleanedInHouseModuleTree> {
   const kept = [...tree.files].filter(([path]) => !path.split('/').some(isStateOrToolFile))
   if (!kept.some(([path]) => hasTerraformExtension(path))) throw invalidModuleError('it has no .tf or .tofu file')
   const top = findCommonDirectoryPrefix(kept.map(([path]) => path))

@@ -58,7 +58,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
     await expect.poll(listed).toEqual([])
   })
 
-  test('a replica without a clone sees that a repository was imported again, and can purge it', async () => {
+  test('a replica without a clone sees that an import counts as a use of a repository, and can purge it', async () => {
     const [holder, empty] = await Promise.all([start(), start(SEALED)])
     const purge = async (dryRun: boolean) =>
       (await requestAdmin(empty, '/purge', { method: 'POST', body: { prefix: ITEM, dryRun } })).json

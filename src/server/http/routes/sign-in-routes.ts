@@ -15,12 +15,12 @@ import {
 } from '../requests/single-sign-on.ts'
 import { type PublicPageRouteParts, sendSetupPage } from './page-routes.ts'
 
-export interface SignInRouteParts extends PublicPageRouteParts {
+export interface BrowserSignInRouteParts extends PublicPageRouteParts {
   readonly sessions: SessionCookieSigner
 }
 
 /** Signs browsers in to the catalog and the manual, with a token in the password dialog or at the OIDC provider. */
-export function createSignInRoutes(parts: SignInRouteParts): Hono<HonoNodeEnv> {
+export function createBrowserSignInRoutes(parts: BrowserSignInRouteParts): Hono<HonoNodeEnv> {
   const { browserLogin, sessions, publicUrl } = parts
   const routes = new Hono<HonoNodeEnv>()
   // Browsers show their password dialog only after a 401.

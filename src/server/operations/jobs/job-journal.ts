@@ -24,7 +24,7 @@ const jobItem: z.ZodType<ReadonlyJobItem> = z.object({
   refs: z.array(PinnedGitRef).exactOptional(),
 })
 /** An entry of a coverage report, as it is stored. */
-export const storedUncoveredDependencySchema = z.object({
+export const storedWarmCoverageGapSchema = z.object({
   file: z.string(),
   line: count.exactOptional(),
   reason: z.string(),
@@ -34,10 +34,10 @@ export const storedUncoveredDependencySchema = z.object({
 const coverage = z.object({
   roots: z.array(z.object({ path: z.string(), clients: z.array(z.enum(['terraform', 'tofu'])) })),
   rootCount: count,
-  notCovered: z.array(storedUncoveredDependencySchema),
+  notCovered: z.array(storedWarmCoverageGapSchema),
   notCoveredCount: count,
   optionalFailures: count,
-  warnings: z.array(storedUncoveredDependencySchema).exactOptional(),
+  warnings: z.array(storedWarmCoverageGapSchema).exactOptional(),
 })
 /** A job, as it is stored. */
 export const storedJobSchema: z.ZodType<ReadonlyJob> = z.object({

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
-import { storedUncoveredDependencySchema } from '../jobs/job-journal.ts'
+import { storedWarmCoverageGapSchema } from '../jobs/job-journal.ts'
 
 const platforms = z.array(z.string())
 const client = z.enum(['terraform', 'tofu'])
@@ -18,7 +18,7 @@ export const WarmJobRequest = z.object({
       links: z.record(z.string(), z.string()).optional(),
       environment: z.record(z.string(), z.string()).optional(),
       optional: z.array(z.string()).optional(),
-      notCovered: z.array(storedUncoveredDependencySchema).optional(),
+      notCovered: z.array(storedWarmCoverageGapSchema).optional(),
     })
     .optional(),
   client: client.optional(),
