@@ -188,7 +188,7 @@ export function createConfigSectionsSchema(directory: string) {
       versions: durationSettingSchema(0, 30 * MS_PER_DAY)
         .prefault('5m')
         .describe(
-          'Version lists. The [checksums of a cached provider](operations.md#a-version-that-was-released-again) are checked less often.',
+          'Version lists. The [checksums of a cached provider](cache.md#a-version-that-was-released-again) are checked less often.',
         ),
       discovery: durationSettingSchema(0, 30 * MS_PER_DAY)
         .prefault('1h')
@@ -230,7 +230,7 @@ export function createConfigSectionsSchema(directory: string) {
     prefetch: prefetchSectionSchema()
       .exactOptional()
       .describe(
-        'Fetches new versions of what clients use [before they are requested](operations.md#warming-and-prefetching). Off without this section.',
+        'Fetches new versions of what clients use [before they are requested](cache.md#warming-and-prefetching). Off without this section.',
       ),
     verification: optionalSectionSchema({
       signatures: signaturePolicySchema()
@@ -280,14 +280,14 @@ export function createConfigSectionsSchema(directory: string) {
         .describe(
           'Record who fetched each version and whose requests were rejected. `false` also deletes earlier records.',
         ),
-    }).describe('What the [console](operations.md#who-uses-what) records.'),
+    }).describe('What the [console](console.md#who-uses-what) records.'),
     page: optionalSectionSchema({
       catalog: enumSettingSchema(['public', 'all'])
         .prefault('public')
         .describe(
           'What is listed without `auth`. `public`: only items from registry.terraform.io and registry.opentofu.org. `all`: other origins and git repositories too.',
         ),
-    }).describe('The [pages for browsers](operations.md#catalog-and-manual).'),
+    }).describe('The [pages for browsers](console.md#catalog-and-manual).'),
     installer: optionalSectionSchema({
       enabled: booleanSettingSchema()
         .prefault(true)

@@ -37,6 +37,6 @@ One process can use only one core for TLS. To use more cores, add [replicas](hig
 To handle peaks of git and admin requests too, [allow 1 GiB](limits.md#memory) for each process.
 
 **A sidecar** for one runner needs about ${Math.round(figure('cached, CPU time'))} ms of CPU time for each cached \`init\`, so a request of 100m and 256 MiB is enough. The manifests
-set the limit at 1 GiB, because git and module unpacking need more memory for large repositories. See also [disk](operations.md#disk).
+set the limit at 1 GiB, because git and module unpacking need more memory for large repositories. See also [disk](cache.md#disk).
 `
 }

@@ -20,7 +20,7 @@ import {
 import { NET_MODULE, publishNetModule, WIDGET_PROVIDER } from '../server/fleet/fleet-fixture.ts'
 import { readDocsCodeBlocks } from './guide.ts'
 
-const [BACK_UP = '', RESTORE = ''] = readDocsCodeBlocks('operations.md', 'sh', 'Back up')
+const [BACK_UP = '', RESTORE = ''] = readDocsCodeBlocks('backup.md', 'sh')
 
 const openFleet = useFleetS3Server('memory')
 

@@ -87,7 +87,7 @@ ${renderOriginSelect(page, query.origin)}
 <button class="primary">Search</button>
 </form>
 ${page.rows.length === 0 ? nothingFound(context, kind, page) : html`${list}${renderPager(url, summary, page)}`}
-${!context.listsAll && kind !== 'program' && html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. <a href="${context.site.root}docs/operations.md#catalog-and-manual">Operators can change this.</a></p>`}`
+${!context.listsAll && kind !== 'program' && html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. <a href="${context.site.root}docs/console.md#catalog-and-manual">Operators can change this.</a></p>`}`
 }
 
 /** The newest cached version, and how many there are. */
