@@ -49,6 +49,7 @@ export class CacheVerificationSchedule {
           continue
         }
       } catch (error) {
+        waitMs = MAX_WAIT_MS
         log.warn({ err: error }, 'could not start the regular verification; trying again in an hour')
       }
       await delay(waitMs, undefined, { signal: shutdown, ref: false }).catch(() => undefined)

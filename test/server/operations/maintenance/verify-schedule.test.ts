@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import { CacheVerificationSchedule } from '../../../../src/server/operations/maintenance/verify-schedule.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
@@ -101,3 +101,24 @@ it('does not delay a due verification if the clock is set back after startup', a
   stop.abort()
   await running
 })
+
+it.each(['the job', 'the schedule'])(
+  'waits before it retries a due verification if %s cannot be saved',
+  async (failing) => {
+    const records = new MemoryRecordStore()
+    await records.put(['verify-schedule'], { format: 1, lastAt: new Date(0).toISOString() })
+    const begin = vi.fn(async () => undefined)
+    const write = failing === 'the job' ? begin : vi.spyOn(records, 'put')
+    write.mockRejectedValue(new Error('the disk is full'))
+    const stop = new AbortController()
+    const now = vi.fn(() => 8 * DAY).mockReturnValueOnce(7 * DAY)
+    const parts = { records, every: 7 * DAY, begin, shutdown: stop.signal, now, log: silentLog() }
+    const running = new CacheVerificationSchedule(parts).run()
+    await expect.poll(() => write).toHaveBeenCalled()
+    // Timers fire in order, so an immediate retry would come first.
+    await new Promise((resolve) => setTimeout(resolve, 10))
+    stop.abort()
+    await running
+    expect(begin).toHaveBeenCalledTimes(1)
+  },
+)
