@@ -287,8 +287,9 @@ export class AdminClient {
     const { address, version } = this.#parts
     if (typeof body !== 'object') return explainResponseNotFromAdminApi(address, status, body)
     const schema = z.object({ info: z.object({ version: z.string() }) })
-    const mirrorVersion = await this.request({ path: ['openapi.json'], schema })
-      .then(({ info }) => info.version)
+    // Parsed afterward, because another mismatch in `request` would lead back here.
+    const mirrorVersion = await this.request({ path: ['openapi.json'], schema: z.unknown() })
+      .then((document) => schema.parse(document).info.version)
       .catch(() => undefined)
     const field = cause.issues[0]?.path.join('.') ?? ''
     const reason =

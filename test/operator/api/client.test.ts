@@ -265,6 +265,15 @@ describe('unexpected admin API responses', () => {
     )
   })
 
+  test('a server that responds to everything with unexpected JSON is asked for its version only once', async () => {
+    let versionRequests = 0
+    api.route('GET origins', () => ({ body: {} }))
+    api.route('GET openapi.json', () => ({ status: ++versionRequests < 5 ? 200 : 500, body: {} }))
+    const { code, stderr } = await run(api.options)
+    expect([code, versionRequests]).toEqual([1, 1])
+    expect(stderr).toContain('cannot be read (items)')
+  })
+
   test('an error response is reported with its code, request ID and details', async () => {
     api.route('GET origins', () => ({
       status: 503,
