@@ -119,7 +119,7 @@ export function mirrorUrlSchema() {
 
 /** `off` overrides a proxy from the environment. */
 export function proxySettingSchema() {
-  const error = 'expected an http or https URL, with user and password if the proxy requires them, or off'
+  const error = 'expected an http, https or socks5 URL, with user and password if the proxy requires them, or off'
   return falseAsOffSchema(z.string({ error }).refine((text) => text === 'off' || isProxyUrl(text), { error })).meta({
     kind: 'URL or `off`',
   })

@@ -114,7 +114,8 @@ function quantity(
     const value = text === '0' ? 0 : parse(text)
     if (value !== undefined && value >= limits.minimum && value <= limits.maximum) return value
     const limit = value !== undefined && value > limits.maximum ? `, at most ${formatLimit(limits.maximum)}` : ''
-    const least = value !== undefined && value < limits.minimum ? ', more than zero' : ''
+    const minimum = limits.minimum > 1 ? `at least ${formatLimit(limits.minimum)}` : 'more than zero'
+    const least = value !== undefined && value < limits.minimum ? `, ${minimum}` : ''
     const meanings = value === undefined ? explain(text) : ''
     context.addIssue({ code: 'custom', message: `${error}${limit}${least}${meanings}` })
     return z.NEVER

@@ -235,6 +235,7 @@ describe('value validation', () => {
       'freshness: { notFound: 2m }',
       'freshness.notFound: expected a time such as 500ms, 30s, 5m, 24h or 7d, at most 60s',
     ],
+    ['prefetch: { usedWithin: 30s }', 'or 7d, at least 60s'],
     ['freshness: { versions: 5 }', 'freshness.versions: expected a time'],
     ['upstream: { idleTimeout: 0s }', 'upstream.idleTimeout: expected a time such as 500ms, 30s, 5m, 24h or 7d, more'],
     ['freshness: { versions: 5M }', '; M could be minutes (m) or months'],
