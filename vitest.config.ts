@@ -46,7 +46,9 @@ const PACKAGING = new Map([
   ['image', ['test/packaging/image.long.test.ts']],
   ['windows', ['test/packaging/windows.long.test.ts']],
 ])
-const FILES_BY_MODE = new Map([['slow', SLOW], ['large', LARGE], ...PACKAGING])
+/** Reaches the Internet. Its name does not end in `.test.ts`, so that no other mode can run it. */
+const LIVE = ['test/live/public-sites.live.ts']
+const FILES_BY_MODE = new Map([['slow', SLOW], ['large', LARGE], ['live', LIVE], ...PACKAGING])
 
 /** The npm scripts pass `--mode`, because shells differ in how they set a variable. */
 const mode = String(parseArgs({ options: { mode: { type: 'string' } }, strict: false }).values.mode ?? 'all')

@@ -161,6 +161,6 @@ export function formatRequiredProviders(versions: Readonly<Record<string, string
   return `terraform {\n  required_providers {\n${lines.join('')}  }\n}\n`
 }
 
-export function getClientCommandName({ product }: Client): string {
+export function getClientCommandName({ product }: Client): 'terraform' | 'tofu' {
   return product === 'OpenTofu' ? 'tofu' : 'terraform'
 }
