@@ -10,8 +10,10 @@ import { stringify } from 'yaml'
 import { freePort } from '../fixtures/free-port.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
+import { hasPrograms } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
+import { readDocsCodeBlocks } from './guide.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const NOT_CLONED = ['node_modules', 'data', 'build', 'dist', '.git', 'test', 'coverage', 'config.yaml']
@@ -19,11 +21,12 @@ const page = readFileSync(join(ROOT, 'docs', 'quick-start.md'), 'utf8')
 const commands = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, block = '']) => block)
 const [start = '', project = '', client = '', look = '', startSealed = '', again = '', testRegistry = ''] = commands
 
-/** A clone with its packages, a free port in place of 8443, and a test origin that plays registry.terraform.io. */
+/** A clone with its packages, and a test origin that plays registry.terraform.io. */
 interface Sandbox {
   readonly clone: string
   readonly home: string
-  readonly port: number
+  /** The free port that replaces each port in the documentation. */
+  readonly ports: Readonly<Record<string, number>>
 }
 
 test.skipIf(terraformAvailable() === undefined)(
@@ -59,8 +62,28 @@ test.skipIf(terraformAvailable() === undefined)(
   120_000,
 )
 
+test.runIf(terraformAvailable() && hasPrograms('curl'))('the three uses in the README work as written', async () => {
+  await using origin = await startOrigin({ hosts: ['registry.terraform.io'] })
+  await origin.publish({ provider: 'hashicorp/null', version: '3.2.4' })
+  await using directory = await createTempDirectory()
+  const sandbox = await clone(directory.path, origin)
+  const [, networkMirror = '', warm = '', sidecar = '', runner = ''] = readDocsCodeBlocks('../README.md', 'sh').map(
+    (block) => adapt(block, sandbox),
+  )
+  const installed = { code: 0, output: expect.stringContaining('Installed hashicorp/null v3.2.4') }
+  await writeFile(join(sandbox.home, 'main.tf'), 'resource "null_resource" "example" {}\n')
+
+  await using _mirror = await startMirror('npm start', sandbox)
+  expect(await run(networkMirror, sandbox)).toEqual(installed)
+  expect(await run(warm, sandbox)).toEqual({ code: 0, output: expect.stringContaining('"state":"done"') })
+  await using _sidecar = await startMirror(`cd ~ && ${sidecar}`, sandbox)
+  expect(await run(runner, sandbox)).toEqual(installed)
+  expect(origin.count(`archive hashicorp/null 3.2.4 ${CURRENT_PLATFORM}`)).toBe(1)
+})
+
 async function clone(directory: string, origin: TestOrigin): Promise<Sandbox> {
-  const sandbox = { clone: join(directory, 'terramirror'), home: join(directory, 'home'), port: await freePort() }
+  const ports = { 8443: await freePort(), 8444: await freePort(), 8445: await freePort() }
+  const sandbox = { clone: join(directory, 'terramirror'), home: join(directory, 'home'), ports }
   await mkdir(sandbox.home)
   const isCloned = (source: string) => source === ROOT || !NOT_CLONED.includes(basename(source))
   await cp(ROOT, sandbox.clone, { recursive: true, filter: isCloned })
@@ -68,16 +91,16 @@ async function clone(directory: string, origin: TestOrigin): Promise<Sandbox> {
   await writeFile(join(directory, 'origin-ca.pem'), origin.caPem)
   const registry = { address: origin.address, caFile: join(directory, 'origin-ca.pem') }
   const config = {
-    listen: { port: sandbox.port },
-    admin: { listen: { port: 0 } },
+    listen: { port: ports[8443] },
+    admin: { listen: { port: ports[8444] } },
     origins: { 'registry.terraform.io': registry },
   }
   await writeFile(join(sandbox.clone, 'config.yaml'), stringify(config))
   return sandbox
 }
 
-function adapt(command: string, { clone, port }: Sandbox): string {
-  return command.replaceAll('8443', String(port)).replaceAll('/path/to/terramirror', clone)
+function adapt(command: string, { clone, ports }: Sandbox): string {
+  return command.replaceAll(/844[345]/g, (port) => String(ports[port])).replaceAll('/path/to/terramirror', clone)
 }
 
 function environment({ home }: Sandbox): NodeJS.ProcessEnv {
@@ -97,7 +120,7 @@ async function startMirror(command: string, sandbox: Sandbox): Promise<AsyncDisp
   const serving = new Promise<void>((resolve) => {
     const read = (chunk: Buffer) => {
       output += chunk
-      if (/^at https:.*\/providers\/$/m.test(output)) resolve()
+      if (/^at https?:.*\/$/m.test(output)) resolve()
     }
     child.stdout.on('data', read)
     child.stderr.on('data', read)

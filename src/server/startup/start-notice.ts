@@ -83,7 +83,7 @@ function execLines({ auth }: Config, { url, caFile }: StartNoticeServerInfo): st
   const mirror = `${shellQuote(url)}${caFile === undefined ? '' : ` --ca-file ${shellQuote(caFile)}`}`
   const token = auth?.anonymous === 'refuse' ? `${TOKEN_ENV_VARIABLE}=${TOKEN_PLACEHOLDER} ` : ''
   return [
-    'To get everything, including modules, git sources and sign-in, use the terramirror command instead:',
+    'To get registry modules too, and a faster init, use the terramirror command instead:',
     '',
     ...(auth?.login === undefined
       ? [`${token}terramirror exec --mirror ${mirror} -- terraform init`]
