@@ -104,8 +104,8 @@ git:
 # Serves terraform, tofu and terragrunt themselves: see docs/origins.md. "programs: {}" is enough.
 #programs:
   #terraform: # or tofu, or terragrunt
-    #url: https://files.acme.example/terraform/ # replaces the maker's release site
-    #keys: ./release.asc # replaces the maker's built-in key
+    #url: https://files.acme.example/terraform/ # replaces the vendor's release site
+    #keys: ./release.asc # replaces the vendor's built-in key
     #caFile: ./acme-ca.pem # trusted in addition to the public roots
     #allowPrivateAddresses: true # this site may have a private address; default false
 

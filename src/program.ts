@@ -22,7 +22,7 @@ export const HELP_COMMAND_GROUPS = {
   'For operators: inspect a mirror': ['stats', 'list', 'show', 'explain', 'usage', 'audit', 'policy', 'origins'],
   'For operators: manage the cache': ['warm', 'pin', 'refresh', 'purge', 'verify', 'jobs'],
   'For operators: supply an air-gapped mirror': ['export', 'import', 'wanted'],
-  Other: ['completion'],
+  Other: ['completion', 'version'],
 }
 
 const EXAMPLES = `
@@ -70,6 +70,10 @@ export async function createCliProgram({ version, args, serve }: ProgramParts): 
   addGatewayCommand(program)
   addTokenCommand(program)
   await addLazyCommands(program, OPERATOR_COMMANDS, args)
+  program
+    .command('version')
+    .description('print the version')
+    .action(() => void process.stdout.write(`${version}\n`))
   await addCompletionCommand(program, args)
   groupCommandsInHelp(program, HELP_COMMAND_GROUPS)
   return program

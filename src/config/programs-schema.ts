@@ -8,11 +8,11 @@ export function programsSectionSchema(path: FilePathSchema) {
   const source = z.strictObject({
     url: baseUrlSchema(['https:']).exactOptional().meta({
       description:
-        "Replaces the maker's [release site](origins.md#another-source-or-key). Its credentials go in `hosts`.",
+        "Replaces the vendor's [release site](origins.md#another-source-or-key). Its credentials go in `hosts`.",
       example: 'https://files.acme.example/terraform/',
     }),
     keys: path.exactOptional().meta({
-      description: "A file with public OpenPGP keys that replace the maker's built-in key.",
+      description: "A file with public OpenPGP keys that replace the vendor's built-in key.",
       example: './release.asc',
     }),
     caFile: path.exactOptional().meta({

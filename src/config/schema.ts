@@ -181,7 +181,7 @@ export function createConfigSectionsSchema(directory: string) {
     programs: programsSectionSchema(path)
       .optional()
       .describe(
-        'Serves [`terraform`, `tofu` and `terragrunt` themselves](origins.md#programs). Off without this section. `programs: {}` serves all three from their makers, and an entry with one of these names changes the source of that program.',
+        'Serves [`terraform`, `tofu` and `terragrunt` themselves](origins.md#programs). Off without this section. `programs: {}` serves all three from their vendors, and an entry with one of these names changes the source of that program.',
       ),
     upstream: upstreamSectionSchema(path).describe('How the mirror connects to origins.'),
     freshness: optionalSectionSchema({

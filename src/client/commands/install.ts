@@ -58,7 +58,7 @@ export function defineInstallCommand(command: Command): void {
     .option('--json', 'print the result as JSON', false)
   for (const name of PROGRAM_NAMES) {
     const variable = `TERRAMIRROR_${name.toUpperCase()}_KEYS`
-    addOptionWithEnvFallback(command, `--${name}-keys <file>`, "public keys to trust instead of the maker's", variable)
+    addOptionWithEnvFallback(command, `--${name}-keys <file>`, "public keys to trust instead of the vendor's", variable)
   }
   addMirrorConnectionFlags(command)
     .addHelpText('after', HELP)

@@ -236,7 +236,7 @@ describe('command-line usage', () => {
     expect(code).toBe(2)
   })
 
-  test.each([['--help'], ['--version'], ['serve', '--help']])(
+  test.each([['--help'], ['--version'], ['version'], ['serve', '--help']])(
     'the arguments %s %s print to stdout and exit with 0',
     async (...args) => {
       const { code, stdout, stderr } = await run(args.filter((arg) => arg !== undefined))
