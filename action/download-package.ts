@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isMirrorError } from '../src/base/errors.ts'
 import { parseJsonObject } from '../src/base/json.ts'
 import { isLoopbackUrl } from '../src/base/net/loopback.ts'
-import { fetchBuffered } from '../src/client/http-request.ts'
+import { fetchBufferedForCli } from '../src/client/http-request.ts'
 
 const DOWNLOAD_TIMEOUT_MS = 120_000
 /** During an upgrade, a replica may be stopping, or may run a different release than the pinned one. */
@@ -42,7 +42,7 @@ export async function downloadCommandPackage(mirror: URL, options: DownloadOptio
 }
 
 async function downloadOnce(url: URL, { ca, pin }: DownloadOptions): Promise<{ archive: Buffer; sha256: string }> {
-  const { status, body } = await fetchBuffered(url, { signal: AbortSignal.timeout(DOWNLOAD_TIMEOUT_MS) }, ca)
+  const { status, body } = await fetchBufferedForCli(url, { signal: AbortSignal.timeout(DOWNLOAD_TIMEOUT_MS) }, ca)
   if (status !== 200) {
     const reason = status === 401 ? undefined : parseJsonObject(body)?.error
     throw new Error(`${url} responded with HTTP ${status}: ${reason ?? 'check the URL, or upgrade the mirror'}`)

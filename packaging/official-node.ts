@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream/promises'
 import manifest from '../package.json' with { type: 'json' }
 import type { PublicSigningKey } from '../src/terraform/protocol/unverified-release.ts'
 import { parseSha256Sums } from '../src/terraform/verify/sha256sums.ts'
-import { verifySignature } from '../src/terraform/verify/signature.ts'
+import { verifyOpenPgpSignature } from '../src/terraform/verify/signature.ts'
 import { computeFileSha256 } from './archive.ts'
 import { getLockedNpmPackage } from './lock-file.ts'
 import { type CpuArchitecture, getNodePackagePath } from './node-runtime.ts'
@@ -73,7 +73,7 @@ async function downloadSigned(url: string, { keysUrl, fingerprints }: NodeReleas
   for (const fingerprint of fingerprints)
     keys.push({ asciiArmor: await (await download(`${keysUrl}${fingerprint}.asc`)).text(), document: {} })
   const rules = { now: new Date(), expiredKeys: 'accept', upstreamUrl: url } as const
-  const signer = (await verifySignature(data, signature, keys, rules)).fingerprint.toUpperCase()
+  const signer = (await verifyOpenPgpSignature(data, signature, keys, rules)).fingerprint.toUpperCase()
   if (!fingerprints.includes(signer)) throw new Error(`${url} is signed by ${signer}, which is not a release key`)
   return data
 }

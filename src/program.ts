@@ -104,8 +104,8 @@ function addServerCommands(program: Command, serve: ProgramParts['serve']): void
   addConfigCliOptions(program.command('healthcheck'))
     .description('exit with 0 if the mirror on this machine is healthy, else 1')
     .action(async (options: ConfigCliOptions) => {
-      const { findBuiltInMirrorHealthProblem } = await import('./server/startup/health-check.ts')
-      const problem = await findBuiltInMirrorHealthProblem(await loadConfigFromOptions(options))
+      const { findLocalHealthzProblem } = await import('./server/startup/health-check.ts')
+      const problem = await findLocalHealthzProblem(await loadConfigFromOptions(options))
       if (problem === undefined) return
       process.stderr.write(`terramirror: ${problem}\n`)
       process.exitCode = 1

@@ -42,7 +42,7 @@ async function start(): Promise<void> {
   if (process.execPath.endsWith('/glibc/ld.so')) process.execPath = join(process.execPath, '../../bin/node')
   if (IS_WRAPPER) listInheritedDescriptors()
   else process.env.UV_THREADPOOL_SIZE ??= THREADS
-  if (process.connected) (await import('./base/runtime/bundled-node.ts')).receiveLauncherSignals()
+  if (process.connected) (await import('./base/runtime/bundled-node.ts')).receiveNodeLauncherSignals()
   if (process.env.NODE_COMPILE_CACHE === undefined) {
     const directory = findCacheDirectory()
     if (directory !== undefined) nodeModule.enableCompileCache(directory)

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { createPaginatedSchema, paginationQuerySchema, timestampSchema } from './common.ts'
+import { adminApiTimestampSchema, createPaginatedSchema, paginationQuerySchema } from './common.ts'
 
 export const AUDIT_RESULTS = ['done', 'refused', 'failed'] as const
 
@@ -46,7 +46,7 @@ export type AuditLogLine = z.infer<typeof AuditLogLine>
 /** What the audit log covers, whatever the filters. */
 export const AuditCoverage = z.object({
   /** The time of its first entry. Null if it is empty. */
-  since: timestampSchema.nullable(),
+  since: adminApiTimestampSchema.nullable(),
   /** True if the log is long enough that earlier entries may have been dropped. */
   mayHaveDropped: z.boolean(),
   /** True if lines were skipped because they cannot be read. */

@@ -1,12 +1,18 @@
 import { z } from 'zod'
-import { ApiErrorBody, byteCountSchema, createPaginatedSchema, sha256DigestSchema, timestampSchema } from './common.ts'
+import {
+  AdminApiErrorBody,
+  adminApiByteCountSchema,
+  adminApiSha256Schema,
+  adminApiTimestampSchema,
+  createPaginatedSchema,
+} from './common.ts'
 import { WarmedGitRef } from './jobs.ts'
 
 /** The response to `DELETE /packages/…` and `DELETE /modules/…`. Pinned items are kept, and listed in `pinned`. */
 export const PurgeResult = z.object({
   removed: z.array(z.string()),
   pinned: z.array(z.string()),
-  bytes: byteCountSchema,
+  bytes: adminApiByteCountSchema,
 })
 export type PurgeResult = z.infer<typeof PurgeResult>
 
@@ -30,7 +36,9 @@ export type PurgeUnpinnedRequest = z.infer<typeof PurgeUnpinnedRequest>
 /** After a dry run, `removed` and `bytes` say what would be removed, and `items` has the details. */
 export const PurgeUnpinnedResult = PurgeResult.extend({
   dryRun: z.boolean(),
-  items: z.array(z.object({ item: z.string(), size: byteCountSchema, unusedSince: timestampSchema })).optional(),
+  items: z
+    .array(z.object({ item: z.string(), size: adminApiByteCountSchema, unusedSince: adminApiTimestampSchema }))
+    .optional(),
   warnings: z.array(z.string()),
 })
 export type PurgeUnpinnedResult = z.infer<typeof PurgeUnpinnedResult>
@@ -48,8 +56,8 @@ export type RefreshRequest = z.infer<typeof RefreshRequest>
 /** A file whose digest changed at the origin. `offered` is null if the origin no longer publishes the file. */
 export const FileDigestChange = z.object({
   filename: z.string(),
-  held: sha256DigestSchema,
-  offered: sha256DigestSchema.nullable(),
+  held: adminApiSha256Schema,
+  offered: adminApiSha256Schema.nullable(),
 })
 
 /** `changed` means that the content differs and `accept` was not set. That is a 409: see `RefreshConflict`. */
@@ -64,7 +72,7 @@ export const RefreshResult = z.object({
 export type RefreshResult = z.infer<typeof RefreshResult>
 
 /** The 409 response to a refresh: the standard error fields, plus the rejected changes. */
-export const RefreshConflict = RefreshResult.extend(ApiErrorBody.shape)
+export const RefreshConflict = RefreshResult.extend(AdminApiErrorBody.shape)
 export type RefreshConflict = z.infer<typeof RefreshConflict>
 
 const setName = z.string().regex(/^[a-z0-9][a-z0-9._-]{0,99}$/, { error: 'expected a-z, 0-9, dot, dash or underscore' })
@@ -86,7 +94,7 @@ export type PinRequest = z.infer<typeof PinRequest>
 /** A named set of items that eviction and purge leave alone. */
 export const PinSet = z.object({
   name: z.string(),
-  updatedAt: timestampSchema,
+  updatedAt: adminApiTimestampSchema,
   /** The names as requested. A name without a platform or version covers all of them. */
   items: z.array(z.string()),
   /** The commits that its jobs found for git refs. `export` delivers these. */
@@ -95,13 +103,13 @@ export const PinSet = z.object({
   incomplete: z.string().optional(),
   /** How many cached packages and modules it covers now, and their size. */
   held: z.int(),
-  bytes: byteCountSchema,
+  bytes: adminApiByteCountSchema,
 })
 export type PinSet = z.infer<typeof PinSet>
 export const PinSetPage = createPaginatedSchema(PinSet)
 
 /** `POST /verify`: starts a job that rehashes the cache. */
-export const VerifyRequest = z.strictObject({
+export const VerifyCacheRequest = z.strictObject({
   /** Only items whose name starts with this. Empty means everything, including orphans and dangling records. */
   prefix: z.string().max(600).prefault(''),
   /** Fetch damaged items again, and remove orphans and dangling records. */
@@ -109,4 +117,4 @@ export const VerifyRequest = z.strictObject({
   /** Bytes per second. Defaults to the configured rate. */
   rate: z.int().positive().optional(),
 })
-export type VerifyRequest = z.infer<typeof VerifyRequest>
+export type VerifyCacheRequest = z.infer<typeof VerifyCacheRequest>

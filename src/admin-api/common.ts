@@ -6,12 +6,12 @@ import { z } from 'zod'
  */
 
 /** For example, `2026-12-01T10:00:00.000Z`. */
-export const timestampSchema = z.string().meta({ format: 'date-time' })
+export const adminApiTimestampSchema = z.string().meta({ format: 'date-time' })
 
-export const byteCountSchema = z.int().nonnegative()
+export const adminApiByteCountSchema = z.int().nonnegative()
 
 /** SHA-256, lowercase hexadecimal. */
-export const sha256DigestSchema = z.string().regex(/^[0-9a-f]{64}$/)
+export const adminApiSha256Schema = z.string().regex(/^[0-9a-f]{64}$/)
 
 /** A page of a list. `next` is the `cursor` of the following page, or null on the last page. */
 export function createPaginatedSchema<Item extends z.ZodType>(item: Item) {
@@ -25,7 +25,7 @@ export const paginationQuerySchema = z.strictObject({
 })
 
 /** The body of every error response. */
-export const ApiErrorBody = z.object({
+export const AdminApiErrorBody = z.object({
   /** A human-readable message: what happened, why, and what to do. */
   error: z.string(),
   /** A code of `errors.ts`, or `UNEXPECTED`. */
@@ -38,7 +38,7 @@ export const ApiErrorBody = z.object({
   expired_at: z.string().optional(),
   request_id: z.string(),
 })
-export type ApiErrorBody = z.infer<typeof ApiErrorBody>
+export type AdminApiErrorBody = z.infer<typeof AdminApiErrorBody>
 
 /** How a cached item was authenticated. */
 export const itemVerificationMethodSchema = z.discriminatedUnion('rule', [
@@ -48,7 +48,7 @@ export const itemVerificationMethodSchema = z.discriminatedUnion('rule', [
       keyId: z.string(),
       fingerprint: z.string(),
       userId: z.string(),
-      signedAt: timestampSchema,
+      signedAt: adminApiTimestampSchema,
       keyExpired: z.boolean(),
       weak: z.boolean(),
     }),

@@ -1,12 +1,12 @@
 import { z } from 'zod'
 import type { ItemKind } from '../terraform/protocol/item-address.ts'
 import {
-  byteCountSchema,
+  adminApiByteCountSchema,
+  adminApiSha256Schema,
+  adminApiTimestampSchema,
   createPaginatedSchema,
   itemVerificationMethodSchema,
   paginationQuerySchema,
-  sha256DigestSchema,
-  timestampSchema,
 } from './common.ts'
 
 const scope = z
@@ -31,9 +31,9 @@ export const CachedPackageListQuery = paginationQuerySchema.extend({
 })
 
 const usage = {
-  firstSeenAt: timestampSchema,
-  cachedAt: timestampSchema,
-  lastUsedAt: timestampSchema.nullable(),
+  firstSeenAt: adminApiTimestampSchema,
+  cachedAt: adminApiTimestampSchema,
+  lastUsedAt: adminApiTimestampSchema.nullable(),
   hits: z.int(),
   /** The pin sets that include the item. */
   pins: z.array(z.string()),
@@ -48,8 +48,8 @@ export const CachedPackage = z.object({
   version: z.string(),
   platform: z.string(),
   filename: z.string(),
-  size: byteCountSchema,
-  digest: sha256DigestSchema,
+  size: adminApiByteCountSchema,
+  digest: adminApiSha256Schema,
   /** `zh:` first, then `h1:` where it is computed. */
   hashes: z.array(z.string()),
   authentication: itemVerificationMethodSchema,
@@ -81,8 +81,8 @@ export const CachedModule = z.object({
   name: z.string(),
   targetSystem: z.string(),
   version: z.string(),
-  size: byteCountSchema,
-  digest: sha256DigestSchema,
+  size: adminApiByteCountSchema,
+  digest: adminApiSha256Schema,
   /** Where its files came from, without query and credentials. */
   source: z.string(),
   /** The commit, or the digest of the origin's archive. */
@@ -98,8 +98,8 @@ const uncached = z.object({
   namespace: z.string(),
   version: z.string(),
   /** The size of its files at the origin. */
-  size: byteCountSchema,
-  publishedAt: timestampSchema,
+  size: adminApiByteCountSchema,
+  publishedAt: adminApiTimestampSchema,
   cachedAt: z.null(),
   lastUsedAt: z.null(),
   hits: z.int(),
@@ -145,7 +145,7 @@ export const CachedRepository = z
     origin: z.string(),
     path: z.string(),
     /** The size on disk. */
-    size: byteCountSchema,
+    size: adminApiByteCountSchema,
     /** How many tags are frozen at their first commits. */
     releaseTags: z.int(),
     /**
@@ -163,7 +163,9 @@ const replica = z
   .optional()
   .describe('Only in a fleet: this response covers the directory of this replica only.')
 
-const indexedAt = timestampSchema.optional().describe('Only with `scope=fleet` in a fleet: when the bucket was listed.')
+const indexedAt = adminApiTimestampSchema
+  .optional()
+  .describe('Only with `scope=fleet` in a fleet: when the bucket was listed.')
 
 /** What `published=true` adds to a page. The limit and the cursor cover `items` and `uncached` together. */
 function published<T extends z.ZodType>(row: T) {
@@ -213,77 +215,79 @@ export const OriginState = z.object({
    * limits our requests, and gets none until `retryAt`.
    */
   health: z.enum(['unknown', 'well', 'failing', 'backingOff']),
-  lastAnswerAt: timestampSchema.nullable(),
-  lastError: z.object({ at: timestampSchema, error: z.string(), code: z.string() }).nullable(),
+  lastAnswerAt: adminApiTimestampSchema.nullable(),
+  lastError: z.object({ at: adminApiTimestampSchema, error: z.string(), code: z.string() }).nullable(),
   /** The last failed request is not retried before this time. */
-  retryAt: timestampSchema.nullable(),
+  retryAt: adminApiTimestampSchema.nullable(),
   signatures: z.enum(['required', 'whenListed']),
   /**
    * Only for an in-house origin with `keys` or `signingKeyFile`. `warning` is set if the key is unusable or expires
    * soon.
    */
   key: z
-    .object({ isUsable: z.boolean(), expiresAt: timestampSchema.nullable(), warning: z.string().nullable() })
+    .object({ isUsable: z.boolean(), expiresAt: adminApiTimestampSchema.nullable(), warning: z.string().nullable() })
     .optional(),
   ...perCollection(z.int()),
 })
 export type OriginState = z.infer<typeof OriginState>
 export const OriginStateList = z.object({ items: z.array(OriginState), next: z.null() })
 
-const prefetchStatisticsSchema = z.object({ fetched: z.int(), used: z.int(), unusedBytes: byteCountSchema })
+const prefetchStatisticsSchema = z.object({ fetched: z.int(), used: z.int(), unusedBytes: adminApiByteCountSchema })
 export type NewReleasePrefetchStatistics = z.infer<typeof prefetchStatisticsSchema>
 
-const total = z.object({ count: z.int(), bytes: byteCountSchema })
-const top = z.array(z.object({ item: z.string(), hits: z.int(), lastUsedAt: timestampSchema }))
+const total = z.object({ count: z.int(), bytes: adminApiByteCountSchema })
+const top = z.array(z.object({ item: z.string(), hits: z.int(), lastUsedAt: adminApiTimestampSchema }))
 
 /** The contents of a fleet's bucket, and the most used items across all replicas. */
-export const FleetStatistics = z.object({
-  indexedAt: timestampSchema,
+export const FleetBucketStatistics = z.object({
+  indexedAt: adminApiTimestampSchema,
   packages: total,
   modules: total,
   repositories: total,
-  maxSize: byteCountSchema.nullable(),
+  maxSize: adminApiByteCountSchema.nullable(),
   top,
 })
-export type FleetStatistics = z.infer<typeof FleetStatistics>
+export type FleetBucketStatistics = z.infer<typeof FleetBucketStatistics>
 
 /** `GET /stats`. Counts are since startup, unless noted otherwise. */
 export const MirrorStatistics = z.object({
   replica,
   /** Only with `scope=fleet` in a fleet. */
-  fleet: FleetStatistics.optional(),
-  startedAt: timestampSchema,
+  fleet: FleetBucketStatistics.optional(),
+  startedAt: adminApiTimestampSchema,
   mode: z.enum(['online', 'sealed']),
-  ...perCollection(z.object({ count: z.int().nullable(), bytes: byteCountSchema.nullable() })),
+  ...perCollection(z.object({ count: z.int().nullable(), bytes: adminApiByteCountSchema.nullable() })),
   /** Only if git repositories are served. */
-  repositories: z.object({ count: z.int().nullable(), bytes: byteCountSchema.nullable() }).optional(),
+  repositories: z.object({ count: z.int().nullable(), bytes: adminApiByteCountSchema.nullable() }).optional(),
   /** Disk usage of everything stored, measured in whole blocks. Null until it has been calculated. */
   disk: z.object({
-    used: byteCountSchema.nullable(),
-    reserved: byteCountSchema,
-    maxSize: byteCountSchema.nullable(),
-    free: byteCountSchema,
-    minFree: byteCountSchema.nullable(),
+    used: adminApiByteCountSchema.nullable(),
+    reserved: adminApiByteCountSchema,
+    maxSize: adminApiByteCountSchema.nullable(),
+    free: adminApiByteCountSchema,
+    minFree: adminApiByteCountSchema.nullable(),
   }),
   /** Responses by outcome: `hit`, `miss`, `coalesced`, `stale`, `negative`. */
   answers: z.record(z.string(), z.int()),
   /** Hits and coalesced responses among all that had an outcome; null before the first. */
   hitRatio: z.number().min(0).max(1).nullable(),
   /** Bytes sent to clients, received from origins, and the difference that origins did not have to send. */
-  sentBytes: byteCountSchema,
-  receivedBytes: byteCountSchema,
-  savedBytes: byteCountSchema,
+  sentBytes: adminApiByteCountSchema,
+  receivedBytes: adminApiByteCountSchema,
+  savedBytes: adminApiByteCountSchema,
   /** The most used items of all time, most hits first. */
   top,
-  evictions: z.object({ items: z.int(), bytes: byteCountSchema }),
-  quarantine: z.object({ files: z.int(), bytes: byteCountSchema }),
+  evictions: z.object({ items: z.int(), bytes: adminApiByteCountSchema }),
+  quarantine: z.object({ files: z.int(), bytes: adminApiByteCountSchema }),
   /** Prefetched items of all time, and how many of them clients used. Missing if prefetching is off. */
   prefetch: prefetchStatisticsSchema.optional(),
   /**
    * The last reload, if any. `error` says why it was rejected, and `needsRestart` lists changed settings that need a
    * restart.
    */
-  reload: z.object({ at: timestampSchema, error: z.string().nullable(), needsRestart: z.array(z.string()) }).optional(),
+  reload: z
+    .object({ at: adminApiTimestampSchema, error: z.string().nullable(), needsRestart: z.array(z.string()) })
+    .optional(),
   /** The warnings about the access rules that are in use. Missing if there are none. */
   accessWarnings: z.array(z.string()).optional(),
   /** True if the mirror has `trustedExportKeys`, and missing otherwise. */

@@ -1,5 +1,10 @@
 import { z } from 'zod'
-import { byteCountSchema, createPaginatedSchema, paginationQuerySchema, timestampSchema } from './common.ts'
+import {
+  adminApiByteCountSchema,
+  adminApiTimestampSchema,
+  createPaginatedSchema,
+  paginationQuerySchema,
+} from './common.ts'
 
 /** The result for one item of a job. `held`: it was cached already. */
 export const JobItemOutcome = z.enum(['done', 'held', 'notPublished', 'refused', 'failed'])
@@ -13,7 +18,7 @@ export const WarmedGitRef = z.object({
   ref: z.string(),
   commit: z.string(),
   /** When the ref was last seen with this commit at the origin. */
-  seenAt: timestampSchema.optional(),
+  seenAt: adminApiTimestampSchema.optional(),
   /** True if a source called it as the default branch. */
   isDefault: z.boolean().optional(),
 })
@@ -29,8 +34,8 @@ export const JobItem = z.object({
   reason: z.string().optional(),
   code: z.string().optional(),
   /** Bytes processed so far. */
-  bytes: byteCountSchema,
-  totalBytes: byteCountSchema.optional(),
+  bytes: adminApiByteCountSchema,
+  totalBytes: adminApiByteCountSchema.optional(),
   /** Set for a git repository, once the job is done. */
   refs: z.array(WarmedGitRef).optional(),
 })
@@ -70,11 +75,16 @@ export const Job = z.object({
   state: z.enum(['queued', 'running', 'done', 'failed', 'cancelled']),
   /** Why it failed as a whole. */
   reason: z.string().optional(),
-  createdAt: timestampSchema,
-  startedAt: timestampSchema.optional(),
-  finishedAt: timestampSchema.optional(),
+  createdAt: adminApiTimestampSchema,
+  startedAt: adminApiTimestampSchema.optional(),
+  finishedAt: adminApiTimestampSchema.optional(),
   /** `total` and `totalBytes` grow while more becomes known; `totalBytes` is null while no size is known. */
-  progress: z.object({ done: z.int(), total: z.int(), bytes: byteCountSchema, totalBytes: byteCountSchema.nullable() }),
+  progress: z.object({
+    done: z.int(),
+    total: z.int(),
+    bytes: adminApiByteCountSchema,
+    totalBytes: adminApiByteCountSchema.nullable(),
+  }),
   /** How many items had each outcome so far. */
   outcomes: z.record(JobItemOutcome, z.int()),
   /** Set once a warm job has processed all its items. */

@@ -1,8 +1,8 @@
 import { z } from 'zod'
-import { createPaginatedSchema, paginationQuerySchema, timestampSchema } from './common.ts'
+import { adminApiTimestampSchema, createPaginatedSchema, paginationQuerySchema } from './common.ts'
 
 /** `GET /policy`. Without `policy`, only the global policy is applied. */
-export const HiddenItemsQuery = paginationQuerySchema.extend({
+export const PolicyHiddenItemsQuery = paginationQuerySchema.extend({
   policy: z.string().max(64).optional(),
   days: z.coerce.number().int().min(1).max(3_650).prefault(7),
 })
@@ -10,7 +10,7 @@ export const HiddenItemsQuery = paginationQuerySchema.extend({
 /** Something that clients requested, and that a policy hides or would hide. */
 export const PolicyHiddenItem = z.object({
   item: z.string(),
-  lastRequestedAt: timestampSchema,
+  lastRequestedAt: adminApiTimestampSchema,
   /** False if the item violates only policies with `enforce: false`. */
   enforced: z.boolean(),
   reasons: z.array(z.string()),

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { PurgeQuery } from './changes.ts'
-import { timestampSchema } from './common.ts'
+import { adminApiTimestampSchema } from './common.ts'
 import { UsageHistoryCoverage, UsageHistoryEntry } from './usage.ts'
 
 /** `POST /publish` */
@@ -35,7 +35,7 @@ export const UnpublishPreview = z.object({
   address: z.string(),
   version: z.string(),
   /** Null unless it was unpublished before. */
-  unpublishedAt: timestampSchema.nullable(),
+  unpublishedAt: adminApiTimestampSchema.nullable(),
   /** Human-readable descriptions of its files at the origin and in the responding mirror's cache. */
   copies: z.array(z.string()),
   /** The pin sets that include the version. They do not protect it. */

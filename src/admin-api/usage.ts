@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { createPaginatedSchema, paginationQuerySchema, timestampSchema } from './common.ts'
+import { adminApiTimestampSchema, createPaginatedSchema, paginationQuerySchema } from './common.ts'
 
 /** `GET /usage` */
 export const UsageHistoryQueryParams = paginationQuerySchema.extend({
@@ -19,17 +19,17 @@ export const UsageHistoryEntry = z.object({
   caller: z.string(),
   /** The project or the person that an OIDC token names, or else its subject. */
   project: z.string().nullable(),
-  firstFetchedAt: timestampSchema,
-  lastFetchedAt: timestampSchema,
+  firstFetchedAt: adminApiTimestampSchema,
+  lastFetchedAt: adminApiTimestampSchema,
 })
 export type UsageHistoryEntry = z.infer<typeof UsageHistoryEntry>
 
 /** How complete the fetch history is. */
 export const UsageHistoryCoverage = z.object({
   /** The history has the last fetch of every version that was fetched after this time. */
-  since: timestampSchema,
+  since: adminApiTimestampSchema,
   /** Callers whose last fetch was at this time or earlier may have been dropped. Null if the history is complete. */
-  droppedUntil: timestampSchema.nullable(),
+  droppedUntil: adminApiTimestampSchema.nullable(),
   /** The latest request for a matching version list by a caller that has no recorded fetch of any of its versions. */
   listedWithoutFetch: UsageHistoryEntry.nullable(),
   /** Some addresses that are in use and do not match, such as the same name at another registry. */

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { timestampSchema } from './common.ts'
+import { adminApiTimestampSchema } from './common.ts'
 
 /** Something that callers needed, and that the mirror does not have. */
 export const WantedItem = z.object({
@@ -7,7 +7,7 @@ export const WantedItem = z.object({
   line: z.string(),
   /** Projects, or else names of tokens or IP addresses. Empty if `history.callers` is off. */
   callers: z.array(z.string()),
-  lastRequestedAt: timestampSchema,
+  lastRequestedAt: adminApiTimestampSchema,
 })
 export type WantedItem = z.infer<typeof WantedItem>
 

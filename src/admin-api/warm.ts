@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { PinSet, PinSetName } from './changes.ts'
-import { ApiErrorBody, byteCountSchema } from './common.ts'
+import { AdminApiErrorBody, adminApiByteCountSchema } from './common.ts'
 import { Job, JobWithItems, UncoveredDependency, WarmCoverage } from './jobs.ts'
 
 const MAX_ENTRIES = 10_000
@@ -34,7 +34,7 @@ const Checkout = z.strictObject({
   /** What the sender could not read, for `coverage`. An entry with `item` is also a failed item of the job. */
   notCovered: z.array(UncoveredDependency).max(MAX_ENTRIES).optional(),
 })
-export type WarmCheckoutInfo = z.infer<typeof Checkout>
+export type WarmSourceDirectoryContext = z.infer<typeof Checkout>
 
 /** `POST /warm` */
 export const WarmRequest = z.strictObject({
@@ -114,14 +114,14 @@ export const WarmDryRunItem = z.object({
   outcome: z.enum(['fetch', 'held', 'notPublished', 'refused', 'failed']),
   reason: z.string().optional(),
   /** Missing if unknown. */
-  size: byteCountSchema.optional(),
+  size: adminApiByteCountSchema.optional(),
 })
 export type WarmDryRunItem = z.infer<typeof WarmDryRunItem>
 
 /** The response to a dry run (200). `bytes` sums up the known sizes of what would be fetched. */
 export const WarmDryRunResponse = z.object({
   items: z.array(WarmDryRunItem),
-  bytes: byteCountSchema,
+  bytes: adminApiByteCountSchema,
   unknownSizes: z.int(),
   coverage: WarmCoverage.optional(),
   warnings,
@@ -136,6 +136,6 @@ export const WarmResult = JobWithItems.extend({ pin: PinSet.optional(), warnings
 
 /** The 422 response to a request that waits: the standard error fields, plus the result. */
 export const WarmFailureResponse = z.union([
-  WarmResult.extend(ApiErrorBody.shape),
-  WarmDryRunResponse.extend(ApiErrorBody.shape),
+  WarmResult.extend(AdminApiErrorBody.shape),
+  WarmDryRunResponse.extend(AdminApiErrorBody.shape),
 ])

@@ -6,7 +6,7 @@ import { toStorageError } from '../base/files/storage-error.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import { lockDirectory } from './directory-lock.ts'
 import { isPrivateDirectory, isWritableByOthers } from './directory-permissions.ts'
-import { findCacheDirectory, findConfiguredCacheDirectory } from './user-directories.ts'
+import { findClientCacheDirectory, findConfiguredClientCacheDirectory } from './user-directories.ts'
 
 const ADOPTION_WAIT_MS = 90_000
 
@@ -15,7 +15,7 @@ const ADOPTION_WAIT_MS = 90_000
  * @throws MirrorError `CONFIGURATION` if it cannot be created, or if other users can write to it; `STORAGE_FULL`
  */
 export async function createCacheDirectory(): Promise<string> {
-  const [cache, volume, user] = [findCacheDirectory(), findConfiguredCacheDirectory(), process.geteuid?.()]
+  const [cache, volume, user] = [findClientCacheDirectory(), findConfiguredClientCacheDirectory(), process.geteuid?.()]
   try {
     const isNew = (await mkdir(cache, { recursive: true, mode: 0o700 })) !== undefined
     if (user === undefined) return cache
@@ -64,7 +64,7 @@ async function adoptItems(earlier: string, cache: string): Promise<void> {
 
 /** Adds the remedy to an error of the file system. */
 export function toCacheDirectoryError(error: unknown): MirrorError {
-  const converted = toStorageError('use the cache directory', findCacheDirectory(), error)
+  const converted = toStorageError('use the cache directory', findClientCacheDirectory(), error)
   if (isMirrorError(error) || converted.is('STORAGE_FULL')) return converted
   const message = `${converted.message} Set TERRAMIRROR_CACHE_DIR to a directory that you can write to.`
   return new MirrorError('CONFIGURATION', message, {}, error)

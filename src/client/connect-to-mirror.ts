@@ -21,12 +21,12 @@ import {
   MirrorConnection,
   type MirrorEndpoint,
 } from './mirror-connection.ts'
-import { type CaTrustOptions, loadUserSpecifiedCa } from './mirror-trust.ts'
+import { loadUserSpecifiedCa, type MirrorCaCliOptions } from './mirror-trust.ts'
 import { findTerraformCredentials } from './terraform-credentials.ts'
 
 const MIRROR_FAILURES = ['UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_STATUS', 'UPSTREAM_INVALID'] as const
 
-export interface ConnectToMirrorOptions extends MirrorCredentialOptions, CaTrustOptions {
+export interface ConnectToMirrorOptions extends MirrorCredentialOptions, MirrorCaCliOptions {
   /** The base URL of a team's mirror. Undefined for the built-in one. */
   readonly url: URL | undefined
 }
@@ -80,7 +80,7 @@ export async function connectToMirror(
 
 function describeCa(
   { hostname }: URL,
-  { caFile, caFingerprint }: CaTrustOptions,
+  { caFile, caFingerprint }: MirrorCaCliOptions,
   ca: string[] | undefined,
 ): string | undefined {
   if (ca !== undefined)

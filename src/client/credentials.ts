@@ -2,14 +2,14 @@ import { MirrorError } from '../base/errors.ts'
 import { tryReadTextFile } from '../base/files/text-file.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import { isBearerToken, TOKEN_ENV_VARIABLE } from '../terraform/protocol/client-configuration.ts'
-import { fetchJson } from './http-request.ts'
+import { fetchJsonForCli } from './http-request.ts'
 import { readJwtClaims } from './jwt-claims.ts'
 import { createLoginTokenGetter } from './login/renewal.ts'
 import type { StoredLogin } from './login/stored-login.ts'
 import {
   createRenewingTokenGetter,
-  type ExpiringToken,
-  type GetToken,
+  type GetOrRenewToken,
+  type RenewableClientToken,
   TOKEN_RENEWAL_RETRY_MS,
 } from './token-renewal.ts'
 
@@ -41,7 +41,7 @@ export interface MirrorCredentials {
    * Errors never contain a token.
    * @throws MirrorError `CONFIGURATION`, `TOKEN_EXPIRED`, or `CREDENTIALS_MISSING` if GitHub fails
    */
-  readonly getToken: GetToken
+  readonly getToken: GetOrRenewToken
 }
 
 /**
@@ -91,15 +91,15 @@ function checkToken(token: string, source: string): string {
 }
 
 function fromGitHub(url: URL, requestToken: string, source: string): MirrorCredentials {
-  const renew = async (): Promise<ExpiringToken> => {
+  const renew = async (): Promise<RenewableClientToken> => {
     const headers = { authorization: `Bearer ${requestToken}`, 'user-agent': 'Terramirror' }
-    const { value } = await fetchJson(url, { headers, signal: AbortSignal.timeout(GITHUB_LIMIT_MS) })
+    const { value } = await fetchJsonForCli(url, { headers, signal: AbortSignal.timeout(GITHUB_LIMIT_MS) })
     const token = checkToken(String(value ?? ''), source)
     const { exp } = readJwtClaims(token)
     const expiresAt = typeof exp === 'number' ? exp * 1000 : Number.POSITIVE_INFINITY
     return { token, expiresAt, renewAt: Math.min(Date.now() + RENEW_AFTER_MS, (Date.now() + expiresAt) / 2) }
   }
-  const giveUp = (error: Error, { token }: ExpiringToken): ExpiringToken => {
+  const giveUp = (error: Error, { token }: RenewableClientToken): RenewableClientToken => {
     const later = Date.now() + TOKEN_RENEWAL_RETRY_MS
     // The mirror decides about an expired token: it may have leeway, or need no credentials.
     if (token !== '') return { token, renewAt: later, expiresAt: later }

@@ -4,11 +4,11 @@ import { MirrorError } from '../base/errors.ts'
 import { type JsonObject, parseJsonObject } from '../base/json.ts'
 import { listDefaultRootCas } from '../base/net/ca-certificates.ts'
 import {
-  createHttpAgent,
+  type CliHttpTransportError,
+  createEnvProxyHttpAgent,
   type HttpTransportRequest,
   readResponseBody,
   sendHttpRequest,
-  type TransportError,
 } from '../base/net/http-transport.ts'
 import { redactUrl } from '../base/redaction.ts'
 
@@ -30,7 +30,7 @@ export type ClientHttpRequest = Pick<HttpTransportRequest, 'method' | 'headers' 
  */
 export function sendClientRequest(url: URL, agent: Agent, request: ClientHttpRequest = {}): Promise<IncomingMessage> {
   const limits = { connectMs: CONNECT_LIMIT_MS, idleTimeoutMs: IDLE_TIMEOUT_MS }
-  return sendHttpRequest(url, { ...request, ...limits, agent }).catch((error: TransportError) => {
+  return sendHttpRequest(url, { ...request, ...limits, agent }).catch((error: CliHttpTransportError) => {
     const isTls = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY/.test(error.code ?? '')
     const problem = isTls ? `the certificate of ${url.host} is not trusted` : `cannot reach ${url.host}`
     const fields = { host: url.host, upstreamUrl: url.origin }
@@ -61,8 +61,12 @@ interface BufferedResponse {
  * Fetches a small response, whatever its status, by default from a server with a publicly trusted certificate.
  * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`; `CONFIGURATION` if the proxy cannot be used
  */
-export async function fetchBuffered(url: URL, request: ClientHttpRequest, ca?: string[]): Promise<BufferedResponse> {
-  const agent = createHttpAgent(url, url.protocol === 'http:' ? {} : { ca: ca ?? listDefaultRootCas() })
+export async function fetchBufferedForCli(
+  url: URL,
+  request: ClientHttpRequest,
+  ca?: string[],
+): Promise<BufferedResponse> {
+  const agent = createEnvProxyHttpAgent(url, url.protocol === 'http:' ? {} : { ca: ca ?? listDefaultRootCas() })
   try {
     const response = await sendClientRequest(url, agent, request)
     return {
@@ -76,14 +80,14 @@ export async function fetchBuffered(url: URL, request: ClientHttpRequest, ca?: s
   }
 }
 
-/** Like `fetchBuffered`, but follows redirects to https. Only the first host gets the headers. */
-export async function fetchFollowingRedirects(
+/** Like `fetchBufferedForCli`, but follows redirects to https. Only the first host gets the headers. */
+export async function fetchFollowingRedirectsForCli(
   first: URL,
   { headers = {}, signal }: ClientHttpRequest,
   ca?: string[],
 ): Promise<BufferedResponse> {
   for (let url = first, redirects = 0; ; redirects++) {
-    const response = await fetchBuffered(url, { headers: url.origin === first.origin ? headers : {}, signal }, ca)
+    const response = await fetchBufferedForCli(url, { headers: url.origin === first.origin ? headers : {}, signal }, ca)
     const { location } = response.headers
     const next = response.status >= 300 && location ? URL.parse(location, url) : undefined
     if (next?.protocol !== 'https:' || redirects === MAX_REDIRECTS) return response
@@ -93,10 +97,10 @@ export async function fetchFollowingRedirects(
 
 /**
  * Fetches one JSON object.
- * @throws MirrorError `UPSTREAM_STATUS` for any other response; the same errors as `fetchBuffered`
+ * @throws MirrorError `UPSTREAM_STATUS` for any other response; the same errors as `fetchBufferedForCli`
  */
-export async function fetchJson(url: URL, request: ClientHttpRequest): Promise<JsonObject> {
-  const response = await fetchBuffered(url, request)
+export async function fetchJsonForCli(url: URL, request: ClientHttpRequest): Promise<JsonObject> {
+  const response = await fetchBufferedForCli(url, request)
   assertHttpOk(response)
   const json = parseJsonObject(response.body)
   if (json === undefined) throw unexpected(response, 'something other than JSON')

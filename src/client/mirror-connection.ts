@@ -2,7 +2,7 @@ import type { Agent, IncomingMessage } from 'node:http'
 import { Readable } from 'node:stream'
 import { MirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
-import { createHttpAgent } from '../base/net/http-transport.ts'
+import { createEnvProxyHttpAgent } from '../base/net/http-transport.ts'
 import {
   CallerAccessProfile,
   CLIENT_PROFILE_PATH,
@@ -11,7 +11,7 @@ import {
 } from '../terraform/protocol/client-profile.ts'
 import { type ClientHttpRequest, readSmallBody, sendClientRequest } from './http-request.ts'
 import { createResumingDownloadStream, type MirrorResponseStream } from './resumable-response.ts'
-import type { GetToken } from './token-renewal.ts'
+import type { GetOrRenewToken } from './token-renewal.ts'
 
 /** A mirror that has evicted an archive fetches it again before it responds, and counts the use without us. */
 const REPORT_USE_LIMIT_MS = 1_000
@@ -30,7 +30,7 @@ export interface MirrorEndpoint {
   /** The only CA certificates to trust, as PEM. Undefined for those of Node.js. */
   readonly ca?: string[] | undefined
   /** Called for every request, so that a token can be renewed. */
-  readonly getToken?: GetToken | undefined
+  readonly getToken?: GetOrRenewToken | undefined
 }
 
 /** The public API of one mirror, with the caller's credentials. Disposing of it closes all connections. */
@@ -159,7 +159,7 @@ export class MirrorConnection implements Disposable {
     const endpoint = this.#endpoint
     const { url, ca, getToken } = endpoint
     // By default, NODE_TLS_REJECT_UNAUTHORIZED=0 would make Node.js ignore the CA.
-    const agent = this.#agents.get(endpoint) ?? createHttpAgent(url, ca && { ca, rejectUnauthorized: true })
+    const agent = this.#agents.get(endpoint) ?? createEnvProxyHttpAgent(url, ca && { ca, rejectUnauthorized: true })
     this.#agents.set(endpoint, agent)
     const send = (token: string | undefined): Promise<IncomingMessage> => {
       const headers = {

@@ -2,13 +2,13 @@ import type { X509Certificate } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
 import { MirrorError } from '../base/errors.ts'
 import { parseCertificates, readCaFile } from '../base/net/ca-certificates.ts'
-import { createHttpAgent } from '../base/net/http-transport.ts'
+import { createEnvProxyHttpAgent } from '../base/net/http-transport.ts'
 import { readSmallBody, sendClientRequest } from './http-request.ts'
 
 const FETCH_LIMIT_MS = 15_000
 
 /** How the user names the private CA of a mirror. */
-export interface CaTrustOptions {
+export interface MirrorCaCliOptions {
   readonly caFile?: string | undefined
   /** SHA-256 of the CA certificate in hexadecimal, with or without colons. */
   readonly caFingerprint?: string | undefined
@@ -20,7 +20,7 @@ export interface CaTrustOptions {
  */
 export async function loadUserSpecifiedCa(
   mirror: URL,
-  { caFile, caFingerprint }: CaTrustOptions,
+  { caFile, caFingerprint }: MirrorCaCliOptions,
 ): Promise<string[] | undefined> {
   if (mirror.protocol === 'http:') return undefined
   if (caFile === undefined && caFingerprint === undefined) return undefined
@@ -44,7 +44,7 @@ function parseFingerprint(text: string): string {
 
 /** The chain that the server presents, and its `/ca.pem`. Nothing is verified yet, so no token is sent. */
 async function fetchCertificates(mirror: URL): Promise<X509Certificate[]> {
-  const agent = createHttpAgent(mirror, { rejectUnauthorized: false })
+  const agent = createEnvProxyHttpAgent(mirror, { rejectUnauthorized: false })
   try {
     const response = await sendClientRequest(new URL('ca.pem', mirror), agent, {
       signal: AbortSignal.timeout(FETCH_LIMIT_MS),

@@ -10,33 +10,36 @@ const MAX_RENEWAL_WAIT_MS = 2_000
 export const TOKEN_RENEWAL_RETRY_MS = 30_000
 
 /** A token that expires. Times are milliseconds since 1970 on this machine's clock. */
-export interface ExpiringToken {
+export interface RenewableClientToken {
   readonly token: string
   readonly renewAt: number
   readonly expiresAt: number
 }
 
 /** Returns a token. Given one that the mirror has `rejected`, it tries to renew it, regardless of the local clock. */
-export type GetToken = (rejected?: string) => Promise<string>
+export type GetOrRenewToken = (rejected?: string) => Promise<string>
 
 export interface RenewableTokenSource {
-  readonly renew: (rejected: string | undefined) => Promise<ExpiringToken>
+  readonly renew: (rejected: string | undefined) => Promise<RenewableClientToken>
   /** Called if the token has expired and cannot be renewed. Throws, or returns what to use instead. */
-  readonly giveUp: (error: Error, expired: ExpiringToken) => ExpiringToken
+  readonly giveUp: (error: Error, expired: RenewableClientToken) => RenewableClientToken
 }
 
 /**
  * Returns a function that provides a valid token. A valid token bridges an outage of its source, so transient failures
  * are retried immediately only if there is none. Concurrent calls share a renewal.
  */
-export function createRenewingTokenGetter(first: ExpiringToken, { renew, giveUp }: RenewableTokenSource): GetToken {
+export function createRenewingTokenGetter(
+  first: RenewableClientToken,
+  { renew, giveUp }: RenewableTokenSource,
+): GetOrRenewToken {
   let current = first
   let replaceAfter = 0
   let running: { readonly done: Promise<void>; readonly boundedWait: Promise<unknown> } | undefined
   const isValid = (): boolean => Date.now() < current.expiresAt
   const update = async (rejected: string | undefined): Promise<void> => {
     try {
-      current = await (isValid() ? renew(rejected) : retryTokenServiceRequest(() => renew(rejected)))
+      current = await (isValid() ? renew(rejected) : retryOidcTokenRequest(() => renew(rejected)))
     } catch (error) {
       const renewAt = Math.min(Date.now() + TOKEN_RENEWAL_RETRY_MS, current.expiresAt)
       current = isValid() ? { ...current, renewAt } : giveUp(error as Error, current)
@@ -60,7 +63,7 @@ export function createRenewingTokenGetter(first: ExpiringToken, { renew, giveUp 
 }
 
 /** Repeats a request to a token service for about eight seconds while the service is unreachable or overloaded. */
-export async function retryTokenServiceRequest<T>(request: () => Promise<T>): Promise<T> {
+export async function retryOidcTokenRequest<T>(request: () => Promise<T>): Promise<T> {
   let limit: number | undefined
   for (const pauseMs of PAUSES_MS) {
     try {

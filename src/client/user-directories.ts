@@ -16,8 +16,8 @@ export function findHomeDirectory(): string {
 }
 
 /** Where the built-in mirror and the unpacked providers of this user are. It may not exist yet. */
-export function findCacheDirectory(): string {
-  const configured = findConfiguredCacheDirectory()
+export function findClientCacheDirectory(): string {
+  const configured = findConfiguredClientCacheDirectory()
   const chosen = chosenCaches.get(configured) ?? choosePrivateDirectory(configured)
   chosenCaches.set(configured, chosen)
   return chosen
@@ -35,7 +35,7 @@ function choosePrivateDirectory(volume: string): string {
 }
 
 /** The cache directory as the environment names it. Other users may be able to write to it. */
-export function findConfiguredCacheDirectory(env = process.env): string {
+export function findConfiguredClientCacheDirectory(env = process.env): string {
   if (env.TERRAMIRROR_CACHE_DIR) return resolve(env.TERRAMIRROR_CACHE_DIR)
   const system =
     process.platform === 'darwin' ? join(findHomeDirectory(), 'Library', 'Caches') : join(findHomeDirectory(), '.cache')

@@ -2,7 +2,7 @@ import { CommandError } from './command-error.ts'
 import { InterruptHandler } from './interrupt-handler.ts'
 import { printNotice } from './terminal/output.ts'
 import { formatByteProgress, formatProgressBar, formatRateAndEta } from './terminal/progress.ts'
-import { TransferRateMeter } from './terminal/transfer-rate-meter.ts'
+import { CliProgressRateMeter } from './terminal/transfer-rate-meter.ts'
 
 const REDRAW_MS = 200
 const LINE_MS = 10_000
@@ -30,7 +30,7 @@ export async function withTransferProgress<T>(
 ): Promise<T> {
   const redraws = process.stderr.isTTY && process.env.TERM !== 'dumb'
   const trackProgress: TrackProgress = async function* (chunks, total) {
-    const rate = new TransferRateMeter()
+    const rate = new CliProgressRateMeter()
     let bytes = 0
     let shownAt = performance.now()
     for await (const chunk of chunks) {

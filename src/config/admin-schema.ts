@@ -55,7 +55,7 @@ export function publishPatternSchema() {
 }
 
 /** The role of everyone who matches an identity. */
-export function adminRoleSchema() {
+export function oidcIdentityAdminRoleSchema() {
   return z
     .strictObject({
       role: enumSettingSchema(OPERATOR_ROLES),

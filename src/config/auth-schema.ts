@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { hostAndPortSchema } from './address-schemas.ts'
-import { adminRoleSchema } from './admin-schema.ts'
+import { oidcIdentityAdminRoleSchema } from './admin-schema.ts'
 import { tokenDigestSchema, tokenExpirySchema, tokenNameSchema } from './token-schema.ts'
 import {
   bearerTokenSchema,
@@ -140,7 +140,7 @@ function identity(path: FilePathSchema) {
     audience: z.string().min(1, { error: 'expected the "aud" claim of the tokens, such as the URL of this mirror' }),
     claims: nonNullSchema(z.record(z.string(), claim.transform(String)), 'the claims that must match').prefault({}),
     policy: tokenNameSchema().exactOptional(),
-    admin: adminRoleSchema().exactOptional(),
+    admin: oidcIdentityAdminRoleSchema().exactOptional(),
     leeway: durationSettingSchema(0, 86_400_000).prefault('60s'),
     keys: path.exactOptional(),
     keysUrl: z.string().refine(isHttpsUrl, { error: 'expected the https URL of a JSON Web Key Set' }).exactOptional(),

@@ -5,7 +5,7 @@ import { findNearestWord } from './nearest-word.ts'
 import { createConfigSectionsSchema } from './schema.ts'
 
 /** The names of the configuration files in a directory. Without `--config`, the first one is read. */
-export function listMirrorConfigFiles(directory: string, isForServer = false): string[] {
+export function listDefaultMirrorConfigFiles(directory: string, isForServer = false): string[] {
   return [
     ...(existsSync(join(directory, 'config.yaml')) ? ['config.yaml'] : []),
     ...(hasOurSettings(directory, 'config.yml', isForServer) ? ['config.yml'] : []),
@@ -14,7 +14,7 @@ export function listMirrorConfigFiles(directory: string, isForServer = false): s
 
 /** The name of the file that is read without `--config`. It may not exist. */
 export function findMirrorConfigFile(directory: string, isForServer = false): string {
-  return listMirrorConfigFiles(directory, isForServer)[0] ?? 'config.yaml'
+  return listDefaultMirrorConfigFiles(directory, isForServer)[0] ?? 'config.yaml'
 }
 
 /**

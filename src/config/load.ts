@@ -8,7 +8,7 @@ import { tryDecodeTextFile } from '../base/files/text-file.ts'
 import { isProxyUrl } from './address-schemas.ts'
 import { reportAuthWarnings } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
-import { findMirrorConfigFile, listMirrorConfigFiles } from './config-file.ts'
+import { findMirrorConfigFile, listDefaultMirrorConfigFiles } from './config-file.ts'
 import { interpolatePlaceholders, listUnexpandedShellVariables } from './interpolation.ts'
 import { applySettingOverride, parseSettingOverride, type SettingOverride } from './overrides.ts'
 import { listSettingsOverriddenByParent } from './parent-settings.ts'
@@ -153,7 +153,7 @@ async function openDocument({
   if (skipsFile) return defaults
   const name = file ?? findMirrorConfigFile(cwd, isForServer)
   const path = resolve(cwd, name)
-  const [, ignored] = file === undefined ? listMirrorConfigFiles(cwd) : []
+  const [, ignored] = file === undefined ? listDefaultMirrorConfigFiles(cwd) : []
   if (ignored !== undefined) onWarning?.(`${ignored} is ignored, because ${name} exists too; delete one of them`)
   if (file === undefined && !existsSync(path) && existsSync(resolve(cwd, 'config.yml')))
     onWarning?.('config.yml is ignored, because it does not look like a configuration of the mirror; --config reads it')

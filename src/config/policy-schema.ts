@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { isMirrorError } from '../base/errors.ts'
 import { type AddressPattern, parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
-import { findProgramByName } from '../terraform/protocol/programs.ts'
+import { findMirroredProgramByName } from '../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../terraform/protocol/provider-address.ts'
 import { VALID_REPOSITORY_GLOB_REGEX } from '../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion, type Version } from '../terraform/protocol/versions/version.ts'
@@ -149,7 +149,7 @@ export function parsePolicyAddressPattern(text: string): AddressPattern | undefi
 }
 
 function parseProgram(name: string): AddressPattern | undefined {
-  const program = findProgramByName(name)
+  const program = findMirroredProgramByName(name)
   return program && parseAddressPattern(formatProviderAddress(program.address), 'provider')
 }
 

@@ -3,7 +3,7 @@ import { parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
 import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
 import { isGlobSuperset } from '../terraform/protocol/glob.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
-import { findProgramByAddress } from '../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../terraform/protocol/programs.ts'
 import { isDenyAllPolicy } from './policy-comparison.ts'
 import { type PolicyRules, parsePolicyAddressPattern } from './policy-schema.ts'
 import type { Config } from './schema.ts'
@@ -46,7 +46,7 @@ function reviewHosts(rules: PolicyRules, config: Config, report: ReportConfigPro
     const section = key === 'git' ? 'git' : 'origins'
     for (const pattern of patterns) {
       const [host = ''] = pattern.split('/')
-      if (host === '*' || findProgramByAddress(pattern) || isServed(config[section], host)) continue
+      if (host === '*' || findMirroredProgramByAddress(pattern) || isServed(config[section], host)) continue
       const hint = host === TERRAFORM ? '; a pattern without a host means that registry' : ''
       const remedy = 'add the host there, correct it, or remove the pattern'
       report([key], `${pattern} matches nothing, because ${host} is not in "${section}"${hint}; ${remedy}`)

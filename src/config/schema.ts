@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import { z } from 'zod'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
-import { findProgramByHost } from '../terraform/protocol/programs.ts'
+import { findMirroredProgramByHost } from '../terraform/protocol/programs.ts'
 import { hostMapSchema, hostSchema, mirrorUrlSchema } from './address-schemas.ts'
 import { adminSectionSchema, resolveAdminConfig } from './admin-schema.ts'
 import { validateAuthConfig } from './auth-rules.ts'
@@ -91,7 +91,7 @@ function checkOriginHosts(
     if (filesystem === undefined || /^[^*]+\./.test(host)) continue
     report(['origins', host], 'expected one host name with a dot, such as tf.acme.example')
   }
-  for (const host of hosts.filter(findProgramByHost)) {
+  for (const host of hosts.filter(findMirroredProgramByHost)) {
     report(['origins', host], 'this host is not a registry; to serve its program, add "programs: {}" instead')
   }
   if (defaultOrigin !== undefined && matchConfiguredOrigin(hosts, defaultOrigin) === undefined) {

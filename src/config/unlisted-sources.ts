@@ -1,8 +1,8 @@
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
-import { findProgramByAddress } from '../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../terraform/protocol/programs.ts'
 import {
+  decodeAndCaseFoldRepositoryPath,
   hasGitSourcePrefix,
-  normalizeRepositoryPath,
   parseRepositoryModuleCall,
 } from '../terraform/protocol/repository-address.ts'
 import { matchesRepositoryPatterns } from '../terraform/protocol/repository-patterns.ts'
@@ -22,11 +22,14 @@ export function suggestOriginAndGitSettings({ origins, git }: Config, addresses:
       if (repository === undefined) continue
       const include = includes.get(repository.host) ?? []
       if (matchesRepositoryPatterns(include, repository, git[repository.host])) continue
-      includes.set(repository.host, [...include, normalizeRepositoryPath(repository.path, { caseSensitive: true })])
+      includes.set(repository.host, [
+        ...include,
+        decodeAndCaseFoldRepositoryPath(repository.path, { caseSensitive: true }),
+      ])
       lacksRepository = true
     } else {
       const [host = ''] = address.split('/')
-      if (findProgramByAddress(address) === undefined && matchConfiguredOrigin(hosts, host) === undefined)
+      if (findMirroredProgramByAddress(address) === undefined && matchConfiguredOrigin(hosts, host) === undefined)
         hosts.push(host)
     }
   }

@@ -2,7 +2,7 @@ import { isJsonObject, type JsonObject } from '../base/json.ts'
 import { splitHostnameAndPort } from '../terraform/protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import type { DoctorAuthCheckInputs } from './access/auth-checks.ts'
-import { detectAuthMode, runDoctorTokenProbe } from './access/token-probe.ts'
+import { probeMirrorAuthRequirement, runDoctorTokenProbe } from './access/token-probe.ts'
 import { type DoctorSampleProviderPackage, sampleCachedPackagesForDoctor } from './cached-package.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
@@ -33,7 +33,7 @@ export async function diagnoseResponsesAtBaseUrl(
   }
   const { findings, isMirror } = await runDoctorMirrorProbe(baseUrl, 'base URL', context, signal)
   if (!isMirror) return findings
-  const mode = (await detectAuthMode(baseUrl, signal)) ?? 'none'
+  const mode = (await probeMirrorAuthRequirement(baseUrl, signal)) ?? 'none'
   const token = given ?? routes.find(({ mirror, token }) => token && mirror.href === baseUrl.href)?.token
   const { login } =
     token && mode !== 'none' ? await runDoctorTokenProbe({ mirror: baseUrl, mode, token }, context, signal) : {}

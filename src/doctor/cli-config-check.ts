@@ -55,7 +55,7 @@ export async function diagnoseCliConfigFile(
 }
 
 /** Reads a CLI configuration. Returns a finding if clients cannot use it. */
-export async function loadCliConfigFile(
+export async function loadCliConfigForDoctor(
   path: string,
   cwd: string,
   context: DoctorContext,

@@ -5,7 +5,7 @@ import { fallbackIfFileMissing } from '../base/files/storage-error.ts'
 import { silentLog } from '../base/log.ts'
 import type { MirrorChoice } from '../client/commands/mirror-options.ts'
 import { CommandError } from '../command-line/command-error.ts'
-import { listMirrorConfigFiles } from '../config/config-file.ts'
+import { listDefaultMirrorConfigFiles } from '../config/config-file.ts'
 import type { LoadConfigOptions } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
 import { asCanonicalProviderAddress } from '../terraform/protocol/provider-address.ts'
@@ -17,7 +17,7 @@ import { diagnoseAdminListener } from './admin-listener.ts'
 import { diagnoseResponsesAtBaseUrl, findClientFacingUrl } from './base-url.ts'
 import { diagnoseConfiguredCertificate } from './certificate.ts'
 import { type DoctorCheck, runDoctorChecks } from './check.ts'
-import { diagnoseCliConfigFile, loadCliConfigFile } from './cli-config-check.ts'
+import { diagnoseCliConfigFile, loadCliConfigForDoctor } from './cli-config-check.ts'
 import { loadConfigWithDoctorFindings } from './configuration.ts'
 import { diagnoseDataAndStateDirectories } from './directories.ts'
 import type { DoctorContext } from './doctor-context.ts'
@@ -103,7 +103,7 @@ async function hasForeignConfig(options: DiagnosticsOptions): Promise<boolean> {
 }
 
 function isConfigured({ file, set, cwd }: DiagnosticsOptions): boolean {
-  return file !== undefined || set.length > 0 || listMirrorConfigFiles(cwd).length > 0
+  return file !== undefined || set.length > 0 || listDefaultMirrorConfigFiles(cwd).length > 0
 }
 
 /**
@@ -166,7 +166,7 @@ function isOnClient(options: DiagnosticsOptions, { dataDir }: Config): boolean {
 async function createClientChecks(options: DiagnosticsOptions, context: DoctorContext): Promise<DoctorCheck[]> {
   const { clientFile, tokenFile, cwd, env } = options
   const token = await readDoctorClientToken(tokenFile, cwd, env)
-  const client = clientFile === undefined ? undefined : await loadCliConfigFile(clientFile, cwd, context)
+  const client = clientFile === undefined ? undefined : await loadCliConfigForDoctor(clientFile, cwd, context)
   const inputs = {
     given: token && 'value' in token ? token : undefined,
     routes: client && 'settings' in client ? findMirrorRoutesInCliConfig(client) : [],

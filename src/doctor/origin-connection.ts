@@ -25,14 +25,14 @@ export interface DoctorOriginConnectionResult {
 }
 
 /** An origin that is configured by its exact host name, not by a wildcard. */
-export interface OriginWithHostname {
+export interface DoctorExactHostOrigin {
   readonly hostname: Hostname
   readonly settings: OriginConfig
 }
 
 /** Tests DNS, address, proxy and TLS in the order in which the mirror connects, and reports the first failure. */
 export async function diagnoseOriginConnection(
-  origin: OriginWithHostname,
+  origin: DoctorExactHostOrigin,
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<DoctorOriginConnectionResult> {
@@ -65,7 +65,7 @@ function selectProxies({ config: { upstream } }: DoctorContext): ProxySelector {
 }
 
 function createOriginDial(
-  { hostname, settings }: OriginWithHostname,
+  { hostname, settings }: DoctorExactHostOrigin,
   context: DoctorContext,
   roots: TlsTrustStore,
 ): TcpDialer {
@@ -86,7 +86,7 @@ function createOriginDial(
 
 /** Returns the PEM contents, or a finding for the first unusable file. */
 async function readCaFiles(
-  { hostname, settings }: OriginWithHostname,
+  { hostname, settings }: DoctorExactHostOrigin,
   { config, otherUser }: DoctorContext,
   report: DoctorFindingFactory,
 ): Promise<readonly string[] | DoctorFinding> {
@@ -110,7 +110,7 @@ async function readCaFiles(
 }
 
 async function findDnsProblem(
-  { hostname, settings }: OriginWithHostname,
+  { hostname, settings }: DoctorExactHostOrigin,
   report: DoctorFindingFactory,
 ): Promise<DoctorFinding | undefined> {
   if (settings.address !== undefined) return undefined
@@ -133,7 +133,7 @@ async function findDnsProblem(
 
 function describeConnectError(
   error: unknown,
-  { hostname, settings }: OriginWithHostname,
+  { hostname, settings }: DoctorExactHostOrigin,
   proxy: OutboundProxy | undefined,
   report: DoctorFindingFactory,
 ): DoctorFinding {

@@ -12,9 +12,9 @@ import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 import { diagnoseInHouseOrigin } from './in-house.ts'
 import {
+  type DoctorExactHostOrigin,
   type DoctorOriginConnectionResult,
   diagnoseOriginConnection,
-  type OriginWithHostname,
 } from './origin-connection.ts'
 import { diagnoseRegistryProtocol } from './registry.ts'
 
@@ -43,7 +43,7 @@ export function createDoctorOriginChecks(context: DoctorContext): readonly Docto
   return [...createRemoteChecks(remote, context), ...directories]
 }
 
-function createRemoteChecks(origins: readonly OriginWithHostname[], context: DoctorContext): DoctorCheck[] {
+function createRemoteChecks(origins: readonly DoctorExactHostOrigin[], context: DoctorContext): DoctorCheck[] {
   const { config, isOffline } = context
   // `diagnoseParentMirror` replaces these checks.
   if (config.parent !== undefined) return [{ name: 'clock', run: async () => [await diagnoseClockSkew([], context)] }]
@@ -83,7 +83,7 @@ function createRemoteChecks(origins: readonly OriginWithHostname[], context: Doc
 
 /** Always returns in time, even though a DNS lookup cannot be canceled. */
 async function connect(
-  origin: OriginWithHostname,
+  origin: DoctorExactHostOrigin,
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<DoctorOriginConnectionResult> {
@@ -107,7 +107,7 @@ async function chooseProvider(
 }
 
 async function checkOrigin(
-  origin: OriginWithHostname,
+  origin: DoctorExactHostOrigin,
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> {

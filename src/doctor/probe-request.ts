@@ -4,7 +4,12 @@ import { join } from 'node:path'
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
 import { urlToHttpOptions } from 'node:url'
 import { readCertificates } from '../base/net/ca-certificates.ts'
-import { createHttpAgent, getProxyEnvForUrl, readResponseBody, sendHttpRequest } from '../base/net/http-transport.ts'
+import {
+  createEnvProxyHttpAgent,
+  getProxyEnvForUrl,
+  readResponseBody,
+  sendHttpRequest,
+} from '../base/net/http-transport.ts'
 import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../terraform/protocol/diagnostic-request.ts'
 import type { DoctorContext } from './doctor-context.ts'
@@ -67,7 +72,7 @@ export async function sendDoctorProbeRequest(
     isSecure && getProxyEnvForUrl(url)
       ? await sendHttpRequest(url, {
           ...request,
-          agent: createHttpAgent(url, { ...tls, keepAlive: false }),
+          agent: createEnvProxyHttpAgent(url, { ...tls, keepAlive: false }),
           connectMs: PROXY_TIMEOUT_MS,
         })
       : undefined

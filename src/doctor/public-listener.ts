@@ -2,7 +2,7 @@ import { createServer } from 'node:net'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { toBindAddress, toLocalConnectAddress } from '../config/address-schemas.ts'
 import type { Config } from '../config/schema.ts'
-import { findBuiltInMirrorHealthProblem } from '../server/startup/health-check.ts'
+import { findLocalHealthzProblem } from '../server/startup/health-check.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 import { isMirrorHealthzResponse } from './mirror-probe.ts'
@@ -19,7 +19,7 @@ export async function diagnosePublicListener(
   if (port === 0) return [report.ok('listen.port is 0: the system chooses a free port')]
   if (otherUser !== undefined) return [await checkWithoutFileAccess(config, otherUser, signal)]
   if (!isRunning) return [await diagnosePortAvailable({ check: 'listener', key: 'listen', host, port })]
-  const problem = await findBuiltInMirrorHealthProblem(config)
+  const problem = await findLocalHealthzProblem(config)
   if (problem === undefined) return [report.ok(`the mirror responds on ${host} port ${port}`)]
   const remedy = 'If the configuration has changed since the start, restart the mirror. Otherwise see its log.'
   return [report.problem(`the mirror is running, but ${problem}`, remedy)]

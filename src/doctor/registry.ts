@@ -1,12 +1,12 @@
 import { type ErrorCode, getErrorMessage, isMirrorError } from '../base/errors.ts'
 import type { ProviderUpstream, UpstreamProviderReleaseQuery } from '../server/upstream/provider-upstream.ts'
-import { MIRROR_METADATA_RESPONSE_TIMEOUT_MS } from '../terraform/protocol/metadata-timeout.ts'
+import { METADATA_SERVING_DEADLINE_MS } from '../terraform/protocol/metadata-timeout.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import type { ListedProviderVersion } from '../terraform/protocol/provider-versions.ts'
 import { authenticateRelease } from '../terraform/verify/authenticate-release.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
-import type { OriginWithHostname } from './origin-connection.ts'
+import type { DoctorExactHostOrigin } from './origin-connection.ts'
 
 /** The platform that most releases have. */
 const USUAL_PLATFORM: Platform = { os: 'linux', arch: 'amd64' }
@@ -14,7 +14,7 @@ const PRERELEASE = /^\d+\.\d+\.\d+-/
 
 /** An origin that can be reached, and what to request from it. */
 export interface DoctorRegistryCheckInputs {
-  readonly origin: OriginWithHostname
+  readonly origin: DoctorExactHostOrigin
   readonly upstream: ProviderUpstream
   /** `NAMESPACE/TYPE`. If undefined, only service discovery is checked. */
   readonly provider: string | undefined
@@ -77,7 +77,7 @@ async function checkRelease(
   const usual = listed.platforms.find((each) => formatPlatform(each) === formatPlatform(USUAL_PLATFORM))
   const platform = usual ?? listed.platforms[0] ?? USUAL_PLATFORM
   try {
-    const timeout = AbortSignal.timeout(MIRROR_METADATA_RESPONSE_TIMEOUT_MS)
+    const timeout = AbortSignal.timeout(METADATA_SERVING_DEADLINE_MS)
     const query: UpstreamProviderReleaseQuery = {
       address,
       spelling: listed.spelling,

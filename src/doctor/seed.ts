@@ -17,7 +17,7 @@ import {
   statSeedFile,
 } from '../server/store/disk/seed-files.ts'
 import { invalidExportError } from '../server/store/export-entry.ts'
-import { findExportSignatureFiles, readExportSignatureFiles } from '../terraform/verify/signature-files.ts'
+import { findDetachedExportSignatureFiles, readDetachedExportSignatures } from '../terraform/verify/signature-files.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
@@ -95,7 +95,7 @@ async function inspect(seed: string, record: SeedImportRecord, { config, now }: 
       if (await findImportedSeedFile(record, file, read)) continue
       newPaths.push(path)
       const signature =
-        config.trustedExportKeys && (await readExportSignatureFiles(await findExportSignatureFiles(path)))
+        config.trustedExportKeys && (await readDetachedExportSignatures(await findDetachedExportSignatureFiles(path)))
       const verify = await prepareExportVerification(config, { layout: 'export', signature }, now())
       await verify?.(read)
       for await (const address of readAddresses(read())) addresses.add(address)

@@ -8,7 +8,7 @@ import { KubeWatchCache } from './kubernetes/watch-cache.ts'
 import { KubeWriteQueue } from './kubernetes/write-queue.ts'
 import { listGatewayHostsNeedingCertificates } from './reconcile/certificates.ts'
 import { listManagedGateways } from './reconcile/gateway-classes.ts'
-import { planGatewayReconciliation, type ReconcilePlan } from './reconcile/reconcile.ts'
+import { type GatewayReconcilePlan, planGatewayReconciliation } from './reconcile/reconcile.ts'
 import type { GatewayControllerSettings } from './settings.ts'
 
 /**
@@ -87,7 +87,7 @@ export class GatewayController implements AsyncDisposable {
     this.isReady = true
   }
 
-  async #plan(cluster: KubeClusterSnapshot): Promise<ReconcilePlan & Pick<KubeClusterSnapshot, 'missingCrds'>> {
+  async #plan(cluster: KubeClusterSnapshot): Promise<GatewayReconcilePlan & Pick<KubeClusterSnapshot, 'missingCrds'>> {
     const { settings } = this.#parts
     const date = new Date()
     const hostnames = listGatewayHostsNeedingCertificates(listManagedGateways(cluster, settings.controllerName))

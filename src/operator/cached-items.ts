@@ -88,7 +88,7 @@ export async function listMatchingCachedItems(
  * The origin of the items, which the argument may have omitted.
  * @throws CommandError if nothing is cached, or if the items come from several origins
  */
-export function getSoleOriginOfItems(item: ItemArgument, { items, replica }: MatchingCachedItems): string {
+export function resolveItemArgumentOrigin(item: ItemArgument, { items, replica }: MatchingCachedItems): string {
   const origins = [...new Set(items.map(({ origin }) => origin))]
   const [origin] = origins
   if (origin === undefined) throw nothingCachedError(item, replica)
@@ -129,7 +129,7 @@ export async function resolveItemNamePrefix(
   let cached = await listMatchingCachedItems(client, item, { published })
   if (inFleet && cached.replica !== undefined)
     cached = { items: [...cached.items, ...(await listMatchingCachedItems(client, item, { scope: 'fleet' })).items] }
-  const name = formatItemArgument({ ...item, origin: getSoleOriginOfItems(item, cached) })
+  const name = formatItemArgument({ ...item, origin: resolveItemArgumentOrigin(item, cached) })
   // The trailing space keeps `hashicorp/aws` from matching `hashicorp/awscc`.
   return item.version === undefined ? `${name} ` : name
 }

@@ -3,10 +3,10 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { silentLog } from '../../src/base/log.ts'
 import { CacheInventory } from '../../src/server/cache/inventory/inventory.ts'
-import { ModuleItemRecords } from '../../src/server/mirror/modules/module-item-records.ts'
+import { ModuleItemRecordStore } from '../../src/server/mirror/modules/module-item-records.ts'
 import { ModuleStore } from '../../src/server/mirror/modules/module-store.ts'
 import { PackageHashCache } from '../../src/server/mirror/providers/package-hash-cache.ts'
-import { ProviderItemRecords } from '../../src/server/mirror/providers/provider-item-records.ts'
+import { ProviderItemRecordStore } from '../../src/server/mirror/providers/provider-item-records.ts'
 import { ProviderStore } from '../../src/server/mirror/providers/provider-store.ts'
 import { CachedItemLister, type CacheListingQuery } from '../../src/server/operations/cached-item-lister.ts'
 import { openDataDirectory } from '../../src/server/store/disk/data-directory.ts'
@@ -96,7 +96,10 @@ async function measurePages(dataDir: string): Promise<BenchReportRow[]> {
   const kinds = createItemDescribers({ providerStore, modules, hashes, read: async () => null })
   const listing = new CachedItemLister({ inventory, kinds, usage, pins: { setsOf: () => [] } })
   const stop = new AbortController()
-  const started = inventory.start([new ProviderItemRecords(providerStore), new ModuleItemRecords(modules)], stop.signal)
+  const started = inventory.start(
+    [new ProviderItemRecordStore(providerStore), new ModuleItemRecordStore(modules)],
+    stop.signal,
+  )
   await inventory.whenComplete()
   // Stop background work, so that only the listing is measured.
   stop.abort()

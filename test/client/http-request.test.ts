@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { createHttpAgent } from '../../src/base/net/http-transport.ts'
+import { createEnvProxyHttpAgent } from '../../src/base/net/http-transport.ts'
 import { sendClientRequest } from '../../src/client/http-request.ts'
 
 const MIRROR = new URL('https://mirror.corp.test/')
@@ -27,7 +27,7 @@ describe('the proxy to a mirror', () => {
     })
     await once(proxy.listen(0, '127.0.0.1'), 'listening')
     setProxy(`${start}@127.0.0.1:${(proxy.address() as AddressInfo).port}`)
-    await expect(sendClientRequest(MIRROR, createHttpAgent(MIRROR))).rejects.toThrow(/^(?!.*secret).* 407 /)
+    await expect(sendClientRequest(MIRROR, createEnvProxyHttpAgent(MIRROR))).rejects.toThrow(/^(?!.*secret).* 407 /)
     expect(seen).toEqual(['mirror.corp.test:443', `Basic ${btoa(login)}`])
   })
 
@@ -36,11 +36,11 @@ describe('the proxy to a mirror', () => {
     ['https://10.1.2.3/', 'other.test, 10.0.0.0/8'],
   ])('the proxy is bypassed for %s with NO_PROXY=%s', (url, noProxy) => {
     setProxy('http://127.0.0.1:1', noProxy)
-    expect(createHttpAgent(new URL(url))).toMatchObject({ options: { proxyEnv: undefined } })
+    expect(createEnvProxyHttpAgent(new URL(url))).toMatchObject({ options: { proxyEnv: undefined } })
   })
 
   test('a SOCKS proxy causes an error instead of being ignored', () => {
     setProxy('socks5://127.0.0.1:1')
-    expect(() => createHttpAgent(MIRROR)).toThrow('SOCKS')
+    expect(() => createEnvProxyHttpAgent(MIRROR)).toThrow('SOCKS')
   })
 })

@@ -1,7 +1,10 @@
 import { expect, test } from 'vitest'
 import { MirrorConnection } from '../../src/client/mirror-connection.ts'
 import { createLockFileEntry } from '../../src/client/prepare/lock-entries.ts'
-import { fetchPackageMetadataFromMirror, verifyPackageSignature } from '../../src/client/prepare/package-metadata.ts'
+import {
+  fetchPackageMetadataFromMirror,
+  verifyPackageSignatureForExec,
+} from '../../src/client/prepare/package-metadata.ts'
 import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
 import type { Version } from '../../src/terraform/protocol/versions/version.ts'
 import { startMirror } from '../fixtures/mirror-fixture.ts'
@@ -41,7 +44,7 @@ test('verification fails if a listed signing key is unreadable, even if another 
   const signed = { ...entry, address: parseProviderAddressText(`${REGISTRY_HOST}/acme/tool`) }
   const request = { client: 'terraform', env: {}, platform: 'linux_amd64', signal } as const
   const published = await fetchPackageMetadataFromMirror(connection, signed, request)
-  await verifyPackageSignature(connection, published, signal)
+  await verifyPackageSignatureForExec(connection, published, signal)
   const withJunk = { ...published, keys: ['junk', ...published.keys] }
-  await expect(verifyPackageSignature(connection, withJunk, signal)).rejects.toThrow('unreadable')
+  await expect(verifyPackageSignatureForExec(connection, withJunk, signal)).rejects.toThrow('unreadable')
 })

@@ -1,17 +1,21 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../src/base/errors.ts'
-import { createRenewingTokenGetter, type ExpiringToken } from '../../src/client/token-renewal.ts'
+import { createRenewingTokenGetter, type RenewableClientToken } from '../../src/client/token-renewal.ts'
 
 const FIELDS = { host: 'sso.example.test', upstreamUrl: 'https://sso.example.test' }
 const UNREACHABLE = new MirrorError('UPSTREAM_UNREACHABLE', 'reset', FIELDS)
 const status = (upstreamStatus: number) => new MirrorError('UPSTREAM_STATUS', 'status', { ...FIELDS, upstreamStatus })
-const lease = (token: string, renewAt: number, expiresAt: number): ExpiringToken => ({ token, renewAt, expiresAt })
+const lease = (token: string, renewAt: number, expiresAt: number): RenewableClientToken => ({
+  token,
+  renewAt,
+  expiresAt,
+})
 const NEW = lease('new', 3_600_000, 7_200_000)
 
 beforeEach(() => void vi.useFakeTimers({ now: 0 }))
 afterEach(() => void vi.useRealTimers())
 
-function createGetter(expiresAt: number, renew: () => Promise<ExpiringToken>): () => Promise<string> {
+function createGetter(expiresAt: number, renew: () => Promise<RenewableClientToken>): () => Promise<string> {
   const getToken = createRenewingTokenGetter(lease('old', 0, expiresAt), {
     renew,
     giveUp: (error) => lease(error.message, 0, 0),
@@ -40,7 +44,7 @@ test.each([
 ])(
   'a renewal whose attempts fail after $takesMs ms gives up after $attempts attempts',
   async ({ error, takesMs, attempts }) => {
-    const renew = vi.fn(() => new Promise<ExpiringToken>((_, reject) => setTimeout(reject, takesMs, error)))
+    const renew = vi.fn(() => new Promise<RenewableClientToken>((_, reject) => setTimeout(reject, takesMs, error)))
     expect(await createGetter(0, renew)()).toBe(error.message)
     expect(renew).toHaveBeenCalledTimes(attempts)
   },
@@ -63,7 +67,7 @@ test('a rejected token is replaced, but a mirror that rejects every token causes
 })
 
 test('a valid token is used while its renewal hangs', async () => {
-  const { promise, resolve } = Promise.withResolvers<ExpiringToken>()
+  const { promise, resolve } = Promise.withResolvers<RenewableClientToken>()
   const getToken = createGetter(600_000, () => promise)
   expect([await getToken(), await getToken()]).toEqual(['old', 'old'])
   expect(Date.now()).toBeLessThan(3_000)

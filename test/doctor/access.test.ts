@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { loadConfig } from '../../src/config/load.ts'
 import type { DiagnosticsOptions } from '../../src/doctor/diagnostics.ts'
-import { findBuiltInMirrorHealthProblem } from '../../src/server/startup/health-check.ts'
+import { findLocalHealthzProblem } from '../../src/server/startup/health-check.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { runAdminCommand } from '../fixtures/git-testbed.ts'
 import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
@@ -104,7 +104,7 @@ describe('a healthy mirror with authentication', () => {
       cwd: server.directory,
       env: {},
     })
-    expect(await findBuiltInMirrorHealthProblem(config)).toBeUndefined()
+    expect(await findLocalHealthzProblem(config)).toBeUndefined()
     for (const line of ['list', 'stats', 'origins', 'verify', 'show red/widget', 'explain red/widget 1.0.0']) {
       expect(await runAdminCommand(mirror, ...line.split(' ')), line).toMatchObject({ code: 0 })
     }

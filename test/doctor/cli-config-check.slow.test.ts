@@ -7,7 +7,7 @@ import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
-import { diagnoseCliConfigFile, loadCliConfigFile } from '../../src/doctor/cli-config-check.ts'
+import { diagnoseCliConfigFile, loadCliConfigForDoctor } from '../../src/doctor/cli-config-check.ts'
 import type { DoctorContext } from '../../src/doctor/doctor-context.ts'
 import { parseCliConfig } from '../../src/terraform/hcl/cli-config.ts'
 import { HclFileError } from '../../src/terraform/hcl/hcl-file-error.ts'
@@ -49,7 +49,7 @@ async function write(name: string, text: string | Buffer): Promise<string> {
 
 /** Doctor's findings about the file itself, without those about the mirror that it names. */
 async function examine(file: string, env: NodeJS.ProcessEnv = {}) {
-  const read = await loadCliConfigFile(file, directory, { ...context, env })
+  const read = await loadCliConfigForDoctor(file, directory, { ...context, env })
   const findings = await diagnoseCliConfigFile(read, AbortSignal.timeout(30_000))
   const fileFindings = findings.filter(({ check }) => check === 'client file')
   const problems = fileFindings.filter(({ verdict }) => verdict === 'problem').map(({ text }) => text)

@@ -1,7 +1,7 @@
 import type { KubeClusterSnapshot } from '../../src/gateway/kubernetes/cluster.ts'
 import { GATEWAY_API_GROUP } from '../../src/gateway/kubernetes/gateway-api.ts'
 import { getNamespacedName } from '../../src/gateway/kubernetes/objects.ts'
-import { planGatewayReconciliation, type ReconcilePlan } from '../../src/gateway/reconcile/reconcile.ts'
+import { type GatewayReconcilePlan, planGatewayReconciliation } from '../../src/gateway/reconcile/reconcile.ts'
 import type { GatewayControllerSettings } from '../../src/gateway/settings.ts'
 import type { KubernetesResource } from '../deploy/kubernetes.ts'
 
@@ -51,7 +51,7 @@ export function buildHttpRoute(rules: object[] = [{}], name = 'route'): Kubernet
 export function reconcileObjects(
   objects: KubernetesResource[],
   overrides: Partial<KubeClusterSnapshot> = {},
-): ReconcilePlan {
+): GatewayReconcilePlan {
   const all = [
     buildKubeResource('GatewayClass', 'ours', { spec: { controllerName: TEST_GATEWAY_SETTINGS.controllerName } }),
     buildKubeResource('Service', 'backend', {

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
 import { matchesLabelSelector } from '../../src/gateway/kubernetes/objects.ts'
 import { PodPortAllocator } from '../../src/gateway/reconcile/pod-ports.ts'
-import type { ReconcilePlan } from '../../src/gateway/reconcile/reconcile.ts'
+import type { GatewayReconcilePlan } from '../../src/gateway/reconcile/reconcile.ts'
 import type { KubernetesResource } from '../deploy/kubernetes.ts'
 import { createTestCa } from '../fixtures/tls-fixture.ts'
 import {
@@ -16,11 +16,11 @@ import {
 
 const ca = await createTestCa()
 
-const statusOf = ({ writes }: ReconcilePlan, uid: string): KubernetesResource =>
+const statusOf = ({ writes }: GatewayReconcilePlan, uid: string): KubernetesResource =>
   (writes.find(({ id }) => id === uid)?.body as KubernetesResource)?.status
 const summary = ({ conditions }: KubernetesResource): string[] =>
   conditions.map(({ type, status, reason }: KubernetesResource) => `${type} ${status} ${reason}`)
-const rulesOf = ({ table }: ReconcilePlan) =>
+const rulesOf = ({ table }: GatewayReconcilePlan) =>
   [...table.values()].flatMap((port) => port.listeners.get('*')?.matches.get('*') ?? []).map(({ rule }) => rule)
 
 describe('GatewayClasses', () => {
@@ -238,7 +238,7 @@ describe('BackendTLSPolicy', () => {
         validation: { hostname: name, ...validation },
       },
     })
-  const conditionsOf = (result: ReconcilePlan, name: string) =>
+  const conditionsOf = (result: GatewayReconcilePlan, name: string) =>
     summary(statusOf(result, `BackendTLSPolicy ${name}`).ancestors[0])
 
   test('a TLS policy for a port wins over a Service-wide policy, and an older policy over a newer one', () => {

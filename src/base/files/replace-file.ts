@@ -8,7 +8,7 @@ const WINDOWS_WAITS_MS = [10, 30, 100, 300, 1_000]
  * `rename`, with brief retries on Windows, where it fails while a reader or a virus scanner has either file open.
  * @throws plain system errors
  */
-export async function replaceFile(from: string, to: string): Promise<void> {
+export async function renameWithWindowsRetries(from: string, to: string): Promise<void> {
   for (const waitMs of process.platform === 'win32' ? WINDOWS_WAITS_MS : []) {
     try {
       return await rename(from, to)
@@ -33,7 +33,7 @@ export async function writeAtomically(
   try {
     await writeFile(partial, content, { mode, flush: true })
     if (mode !== undefined) await chmod(partial, mode)
-    await replaceFile(partial, path)
+    await renameWithWindowsRetries(partial, path)
   } finally {
     await rm(partial, { force: true })
   }

@@ -27,7 +27,7 @@ export interface HttpTransportRequest {
 }
 
 /** Why a request got no response. */
-export interface TransportError extends NodeJS.ErrnoException {
+export interface CliHttpTransportError extends NodeJS.ErrnoException {
   readonly sentBytes?: number | undefined
 }
 
@@ -35,7 +35,7 @@ export interface TransportError extends NodeJS.ErrnoException {
  * Connections to the host of `url`, through the proxy of the environment unless the host is this machine.
  * @throws MirrorError `CONFIGURATION` if that proxy cannot be used
  */
-export function createHttpAgent(url: URL, tls: AgentOptions = {}): HttpAgent {
+export function createEnvProxyHttpAgent(url: URL, tls: AgentOptions = {}): HttpAgent {
   const options = { keepAlive: true, proxyEnv: getProxyEnvForUrl(url) }
   if (url.protocol === 'http:') return new HttpAgent(options)
   return new HttpsAgent({ ...options, ...tls, allowPartialTrustChain: true })
@@ -68,7 +68,7 @@ export function getProxyEnvForUrl(url: URL): NodeJS.ProcessEnv | undefined {
 /**
  * Sends a request and resolves at the response headers, whatever the status. The caller reads or destroys the response.
  * @param target a URL, or a `protocol`, a `path`, and a host or socket with its TLS options
- * @throws TransportError
+ * @throws CliHttpTransportError
  */
 export function sendHttpRequest(
   target: URL | RequestOptions,

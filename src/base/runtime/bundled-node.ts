@@ -58,7 +58,7 @@ export function restartWithBundledNode(variables: NodeJS.ProcessEnv = {}): boole
  * The child's side of `restartWithBundledNode`. A signal arrives once, whether it was sent to the launcher or to the
  * whole process group. If the launcher is killed, this process gets SIGTERM.
  */
-export function receiveLauncherSignals(): void {
+export function receiveNodeLauncherSignals(): void {
   const events: EventEmitter = process
   const emit = events.emit.bind(events)
   /** Signals that this process got itself, and that the launcher has not reported yet. */

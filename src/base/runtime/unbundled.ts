@@ -19,6 +19,6 @@ export const UNBUNDLED_PACKAGE_FILES = [
  * The directory in which such a package is installed.
  * @throws Error if it is missing
  */
-export function findUnbundledPackage(name: (typeof UNBUNDLED_PACKAGES)[number]): string {
+export function findUnbundledNpmPackageDirectory(name: (typeof UNBUNDLED_PACKAGES)[number]): string {
   return dirname(findPackageJSON(name, import.meta.url) ?? '')
 }

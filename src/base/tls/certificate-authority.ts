@@ -3,7 +3,7 @@ import type * as x509 from '@peculiar/x509'
 import { loadAsn1Library, NAME_CONSTRAINTS_OID, readCaNameConstraints } from './certificate-extensions.ts'
 import { buildCaNameConstraints, type CaNameConstraints } from './certificate-names.ts'
 import {
-  createCertificateParameters,
+  createCertificateSerialAndValidity,
   DAY_MS,
   generateEcdsaKeyPair,
   importEcdsaSigningKey,
@@ -39,7 +39,7 @@ export async function createCertificateAuthority(
       ? await generateEcdsaKeyPair()
       : { privateKey: await importEcdsaSigningKey(previous.signingKey), publicKey: await earlier.publicKey.export() }
   const permitted = buildCaNameConstraints(names, previous?.permitted)
-  const parameters = createCertificateParameters(now, new Date(now.getTime() + LIFETIME_MS))
+  const parameters = createCertificateSerialAndValidity(now, new Date(now.getTime() + LIFETIME_MS))
   const certificate = await library.X509CertificateGenerator.createSelfSigned({
     ...parameters,
     // Each CA has a unique name, so that clients that trust both the old and the new CA can distinguish them.

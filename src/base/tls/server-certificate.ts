@@ -5,7 +5,7 @@ import type { CertificateAuthority } from './certificate-authority.ts'
 import { loadAsn1Library, readSubjectAltNames } from './certificate-extensions.ts'
 import { normalizeCertificateName } from './certificate-names.ts'
 import {
-  createCertificateParameters,
+  createCertificateSerialAndValidity,
   DAY_MS,
   generateEcdsaKeyPair,
   importEcdsaSigningKey,
@@ -42,7 +42,7 @@ export async function issueServerCertificate(
   const end = Math.min(now.getTime() + LIFETIME_MS, issuer.notAfter.getTime())
   const keyIdentifier = await library.AuthorityKeyIdentifierExtension.create(issuer, false)
   const certificate = await library.X509CertificateGenerator.create({
-    ...createCertificateParameters(now, new Date(end)),
+    ...createCertificateSerialAndValidity(now, new Date(end)),
     // Not a host name: clients only look at the alternative names.
     subject: 'CN=Terramirror server',
     issuer: issuer.subject,
@@ -76,7 +76,7 @@ export async function createSelfSignedCertificate(address: string, now: Date): P
   const library = await loadX509Library()
   const keys = await generateEcdsaKeyPair()
   const certificate = await library.X509CertificateGenerator.createSelfSigned({
-    ...createCertificateParameters(now, new Date(now.getTime() + LIFETIME_MS)),
+    ...createCertificateSerialAndValidity(now, new Date(now.getTime() + LIFETIME_MS)),
     name: 'CN=Terramirror exec',
     keys,
     extensions: [

@@ -31,7 +31,7 @@ export async function tlsPrivateKeyToPem(key: CryptoKey): Promise<string> {
 }
 
 /** Serial number and validity of a new certificate. It is valid from yesterday on, for clients whose clock is slow. */
-export function createCertificateParameters(now: Date, notAfter: Date) {
+export function createCertificateSerialAndValidity(now: Date, notAfter: Date) {
   const serial = randomBytes(16)
   // Makes it a positive integer of full length in DER.
   serial[0] = ((serial[0] ?? 0) & 0x3f) | 0x40

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { findCacheDirectory, findUserConfigDirectory } from '../user-directories.ts'
+import { findClientCacheDirectory, findUserConfigDirectory } from '../user-directories.ts'
 
 /** The exit code of a background process that found its data directory in use (`EX_TEMPFAIL`). */
 export const EXIT_DATA_DIRECTORY_IN_USE = 75
@@ -21,7 +21,7 @@ const localMirrorStateSchema = z.object({
   /** The `id` of its `BuiltInMirrorSettings`. */
   settings: z.string(),
 })
-export type BuiltInMirrorState = z.infer<typeof localMirrorStateSchema>
+export type BuiltInMirrorProcessInfo = z.infer<typeof localMirrorStateSchema>
 
 /**
  * The files of one background process. The main instance is in the cache directory itself. While that one is in use, a
@@ -31,7 +31,7 @@ export type BuiltInMirrorInstancePaths = ReturnType<typeof getBuiltInMirrorInsta
 
 /** Without a name, the main instance. */
 export function getBuiltInMirrorInstancePaths(name?: string) {
-  const home = name === undefined ? findCacheDirectory() : join(findCacheDirectory(), 'extra', name)
+  const home = name === undefined ? findClientCacheDirectory() : join(findClientCacheDirectory(), 'extra', name)
   return {
     name,
     home,
@@ -50,7 +50,10 @@ export function getBuiltInMirrorInstancePaths(name?: string) {
 export async function listBuiltInMirrorInstances(): Promise<
   [BuiltInMirrorInstancePaths, ...BuiltInMirrorInstancePaths[]]
 > {
-  const entries = await fallbackIfFileMissing(readdir(join(findCacheDirectory(), 'extra'), { withFileTypes: true }), [])
+  const entries = await fallbackIfFileMissing(
+    readdir(join(findClientCacheDirectory(), 'extra'), { withFileTypes: true }),
+    [],
+  )
   return [
     getBuiltInMirrorInstancePaths(),
     ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => getBuiltInMirrorInstancePaths(name)),
@@ -60,7 +63,7 @@ export async function listBuiltInMirrorInstances(): Promise<
 /** The process may have ended since it wrote the state file. */
 export async function readBuiltInMirrorState({
   state,
-}: BuiltInMirrorInstancePaths): Promise<BuiltInMirrorState | undefined> {
+}: BuiltInMirrorInstancePaths): Promise<BuiltInMirrorProcessInfo | undefined> {
   return localMirrorStateSchema.safeParse(parseJsonObject(await readFile(state, 'utf8').catch(() => ''))).data
 }
 

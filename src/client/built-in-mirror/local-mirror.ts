@@ -10,10 +10,10 @@ import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { createCacheDirectory, toCacheDirectoryError } from '../cache-directory.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
-import { findCacheDirectory } from '../user-directories.ts'
+import { findClientCacheDirectory } from '../user-directories.ts'
 import {
   type BuiltInMirrorInstancePaths,
-  type BuiltInMirrorState,
+  type BuiltInMirrorProcessInfo,
   EXIT_DATA_DIRECTORY_IN_USE,
   getBuiltInMirrorInstancePaths,
   listBuiltInMirrorInstances,
@@ -39,12 +39,12 @@ export async function connectToBuiltInMirror(registryTokens?: NodeJS.ProcessEnv)
 }
 
 /** Commands with equal settings share one process. A process with other settings is never stopped or waited for. */
-function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<BuiltInMirrorState> {
+function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<BuiltInMirrorProcessInfo> {
   return withCacheDirectory('did not start in time', async (signal) => {
     const settings = await readBuiltInMirrorSettings(registryTokens)
     const running = await findRunning(await listBuiltInMirrorInstances(), settings)
     if (running !== undefined) return running
-    const startLockPath = join(findCacheDirectory(), 'locks', `start-${settings.id.slice(0, 16)}`)
+    const startLockPath = join(findClientCacheDirectory(), 'locks', `start-${settings.id.slice(0, 16)}`)
     try {
       await using _startLock = await lockDirectory(startLockPath, signal)
       for (;;) {
@@ -65,7 +65,7 @@ function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<BuiltInM
  * start new ones. Until this process ends, no other command stops the main instance.
  * @throws MirrorError `CONFIGURATION`, `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
-export function ensureMainBuiltInMirror(): Promise<BuiltInMirrorState> {
+export function ensureMainBuiltInMirror(): Promise<BuiltInMirrorProcessInfo> {
   return withCacheDirectory('is still in use with other settings', async (signal) => {
     const settings = await readBuiltInMirrorSettings()
     // Extra instances would keep serving purged items, and miss imported ones.
@@ -99,11 +99,11 @@ export async function stopBuiltInMirror(): Promise<void> {
   })
 }
 
-function toEndpoint({ url, ca, token }: BuiltInMirrorState): MirrorEndpoint {
+function toEndpoint({ url, ca, token }: BuiltInMirrorProcessInfo): MirrorEndpoint {
   return { url: new URL(url), ca: [ca], getToken: async () => token }
 }
 
-export async function isBuiltInMirrorResponding(mirror: BuiltInMirrorState): Promise<boolean> {
+export async function isBuiltInMirrorResponding(mirror: BuiltInMirrorProcessInfo): Promise<boolean> {
   using connection = new MirrorConnection(toEndpoint(mirror))
   return await connection.fetch('readyz', undefined, RESPONSE_LIMIT_MS).then(
     () => true,
@@ -126,13 +126,13 @@ async function withCacheDirectory<T>(timeoutMessage: string, use: (signal: Abort
 
 /** Only the holder of this lock starts or stops the main instance. */
 function findControlLock(): string {
-  return join(findCacheDirectory(), 'locks', 'control')
+  return join(findClientCacheDirectory(), 'locks', 'control')
 }
 
 async function findRunning(
   instances: readonly BuiltInMirrorInstancePaths[],
   { id }: BuiltInMirrorSettings,
-): Promise<BuiltInMirrorState | undefined> {
+): Promise<BuiltInMirrorProcessInfo | undefined> {
   for (const instance of instances) {
     const mirror = await readBuiltInMirrorState(instance)
     if (mirror?.settings === id && (await isBuiltInMirrorResponding(mirror))) return mirror
@@ -158,7 +158,7 @@ async function stopAll(signal: AbortSignal): Promise<void> {
 
 function signalExtraInstancesToStop(): void {
   try {
-    for (const name of readdirSync(join(findCacheDirectory(), 'extra')))
+    for (const name of readdirSync(join(findClientCacheDirectory(), 'extra')))
       rmSync(getBuiltInMirrorInstancePaths(name).state, { force: true })
   } catch {
     // There are none.
@@ -168,7 +168,7 @@ function signalExtraInstancesToStop(): void {
 async function startMainIfFree(
   settings: BuiltInMirrorSettings,
   signal: AbortSignal,
-): Promise<BuiltInMirrorState | undefined> {
+): Promise<BuiltInMirrorProcessInfo | undefined> {
   await using control = await tryLockDirectory(findControlLock())
   const unused = control && (await tryLockDirectory(getBuiltInMirrorInstancePaths().lock))
   await unused?.[Symbol.asyncDispose]()
@@ -189,7 +189,7 @@ async function start(instance: BuiltInMirrorInstancePaths, { id, env }: BuiltInM
   const before = await readBuiltInMirrorState(instance)
   const args = ['--max-semi-space-size=2', program, 'local', 'serve', ...(name === undefined ? [] : [name])]
   const child = spawn(process.execPath, args, {
-    cwd: findCacheDirectory(),
+    cwd: findClientCacheDirectory(),
     env: { ...env, TERRAMIRROR_SETTINGS_ID: id },
     detached: true,
     windowsHide: true,

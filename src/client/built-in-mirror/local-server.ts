@@ -17,11 +17,11 @@ import { startServer } from '../../server/startup/server.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { lockDirectory } from '../directory-lock.ts'
 import { readTfTokenVariables } from '../registry-tokens.ts'
-import { findCacheDirectory, findClientCacheSizeLimit } from '../user-directories.ts'
+import { findClientCacheDirectory, findClientCacheSizeLimit } from '../user-directories.ts'
 import { mergeBuiltInMirrorCaches } from './local-data.ts'
 import {
   type BuiltInMirrorInstancePaths,
-  type BuiltInMirrorState,
+  type BuiltInMirrorProcessInfo,
   EXIT_DATA_DIRECTORY_IN_USE,
   getBuiltInMirrorConfigPath,
   listBuiltInMirrorInstances,
@@ -75,7 +75,7 @@ export async function serveBuiltInMirror(instance: BuiltInMirrorInstancePaths, v
     const [url = '', adminUrl = ''] = [server.url, server.adminUrl].map((each) =>
       each?.replace('localhost', '127.0.0.1'),
     )
-    const state: BuiltInMirrorState = { pid: process.pid, url, adminUrl, token, ca, settings }
+    const state: BuiltInMirrorProcessInfo = { pid: process.pid, url, adminUrl, token, ca, settings }
     await writeAtomically(instance.state, JSON.stringify(state), { mode: 0o600 })
     for (let idleMs = 0; !stopping.signal.aborted && (await isCurrent()) && !(await isIdleTooLong(idleMs)); ) {
       await sleep(CHECK_MS)
@@ -106,7 +106,7 @@ async function loadLocalConfig({ data }: BuiltInMirrorInstancePaths, token: stri
   let impliesPrograms = true
   const config = await loadConfig({
     ...(existsSync(file) ? { file } : {}),
-    cwd: findCacheDirectory(),
+    cwd: findClientCacheDirectory(),
     env: process.env,
     set: [],
     adjust: (settings) => {

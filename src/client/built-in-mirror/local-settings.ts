@@ -3,7 +3,7 @@ import { readFile, readlink, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { tryDecodeTextFile } from '../../base/files/text-file.ts'
 import { getKernelBootId } from '../directory-lock.ts'
-import { findCacheDirectory, findClientCacheSizeLimit, findUserConfigDirectory } from '../user-directories.ts'
+import { findClientCacheDirectory, findClientCacheSizeLimit, findUserConfigDirectory } from '../user-directories.ts'
 import { getBuiltInMirrorConfigPath } from './local-files.ts'
 
 /** The variables that change how the built-in mirror reaches origins. */
@@ -35,7 +35,7 @@ export async function readBuiltInMirrorSettings(
   const relevant = {
     ...pick([...select(NETWORK_VARIABLES), ...listPlaceholders('env')]),
     ...registryTokens,
-    TERRAMIRROR_CACHE_DIR: findCacheDirectory(),
+    TERRAMIRROR_CACHE_DIR: findClientCacheDirectory(),
     TERRAMIRROR_CACHE_SIZE: `${findClientCacheSizeLimit()}B`,
     TERRAMIRROR_CONFIG_DIR: findUserConfigDirectory(),
   }
@@ -43,7 +43,7 @@ export async function readBuiltInMirrorSettings(
     // npm gives the files of every version the same modification time.
     stat(process.argv[1] ?? '').then(({ ctimeMs }) => ctimeMs, String),
     // A copy of the cache has the state file of the original.
-    stat(findCacheDirectory()).then(({ ino }) => ino),
+    stat(findClientCacheDirectory()).then(({ ino }) => ino),
     ...listPlaceholders('file').map((name) => readFile(resolve(dirname(file), name), 'utf8').catch(() => '')),
     // A process in another container has another network and other files, and ends with that container.
     ...['net', 'pid', 'mnt'].map((name) => readlink(`/proc/self/ns/${name}`).catch(() => '')),

@@ -3,7 +3,7 @@ import { isLoopback } from '../../base/net/loopback.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
-import { listMirrorConfigFiles } from '../../config/config-file.ts'
+import { listDefaultMirrorConfigFiles } from '../../config/config-file.ts'
 import type { Config } from '../../config/schema.ts'
 import {
   type CiJobAuthMethod,
@@ -31,7 +31,7 @@ import { PROGRAM_NAMES } from '../../terraform/protocol/programs.ts'
 import { formatVersionManagerSetup } from '../../terraform/protocol/version-manager-setup.ts'
 import { connectToMirror } from '../connect-to-mirror.ts'
 import { readLastLoginMirrorUrl } from '../login/default-mirror.ts'
-import type { CaTrustOptions } from '../mirror-trust.ts'
+import type { MirrorCaCliOptions } from '../mirror-trust.ts'
 import { addCaTrustOptions } from './connection-options.ts'
 import { withDefaultMirrorHint } from './mirror-options.ts'
 
@@ -53,7 +53,7 @@ Examples:
 
 const PROTOCOLS = ['mirror', 'host', 'both']
 
-interface Options extends ConfigCliOptions, CaTrustOptions {
+interface Options extends ConfigCliOptions, MirrorCaCliOptions {
   readonly for: TerraformOrTofu
   readonly protocol: ClientMirrorProtocol
   readonly mirror?: string
@@ -168,7 +168,7 @@ function printInstallerConfiguration({ baseUrl, programs, hasPrivateCa, needsCre
 function getMirrorInfo(options: Options): Promise<MirrorInfo> {
   const { mirror, config, baseUrl, set } = options
   if (mirror !== undefined) return fetchMirrorInfo(mirror, options)
-  const isConfigured = (config ?? baseUrl ?? set[0] ?? listMirrorConfigFiles(process.cwd())[0]) !== undefined
+  const isConfigured = (config ?? baseUrl ?? set[0] ?? listDefaultMirrorConfigFiles(process.cwd())[0]) !== undefined
   const login = isConfigured || process.env.TERRAMIRROR_URL ? undefined : readLastLoginMirrorUrl()
   return login
     ? withDefaultMirrorHint(fetchMirrorInfo(login, options), '--mirror or --config names another.')

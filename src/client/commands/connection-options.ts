@@ -13,7 +13,7 @@ export function addOptionWithEnvFallback(
   })
 }
 
-/** Adds the options that name a mirror's private CA. The command's action receives them as `CaTrustOptions`. */
+/** Adds the options that name a mirror's private CA. The command's action receives them as `MirrorCaCliOptions`. */
 export function addCaTrustOptions(command: Command): Command {
   addOptionWithEnvFallback(command, '--ca-file <file>', "the mirror's private CA certificate", 'TERRAMIRROR_CA_FILE')
   const description = 'fetch the CA certificate from the mirror, and check it against this fingerprint'

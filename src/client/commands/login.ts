@@ -6,7 +6,7 @@ import { print, printNotice } from '../../command-line/terminal/output.ts'
 import { TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { findDefaultMirrorUrl } from '../login/default-mirror.ts'
 import { logIn, logOut } from '../login/login.ts'
-import type { CaTrustOptions } from '../mirror-trust.ts'
+import type { MirrorCaCliOptions } from '../mirror-trust.ts'
 import { findTerraformCredentials } from '../terraform-credentials.ts'
 import { addCaTrustOptions } from './connection-options.ts'
 
@@ -27,7 +27,7 @@ export function defineLoginCommand(command: Command): void {
     .argument('[url]', URL_HELP)
     .option('--no-browser', 'sign in on another device, with a code')
     .addHelpText('after', HELP)
-    .action(async (text: string | undefined, options: CaTrustOptions & { browser: boolean }) => {
+    .action(async (text: string | undefined, options: MirrorCaCliOptions & { browser: boolean }) => {
       const url = readUrl(text)
       const { user, identity, file, refreshToken, expiresAt } = await logIn(url, { ...options, notify: printNotice })
       await print(`Logged in to ${url} as ${user}. The login is stored in ${file}.\n`)

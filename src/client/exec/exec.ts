@@ -8,7 +8,7 @@ import { tfenvRemoteUrl } from '../../terraform/protocol/version-manager-setup.t
 import type { ConnectedMirror } from '../mirror-connection.ts'
 import { recordExecModuleSubdirectory } from '../prepare/module-directory.ts'
 import { UnpackedProviderStore } from '../prepare/unpacked-provider-store.ts'
-import { findCacheDirectory, findClientCacheSizeLimit } from '../user-directories.ts'
+import { findClientCacheDirectory, findClientCacheSizeLimit } from '../user-directories.ts'
 import { type CommandExitStatus, ExecChildProcessRunner, findOnPath } from './child-process.ts'
 import { type CliRedirectionParts, redirectCliConfiguration } from './cli-configuration.ts'
 import { startLoopbackForwarder } from './forwarder.ts'
@@ -106,7 +106,7 @@ export async function execThroughMirror(
     await (await import('./explain-failure.ts')).explainInitFailure(traffic, forwarder, runner.interrupted)
   if (isBuiltIn && traffic.downloads > 0) {
     // Unpacked providers get the space that the built-in mirror leaves.
-    await new UnpackedProviderStore(findCacheDirectory())
+    await new UnpackedProviderStore(findClientCacheDirectory())
       .trim(findClientCacheSizeLimit())
       .catch((error: Error) => warn(error.message))
   }

@@ -21,7 +21,11 @@ import {
 } from '../../terraform/protocol/versions/version-constraint.ts'
 import { readSmallBody } from '../http-request.ts'
 import type { LoopbackForwarder } from './forwarder.ts'
-import { dedupeInitRequirements, type ExecFailedInitRequirement, type ExecTrafficRecorder } from './traffic-recorder.ts'
+import {
+  dedupeExecFailedInitRequirements,
+  type ExecFailedInitRequirement,
+  type ExecTrafficRecorder,
+} from './traffic-recorder.ts'
 
 const TIMEOUT_MS = 5_000
 const CONCURRENCY = 6
@@ -68,7 +72,9 @@ export async function explainInitFailure(
   const causes = await findCauses(traffic.listRequirements())
   // A client stops at a missing module, but the transfer that brings the module must bring the providers too.
   const needsTransfer = ({ cause }: { cause: string }): boolean => cause.includes('(NOT_CACHED, ')
-  const next = dedupeInitRequirements(causes.filter(needsTransfer).flatMap((requirement) => requirement.next ?? []))
+  const next = dedupeExecFailedInitRequirements(
+    causes.filter(needsTransfer).flatMap((requirement) => requirement.next ?? []),
+  )
   causes.push(...(await findCauses(next)).filter(needsTransfer))
   // A constraint and the version that the client chose for it can have the same cause.
   for (const [first, ...others] of Map.groupBy(causes, ({ cause }) => cause.replace(/, request \S+\)$/, '')).values()) {

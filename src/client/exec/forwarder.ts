@@ -4,7 +4,7 @@ import { createServer, type IncomingHttpHeaders, type IncomingMessage, type Serv
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { parseJsonObject } from '../../base/json.ts'
-import { GIT_ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../terraform/protocol/client-profile.ts'
+import { DIRECT_GIT_FALLBACK_ERROR_PATTERN, GIT_ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
 import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
 import { type ClientHttpRequest, readSmallBody } from '../http-request.ts'
 import { CLIENT_COMMAND_USER_AGENT, type ConnectedMirror } from '../mirror-connection.ts'
@@ -171,7 +171,7 @@ async function handleErrorResponse(
   const { mirror, fallback, traffic } = parts
   const text = await readSmallBody(response, new URL(base))
   const code = String(response.headers[GIT_ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
-  if (findRepositoryInExecRequestPath(path) && (mirror.isBuiltIn || UNFETCHABLE_REPOSITORY_CODES.test(code)))
+  if (findRepositoryInExecRequestPath(path) && (mirror.isBuiltIn || DIRECT_GIT_FALLBACK_ERROR_PATTERN.test(code)))
     return redirectToGitHost(exchange, traffic, 'the mirror cannot fetch it')
   const redirect = isFromClient(exchange) ? await fallback.findOriginRedirect(path, code) : undefined
   if (redirect !== undefined) {

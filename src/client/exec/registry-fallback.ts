@@ -6,7 +6,7 @@ import { findClientByDefaultRegistry } from '../../terraform/protocol/default-re
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findServiceUrl } from '../../terraform/protocol/service-discovery.ts'
 import { connectToBuiltInMirror } from '../built-in-mirror/local-mirror.ts'
-import { type ClientHttpRequest, fetchFollowingRedirects } from '../http-request.ts'
+import { type ClientHttpRequest, fetchFollowingRedirectsForCli } from '../http-request.ts'
 import type { ConnectedMirror, MirrorConnection } from '../mirror-connection.ts'
 import { formatTfTokenVariableName } from '../registry-tokens.ts'
 import type { MirrorResponseStream } from '../resumable-response.ts'
@@ -80,7 +80,7 @@ export class ExecDirectRegistryFallback implements Disposable {
       const base = findServiceUrl(await discoverServices(host as Hostname, signal), service)
       const url = new URL(`${item}/${version}/download${rest}`, base)
       const token = url.protocol === 'https:' ? this.#tokens.get(host) : undefined
-      const response = await fetchFollowingRedirects(url, {
+      const response = await fetchFollowingRedirectsForCli(url, {
         signal,
         headers: token ? { authorization: `Bearer ${token}` } : {},
       })

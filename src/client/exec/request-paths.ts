@@ -40,7 +40,7 @@ export function findRepositoryInExecRequestPath(path: string): RepositoryAddress
 }
 
 /** The address that a path requests, in the format of `getWarmListLineAddress`. */
-export function findItemAddressInRequestPath(path: string): string | undefined {
+export function findItemAddressInExecRequestPath(path: string): string | undefined {
   const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
   const item = provider ?? module ?? requestPathToWarmListLine(path)
   return item && getWarmListLineAddress(item)

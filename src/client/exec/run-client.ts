@@ -15,7 +15,7 @@ import type { ExecSession } from './session.ts'
 import { readUserCliConfiguration } from './user-cli-configuration.ts'
 
 /** The commands of a client that download something. All others run with the user's own configuration. */
-export const DOWNLOADING_COMMANDS = ['init', 'get', 'providers', 'stacks']
+export const DOWNLOADING_TERRAFORM_COMMANDS = ['init', 'get', 'providers', 'stacks']
 
 export function isTerragrunt(program: string): boolean {
   return basename(program, '.exe') === 'terragrunt'
@@ -31,7 +31,7 @@ export function identifyTerraformOrTofuBinary(program: string, searchPath?: stri
 
 /** Whether these arguments of a client make it download something. */
 export function isDownloadingCommand(args: readonly string[]): boolean {
-  return DOWNLOADING_COMMANDS.includes(args.find((arg) => !arg.startsWith('-')) ?? '')
+  return DOWNLOADING_TERRAFORM_COMMANDS.includes(args.find((arg) => !arg.startsWith('-')) ?? '')
 }
 
 /**

@@ -64,8 +64,8 @@ export async function runTerragrunt(
   const exitStatus = await runner.run(argv, { ...env, ...variables })
   // `--source` replaces the source of each unit. A failure to write must not replace the exit code.
   if (exitStatus !== 0 && source === '') {
-    const { recordTerragruntRequirements } = await import('./terragrunt-requirements.ts')
-    await recordTerragruntRequirements(units, { registry, session, env }).catch(() => undefined)
+    const { recordFailedTerragruntRequirements } = await import('./terragrunt-requirements.ts')
+    await recordFailedTerragruntRequirements(units, { registry, session, env }).catch(() => undefined)
   }
   return exitStatus
 }

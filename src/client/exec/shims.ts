@@ -11,7 +11,7 @@ import { findOnPath } from './child-process.ts'
 import { appendGitConfigParameters } from './git-configuration.ts'
 import { listModuleGitConfigIncludes } from './git-module-rules.ts'
 import { GIT_OPTIONS_WITH_VALUE } from './git-routing.ts'
-import { DOWNLOADING_COMMANDS } from './run-client.ts'
+import { DOWNLOADING_TERRAFORM_COMMANDS } from './run-client.ts'
 import { type ExecSession, SAVED_NODE_OPTIONS_VARIABLE } from './session.ts'
 
 const ROUTE_GIT = new URL(import.meta.url.endsWith('.ts') ? './route-git.ts' : './route-git.js', import.meta.url)
@@ -99,7 +99,7 @@ function formatClientShim(client: string, session: ExecSession, env: NodeJS.Proc
     'for terramirror_other; do case $terramirror_other in -h | -help | --help) terramirror_word= ;; esac; done',
     'case "$terramirror_word $* " in providers*" lock "* | providers*" mirror "*) ;; providers*) terramirror_word= ;; esac',
     'case $terramirror_word in',
-    `  ${DOWNLOADING_COMMANDS.join('|')}) set -- ${formatExecClient(session)} ;;`,
+    `  ${DOWNLOADING_TERRAFORM_COMMANDS.join('|')}) set -- ${formatExecClient(session)} ;;`,
     // A provisioner may run another `init`, so the client shims stay on the PATH. They stay only once, or a version
     // manager that calls this shim back would loop forever. The absence of the git shim marks the second call.
     `  *) terramirror_client=$(PATH=$terramirror_path; command -v ${client})`,

@@ -11,7 +11,7 @@ import { createSelfSignedCertificate } from '../../base/tls/server-certificate.t
 import { parseCliConfig } from '../../terraform/hcl/cli-config.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { fetchBuffered } from '../http-request.ts'
+import { fetchBufferedForCli } from '../http-request.ts'
 import { rememberTerragruntModuleDownload } from '../prepare/terragrunt-module.ts'
 import { formatTfTokenVariableName, readTfTokenVariables } from '../registry-tokens.ts'
 import { isSameSecret } from './forwarder.ts'
@@ -86,7 +86,7 @@ async function respond(
   const forwarded = new URL(`${session.settings.url}v1/modules/${registry}/${path}`)
   const token = await findUserToken(target)
   const sent = { 'user-agent': headers['user-agent'] ?? '', ...(token && { authorization: `Bearer ${token}` }) }
-  const { status, body, headers: received } = await fetchBuffered(forwarded, { headers: sent })
+  const { status, body, headers: received } = await fetchBufferedForCli(forwarded, { headers: sent })
   const link = received['x-terraform-get']
   if (typeof link !== 'string') return void outgoing.writeHead(status, json).end(body)
   const [, address, version] = /^(.+)\/([^/]+)\/download$/.exec(path) ?? []

@@ -22,7 +22,7 @@ interface Run {
  * Adds the sources of the units to the session's report, after Terragrunt has failed.
  * @throws plain system errors
  */
-export async function recordTerragruntRequirements(units: readonly TerragruntUnit[], run: Run): Promise<void> {
+export async function recordFailedTerragruntRequirements(units: readonly TerragruntUnit[], run: Run): Promise<void> {
   const { registry = TFR_PLACEHOLDER_HOST, session } = run
   const needs: ExecFailedInitRequirement[] = []
   for (const { calls, directory } of units.filter((unit) => unit.calls.length > 0)) {

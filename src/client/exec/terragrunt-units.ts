@@ -4,9 +4,9 @@ import { dirname, join, resolve } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import {
+  createRequirementScan,
   type InitRequirements,
   type RemoteModuleCall,
-  startRequirementScan,
 } from '../../terraform/hcl/requirement-scan.ts'
 import { scanRootRequirements } from '../../terraform/hcl/root-requirements.ts'
 import { SourceTree } from '../../terraform/hcl/source-tree.ts'
@@ -60,7 +60,7 @@ export async function readTerragruntUnits(
     const below = entries.filter((entry) => entry.isDirectory() && !/^(?:\.|node_modules$)/.test(entry.name))
     if (isRecursive && paths.length < MAX_DIRECTORIES) paths.push(...below.map(({ name }) => join(path, name)))
     if (!entries.some(({ name }) => isTerragruntFile(name))) continue
-    const scan = startRequirementScan({ client: 'tofu', defaultOrigin: TFR_PLACEHOLDER_HOST })
+    const scan = createRequirementScan({ client: 'tofu', defaultOrigin: TFR_PLACEHOLDER_HOST })
     await scanRootRequirements({ tree, path }, scan).catch(() => undefined)
     units.push({
       clients: [...scan.requirements.clients],

@@ -4,7 +4,7 @@ import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.
 import type { ClientHttpRequest } from '../http-request.ts'
 import { CLIENT_COMMAND_USER_AGENT } from '../mirror-connection.ts'
 import {
-  findItemAddressInRequestPath,
+  findItemAddressInExecRequestPath,
   getWarmListLineAddress,
   parseRegistryDownloadPath,
   requestPathToWarmListLine,
@@ -78,7 +78,7 @@ export class ExecTrafficRecorder {
 
   /** Records a request from a client or git that has reached the forwarder. */
   recordRequest(path: string): void {
-    const name = findItemAddressInRequestPath(path)
+    const name = findItemAddressInExecRequestPath(path)
     if (name !== undefined) this.#requested.add(name)
   }
 
@@ -93,7 +93,7 @@ export class ExecTrafficRecorder {
   }
 
   recordRejection(path: string, rejection: Omit<RejectedMirrorRequest, 'name'>): void {
-    this.#rejections.set(rejection.message, { ...rejection, name: findItemAddressInRequestPath(path) })
+    this.#rejections.set(rejection.message, { ...rejection, name: findItemAddressInExecRequestPath(path) })
   }
 
   /** Records a client's request that got a 404. Terragrunt requests a module version without a list or `init`. */
@@ -165,7 +165,7 @@ export class ExecTrafficRecorder {
           ? requirement
           : { ...requirement, hashes: [] },
       )
-    return dedupeInitRequirements([...this.#misses, ...reported])
+    return dedupeExecFailedInitRequirements([...this.#misses, ...reported])
   }
 
   listExplanations(): string[] {
@@ -192,7 +192,7 @@ export class ExecTrafficRecorder {
 }
 
 /** Merges duplicates. */
-export function dedupeInitRequirements(
+export function dedupeExecFailedInitRequirements(
   requirements: readonly ExecFailedInitRequirement[],
 ): ExecFailedInitRequirement[] {
   const toKey = ({ address, version, directory = '', platform = '', hashes = [] }: ExecFailedInitRequirement) =>

@@ -9,7 +9,7 @@ import { printNotice } from '../../command-line/terminal/output.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import { parseSha256 } from '../../terraform/protocol/package-hash.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import { findCacheDirectory, findClientCacheSizeLimit, findHomeDirectory } from '../user-directories.ts'
+import { findClientCacheDirectory, findClientCacheSizeLimit, findHomeDirectory } from '../user-directories.ts'
 import { writeFileConcurrencySafe } from './shared-file.ts'
 import type { SignedProgramArchive } from './signed-release.ts'
 
@@ -34,7 +34,7 @@ export class LocalProgramArchiveCache implements AsyncDisposable {
    * @throws MirrorError `CONFIGURATION`, `STORAGE_*`
    */
   static async open(): Promise<LocalProgramArchiveCache> {
-    const [directory, limit] = [join(findCacheDirectory(), 'programs'), findClientCacheSizeLimit()]
+    const [directory, limit] = [join(findClientCacheDirectory(), 'programs'), findClientCacheSizeLimit()]
     try {
       if (!(await isRootInOthersHome())) {
         await mkdir(directory, { recursive: true, mode: 0o700 })

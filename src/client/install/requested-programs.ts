@@ -1,7 +1,7 @@
 import { tryOrUndefined } from '../../base/errors.ts'
 import { CommandError, cliUsageError, parseOrThrowUsageError } from '../../command-line/command-error.ts'
 import {
-  findProgramByName,
+  findMirroredProgramByName,
   type MirroredProgram,
   PROGRAM_NAMES,
   parseProgramConstraint,
@@ -19,8 +19,8 @@ import { type RequiredVersion, readRequiredVersion } from './required-version.ts
 import {
   findProgramVersionPins,
   type ProgramVersionPin,
-  readEnvVersionPins,
-  readVersionFilePins,
+  readProgramVersionPinsFromEnv,
+  readProgramVersionPinsFromFile,
 } from './version-pins.ts'
 
 /** A program to install. */
@@ -104,7 +104,7 @@ function joinVersions(args: readonly string[]): string[] {
 
 function parseProgramArgument(arg: string): ProgramArgument {
   const [, name = '', text] = /^([^@ ]*)(?:[@ ](.*))?$/s.exec(arg) ?? []
-  const program = findProgramByName(name)
+  const program = findMirroredProgramByName(name)
   if (program === undefined) {
     throw cliUsageError(`"${arg}": expected PROGRAM[@VERSION], where PROGRAM is one of ${PROGRAM_NAMES.join(', ')}`)
   }
@@ -120,7 +120,7 @@ async function readGivenPins(
   const candidates = unversioned.length > 0 ? unversioned : named
   const only = candidates.length === 1 ? candidates[0]?.program : undefined
   const pins: ProgramVersionPin[] = []
-  for (const file of versionFiles) pins.push(...(await readVersionFilePins(file, only)))
+  for (const file of versionFiles) pins.push(...(await readProgramVersionPinsFromFile(file, only)))
   return pins
 }
 
@@ -144,7 +144,7 @@ async function fromDefaultSources(
   pins: readonly ProgramVersionPin[],
   directory: string,
 ): Promise<ProgramToInstall> {
-  const [pin, ...overruled] = [...readEnvVersionPins(program), ...pins]
+  const [pin, ...overruled] = [...readProgramVersionPinsFromEnv(program), ...pins]
   const required = await readRequiredVersion(program, directory)
   return pin ? { ...fromPin(pin), overruled, required } : fromRequired(program, required)
 }

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { tryReadTextFile } from '../../base/files/text-file.ts'
 import { EMPTY_EVALUATION_SCOPE } from '../../terraform/hcl/evaluation.ts'
-import { isOverrideFile, selectFilesForClient } from '../../terraform/hcl/file-names.ts'
+import { isOverrideFile, selectTerraformOrTofuFiles } from '../../terraform/hcl/file-names.ts'
 import { getBlocksOfType } from '../../terraform/hcl/hcl-body.ts'
 import { evaluateHclStringArgument } from '../../terraform/hcl/requirement-scan.ts'
 import { parseHclOrJson } from '../../terraform/hcl/source-tree.ts'
@@ -28,7 +28,7 @@ export async function readRequiredVersion(
 ): Promise<RequiredVersion | undefined> {
   if (name === 'terragrunt') return undefined
   const found = []
-  for (const file of selectFilesForClient(tryOrUndefined(() => readdirSync(directory)) ?? [], 'module', name)) {
+  for (const file of selectTerraformOrTofuFiles(tryOrUndefined(() => readdirSync(directory)) ?? [], 'module', name)) {
     const loaded = await tryReadTextFile(join(directory, file))
     if ('problem' in loaded || !loaded.text.includes('required_version')) continue
     const texts = tryOrUndefined(() => parseSettings(file, loaded.text))

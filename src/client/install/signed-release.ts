@@ -22,7 +22,7 @@ import {
   satisfiesConstraint,
 } from '../../terraform/protocol/versions/version-constraint.ts'
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
-import { verifySignature } from '../../terraform/verify/signature.ts'
+import { verifyOpenPgpSignature } from '../../terraform/verify/signature.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import { listProgramVersionConflicts, type ProgramToInstall } from './requested-programs.ts'
 
@@ -65,7 +65,7 @@ export async function findSignedProgramArchive(
   const sums = await connection.fetch(sumsPath)
   const signature = await connection.fetch(sumsPath + program.signatureSuffixes[0])
   const rules = { now: new Date(), expiredKeys: 'accept' } as const
-  const { keyId } = await verifySignature(sums, signature, [keys], rules).catch((error: unknown) => {
+  const { keyId } = await verifyOpenPgpSignature(sums, signature, [keys], rules).catch((error: unknown) => {
     if (!isMirrorError(error) || !error.is('SIGNATURE_INVALID')) throw error
     const remedy = `If the signing key has changed, upgrade Terramirror, or name the key with --${program.name}-keys or TERRAMIRROR_${program.name.toUpperCase()}_KEYS. Do not take that key from the mirror`
     const message = `the checksums of ${name} from the mirror have no valid signature by a trusted key: ${error.fields.reason}. ${remedy}`

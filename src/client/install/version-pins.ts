@@ -34,7 +34,7 @@ const MISE_FILE_VARIABLES = [
   'MISE_OVERRIDE_TOOL_VERSIONS_FILENAMES',
 ]
 
-export function readEnvVersionPins(program: MirroredProgram): ProgramVersionPin[] {
+export function readProgramVersionPinsFromEnv(program: MirroredProgram): ProgramVersionPin[] {
   return VERSION_VARIABLES[program.name].flatMap((source) => {
     const text = process.env[source]?.trim()
     return text ? { program, text, source } : []
@@ -45,7 +45,7 @@ export function readEnvVersionPins(program: MirroredProgram): ProgramVersionPin[
  * The pins in a file of any name. A bare version in a file whose name implies no program is that of `only`.
  * @throws CommandError if it has none
  */
-export async function readVersionFilePins(
+export async function readProgramVersionPinsFromFile(
   source: string,
   only: MirroredProgram | undefined,
 ): Promise<ProgramVersionPin[]> {

@@ -11,11 +11,11 @@ import {
 import { assertSecureTokenTransport, isResponseFromAdminPort, sendFirstMirrorRequest } from '../connect-to-mirror.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
-import { type CaTrustOptions, loadUserSpecifiedCa } from '../mirror-trust.ts'
+import { loadUserSpecifiedCa, type MirrorCaCliOptions } from '../mirror-trust.ts'
 import { listLoggedInMirrorUrls, readLastLoginMirrorUrl, writeLoggedInMirrorUrls } from './default-mirror.ts'
 import { OidcLoginClient, type OidcTokenGrant } from './oidc-login-client.ts'
 import { listenForLoginRedirect } from './redirect-listener.ts'
-import { isSameAccount, LoginFile, type StoredLogin, type StoredLoginToken } from './stored-login.ts'
+import { isSameLoginAccount, LoginFile, type StoredLogin, type StoredLoginToken } from './stored-login.ts'
 
 const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
   darwin: ['open'],
@@ -26,7 +26,7 @@ const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
 /** By default, nginx and Apache reject a header of about this size. */
 const USUAL_HEADER_LIMIT = 8_000
 
-export interface LoginOptions extends CaTrustOptions {
+export interface LoginOptions extends MirrorCaCliOptions {
   /** False for the device flow. */
   readonly browser: boolean
   /** Gets the instructions for the user. */
@@ -60,7 +60,7 @@ export async function logIn(url: URL, options: LoginOptions): Promise<AcceptedCl
   await file.write(login)
   await writeLoggedInMirrorUrls([url.href, ...listOtherLogins(url)])
   // Some providers would revoke the new refresh token together with an old one of the same account.
-  if (replaced !== undefined && !isSameAccount(replaced, login)) await revoke(replaced, url, options.notify)
+  if (replaced !== undefined && !isSameLoginAccount(replaced, login)) await revoke(replaced, url, options.notify)
   return { ...login, user: getUserName(token), file: file.path }
 }
 
@@ -97,7 +97,7 @@ async function revoke(login: StoredLogin, url: URL, warn: (text: string) => void
   }
   for (const other of listOtherLogins(url)) {
     const otherLogin = await new LoginFile(new URL(other)).read()
-    if (otherLogin?.clientId !== login.clientId || !isSameAccount(otherLogin, login)) continue
+    if (otherLogin?.clientId !== login.clientId || !isSameLoginAccount(otherLogin, login)) continue
     warn(
       `The provider may also end your login to ${other}, which uses the same client. If so, run: terramirror login ${other}`,
     )

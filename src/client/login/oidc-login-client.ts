@@ -5,7 +5,7 @@ import { parseJsonObject } from '../../base/json.ts'
 import { listDefaultRootCas } from '../../base/net/ca-certificates.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { claimMatchesLoosely, OFFLINE_ACCESS_SCOPE } from '../../terraform/protocol/login.ts'
-import { fetchBuffered, fetchFollowingRedirects } from '../http-request.ts'
+import { fetchBufferedForCli, fetchFollowingRedirectsForCli } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { isTransientHttpError } from '../token-renewal.ts'
 import type { LoginRedirectListener } from './redirect-listener.ts'
@@ -178,7 +178,7 @@ function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
       body: form && Readable.from([form]),
     }
     // A form has a code or a token, which must not follow a redirect.
-    const send = form ? fetchBuffered : fetchFollowingRedirects
+    const send = form ? fetchBufferedForCli : fetchFollowingRedirectsForCli
     const { status, headers: received, body: bytes } = await send(new URL(target), request, ca)
     const init = { status, headers: { 'content-type': received['content-type'] ?? '' } }
     // Google's device flow is older than RFC 8628, and has another name for this.

@@ -1,14 +1,14 @@
 import { MirrorError } from '../../base/errors.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
-import { createRenewingTokenGetter, type GetToken, TOKEN_RENEWAL_RETRY_MS } from '../token-renewal.ts'
+import { createRenewingTokenGetter, type GetOrRenewToken, TOKEN_RENEWAL_RETRY_MS } from '../token-renewal.ts'
 import { deferExitSignals, waitIfExitPending } from './deferred-signals.ts'
-import { isSameAccount, LoginFile, type StoredLogin } from './stored-login.ts'
+import { isSameLoginAccount, LoginFile, type StoredLogin } from './stored-login.ts'
 
 /**
  * Returns a function that gives a valid token of a stored login. It renews the token when half of its life is over.
  * That function throws MirrorError `TOKEN_EXPIRED` if the token has expired and cannot be renewed.
  */
-export function createLoginTokenGetter(mirror: URL, stored: StoredLogin): GetToken {
+export function createLoginTokenGetter(mirror: URL, stored: StoredLogin): GetOrRenewToken {
   const getToken = createRenewingTokenGetter(stored, {
     renew: (rejected) => renew(new LoginFile(mirror), stored, rejected),
     giveUp(error) {
@@ -24,7 +24,8 @@ async function renew(file: LoginFile, first: StoredLogin, rejected: string | und
   await using _lock = await file.lock()
   const login = await file.read()
   if (login === undefined) throw new Error('you have logged out')
-  if (!isSameAccount(first, login)) throw new Error('you logged in with another account while this command was running')
+  if (!isSameLoginAccount(first, login))
+    throw new Error('you logged in with another account while this command was running')
   if (Date.now() < login.renewAt && login.token !== rejected) return login
   if (login.refreshToken === undefined) throw new Error('the provider issued no refresh token')
   // This write detects a full disk before the refresh token is used up. It also keeps other commands from queuing up if

@@ -36,7 +36,7 @@ const storedLoginSchema = z.object({
 })
 export type StoredLogin = z.infer<typeof storedLoginSchema>
 
-export function isSameAccount(a: StoredLogin, b: StoredLogin): boolean {
+export function isSameLoginAccount(a: StoredLogin, b: StoredLogin): boolean {
   return a.issuer === b.issuer && readJwtClaims(a.token).sub === readJwtClaims(b.token).sub
 }
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { scanRootModule } from '../../terraform/hcl/module-requirements.ts'
-import { startRequirementScan } from '../../terraform/hcl/requirement-scan.ts'
+import { createRequirementScan } from '../../terraform/hcl/requirement-scan.ts'
 import { SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -20,7 +20,7 @@ export interface DeclaredProviders {
 
 /** The providers that a root module and its local modules require. The client reports unreadable files. */
 export async function readDeclaredProviders({ directory, client }: ParsedInitCommand): Promise<DeclaredProviders> {
-  const scan = startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
+  const scan = createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
   await scanRootModule({ tree: createLocalSourceTree(directory), path: '' }, scan)
   const { providers, calls, problems } = scan.requirements
   return {

@@ -4,10 +4,10 @@ import { join, relative, resolve, sep } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { scanRootModule } from '../../terraform/hcl/module-requirements.ts'
 import {
+  createRequirementScan,
   type FileAndLine,
   type InitRequirements,
   type RemoteModuleCall,
-  startRequirementScan,
 } from '../../terraform/hcl/requirement-scan.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
@@ -60,7 +60,7 @@ export async function readFailedInitRequirements(
   const args = [env.TF_CLI_ARGS_init ?? '', ...init.argv.slice(1).map((word) => JSON.stringify(word))].join(' ')
   const tree = createLocalSourceTree(directory, { ...env, TF_CLI_ARGS_init: args })
   const limit = AbortSignal.any([signal, AbortSignal.timeout(READ_LIMIT_MS)])
-  const scan = startRequirementScan({ client, defaultOrigin: registry, signal: limit, key: '' })
+  const scan = createRequirementScan({ client, defaultOrigin: registry, signal: limit, key: '' })
   await scanRootModule({ tree, path: '' }, scan)
 
   const installed = await listInstalledModules(init.dataDirectory)

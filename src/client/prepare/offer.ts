@@ -30,7 +30,7 @@ import {
   prepareProviderForExec,
 } from './prepare-provider.ts'
 import { ProviderInstallationSources, withoutTerragruntPluginCache } from './provider-sources.ts'
-import { type ExecTrialInitParts, hasPipedVariableFile, runExecTrialInit } from './trial-init.ts'
+import { type ExecTrialInitParts, hasPipedVariableFile, resolveVersionsByTrialInit } from './trial-init.ts'
 import { UnpackedProviderStore } from './unpacked-provider-store.ts'
 import { findWrapperIncompatibility, mayBeTerraformWrapper } from './wrapper.ts'
 
@@ -181,7 +181,7 @@ async function predictProviderVersions(
     return withoutTrial('it was not locked, and the client may be started by a wrapper or a version manager')
   if (await hasPipedVariableFile(init)) return withoutTrial('it was not locked, and a variable file is a pipe')
 
-  const { chosen, clientVersion, hasInstalledModules } = await runExecTrialInit(init, parts)
+  const { chosen, clientVersion, hasInstalledModules } = await resolveVersionsByTrialInit(init, parts)
   const withHashes = chosen.map((entry) => locked.find((each) => isSameProviderVersion(each, entry)) ?? entry)
   return {
     expected: [...new Map([...withHashes, ...binding].map((entry) => [entry.source, entry])).values()],

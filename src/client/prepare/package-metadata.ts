@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { parseJsonObject } from '../../base/json.ts'
 import { TERRAFORM_CLIS, type TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { LockFileHashes } from '../../terraform/protocol/lock-file-hashes.ts'
-import { verifySignature } from '../../terraform/verify/signature.ts'
+import { verifyOpenPgpSignature } from '../../terraform/verify/signature.ts'
 import { parseOpenPgpSigningKeys } from '../../terraform/verify/signing-keys.ts'
 import { type MirrorConnection, resolveMirrorResponseLink } from '../mirror-connection.ts'
 import type { LockFileEntry } from './lock-entries.ts'
@@ -25,7 +25,7 @@ const downloadMetadataSchema = z.object({
 const versionMetadataSchema = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
 
 /** The mirror's metadata for one provider version and platform. */
-export interface ProviderPackageMetadata {
+export interface ExecProviderPackageMetadata {
   /** SHA-256 of the archive. */
   readonly digest: string
   /** Path of the archive at the mirror. */
@@ -54,7 +54,7 @@ export async function fetchPackageMetadataFromMirror(
     platform,
     signal,
   }: { client: TerraformOrTofu; env: NodeJS.ProcessEnv; platform: string; signal: AbortSignal },
-): Promise<ProviderPackageMetadata> {
+): Promise<ExecProviderPackageMetadata> {
   const path = `v1/providers/${formatProviderPath({ address })}/${version}/download/${platform.replace('_', '/')}`
   const { data } = downloadMetadataSchema.safeParse(parseJsonObject(await connection.fetch(path, signal)))
   if (data?.shasums_url === undefined) throw new Error('the registry publishes no checksums for it')
@@ -89,9 +89,9 @@ export async function fetchPackageMetadataFromMirror(
  * @returns what verified the package, for the summary
  * @throws Error with the reason
  */
-export async function verifyPackageSignature(
+export async function verifyPackageSignatureForExec(
   connection: MirrorConnection,
-  { checksums, signature, keys }: ProviderPackageMetadata,
+  { checksums, signature, keys }: ExecProviderPackageMetadata,
   signal: AbortSignal,
 ): Promise<string> {
   if (keys.length === 0) return 'checksum only (not signed)'
@@ -100,7 +100,7 @@ export async function verifyPackageSignature(
   if ((await parseOpenPgpSigningKeys(signers)).unreadable.length > 0)
     throw new Error('one of its signing keys is unreadable')
   const rules = { now: new Date(), expiredKeys: 'accept' } as const
-  const { keyId } = await verifySignature(checksums, await connection.fetch(signature, signal), signers, rules)
+  const { keyId } = await verifyOpenPgpSignature(checksums, await connection.fetch(signature, signal), signers, rules)
   return `key ${keyId}`
 }
 

@@ -13,11 +13,11 @@ import {
 } from './installed-providers.ts'
 import { LOCK_FILE_PLACEHOLDER_HASH, type LockFileEntry } from './lock-entries.ts'
 import {
+  type ExecProviderPackageMetadata,
   fetchKnownH1Hashes,
   fetchPackageMetadataFromMirror,
   fetchVerifiedH1Hash,
-  type ProviderPackageMetadata,
-  verifyPackageSignature,
+  verifyPackageSignatureForExec,
 } from './package-metadata.ts'
 import type { UnpackedProviderManifest, UnpackedProviderStore } from './unpacked-provider-store.ts'
 
@@ -40,14 +40,14 @@ export interface PrepareProviderForExecParts {
 }
 
 /** A provider that is unpacked, and that matches its locked hashes or else its signature. */
-export interface ExecPreparedProvider extends ProviderPackageMetadata {
+export interface ExecPreparedProvider extends ExecProviderPackageMetadata {
   readonly entry: LockFileEntry
   readonly manifest: UnpackedProviderManifest
   /** True if `.terraform` has it already, so that the client needs no offer. */
   readonly isInstalled: boolean
   /** True if this call fetched the archive. */
   readonly isNew: boolean
-  /** The result of `verifyPackageSignature`. Undefined if the lock file verified the provider. */
+  /** The result of `verifyPackageSignatureForExec`. Undefined if the lock file verified the provider. */
   readonly verifier?: string | undefined
   /** What the client would have added to the lock entry. */
   readonly missingHashes: readonly string[]
@@ -73,7 +73,7 @@ export async function prepareProviderForExec(
   if (!hasHashes) {
     await parts.getClientVersion()
     const key = `signature of ${hash('sha256', `${entry.source} ${metadata.checksums}`)}`
-    verifier = await session.once(key, () => verifyPackageSignature(connection, metadata, signal), signal)
+    verifier = await session.once(key, () => verifyPackageSignatureForExec(connection, metadata, signal), signal)
   }
   // The client rewrites an entry only when it installs the provider.
   const mayKeep = installed !== undefined && hasHashes && !(canWriteLockFile && isLocked(LOCK_FILE_PLACEHOLDER_HASH))
@@ -117,7 +117,7 @@ export async function prepareProviderForExec(
 }
 
 async function download(
-  { archive, digest }: ProviderPackageMetadata,
+  { archive, digest }: ExecProviderPackageMetadata,
   work: string,
   { connection, signal }: PrepareProviderForExecParts,
 ): Promise<UnpackedProviderManifest> {
@@ -132,7 +132,7 @@ async function download(
 async function findMissingHashes(
   entry: LockFileEntry,
   [h1 = '', ...signed]: readonly string[],
-  { declaredHashes }: ProviderPackageMetadata,
+  { declaredHashes }: ExecProviderPackageMetadata,
   { init, canWriteLockFile, getClientVersion }: PrepareProviderForExecParts,
 ): Promise<string[]> {
   const isMissing = (text: string): boolean => !entry.hashes.includes(text)

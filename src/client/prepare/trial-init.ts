@@ -56,7 +56,7 @@ export interface ExecTrialInitResult {
  * if the data directory is new. Otherwise, it changes nothing there, and downloads missing modules for itself.
  * @throws plain system errors
  */
-export async function runExecTrialInit(
+export async function resolveVersionsByTrialInit(
   init: ParsedInitCommand,
   parts: ExecTrialInitParts,
 ): Promise<ExecTrialInitResult> {

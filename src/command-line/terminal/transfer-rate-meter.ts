@@ -1,7 +1,7 @@
 const WINDOW_MS = 10_000
 
 /** Measures how fast a byte count grows, over a sliding window. */
-export class TransferRateMeter {
+export class CliProgressRateMeter {
   readonly #samples: { readonly at: number; readonly bytes: number }[] = []
 
   /** `at` is in milliseconds on a monotonic clock. A lower count or a long pause restarts the measurement. */

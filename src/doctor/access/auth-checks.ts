@@ -3,9 +3,9 @@ import type { DoctorContext } from '../doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from '../finding.ts'
 import type { CliConfigMirrorRoute } from './client-credentials.ts'
 import type { DoctorClientToken } from './client-token.ts'
-import { diagnoseOidcIssuers, type OidcIssuerCheckResult } from './issuers.ts'
-import { summarizePolicyAccess } from './policies.ts'
-import { type DoctorTokenProbeInput, detectAuthMode, runDoctorTokenProbe } from './token-probe.ts'
+import { type DoctorOidcIssuerResult, diagnoseOidcIssuers } from './issuers.ts'
+import { diagnosePolicyAccess } from './policies.ts'
+import { type DoctorTokenProbeInput, probeMirrorAuthRequirement, runDoctorTokenProbe } from './token-probe.ts'
 import { diagnoseTokenAgainstConfig, diagnoseTokenExpiry, isTokenRejectedByConfig } from './tokens.ts'
 
 export interface DoctorAuthCheckInputs {
@@ -19,15 +19,15 @@ export interface DoctorAuthCheckInputs {
 
 interface AuthCheckContext extends DoctorContext {
   /** Queries the issuers once for all checks. */
-  readonly identities: () => Promise<readonly OidcIssuerCheckResult[]>
+  readonly identities: () => Promise<readonly DoctorOidcIssuerResult[]>
 }
 
 /** The checks of tokens, identities and policies. They report nothing where none of those exist. */
 export function createDoctorAuthChecks(inputs: DoctorAuthCheckInputs, common: DoctorContext): DoctorCheck[] {
-  let identities: Promise<readonly OidcIssuerCheckResult[]> | undefined
+  let identities: Promise<readonly DoctorOidcIssuerResult[]> | undefined
   const context = { ...common, identities: () => (identities ??= diagnoseOidcIssuers(common)) }
   return [
-    { name: 'policies', run: async () => summarizePolicyAccess(context) },
+    { name: 'policies', run: async () => diagnosePolicyAccess(context) },
     { name: 'tokens', run: async () => diagnoseTokenExpiry(context) },
     { name: 'identities', run: () => checkByConfiguration(inputs, context) },
     { name: 'token', run: (signal) => tryGivenToken(inputs, context, signal) },
@@ -54,7 +54,7 @@ async function tryGivenToken(
   const { given: token, routes, clientUrl: mirror = routes[0]?.mirror } = inputs
   if (token === undefined) return []
   const report = createDoctorFindingFactory(`token of ${token.source}`)
-  const mode = mirror && (await detectAuthMode(mirror, signal))
+  const mode = mirror && (await probeMirrorAuthRequirement(mirror, signal))
   if (!mirror || !mode)
     return [report.skipped("it was not tested against a running mirror; pass the mirror's URL with --base-url")]
   if (mode === 'none') return [report.skipped(`${mirror.href} does not require a token`)]
@@ -68,7 +68,7 @@ async function tryRoutes(
 ): Promise<DoctorFinding[]> {
   const distinct = uniqueBy(routes, ({ mirror, token, label }) => `${mirror.href} ${token?.value ?? label}`)
   const tried = distinct.map(async ({ mirror, token, label, location }) => {
-    const mode = await detectAuthMode(mirror, signal)
+    const mode = await probeMirrorAuthRequirement(mirror, signal)
     if (mode === undefined || mode === 'none') return []
     if (token !== undefined) return [await tryToken({ mirror, mode, token }, context, signal)]
     if (mode === 'optional') return []

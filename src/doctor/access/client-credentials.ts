@@ -4,7 +4,7 @@ import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import type { LoadedCliConfigFile } from '../cli-config-file.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from '../finding.ts'
 import type { DoctorClientToken } from './client-token.ts'
-import { readUrlToken, stripUrlCredentials } from './url-credentials.ts'
+import { readTokenFromMirrorBaseUrl, stripUrlCredentials } from './url-credentials.ts'
 
 const report = createDoctorFindingFactory('client file')
 
@@ -29,7 +29,7 @@ export function findMirrorRoutesInCliConfig(file: LoadedCliConfigFile): CliConfi
     const url = URL.parse(base)
     if (url === null) return []
     const label = origin ?? url.host
-    const inUrl = readUrlToken(url, formatLocation(line))
+    const inUrl = readTokenFromMirrorBaseUrl(url, formatLocation(line))
     const named = stored.find(({ host }) => host === label)
     const header = named && { ...named, isUnderOrigin: origin !== undefined }
     // Clients prefer stored credentials to a password in the URL, and the mirror prefers the path to both.

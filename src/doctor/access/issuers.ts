@@ -17,14 +17,14 @@ const USE_FILE = 'Save the key set from the issuer\'s jwks_uri, and set "keys" o
 const CHECK_CONNECTION = 'Check issuer, caFile, tokenFile and allowPrivateAddresses of the identity, or set "keys".'
 
 /** An identity with the keys that the mirror would use for it, if any. */
-export interface OidcIssuerCheckResult {
+export interface DoctorOidcIssuerResult {
   readonly config: OidcIdentityConfig
   readonly keys: JsonWebKeySet | undefined
   readonly finding: DoctorFinding
 }
 
 /** Loads each identity's keys as the mirror does. Makes no connections for a sealed mirror or with `--offline`. */
-export async function diagnoseOidcIssuers(context: DoctorContext): Promise<OidcIssuerCheckResult[]> {
+export async function diagnoseOidcIssuers(context: DoctorContext): Promise<DoctorOidcIssuerResult[]> {
   const { config, isOffline, log, now } = context
   const identities = config.auth?.identities ?? []
   if (identities.length === 0) return []
@@ -42,7 +42,7 @@ async function checkIssuer(
   config: OidcIdentityConfig,
   issuers: OidcVerifierAndLoginFactory,
   context: DoctorContext,
-): Promise<OidcIssuerCheckResult> {
+): Promise<DoctorOidcIssuerResult> {
   const { name, issuer, keys: file } = config
   const report = createDoctorFindingFactory(`identity ${name}`)
   const all = context.config.auth?.identities ?? []

@@ -9,7 +9,7 @@ import { MAX_HEADER_BYTES } from '../../server/listener/malformed-requests.ts'
 import { JWT_LACKS_CLAIM_MESSAGE } from '../../terraform/protocol/login.ts'
 import type { DoctorContext } from '../doctor-context.ts'
 import type { DoctorFinding, DoctorFindingFactory } from '../finding.ts'
-import type { OidcIssuerCheckResult } from './issuers.ts'
+import type { DoctorOidcIssuerResult } from './issuers.ts'
 
 /** The result of checking a token against the configuration, and the `auth` entry whose policy applies. */
 export interface DoctorTokenAccountMatch {
@@ -25,7 +25,7 @@ export interface DoctorTokenAccountMatch {
  */
 export async function diagnoseJwtIdentityMatch(
   token: string,
-  identities: readonly OidcIssuerCheckResult[],
+  identities: readonly DoctorOidcIssuerResult[],
   { config, now }: DoctorContext,
   report: DoctorFindingFactory,
 ): Promise<DoctorTokenAccountMatch | undefined> {
@@ -66,7 +66,7 @@ export async function diagnoseJwtIdentityMatch(
 }
 
 /** Reuses the loaded keys, so that the issuer is not contacted again. */
-function withLoadedKeys({ config, keys: known, finding }: OidcIssuerCheckResult): OidcIdentityWithIssuerKeys {
+function withLoadedKeys({ config, keys: known, finding }: DoctorOidcIssuerResult): OidcIdentityWithIssuerKeys {
   const load = async () => (known && finding.verdict !== 'warning' ? known : Promise.reject(new Error(finding.text)))
   const parts = { issuer: config.issuer, isFile: config.keys !== undefined, now: Date.now, log: silentLog() }
   return { config, keys: new IssuerKeyCache({ ...parts, known, load }) }

@@ -14,7 +14,7 @@ import type { DoctorContext } from '../doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from '../finding.ts'
 
 /** Reports what each policy allows its callers to see. */
-export function summarizePolicyAccess(context: DoctorContext): DoctorFinding[] {
+export function diagnosePolicyAccess(context: DoctorContext): DoctorFinding[] {
   const { config } = context
   return [undefined, ...Object.keys(config.policies)].flatMap((name) => {
     const policy = getApplicablePolicies(config, name).at(-1)

@@ -34,7 +34,10 @@ export interface DoctorTokenProbeResult {
 }
 
 /** Sends requests without credentials. Undefined if nothing responds over https, which other checks report. */
-export async function detectAuthMode(mirror: URL, signal: AbortSignal): Promise<MirrorAuthRequirement | undefined> {
+export async function probeMirrorAuthRequirement(
+  mirror: URL,
+  signal: AbortSignal,
+): Promise<MirrorAuthRequirement | undefined> {
   if (mirror.protocol !== 'https:') return undefined
   try {
     for (const mode of ['required', 'optional'] as const) {

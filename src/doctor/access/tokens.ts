@@ -4,7 +4,7 @@ import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
 import type { DoctorContext } from '../doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from '../finding.ts'
 import type { DoctorClientToken } from './client-token.ts'
-import type { OidcIssuerCheckResult } from './issuers.ts'
+import type { DoctorOidcIssuerResult } from './issuers.ts'
 import { type DoctorTokenAccountMatch, diagnoseJwtIdentityMatch } from './jwt.ts'
 import { reportDoctorPolicyAccess } from './policies.ts'
 
@@ -33,7 +33,7 @@ export function diagnoseTokenExpiry({ config: { auth, admin }, now }: DoctorCont
 /** Who the holder of a token is according to the configuration, and what that caller would see. */
 export async function diagnoseTokenAgainstConfig(
   token: DoctorClientToken,
-  identities: readonly OidcIssuerCheckResult[],
+  identities: readonly DoctorOidcIssuerResult[],
   context: DoctorContext,
 ): Promise<DoctorFinding[]> {
   const { auth } = context.config
@@ -59,7 +59,7 @@ export async function diagnoseTokenAgainstConfig(
 /** True if a mirror with this configuration would not accept the token in a header. */
 export async function isTokenRejectedByConfig(
   { value, source }: DoctorClientToken,
-  identities: () => Promise<readonly OidcIssuerCheckResult[]>,
+  identities: () => Promise<readonly DoctorOidcIssuerResult[]>,
   context: DoctorContext,
 ): Promise<boolean> {
   const { auth } = context.config

@@ -5,7 +5,10 @@ import type { DoctorClientToken } from './client-token.ts'
 const PATH_TOKEN = /\/t\/([^/]+)\/$/
 
 /** The token in the path or the user-info of a base URL. */
-export function readUrlToken({ pathname, username, password }: URL, source: string): DoctorClientToken | undefined {
+export function readTokenFromMirrorBaseUrl(
+  { pathname, username, password }: URL,
+  source: string,
+): DoctorClientToken | undefined {
   const [, inPath] = PATH_TOKEN.exec(pathname) ?? []
   if (inPath !== undefined) return { value: inPath, source, isInPath: true }
   const value = decodePercent(password || username)

@@ -1,8 +1,8 @@
 import {
   GATEWAY_API_GROUP,
-  type Gateway,
-  type GatewayClass,
   type KubeBackendTlsPolicy,
+  type KubeGateway,
+  type KubeGatewayClass,
   type KubeHttpRoute,
   type KubeReferenceGrant,
 } from './gateway-api.ts'
@@ -31,8 +31,8 @@ export interface KubeClusterSnapshot {
   /** The release of each installed CRD, such as `v1.6.1`. */
   readonly bundleVersions: readonly string[]
   readonly missingCrds: readonly string[]
-  readonly gatewayClasses: readonly GatewayClass[]
-  readonly gateways: readonly Gateway[]
+  readonly gatewayClasses: readonly KubeGatewayClass[]
+  readonly gateways: readonly KubeGateway[]
   readonly routes: readonly KubeHttpRoute[]
   readonly grants: readonly KubeReferenceGrant[]
   readonly backendTlsPolicies: readonly KubeBackendTlsPolicy[]

@@ -13,7 +13,7 @@ export interface KubeObjectReference {
   readonly port?: number
 }
 
-export interface GatewayClass extends KubeObject {
+export interface KubeGatewayClass extends KubeObject {
   readonly spec: { readonly controllerName: string; readonly parametersRef?: KubeObjectReference }
   readonly status?: { readonly conditions?: readonly KubeStatusCondition[] }
 }
@@ -30,7 +30,7 @@ export interface GatewayListener {
   }
 }
 
-export interface Gateway extends KubeObject {
+export interface KubeGateway extends KubeObject {
   readonly spec: {
     readonly gatewayClassName: string
     readonly listeners: readonly GatewayListener[]
@@ -92,7 +92,7 @@ export interface KubeHttpRouteRule {
 }
 
 /** What one controller reports about one parent of a route, or about one ancestor of a policy. */
-export interface RouteOrPolicyStatusEntry {
+export interface KubeRouteOrPolicyStatusEntry {
   readonly controllerName: string
   readonly parentRef?: KubeObjectReference
   readonly ancestorRef?: KubeObjectReference
@@ -105,7 +105,7 @@ export interface KubeHttpRoute extends KubeObject {
     readonly hostnames?: readonly string[]
     readonly rules: readonly KubeHttpRouteRule[]
   }
-  readonly status?: { readonly parents?: readonly RouteOrPolicyStatusEntry[] }
+  readonly status?: { readonly parents?: readonly KubeRouteOrPolicyStatusEntry[] }
 }
 
 export interface KubeReferenceGrant extends KubeObject {
@@ -125,7 +125,7 @@ export interface KubeBackendTlsPolicy extends KubeObject {
       readonly subjectAltNames?: readonly unknown[]
     }
   }
-  readonly status?: { readonly ancestors?: readonly RouteOrPolicyStatusEntry[] }
+  readonly status?: { readonly ancestors?: readonly KubeRouteOrPolicyStatusEntry[] }
 }
 
 /** True if the reference is to this kind of Kubernetes' core group. */

@@ -2,8 +2,8 @@ import { X509Certificate } from 'node:crypto'
 import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
 import {
   GATEWAY_API_GROUP,
-  type Gateway,
   type KubeBackendTlsPolicy,
+  type KubeGateway,
   type KubeObjectReference,
   refersToKubeCoreKind,
 } from '../kubernetes/gateway-api.ts'
@@ -20,7 +20,7 @@ import type { GatewayReconcileInput } from './reconcile-input.ts'
 import {
   buildKubeStatusCondition,
   type KubeStatusProblem,
-  mergeRouteOrPolicyStatus,
+  mergeKubeRouteOrPolicyStatus,
   planKubeStatusWrite,
 } from './status.ts'
 
@@ -64,7 +64,7 @@ export class BackendTlsPolicyResolver {
   }
 
   /** Gives each policy one entry for each of our Gateways that routes to one of its Services. */
-  planStatusWrites(gatewaysUsing: (service: string) => readonly Gateway[]): KubeWriteRequest[] {
+  planStatusWrites(gatewaysUsing: (service: string) => readonly KubeGateway[]): KubeWriteRequest[] {
     const { cluster, settings } = this.#input
     return cluster.backendTlsPolicies.flatMap((policy) => {
       const targets = listTargets(policy)
@@ -83,7 +83,7 @@ export class BackendTlsPolicyResolver {
         }
       })
       return planKubeStatusWrite('backendtlspolicies', policy, {
-        ancestors: mergeRouteOrPolicyStatus(this.#input, policy, desired, present),
+        ancestors: mergeKubeRouteOrPolicyStatus(this.#input, policy, desired, present),
       })
     })
   }

@@ -1,6 +1,6 @@
 import {
-  type Gateway,
   type GatewayListener,
+  type KubeGateway,
   type KubeObjectReference,
   refersToKubeCoreKind,
 } from '../kubernetes/gateway-api.ts'
@@ -19,14 +19,14 @@ export const GATEWAY_INVALID_TLS_CONFIG_REASON = 'InvalidTLSConfig'
 const parsedSecrets = new WeakMap<SecretOrConfigMap, GatewayListenerCertificate | KubeStatusProblem>()
 
 /** The hostnames of all listeners that request a generated certificate. */
-export function listGatewayHostsNeedingCertificates(gateways: readonly Gateway[]): string[] {
+export function listGatewayHostsNeedingCertificates(gateways: readonly KubeGateway[]): string[] {
   return gateways.flatMap(({ spec }) => spec.listeners.flatMap((listener) => getHostnameToGenerate(listener) ?? []))
 }
 
 /** The certificate of an HTTPS listener. All references must be valid, and the first one is served. */
 export function resolveGatewayListenerCertificate(
   input: GatewayReconcileInput,
-  gateway: Gateway,
+  gateway: KubeGateway,
   listener: GatewayListener,
 ): GatewayListenerCertificate | KubeStatusProblem {
   const referenced = (listener.tls?.certificateRefs ?? []).map((each) => resolveReference(input, gateway, each))
@@ -45,7 +45,7 @@ function getHostnameToGenerate({ protocol, hostname, tls }: GatewayListener): st
 
 function resolveReference(
   { cluster }: GatewayReconcileInput,
-  gateway: Gateway,
+  gateway: KubeGateway,
   reference: KubeObjectReference,
 ): GatewayListenerCertificate | KubeStatusProblem {
   const missingGrant = findMissingReferenceGrant(cluster, 'Gateway', gateway, reference)

@@ -1,5 +1,5 @@
 import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
-import type { Gateway, GatewayClass } from '../kubernetes/gateway-api.ts'
+import type { KubeGateway, KubeGatewayClass } from '../kubernetes/gateway-api.ts'
 import { sortKubeObjectsByAge } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import type { GatewayReconcileInput } from './reconcile-input.ts'
@@ -39,13 +39,13 @@ const SUPPORTED_FEATURES = [
 ].map((name) => ({ name }))
 
 /** For a GatewayClass or Gateway that has a `parametersRef`. */
-export const PARAMETERS_REF_UNSUPPORTED: KubeStatusProblem = {
+export const GATEWAY_PARAMETERS_REF_PROBLEM: KubeStatusProblem = {
   reason: 'InvalidParameters',
   message: 'parametersRef is not supported',
 }
 
 /** The Gateways whose class this controller has accepted, oldest first. */
-export function listManagedGateways(cluster: KubeClusterSnapshot, controllerName: string): Gateway[] {
+export function listManagedGateways(cluster: KubeClusterSnapshot, controllerName: string): KubeGateway[] {
   const accepted = listManagedClasses(cluster, controllerName).filter(({ spec }) => spec.parametersRef === undefined)
   const names = new Set(accepted.map(({ metadata }) => metadata.name))
   return sortKubeObjectsByAge(cluster.gateways.filter(({ spec }) => names.has(spec.gatewayClassName)))
@@ -55,7 +55,7 @@ export function listManagedGateways(cluster: KubeClusterSnapshot, controllerName
 export function planGatewayClassStatusWrites(input: GatewayReconcileInput): KubeWriteRequest[] {
   return listManagedClasses(input.cluster, input.settings.controllerName).flatMap((each) => {
     const desired = [
-      buildKubeStatusCondition('Accepted', each.spec.parametersRef && PARAMETERS_REF_UNSUPPORTED),
+      buildKubeStatusCondition('Accepted', each.spec.parametersRef && GATEWAY_PARAMETERS_REF_PROBLEM),
       buildKubeStatusCondition('SupportedVersion', findVersionProblem(input.cluster)),
     ]
     const conditions = mergeStatusConditions(input, each, desired, each.status?.conditions)
@@ -63,7 +63,7 @@ export function planGatewayClassStatusWrites(input: GatewayReconcileInput): Kube
   })
 }
 
-function listManagedClasses(cluster: KubeClusterSnapshot, controllerName: string): GatewayClass[] {
+function listManagedClasses(cluster: KubeClusterSnapshot, controllerName: string): KubeGatewayClass[] {
   return cluster.gatewayClasses.filter(({ spec }) => spec.controllerName === controllerName)
 }
 

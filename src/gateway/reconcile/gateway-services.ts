@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
-import type { Gateway } from '../kubernetes/gateway-api.ts'
+import type { KubeGateway } from '../kubernetes/gateway-api.ts'
 import { getNamespacedName, type KubeService, type KubeStringMap } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import type { GatewayControllerSettings } from '../settings.ts'
@@ -75,7 +75,7 @@ function planService(
 
 function describeService(
   settings: GatewayControllerSettings,
-  gateway: Gateway,
+  gateway: KubeGateway,
   name: string,
   ports: PlannedGatewayService['ports'],
 ) {

@@ -1,8 +1,8 @@
 import { isIP } from 'node:net'
-import type { Gateway } from '../kubernetes/gateway-api.ts'
+import type { KubeGateway } from '../kubernetes/gateway-api.ts'
 import type { KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
-import { PARAMETERS_REF_UNSUPPORTED } from './gateway-classes.ts'
+import { GATEWAY_PARAMETERS_REF_PROBLEM } from './gateway-classes.ts'
 import { type ValidatedGatewayListener, validateGatewayListener } from './listeners.ts'
 import type { GatewayReconcileInput } from './reconcile-input.ts'
 import {
@@ -16,7 +16,7 @@ import {
 const MAX_ADDRESSES = 16
 
 export interface ValidatedGateway {
-  readonly object: Gateway
+  readonly object: KubeGateway
   /** Why the whole Gateway is rejected. */
   readonly problem: KubeStatusProblem | undefined
   readonly listeners: readonly ValidatedGatewayListener[]
@@ -28,7 +28,7 @@ export interface GatewayAddressStatus {
   readonly pending: KubeStatusProblem | undefined
 }
 
-export function validateGateway(input: GatewayReconcileInput, object: Gateway): ValidatedGateway {
+export function validateGateway(input: GatewayReconcileInput, object: KubeGateway): ValidatedGateway {
   const problem = findUnsupportedField(object)
   const listeners = object.spec.listeners.map((listener) => validateGatewayListener(input, object, listener, problem))
   return { object, problem, listeners }
@@ -66,8 +66,8 @@ export function planGatewayStatusWrite(
 }
 
 /** Ignoring these fields would publish the Gateway at another address, or with less protection, than requested. */
-function findUnsupportedField({ spec }: Gateway): KubeStatusProblem | undefined {
-  if (spec.infrastructure?.parametersRef) return PARAMETERS_REF_UNSUPPORTED
+function findUnsupportedField({ spec }: KubeGateway): KubeStatusProblem | undefined {
+  if (spec.infrastructure?.parametersRef) return GATEWAY_PARAMETERS_REF_PROBLEM
   if (spec.addresses?.length) return { reason: 'UnsupportedAddress', message: 'spec.addresses is not supported' }
   if (!spec.tls?.frontend && !spec.tls?.backend) return undefined
   return { reason: 'Invalid', message: 'Client certificates (spec.tls) are not supported' }

@@ -1,5 +1,5 @@
 import { GATEWAY_ANY_HOST_PATTERN, gatewayHostPatternsOverlap } from '../hostnames.ts'
-import { GATEWAY_API_GROUP, type Gateway, type GatewayListener } from '../kubernetes/gateway-api.ts'
+import { GATEWAY_API_GROUP, type GatewayListener, type KubeGateway } from '../kubernetes/gateway-api.ts'
 import type { KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { GatewayListenerCertificate } from '../listener-certificate.ts'
 import { GATEWAY_INVALID_TLS_CONFIG_REASON, resolveGatewayListenerCertificate } from './certificates.ts'
@@ -29,7 +29,7 @@ export interface ValidatedGatewayListener {
 /** `gatewayProblem` is set if the listener's whole Gateway is rejected. */
 export function validateGatewayListener(
   input: GatewayReconcileInput,
-  gateway: Gateway,
+  gateway: KubeGateway,
   spec: GatewayListener,
   gatewayProblem: KubeStatusProblem | undefined,
 ): ValidatedGatewayListener {
@@ -72,12 +72,12 @@ function isHttpRoute({ group, kind }: typeof HTTP_ROUTE): boolean {
 }
 
 /** The specification forbids picking a winner, so all listeners on the port are rejected. */
-function findConflict(gateway: Gateway, listener: GatewayListener): KubeStatusProblem | undefined {
+function findConflict(gateway: KubeGateway, listener: GatewayListener): KubeStatusProblem | undefined {
   if (othersOnPort(gateway, listener).every(({ protocol }) => protocol === listener.protocol)) return undefined
   return { reason: 'ProtocolConflict', message: `Port ${listener.port} has both HTTP and HTTPS listeners` }
 }
 
-function findOverlap(gateway: Gateway, listener: GatewayListener): KubeStatusProblem | undefined {
+function findOverlap(gateway: KubeGateway, listener: GatewayListener): KubeStatusProblem | undefined {
   if (listener.protocol !== 'HTTPS') return undefined
   const own = listener.hostname ?? GATEWAY_ANY_HOST_PATTERN
   const other = othersOnPort(gateway, listener).find(({ hostname = GATEWAY_ANY_HOST_PATTERN }) =>
@@ -86,7 +86,7 @@ function findOverlap(gateway: Gateway, listener: GatewayListener): KubeStatusPro
   return other && { reason: 'OverlappingHostnames', message: `The hostname overlaps with listener ${other.name}` }
 }
 
-function othersOnPort({ spec }: Gateway, listener: GatewayListener): GatewayListener[] {
+function othersOnPort({ spec }: KubeGateway, listener: GatewayListener): GatewayListener[] {
   return spec.listeners.filter(
     (each) => each !== listener && each.port === listener.port && PROTOCOLS.includes(each.protocol),
   )

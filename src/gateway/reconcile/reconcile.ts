@@ -16,14 +16,14 @@ import type { GatewayReconcileInput } from './reconcile-input.ts'
 import { attachRouteToListeners, type GatewayRouteAttachment } from './routes.ts'
 
 /** What to serve, and what to change in the cluster. */
-export interface ReconcilePlan {
+export interface GatewayReconcilePlan {
   readonly table: GatewayRoutingTable
   /** Empty when the cluster has converged. */
   readonly writes: readonly KubeWriteRequest[]
 }
 
 /** Computes the plan from the input alone, without I/O. Replicas that see the same objects get the same plan. */
-export function planGatewayReconciliation(input: GatewayReconcileInput): ReconcilePlan {
+export function planGatewayReconciliation(input: GatewayReconcileInput): GatewayReconcilePlan {
   const { cluster, settings } = input
   const gateways = listManagedGateways(cluster, settings.controllerName).map((each) => validateGateway(input, each))
   const { services, writes: serviceWrites } = planGatewayServices(input, gateways)

@@ -2,7 +2,7 @@ import { gatewayHostPatternsOverlap } from '../hostnames.ts'
 import type { KubeClusterSnapshot } from '../kubernetes/cluster.ts'
 import {
   GATEWAY_API_GROUP,
-  type Gateway,
+  type KubeGateway,
   type KubeHttpRoute,
   type KubeObjectReference,
 } from '../kubernetes/gateway-api.ts'
@@ -19,13 +19,13 @@ import {
   buildKubeWarningCondition,
   isKubeStatusProblem,
   type KubeStatusProblem,
-  mergeRouteOrPolicyStatus,
+  mergeKubeRouteOrPolicyStatus,
   planKubeStatusWrite,
 } from './status.ts'
 
 /** A route on a listener. */
 export interface GatewayRouteAttachment {
-  readonly gateway: Gateway
+  readonly gateway: KubeGateway
   readonly listener: ValidatedGatewayListener
   readonly hostnames: readonly string[]
   readonly rules: readonly CompiledGatewayRouteRule[]
@@ -67,7 +67,7 @@ export function attachRouteToListeners(
     ]
     return { parentRef, conditions }
   })
-  const status = { parents: mergeRouteOrPolicyStatus(input, route, entries, route.status?.parents) }
+  const status = { parents: mergeKubeRouteOrPolicyStatus(input, route, entries, route.status?.parents) }
   return { attachments: [...attachments.values()], writes: planKubeStatusWrite('httproutes', route, status) }
 }
 
@@ -92,7 +92,7 @@ function selectListeners(
 
 function allows(
   cluster: KubeClusterSnapshot,
-  gateway: Gateway,
+  gateway: KubeGateway,
   listener: ValidatedGatewayListener,
   { metadata }: KubeHttpRoute,
 ): boolean {

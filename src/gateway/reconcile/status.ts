@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { GATEWAY_API_GROUP, type RouteOrPolicyStatusEntry } from '../kubernetes/gateway-api.ts'
+import { GATEWAY_API_GROUP, type KubeRouteOrPolicyStatusEntry } from '../kubernetes/gateway-api.ts'
 import type { KubeObject, KubeStatusCondition } from '../kubernetes/objects.ts'
 import type { KubeWriteRequest } from '../kubernetes/write-queue.ts'
 import type { GatewayReconcileInput } from './reconcile-input.ts'
@@ -54,15 +54,15 @@ export function mergeStatusConditions(
 }
 
 /** Updates our entries in `parents` or `ancestors`. Other controllers' entries keep their content and position. */
-export function mergeRouteOrPolicyStatus(
+export function mergeKubeRouteOrPolicyStatus(
   input: GatewayReconcileInput,
   object: KubeObject,
-  desired: readonly Omit<RouteOrPolicyStatusEntry, 'controllerName'>[],
-  present: readonly RouteOrPolicyStatusEntry[] = [],
-): RouteOrPolicyStatusEntry[] {
+  desired: readonly Omit<KubeRouteOrPolicyStatusEntry, 'controllerName'>[],
+  present: readonly KubeRouteOrPolicyStatusEntry[] = [],
+): KubeRouteOrPolicyStatusEntry[] {
   const { controllerName } = input.settings
   const remaining = new Map(desired.map((entry) => [getReferenceKey(entry), entry]))
-  const take = (key: string, old?: RouteOrPolicyStatusEntry): RouteOrPolicyStatusEntry[] => {
+  const take = (key: string, old?: KubeRouteOrPolicyStatusEntry): KubeRouteOrPolicyStatusEntry[] => {
     const entry = remaining.get(key)
     if (entry === undefined) return []
     remaining.delete(key)
@@ -74,7 +74,7 @@ export function mergeRouteOrPolicyStatus(
   return [...kept, ...[...remaining.keys()].flatMap((key) => take(key))]
 }
 
-function getReferenceKey({ parentRef, ancestorRef }: Omit<RouteOrPolicyStatusEntry, 'controllerName'>): string {
+function getReferenceKey({ parentRef, ancestorRef }: Omit<KubeRouteOrPolicyStatusEntry, 'controllerName'>): string {
   const { namespace, name, sectionName, port } = parentRef ?? ancestorRef ?? {}
   return JSON.stringify([namespace, name, sectionName, port])
 }

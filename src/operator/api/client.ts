@@ -3,23 +3,23 @@ import { Agent as HttpsAgent } from 'node:https'
 import { isIP } from 'node:net'
 import type { Readable } from 'node:stream'
 import { z } from 'zod'
-import { ApiErrorBody } from '../../admin-api/common.ts'
+import { AdminApiErrorBody } from '../../admin-api/common.ts'
 import { parseJson } from '../../base/json.ts'
 import {
+  type CliHttpTransportError,
   type HttpTransportRequest,
   readResponseBody,
   sendHttpRequest,
-  type TransportError,
 } from '../../base/net/http-transport.ts'
 import type { MirrorCredentials } from '../../client/credentials.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { EXPECTED_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
 import {
   ADMIN_API_RELATIVE_PATH,
+  AdminApiUnreachableError,
+  errorFromAdminApiResponse,
   explainAdminConnectionError,
   explainResponseNotFromAdminApi,
-  MirrorUnreachableError,
-  toAdminApiError,
 } from './errors.ts'
 import { readServerSentEvents, type ServerSentEvent } from './event-stream.ts'
 import type { AdminServerAddress } from './server-address.ts'
@@ -78,7 +78,7 @@ export interface AdminClientParts {
 
 /**
  * Calls the admin API of one mirror, and validates each response against its schema. All methods throw a CommandError
- * with a message for the user: `MirrorUnreachableError` if the connection failed, `AdminApiError` for an error
+ * with a message for the user: `AdminApiUnreachableError` if the connection failed, `AdminApiError` for an error
  * response, and `MirrorTooOldError` for a request that the mirror does not know.
  */
 export class AdminClient {
@@ -103,7 +103,7 @@ export class AdminClient {
 
   /**
    * Requests a large response that is not JSON. The caller must read the body or abort.
-   * @throws MirrorUnreachableError if the connection breaks
+   * @throws AdminApiUnreachableError if the connection breaks
    */
   async download(
     { path, query = {} }: Pick<AdminRequest<z.ZodType>, 'path' | 'query'>,
@@ -120,7 +120,7 @@ export class AdminClient {
       yield* response
     } catch (error) {
       const advice = "check the mirror's log"
-      throw new MirrorUnreachableError(`the connection to ${this.name} was interrupted; ${advice}`, { cause: error })
+      throw new AdminApiUnreachableError(`the connection to ${this.name} was interrupted; ${advice}`, { cause: error })
     }
   }
 
@@ -153,7 +153,7 @@ export class AdminClient {
     if ((status >= 200 && status < 300) || status === request.alsoStatus) {
       const parsed = request.schema.safeParse(body)
       if (parsed.success) return parsed.data
-      const problem = ApiErrorBody.safeParse(body)
+      const problem = AdminApiErrorBody.safeParse(body)
       if (!problem.success) throw await this.#explainSchemaMismatch(status, body, parsed.error)
     }
     throw this.#toError(status, body)
@@ -180,7 +180,7 @@ export class AdminClient {
 
   /**
    * Yields the events of a stream until it ends. Ending the loop closes it.
-   * @throws MirrorUnreachableError if the stream breaks
+   * @throws AdminApiUnreachableError if the stream breaks
    */
   async *events(path: readonly string[], signal: AbortSignal): AsyncGenerator<ServerSentEvent, void, undefined> {
     const response = await this.#send(
@@ -195,7 +195,7 @@ export class AdminClient {
       yield* readServerSentEvents(response)
     } catch (error) {
       signal.throwIfAborted()
-      throw new MirrorUnreachableError(`the connection to ${this.name} was lost`, { cause: error })
+      throw new AdminApiUnreachableError(`the connection to ${this.name} was lost`, { cause: error })
     } finally {
       response.destroy()
     }
@@ -250,7 +250,7 @@ export class AdminClient {
       signal,
       idleTimeoutMs,
     }
-    return await sendHttpRequest(target, request).catch((error: TransportError) => {
+    return await sendHttpRequest(target, request).catch((error: CliHttpTransportError) => {
       throw explainAdminConnectionError(error, address, trust)
     })
   }
@@ -267,7 +267,7 @@ export class AdminClient {
 
   #toError(status: number, body: unknown): CommandError {
     const { address, token } = this.#parts
-    const { success, data } = ApiErrorBody.safeParse(body)
+    const { success, data } = AdminApiErrorBody.safeParse(body)
     if (status === 401) {
       const which = data?.expired_at === undefined ? '' : `, which expired at ${data.expired_at}`
       // The mirror explains a JWT itself. Its advice on other tokens is for callers without this command.
@@ -278,7 +278,7 @@ export class AdminClient {
     // The port for clients allows only GET and HEAD.
     const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
     return success && !isElsewhere
-      ? toAdminApiError(address, status, data)
+      ? errorFromAdminApiResponse(address, status, data)
       : explainResponseNotFromAdminApi(address, status, body)
   }
 

@@ -1,5 +1,5 @@
-import type { ApiErrorBody } from '../../admin-api/common.ts'
-import type { TransportError } from '../../base/net/http-transport.ts'
+import type { AdminApiErrorBody } from '../../admin-api/common.ts'
+import type { CliHttpTransportError } from '../../base/net/http-transport.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { AdminServerAddress } from './server-address.ts'
 import type { AdminTlsTrust } from './trust.ts'
@@ -14,17 +14,17 @@ const OLD_SYMPTOMS = {
 }
 
 /** The connection failed or broke. A retry may succeed. */
-export class MirrorUnreachableError extends CommandError {
-  override readonly name = 'MirrorUnreachableError'
+export class AdminApiUnreachableError extends CommandError {
+  override readonly name = 'AdminApiUnreachableError'
 }
 
 /** The admin API rejected the request. Status 400 counts as a usage error. */
 export class AdminApiError extends CommandError {
   override readonly name = 'AdminApiError'
   readonly status: number
-  readonly problem: ApiErrorBody
+  readonly problem: AdminApiErrorBody
 
-  constructor(status: number, problem: ApiErrorBody) {
+  constructor(status: number, problem: AdminApiErrorBody) {
     const lines = [problem.error, ...(problem.problems ?? []).filter((line) => !problem.error.includes(line))]
     const [first = '', ...more] = lines
     const reference = `${first} (${problem.code}, request ${problem.request_id})`
@@ -52,10 +52,10 @@ export class MirrorTooOldError extends CommandError {
 }
 
 /** The error for a problem that the admin API reports. Every release rejects parameters that it does not know. */
-export function toAdminApiError(
+export function errorFromAdminApiResponse(
   { name }: AdminServerAddress,
   status: number,
-  problem: ApiErrorBody,
+  problem: AdminApiErrorBody,
 ): AdminApiError | MirrorTooOldError {
   const unknown = (problem.problems ?? []).flatMap((line) => /^((?:query|body)\.\S+): unknown$/.exec(line)?.[1] ?? [])
   for (const [feature, symptom] of Object.entries(OLD_SYMPTOMS)) if (symptom.test(problem.error)) unknown.push(feature)
@@ -73,7 +73,7 @@ const RAISE_LIMIT =
 
 /** Describes a failed connection, with the address and what to do. */
 export function explainAdminConnectionError(
-  error: TransportError,
+  error: CliHttpTransportError,
   address: AdminServerAddress,
   { trusted }: AdminTlsTrust,
 ): CommandError {
@@ -82,16 +82,16 @@ export function explainAdminConnectionError(
   // A proxy that closes the connection right after its 413 often keeps that response from arriving.
   if (sentBytes > SMALL_REQUEST_BYTES && (code === 'ECONNRESET' || code === 'EPIPE')) {
     const advice = `check the mirror's log. If there is a reverse proxy, ${RAISE_LIMIT}`
-    return new MirrorUnreachableError(`${name} closed the connection during the upload (${code}); ${advice}`, {
+    return new AdminApiUnreachableError(`${name} closed the connection during the upload (${code}); ${advice}`, {
       cause: error,
     })
   }
   const reason = findReason(code, address)
-  if (reason !== undefined) return new MirrorUnreachableError(reason, { cause: error })
+  if (reason !== undefined) return new AdminApiUnreachableError(reason, { cause: error })
   if (/CERT|SIGNATURE|ISSUER|HOSTNAME_MISMATCH|CRL/.test(code)) {
     return new CommandError(explainCertificate(code, message, name, trusted), { cause: error })
   }
-  return new MirrorUnreachableError(`${name} cannot be reached: ${code || message}`, { cause: error })
+  return new AdminApiUnreachableError(`${name} cannot be reached: ${code || message}`, { cause: error })
 }
 
 function findReason(code: string, { name, isSecure, target }: AdminServerAddress): string | undefined {
@@ -136,7 +136,7 @@ export function explainResponseNotFromAdminApi(
   }
   if (status >= 502 && status <= 504) {
     const advice = "check that the mirror is running, and the proxy's log and timeouts"
-    return new MirrorUnreachableError(
+    return new AdminApiUnreachableError(
       `a reverse proxy at ${name} got no response from the mirror (status ${status}); ${advice}`,
     )
   }

@@ -1,7 +1,7 @@
 import type { Agent } from 'node:http'
 import { type Command, Option } from 'commander'
 import { isMirrorError } from '../../base/errors.ts'
-import { createHttpAgent, getProxyEnvForUrl, sendHttpRequest } from '../../base/net/http-transport.ts'
+import { createEnvProxyHttpAgent, getProxyEnvForUrl, sendHttpRequest } from '../../base/net/http-transport.ts'
 import { ensureMainBuiltInMirror } from '../../client/built-in-mirror/local-mirror.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
@@ -11,7 +11,7 @@ import { AdminClient } from './client.ts'
 import { ADMIN_API_RELATIVE_PATH } from './errors.ts'
 import type { AdminServerAddress } from './server-address.ts'
 import { getConfiguredAdminAddress, parseAdminServerAddress } from './server-address.ts'
-import { findAdminSignInCredentials } from './sign-in.ts'
+import { findAdminCliSignInCredentials } from './sign-in.ts'
 import { type AdminTokenOptions, findAdminToken } from './token.ts'
 import type { AdminTlsTrust } from './trust.ts'
 import { loadAdminTlsTrust } from './trust.ts'
@@ -82,7 +82,7 @@ export async function createAdminClient(command: Command, options: AdminCommandO
     return loadConfigFromOptions(options, { only, skipsFile: true })
   })
   const address = given ?? getConfiguredAdminAddress(config)
-  const signIn = given && !hasToken ? await findAdminSignInCredentials(options, given) : undefined
+  const signIn = given && !hasToken ? await findAdminCliSignInCredentials(options, given) : undefined
   const found = await findAdminToken(options, config, address, signIn?.credentials)
   const trust = await loadAdminTlsTrust(address, config, caFile, signIn?.ca)
   const agent = await findProxyAgent(address, trust)
@@ -108,7 +108,7 @@ async function findProxyAgent(
   const url = new URL(ADMIN_API_RELATIVE_PATH, name)
   try {
     if (getProxyEnvForUrl(url) === undefined) return undefined
-    const agent = createHttpAgent(url, options)
+    const agent = createEnvProxyHttpAgent(url, options)
     const response = await sendHttpRequest(url, {
       agent,
       connectMs: PROBE_TIMEOUT_MS,

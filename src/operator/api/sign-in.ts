@@ -4,14 +4,14 @@ import { LoginFile } from '../../client/login/stored-login.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import type { AdminServerAddress } from './server-address.ts'
 
-export interface AdminSignInOptions {
+export interface AdminCliSignInOptions {
   /** The URL at which clients reach the mirror. */
   readonly mirror?: string
   readonly audience?: string
 }
 
 /** The credentials that this user or job has as a client of the mirror. */
-export interface AdminSignInCredentials {
+export interface AdminCliSignInCredentials {
   readonly credentials: MirrorCredentials | undefined
   /** The private CA stored with the login, as PEM. */
   readonly ca: readonly string[]
@@ -23,10 +23,10 @@ export interface AdminSignInCredentials {
  * GitHub Actions token with its own URL as the audience.
  * @throws CommandError (usage)
  */
-export async function findAdminSignInCredentials(
-  options: AdminSignInOptions,
+export async function findAdminCliSignInCredentials(
+  options: AdminCliSignInOptions,
   address: AdminServerAddress,
-): Promise<AdminSignInCredentials> {
+): Promise<AdminCliSignInCredentials> {
   const { env } = process
   const audience = options.audience ?? (env.TERRAMIRROR_AUDIENCE || undefined)
   const mirror = options.mirror === undefined ? findOwnMirror(address) : parseBaseUrl(options.mirror, '--mirror')

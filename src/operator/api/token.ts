@@ -5,12 +5,12 @@ import { CommandError, cliUsageError } from '../../command-line/command-error.ts
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
 import type { AdminServerAddress } from './server-address.ts'
-import type { AdminSignInOptions } from './sign-in.ts'
+import type { AdminCliSignInOptions } from './sign-in.ts'
 
 const SIGN_IN =
   'If your identity has an admin role, run "terramirror login URL", and add --mirror URL if the admin API has another host name or shares it with another mirror. On GitHub Actions, give the job the permission "id-token: write".'
 
-export interface AdminTokenOptions extends AdminSignInOptions {
+export interface AdminTokenOptions extends AdminCliSignInOptions {
   readonly token?: string
   readonly tokenFile?: string
 }

@@ -19,7 +19,7 @@ import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import type { AdminClient } from '../api/client.ts'
 import { AdminApiError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
-import { formatJobItemResult, formatOutcomeCounts, isFailedOutcome } from '../job/progress-text.ts'
+import { formatJobItemResult, formatOutcomeCounts, isFailedJobItemOutcome } from '../job/progress-text.ts'
 import { packProviderMirrorDirectory, scanProviderMirrorDirectory } from '../mirror-directory.ts'
 import { loadImportSignatures } from '../transfer/import-signatures.ts'
 
@@ -96,7 +96,7 @@ async function importAll(command: Command, files: readonly string[], options: Op
     throw new CommandError(
       `the mirror at ${client.name} is too old to look for gaps; upgrade it, or leave out --strict`,
     )
-  if (items.some(({ outcome }) => isFailedOutcome(outcome)) || (options.strict && report.gaps.length > 0))
+  if (items.some(({ outcome }) => isFailedJobItemOutcome(outcome)) || (options.strict && report.gaps.length > 0))
     process.exitCode = 1
 }
 
@@ -200,7 +200,7 @@ function formatResult(items: readonly ImportItemResult[], changes: readonly stri
   >
   for (const { outcome } of items) counts[outcome] += 1
   const groups = Map.groupBy(
-    items.filter(({ outcome, reason }) => isFailedOutcome(outcome) || reason !== undefined),
+    items.filter(({ outcome, reason }) => isFailedJobItemOutcome(outcome) || reason !== undefined),
     ({ outcome, reason }) => `${outcome} ${reason}`,
   )
   // Thousands of items can fail for the same reason, such as a host that is not among the origins.

@@ -9,7 +9,7 @@ import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatWarmCoverage } from '../job/coverage-text.ts'
-import { streamJobEvents } from '../job/job-events.ts'
+import { subscribeToJobEvents } from '../job/job-events.ts'
 import { formatOutcomeCounts } from '../job/progress-text.ts'
 import { getJobExitCode, printJobResult } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
@@ -124,7 +124,7 @@ function defineWatch(command: Command): void {
       return
     }
     const { signal } = new AbortController()
-    for await (const { event, data } of streamJobEvents(client, id, { signal, onLost: () => undefined })) {
+    for await (const { event, data } of subscribeToJobEvents(client, id, { signal, onLost: () => undefined })) {
       await printRaw(`${JSON.stringify({ event, data })}\n`)
       if (event === 'job') process.exitCode = getJobExitCode(data)
     }

@@ -15,7 +15,7 @@ import { cliUsageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
-import { findProgramByHost } from '../../terraform/protocol/programs.ts'
+import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
 import type { AdminClient } from '../api/client.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { pageCachedAndInHouseItems, toItemJsonRow } from '../cached-items.ts'
@@ -61,7 +61,7 @@ const packageColumns: readonly TextTableColumn<ListedPackage>[] = [
   {
     title: 'PROVIDER',
     cell: ({ origin, namespace, type }) =>
-      findProgramByHost(origin) ? `${type} (program)` : `${origin}/${namespace}/${type}`,
+      findMirroredProgramByHost(origin) ? `${type} (program)` : `${origin}/${namespace}/${type}`,
   },
   { title: 'VERSION', cell: ({ version }) => version },
   { title: 'PLATFORM', cell: ({ platform }) => platform },

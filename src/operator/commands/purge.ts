@@ -8,10 +8,10 @@ import { assertCanPrompt, promptForConfirmation } from '../../command-line/termi
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import {
-  getSoleOriginOfItems,
   listMatchingCachedItems,
   type MatchingCachedItems,
   nothingCachedError,
+  resolveItemArgumentOrigin,
 } from '../cached-items.ts'
 import { formatItemArgument, type ItemArgument, parseItemArgument } from '../item-argument.ts'
 import { findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
@@ -139,7 +139,7 @@ async function choosePath(
       `in a fleet, name the origin too, as in ${formatItemArgument({ ...item, origin: 'registry.terraform.io' })}`,
     )
   }
-  const origin = item.origin ?? getSoleOriginOfItems(item, cached)
+  const origin = item.origin ?? resolveItemArgumentOrigin(item, cached)
   const { items } = cached
   // Checksums and signatures may remain even if no archive is cached.
   if (items.length === 0 && !forget && !isFleet) throw nothingCachedError(item)

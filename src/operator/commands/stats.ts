@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import { type FleetStatistics, MirrorStatistics } from '../../admin-api/inventory.ts'
+import { type FleetBucketStatistics, MirrorStatistics } from '../../admin-api/inventory.ts'
 import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { TextTable } from '../../command-line/terminal/table.ts'
@@ -57,7 +57,7 @@ function formatStatistics(statistics: MirrorStatistics): string {
   return withTop(summary, top)
 }
 
-function formatFleet({ indexedAt, maxSize, top, ...totals }: FleetStatistics): string {
+function formatFleet({ indexedAt, maxSize, top, ...totals }: FleetBucketStatistics): string {
   const bytes = Object.values(totals).reduce((sum, total) => sum + total.bytes, 0)
   const summary = formatTerminalLabeledValues([
     ['bucket', `${prettyBytes(bytes)} ${maxSize === null ? '(no limit set)' : `of ${prettyBytes(maxSize)}`}`],

@@ -3,7 +3,7 @@ import { type Job, JobEvent } from '../../admin-api/jobs.ts'
 import { parseJson } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { AdminClient } from '../api/client.ts'
-import { AdminApiError, MirrorUnreachableError } from '../api/errors.ts'
+import { AdminApiError, AdminApiUnreachableError } from '../api/errors.ts'
 import type { ServerSentEvent } from '../api/event-stream.ts'
 
 const FIRST_PAUSE_MS = 250
@@ -32,7 +32,7 @@ function isFinished({ state }: Job): boolean {
  * @throws CommandError if the first connection fails (unless `isStarted`), the API rejects the request, or an outage
  *   lasts too long
  */
-export async function* streamJobEvents(
+export async function* subscribeToJobEvents(
   client: AdminClient,
   id: string,
   { signal, onLost, giveUpMs = GIVE_UP_MS, isStarted = false }: JobEventStreamOptions,
@@ -55,7 +55,7 @@ export async function* streamJobEvents(
       if (lastEventAt === undefined || !isTransient(error)) throw error
       reason = error.message
     }
-    if (lastEventAt === undefined) throw new MirrorUnreachableError(reason)
+    if (lastEventAt === undefined) throw new AdminApiUnreachableError(reason)
     if (performance.now() - lastEventAt > giveUpMs) {
       throw new CommandError(`${reason}; the job continues when the mirror is back: terramirror jobs watch ${id}`)
     }
@@ -67,7 +67,7 @@ export async function* streamJobEvents(
 }
 
 function isTransient(error: unknown): error is CommandError {
-  return error instanceof MirrorUnreachableError || (error instanceof AdminApiError && error.status >= 500)
+  return error instanceof AdminApiUnreachableError || (error instanceof AdminApiError && error.status >= 500)
 }
 
 /** Undefined for kinds of events that only newer mirrors send. */

@@ -1,7 +1,7 @@
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { formatByteProgress, formatRateAndEta } from '../../command-line/terminal/progress.ts'
-import { TransferRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
+import { CliProgressRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
 import type { JobProgressDisplay } from './job-display.ts'
 import { formatJobItemResult, isJobItemFailedOrRepaired } from './progress-text.ts'
 
@@ -12,11 +12,11 @@ const MAX_INTERVAL_MS = 10_000
  * Shows progress as plain lines, for logs. The interval grows from one second to ten, so that a long job does not flood
  * the log. No line is repeated within ten seconds. Failures and repairs are shown immediately.
  */
-export class PlainTextJobProgress implements JobProgressDisplay {
+export class PlainTextJobProgressDisplay implements JobProgressDisplay {
   readonly #now: () => number
   readonly #write: (line: string) => void
   readonly #startedAt: number
-  readonly #rate = new TransferRateMeter()
+  readonly #rate = new CliProgressRateMeter()
   readonly #reportedItems = new Set<string>()
   #kind: Job['kind'] = 'warm'
   #lastAt: number

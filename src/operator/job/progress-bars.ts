@@ -2,7 +2,7 @@ import cliProgress, { type MultiBar, type SingleBar } from 'cli-progress'
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
 import { formatByteProgress, formatProgressBar, formatRateAndEta } from '../../command-line/terminal/progress.ts'
 import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
-import { TransferRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
+import { CliProgressRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
 import type { JobProgressDisplay } from './job-display.ts'
 import { formatJobItemResult, isJobItemFailedOrRepaired } from './progress-text.ts'
 
@@ -12,7 +12,7 @@ const CLEAR_REST_OF_LINE = '\u001b[K'
 export class JobProgressBars implements JobProgressDisplay {
   readonly #bars: MultiBar
   readonly #both: readonly SingleBar[]
-  readonly #rate = new TransferRateMeter()
+  readonly #rate = new CliProgressRateMeter()
   readonly #reportedItems = new Set<string>()
   #job: Job | undefined
   #isOpen = true

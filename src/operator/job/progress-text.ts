@@ -27,12 +27,12 @@ const OUTCOME_LABELS: Readonly<Record<JobOrImportKind, Readonly<Record<JobItemOu
   },
 }
 
-export function isFailedOutcome(outcome: JobItemOutcome | null): boolean {
+export function isFailedJobItemOutcome(outcome: JobItemOutcome | null): boolean {
   return outcome === 'notPublished' || outcome === 'refused' || outcome === 'failed'
 }
 
 export function isJobItemFailedOrRepaired({ outcome, reason }: JobItem): boolean {
-  return isFailedOutcome(outcome) || (outcome === 'done' && reason !== undefined)
+  return isFailedJobItemOutcome(outcome) || (outcome === 'done' && reason !== undefined)
 }
 
 /** For example, `33 fetched, 5 already cached, 2 failed`. */

@@ -4,8 +4,8 @@ import { InterruptHandler } from '../../command-line/interrupt-handler.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { AdminClient } from '../api/client.ts'
 import type { JobProgressDisplay } from './job-display.ts'
-import { streamJobEvents } from './job-events.ts'
-import { PlainTextJobProgress } from './plain-text-progress.ts'
+import { subscribeToJobEvents } from './job-events.ts'
+import { PlainTextJobProgressDisplay } from './plain-text-progress.ts'
 import { JobProgressBars } from './progress-bars.ts'
 
 export interface WatchJobOptions {
@@ -25,7 +25,7 @@ export interface FinishedJob {
 
 /**
  * Shows a job's progress on standard error until it finishes, and then fetches the failed items.
- * @throws the same errors as `streamJobEvents`, or CommandError with exit code 130 if the user stops watching
+ * @throws the same errors as `subscribeToJobEvents`, or CommandError with exit code 130 if the user stops watching
  */
 export async function watchJob(client: AdminClient, id: string, options: WatchJobOptions): Promise<FinishedJob> {
   using display = openDisplay(options)
@@ -58,7 +58,7 @@ async function showJob(
   let last: Job | undefined
   try {
     const onLost = (reason: string) => display.printMessage(`${reason}; trying again`)
-    for await (const { event, data } of streamJobEvents(client, id, { ...how, onLost })) {
+    for await (const { event, data } of subscribeToJobEvents(client, id, { ...how, onLost })) {
       if (event === 'item') display.reportItem(data)
       else display.update(data)
       if (event === 'job') last = data
@@ -92,5 +92,5 @@ function openDisplay({ quiet }: WatchJobOptions): JobProgressDisplay {
     }
   return process.stderr.isTTY && process.env.TERM !== 'dumb'
     ? new JobProgressBars(process.stderr)
-    : new PlainTextJobProgress()
+    : new PlainTextJobProgressDisplay()
 }

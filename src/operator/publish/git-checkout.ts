@@ -107,7 +107,7 @@ export function listFilesDifferingFromGitTag(cwd: string, tag: string, ...until:
  * Ignores tags that name another directory.
  * @throws Error if git fails
  */
-export async function findGitTagsForVersion(
+export async function findGitTagsForVersionToPublish(
   cwd: string,
   { name, version }: { name: string; version: string },
 ): Promise<string[]> {

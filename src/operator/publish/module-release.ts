@@ -6,7 +6,7 @@ import { isTfOrTofuFile, validateModuleCode } from '../../terraform/hcl/module-c
 import { getSourceTreeParentPath, joinSourceTreePath } from '../../terraform/hcl/source-tree.ts'
 import { resolveModuleTreeLinks } from '../../terraform/module-archive/tree-links.ts'
 import { MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../../terraform/protocol/git-lfs.ts'
-import { findCommonDirectoryPrefix } from '../../terraform/protocol/release-files.ts'
+import { findModuleWrapperDirectory } from '../../terraform/protocol/release-files.ts'
 import { findFilesReferencedByModule } from './file-references.ts'
 import {
   createPublishFileMatcher,
@@ -195,7 +195,7 @@ function layOut(entries: readonly LocalModuleFileEntry[]): { files: Map<string, 
       ? resolveModuleTreeLinks(usable, { limits: PUBLISH_COMMAND_UNPACK_LIMITS, stripTopDirectory: false })
       : undefined
   const files = new Map<string, FileToPublish>()
-  if (findCommonDirectoryPrefix([...(layout?.files.keys() ?? [])]) !== '') {
+  if (findModuleWrapperDirectory([...(layout?.files.keys() ?? [])]) !== '') {
     files.set(TOP_MARKER, { size: 0, executable: false, read: () => Readable.from([]) })
   }
   for (const [path, { content: read, ...file }] of layout?.files ?? []) files.set(path, { ...file, read })

@@ -7,7 +7,7 @@ import { decodeTextFile } from '../../command-line/text-files.ts'
 import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
 import { isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import {
-  findGitTagsForVersion,
+  findGitTagsForVersionToPublish,
   type GitCheckoutStatus,
   hasGitTags,
   listFilesDifferingFromGitTag,
@@ -173,7 +173,7 @@ async function compareWithTag(directory: string, options: ModulePublishOptions) 
       committed: isCertain ? await listFilesDifferingFromGitTag(top, name, 'HEAD') : [],
     }
   }
-  const tags = await findGitTagsForVersion(top, options)
+  const tags = await findGitTagsForVersionToPublish(top, options)
     .then((names) => Array.fromAsync(names, compare))
     .catch(() => [])
   const [closest] = tags.sort((a, b) => a.changed.length - b.changed.length)

@@ -5,7 +5,7 @@ import { join, posix } from 'node:path'
 import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
 import type { FileOrLinkEntry } from '../../terraform/module-archive/tree-links.ts'
 import { unpackModuleArchive } from '../../terraform/module-archive/unpack.ts'
-import { findCommonDirectoryPrefix, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
+import { findModuleWrapperDirectory, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { type FileToPublish, wrapFileReadError } from './release.ts'
 
 /** A file, a link, or something that cannot be published, such as a socket or an unreadable directory. */
@@ -98,7 +98,7 @@ async function openArchive(path: string, resources: AsyncDisposableStack): Promi
 function withoutWrapper(unpacked: readonly FileOrLinkEntry<FileToPublish['read']>[]): ModuleDirectoryOrArchive {
   const normalize = (path: string): string => posix.normalize(`./${path}`)
   const paths = unpacked.map(({ path }) => normalize(path)).filter((path) => !path.split('/').some(isStateOrToolFile))
-  const enclosing = findCommonDirectoryPrefix(paths)
+  const enclosing = findModuleWrapperDirectory(paths)
   const hasRoot = paths.some((path) => isTfOrTofuFile(path) && !path.includes('/', enclosing.length))
   const wrapper = hasRoot ? enclosing : enclosing.slice(0, enclosing.indexOf('/') + 1)
   const unwrap = (path: string): string =>

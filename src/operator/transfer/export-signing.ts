@@ -9,8 +9,8 @@ import { printNotice } from '../../command-line/terminal/output.ts'
 import { readTextFileOrStdin } from '../../command-line/text-files.ts'
 import { readOpenPgpKeyFile } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
-import { findExportSignatureFiles } from '../../terraform/verify/signature-files.ts'
-import { createStreamSigner } from '../../terraform/verify/stream-signature.ts'
+import { findDetachedExportSignatureFiles } from '../../terraform/verify/signature-files.ts'
+import { createOpenPgpStreamSigner } from '../../terraform/verify/stream-signature.ts'
 import { type ExportOutputWriter, openOutputFileOrStdout } from './output.ts'
 
 export interface ExportSigningOptions {
@@ -51,7 +51,7 @@ export async function prepareExportSigning(
   const writeSignature = await openOutputFileOrStdout(file)
   const { key, part } = await findSigningKey(signKey)
   await unlock(part.keyPacket as SecretKeyPacket, signKey, passphraseFile)
-  const signer = await createStreamSigner(key, part.getKeyID())
+  const signer = await createOpenPgpStreamSigner(key, part.getKeyID())
   const signed = async function* (bytes: AsyncIterable<Uint8Array>) {
     for await (const chunk of bytes) {
       await signer.update(chunk)
@@ -70,7 +70,7 @@ export async function prepareExportSigning(
 
 /** Warns about signature files next to a new export, other than `current`. They are the user's files, so they stay. */
 export async function warnOfLeftoverExportSignatures(tar: string, current: string | undefined): Promise<void> {
-  for (const file of await findExportSignatureFiles(tar)) {
+  for (const file of await findDetachedExportSignatureFiles(tar)) {
     if (current === undefined || resolve(file) !== resolve(current))
       printNotice(`warning: ${file} is left from an earlier export; replace or delete it`)
   }

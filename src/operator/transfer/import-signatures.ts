@@ -1,6 +1,9 @@
 import { MirrorStatistics } from '../../admin-api/inventory.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
-import { findExportSignatureFiles, readExportSignatureFiles } from '../../terraform/verify/signature-files.ts'
+import {
+  findDetachedExportSignatureFiles,
+  readDetachedExportSignatures,
+} from '../../terraform/verify/signature-files.ts'
 import type { AdminClient } from '../api/client.ts'
 
 /**
@@ -16,14 +19,14 @@ export async function loadImportSignatures(
   const signatures = new Map<string, string>()
   for (const file of files) {
     const paths = named === undefined ? await findRequired(client, file) : [named]
-    const signature = await readExportSignatureFiles(paths)
+    const signature = await readDetachedExportSignatures(paths)
     if (signature !== undefined) signatures.set(file, Buffer.from(signature).toString('base64url'))
   }
   return signatures
 }
 
 async function findRequired(client: AdminClient, file: string): Promise<string[]> {
-  const paths = file === '-' ? [] : await findExportSignatureFiles(file)
+  const paths = file === '-' ? [] : await findDetachedExportSignatureFiles(file)
   if (paths.length === 0) return paths
   const schema = MirrorStatistics.pick({ requiresSignedImports: true })
   if ((await client.request({ path: ['stats'], schema })).requiresSignedImports) return paths

@@ -1,12 +1,12 @@
 import { posix } from 'node:path'
 import type { UncoveredDependency } from '../../admin-api/jobs.ts'
-import type { WarmCheckoutInfo, WarmRequest } from '../../admin-api/warm.ts'
+import type { WarmRequest, WarmSourceDirectoryContext } from '../../admin-api/warm.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { type DirectoryWalkOptions, walkDirectories } from '../../command-line/directory-walk.ts'
 import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../../terraform/hcl/file-names.ts'
-import { InitRequirements, startRequirementScan } from '../../terraform/hcl/requirement-scan.ts'
+import { createRequirementScan, InitRequirements } from '../../terraform/hcl/requirement-scan.ts'
 import { ROOT_CONFIG_FILE_KINDS, scanRootRequirements } from '../../terraform/hcl/root-requirements.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { AutoLoadedTfvars } from '../../terraform/hcl/variable-files.ts'
@@ -83,7 +83,7 @@ export async function scanDirectoryForWarm(
     (path) => getTerraformFileKind(posix.basename(path)) === undefined || isTerragrunt(path),
   )
   recordVersionFiles(read, recorded, local)
-  const checkout: WarmCheckoutInfo = {
+  const checkout: WarmSourceDirectoryContext = {
     ...(usesPaths && { location: recorded.files.location }),
     ...(recorded.links.size > 0 && { links: Object.fromEntries(recorded.links) }),
     ...(Object.keys(environment).length > 0 && { environment }),
@@ -127,7 +127,7 @@ async function readCandidates(
     for (const client of ['terraform', 'tofu'] as const) {
       await scanRootRequirements(
         { tree, path },
-        { ...startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] }), requirements },
+        { ...createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] }), requirements },
       )
     }
     if (kinds.has('terragruntStack')) readSharedFiles(path, recorded, local)

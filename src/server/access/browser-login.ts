@@ -6,11 +6,11 @@ import { isMirrorError, MirrorError, tryOrUndefined } from '../../base/errors.ts
 import { parseJsonObject } from '../../base/json.ts'
 import { getOidcTokenHolderName } from '../../base/token-holder.ts'
 import type { LoginConfig, OidcIdentityConfig } from '../../config/auth-schema.ts'
-import { CLOCK_SKEW_SECONDS, claimMatchesLoosely, OFFLINE_ACCESS_SCOPE } from '../../terraform/protocol/login.ts'
+import { claimMatchesLoosely, OFFLINE_ACCESS_SCOPE, OIDC_CLOCK_SKEW_SECONDS } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
-import { fetchLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
+import { fetchOidcLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
 import type { BrowserLogin, PendingSignIn, SessionOwnerIdentity, SignedInUser } from './caller-authenticator.ts'
-import { getOidcIssuerAudienceAndClaims } from './claims.ts'
+import { getOidcSessionBindingSettings } from './claims.ts'
 import type { JwtVerifier } from './jwt-verifier.ts'
 
 const FETCH_TIMEOUT_MS = 20_000
@@ -47,7 +47,7 @@ export class OidcBrowserLogin implements BrowserLogin {
 
   constructor(parts: BrowserLoginParts) {
     this.#parts = parts
-    const rules = parts.candidates.map(getOidcIssuerAudienceAndClaims)
+    const rules = parts.candidates.map(getOidcSessionBindingSettings)
     // The first match wins, so a change to an earlier identity also decides whether a person still belongs to this one.
     this.accounts = parts.candidates.map((identity, index) => ({
       name: identity.name,
@@ -103,9 +103,14 @@ export class OidcBrowserLogin implements BrowserLogin {
   async #discover(): Promise<oidc.Configuration> {
     const { client, identity, withClient } = this.#parts
     const signal = AbortSignal.timeout(FETCH_TIMEOUT_MS)
-    const metadata = await withClient((each) => fetchLoginEndpoints(identity.issuer, each, signal))
+    const metadata = await withClient((each) => fetchOidcLoginEndpoints(identity.issuer, each, signal))
     const server: oidc.ServerMetadata = { ...metadata, issuer: identity.issuer }
-    const config = new oidc.Configuration(server, client.id, { [oidc.clockTolerance]: CLOCK_SKEW_SECONDS }, oidc.None())
+    const config = new oidc.Configuration(
+      server,
+      client.id,
+      { [oidc.clockTolerance]: OIDC_CLOCK_SKEW_SECONDS },
+      oidc.None(),
+    )
     config[oidc.customFetch] = async (url, { body }) => {
       const post = (form: string, login?: { user: string; password: string }) =>
         withClient((each) => postToIssuer({ url, form, login, signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) }, each))

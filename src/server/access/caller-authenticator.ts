@@ -3,7 +3,7 @@ import type { JsonObject } from '../../base/json.ts'
 import type { OidcTokenHolder } from '../../base/token-holder.ts'
 import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
 import type { OidcLoginSettings } from '../../terraform/protocol/login.ts'
-import type { CallerView } from '../mirror/view.ts'
+import type { CallerAccessView } from '../mirror/view.ts'
 
 export interface RequestCredentials {
   /** From `Authorization`: a static token or a JWT. */
@@ -40,7 +40,7 @@ export interface RequestCaller {
   /** Log fields that describe the caller. Empty for anonymous callers. */
   readonly fields: Readonly<Record<string, string>>
   /** No other caller has a view with the same id, not even the same caller after a reload. */
-  readonly view: CallerView
+  readonly view: CallerAccessView
   /** The zero-based position of the caller's identity in the configuration. */
   readonly identityRank?: number
   /** True for a browser that signed in at the OIDC provider. */

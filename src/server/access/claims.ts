@@ -45,7 +45,7 @@ export function hasMisspelledIssuerOrAudience(identity: OidcIdentityConfig, clai
 }
 
 /** The settings that an identity's links and sessions are bound to. */
-export function getOidcIssuerAudienceAndClaims({ issuer, audience, claims }: OidcIdentityConfig): unknown[] {
+export function getOidcSessionBindingSettings({ issuer, audience, claims }: OidcIdentityConfig): unknown[] {
   return [issuer, audience, Object.entries(claims).sort()]
 }
 

@@ -1,7 +1,7 @@
 import type { Config } from '../../config/schema.ts'
 import type { CallerAccessProfile } from '../../terraform/protocol/client-profile.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
-import type { GitHostUrls, GitUrlAlias } from '../../terraform/protocol/git-rules.ts'
+import type { GitHostUrlMatchSettings, GitUrlAlias } from '../../terraform/protocol/git-rules.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
@@ -12,15 +12,15 @@ import {
 } from '../../terraform/protocol/repository-patterns.ts'
 import type { FleetModuleSync } from '../mirror/modules/module-fleet.ts'
 import type { ModuleStore } from '../mirror/modules/module-store.ts'
-import { type CallerView, findIfVisibleToCaller } from '../mirror/view.ts'
+import { type CallerAccessView, findIfVisibleToCaller } from '../mirror/view.ts'
 import { getApplicablePolicies } from './policies.ts'
 
 /** The origins, repositories and programs that a caller may use, by the current configuration. */
-export function createCallerAccessProfile(config: Config, view: CallerView): CallerAccessProfile {
+export function createCallerAccessProfile(config: Config, view: CallerAccessView): CallerAccessProfile {
   const policies = [undefined, ...Object.keys(config.policies)].flatMap((name) => getApplicablePolicies(config, name))
   const policyPatterns = [...new Set(policies.flatMap(({ git }) => git?.include ?? []))]
   const git = Object.entries(config.git).flatMap(([host, settings]) => {
-    const { include = [], url, aliases = [] }: GitHostUrls = settings
+    const { include = [], url, aliases = [] }: GitHostUrlMatchSettings = settings
     // A pattern is checked as if it were a path. That works because no exclusion mentions the name `*`.
     const isAllowed = (path: string): boolean => view.filter?.allowsRepository({ host, path }) !== false
     const whole = include.filter(isAllowed)
@@ -58,7 +58,7 @@ export function createCallerAccessProfile(config: Config, view: CallerView): Cal
  * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
  */
 export async function mayClientFallBackToOrigin(
-  view: CallerView,
+  view: CallerAccessView,
   item: ItemVersion,
   { config, moduleStore, fleet }: { config: Config; moduleStore: ModuleStore; fleet: FleetModuleSync | undefined },
 ): Promise<boolean> {

@@ -5,7 +5,7 @@ import type { Log } from '../../base/log.ts'
 import { getOidcTokenHolderName, type OidcTokenHolder } from '../../base/token-holder.ts'
 import type { AuthConfig, OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
-import type { CallerView } from '../mirror/view.ts'
+import type { CallerAccessView } from '../mirror/view.ts'
 import type {
   CallerAuthenticator,
   LinkOrSessionOwner,
@@ -13,7 +13,7 @@ import type {
   RequestCredentials,
   SessionOwnerIdentity,
 } from './caller-authenticator.ts'
-import { getOidcIssuerAudienceAndClaims } from './claims.ts'
+import { getOidcSessionBindingSettings } from './claims.ts'
 import type { JwtVerifier } from './jwt-verifier.ts'
 import type { LinkSigner } from './signed-links.ts'
 
@@ -26,7 +26,7 @@ export interface CredentialAuthenticatorParts {
   readonly auth: AuthConfig
   readonly isStrict: boolean
   /** The view of a named policy, or of the global policy alone. */
-  readonly getPolicyView: (policy: string | undefined) => CallerView
+  readonly getPolicyView: (policy: string | undefined) => CallerAccessView
   readonly links: LinkSigner
   /** Undefined if no OIDC identities are configured. */
   readonly jwtVerifier: JwtVerifier | undefined
@@ -68,7 +68,7 @@ export class CredentialAuthenticator implements CallerAuthenticator {
     }
     for (const each of auth.identities)
       this.#addAccount(
-        { name: each.name, fingerprint: JSON.stringify(getOidcIssuerAudienceAndClaims(each)) },
+        { name: each.name, fingerprint: JSON.stringify(getOidcSessionBindingSettings(each)) },
         each.policy,
       )
   }

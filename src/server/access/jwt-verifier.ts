@@ -5,9 +5,9 @@ import { redactUrl } from '../../base/redaction.ts'
 import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
 import {
   AUDIENCE_OR_ISSUER_TYPO_MESSAGE,
-  CLOCK_SKEW_SECONDS,
   claimMatchesLoosely,
   JWT_LACKS_CLAIM_MESSAGE,
+  OIDC_CLOCK_SKEW_SECONDS,
   OIDC_NO_IDENTITY_MESSAGES,
 } from '../../terraform/protocol/login.ts'
 import type { JwtDecision } from './caller-authenticator.ts'
@@ -117,7 +117,7 @@ export class JwtVerifier {
     const { config, failure, result, missing } = candidate
     const now = this.#parts.now()
     if (failure) return failure.outage ?? reject(failure.reason)
-    if (((claims.nbf ?? 0) - CLOCK_SKEW_SECONDS) * 1_000 > now) return reject('it is not valid yet')
+    if (((claims.nbf ?? 0) - OIDC_CLOCK_SKEW_SECONDS) * 1_000 > now) return reject('it is not valid yet')
     if (getExpiryTime(claims, config) <= now)
       return new MirrorError('TOKEN_EXPIRED', EXPIRED, { holder: getOidcTokenHolder(claims) })
     return result === 'undecided' ? reject(`${JWT_LACKS_CLAIM_MESSAGE} "${missing}"`) : undefined

@@ -10,7 +10,12 @@ import { readPemCertificateFile } from '../../config/ca-files.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
-import { fetchIssuerKeys, fetchLoginEndpoints, JsonWebKeySet, parseJsonWithSchema } from '../upstream/openid-issuer.ts'
+import {
+  fetchIssuerKeys,
+  fetchOidcLoginEndpoints,
+  JsonWebKeySet,
+  parseJsonWithSchema,
+} from '../upstream/openid-issuer.ts'
 import type { BrowserLogin, LoginServiceAdvertiser } from './caller-authenticator.ts'
 import { IssuerKeyCache } from './issuer-key-cache.ts'
 import { JwtVerifier, type OidcIdentityWithIssuerKeys } from './jwt-verifier.ts'
@@ -87,7 +92,7 @@ export class OidcVerifierAndLoginFactory {
     if (login === undefined || identity === undefined) return undefined
     const fetchEndpoints = () =>
       this.#withClient(identity, identities, (client) =>
-        fetchLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_TIMEOUT_MS)),
+        fetchOidcLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_TIMEOUT_MS)),
       )
     return createLoginServiceAdvertiser(login, identity, { fetchEndpoints, now, log })
   }

@@ -169,7 +169,7 @@ function toAdminError(error: unknown): Error {
   return error instanceof Error ? error : new Error(String(error))
 }
 
-/** Builds the JSON response (`ApiErrorBody`) for any error. */
+/** Builds the JSON response (`AdminApiErrorBody`) for any error. */
 function toAdminErrorResponse(error: Error, requestId: string): Response {
   const { status, headers, body } = toErrorResponse(error, requestId)
   const { 'Terramirror-Cache': _, ...own } = headers

@@ -2,7 +2,11 @@ import type { RequestListener } from 'node:http'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { createRequestListener, findMaliciousUrlError, type RequestListenerParts } from '../http/request-listener.ts'
+import {
+  createRequestListener,
+  findMaliciousRequestTargetError,
+  type RequestListenerParts,
+} from '../http/request-listener.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { getRequestElapsedSeconds, logRequest } from '../http/requests/request-recorder.ts'
 import type { AdminApiObserver } from '../metrics/admin-metrics.ts'
@@ -35,7 +39,7 @@ export function createAdminRequestListener(
       const { id: requestId, fields } = getRequestLogContext(incoming)
       const caller = await operators.authenticate(incoming)
       if ('name' in caller && caller.name) fields.operator = caller.name
-      if (!('refusal' in caller)) return findMaliciousUrlError(withoutImportQuery(incoming.url ?? ''))
+      if (!('refusal' in caller)) return findMaliciousRequestTargetError(withoutImportQuery(incoming.url ?? ''))
       observer.tokenRejected(caller.refusal)
       void audit.recordUnauthorized({
         client: getAuditClientAddress(incoming),

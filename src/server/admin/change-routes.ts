@@ -25,8 +25,8 @@ import {
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
-  ERROR_RESPONSE_SPEC,
   emptyQuerySchema,
+  OPENAPI_ERROR_RESPONSE,
 } from './route.ts'
 
 const MAX_TARGET_LENGTH = 700
@@ -49,7 +49,7 @@ function purgeRoute<Path extends string, Params extends z.ZodObject>(
     summary: `Removes ${what} from the cache. Pinned items are kept and listed.`,
     tags: ['changes'],
     request: { params, query: PurgeQuery },
-    responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.'), default: ERROR_RESPONSE_SPEC },
+    responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.'), default: OPENAPI_ERROR_RESPONSE },
   })
 }
 
@@ -87,7 +87,7 @@ const refresh = defineAdminRoute({
       RefreshConflict,
       'The origin offers different content, and `accept` was not given: nothing is replaced.',
     ),
-    default: ERROR_RESPONSE_SPEC,
+    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 

@@ -11,7 +11,7 @@ import {
   type OriginState,
   OriginStateList,
 } from '../../admin-api/inventory.ts'
-import { HiddenItemsQuery, type PolicyHiddenItem, PolicyHiddenItemPage } from '../../admin-api/policy.ts'
+import { type PolicyHiddenItem, PolicyHiddenItemPage, PolicyHiddenItemsQuery } from '../../admin-api/policy.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { CursorPage } from '../cache/cursor-page.ts'
 import type { CacheListingQuery } from '../operations/cached-item-lister.ts'
@@ -24,8 +24,8 @@ import {
   createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonResponse,
-  ERROR_RESPONSE_SPEC,
   emptyQuerySchema,
+  OPENAPI_ERROR_RESPONSE,
 } from './route.ts'
 
 const tags = ['stock']
@@ -37,7 +37,7 @@ const packages = defineAdminRoute({
   summary: 'The cached archives of providers, by name.',
   tags,
   request: { query: CachedPackageListQuery },
-  responses: { 200: defineJsonResponse(CachedPackagePage, 'A page of packages.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(CachedPackagePage, 'A page of packages.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const modules = defineAdminRoute({
@@ -47,7 +47,7 @@ const modules = defineAdminRoute({
   summary: 'The cached versions of modules, by name.',
   tags,
   request: { query: CachedModuleListQuery },
-  responses: { 200: defineJsonResponse(CachedModulePage, 'A page of modules.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(CachedModulePage, 'A page of modules.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const lists = { provider: packages, module: modules } satisfies Record<ItemKind, object>
@@ -59,7 +59,7 @@ const statistics = defineAdminRoute({
   summary: 'Cache size, usage, and the traffic saved.',
   tags,
   request: { query: MirrorStatisticsQuery },
-  responses: { 200: defineJsonResponse(MirrorStatistics, 'The statistics.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(MirrorStatistics, 'The statistics.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const origins = defineAdminRoute({
@@ -69,7 +69,7 @@ const origins = defineAdminRoute({
   summary: 'The configured origins, and their health.',
   tags,
   request: { query: emptyQuerySchema },
-  responses: { 200: defineJsonResponse(OriginStateList, 'All origins.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(OriginStateList, 'All origins.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const explain = defineAdminRoute({
@@ -79,7 +79,7 @@ const explain = defineAdminRoute({
   summary: 'Explains whether and why clients can use a provider, module or git repository. Contacts no origin.',
   tags,
   request: { query: ExplainQuery },
-  responses: { 200: defineJsonResponse(ExplainResult, 'The findings.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(ExplainResult, 'The findings.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const hidden = defineAdminRoute({
@@ -88,8 +88,8 @@ const hidden = defineAdminRoute({
   operationId: 'listHidden',
   summary: 'Lists the recently requested items that a policy hides, or would hide.',
   tags,
-  request: { query: HiddenItemsQuery },
-  responses: { 200: defineJsonResponse(PolicyHiddenItemPage, 'A page of items.'), default: ERROR_RESPONSE_SPEC },
+  request: { query: PolicyHiddenItemsQuery },
+  responses: { 200: defineJsonResponse(PolicyHiddenItemPage, 'A page of items.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 type ListQuery = z.output<typeof CachedPackageListQuery | typeof CachedModuleListQuery>

@@ -1,6 +1,6 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
-import { VerifyRequest } from '../../admin-api/changes.ts'
+import { VerifyCacheRequest } from '../../admin-api/changes.ts'
 import { paginationQuerySchema } from '../../admin-api/common.ts'
 import { Job, type JobItem, JobItemsQuery, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
@@ -14,8 +14,8 @@ import {
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
-  ERROR_RESPONSE_SPEC,
   emptyQuerySchema,
+  OPENAPI_ERROR_RESPONSE,
 } from './route.ts'
 
 const params = z.object({ id: z.string().min(1).max(64) })
@@ -28,7 +28,7 @@ const list = defineAdminRoute({
   summary: 'The jobs, newest first.',
   tags,
   request: { query: paginationQuerySchema },
-  responses: { 200: defineJsonResponse(JobListResponse, 'A page of jobs.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(JobListResponse, 'A page of jobs.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const show = defineAdminRoute({
@@ -38,7 +38,7 @@ const show = defineAdminRoute({
   summary: 'One job with a page of its items.',
   tags,
   request: { params, query: JobItemsQuery },
-  responses: { 200: defineJsonResponse(JobWithItems, 'The job.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(JobWithItems, 'The job.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const events = defineAdminRoute({
@@ -52,7 +52,7 @@ const events = defineAdminRoute({
   request: { params, query: emptyQuerySchema },
   responses: {
     200: { description: 'The events.', content: { 'text/event-stream': { schema: z.string() } } },
-    default: ERROR_RESPONSE_SPEC,
+    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 
@@ -65,7 +65,7 @@ const cancel = defineAdminRoute({
   request: { params, query: emptyQuerySchema },
   responses: {
     200: defineJsonResponse(Job, 'The job. A job that had already ended is unchanged.'),
-    default: ERROR_RESPONSE_SPEC,
+    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 
@@ -75,8 +75,8 @@ const verify = defineAdminRoute({
   operationId: 'verify',
   summary: 'Verifies the hashes of everything in the cache.',
   tags,
-  request: { query: emptyQuerySchema, body: defineJsonBody(VerifyRequest) },
-  responses: { 202: defineJsonResponse(Job, 'The new job; `Location` is its path.'), default: ERROR_RESPONSE_SPEC },
+  request: { query: emptyQuerySchema, body: defineJsonBody(VerifyCacheRequest) },
+  responses: { 202: defineJsonResponse(Job, 'The new job; `Location` is its path.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 export type JobRouteParts = Pick<AdminOperations, 'jobs' | 'verify'> & {

@@ -6,9 +6,9 @@ import {
   PurgeResult,
   RefreshRequest,
   RefreshResult,
-  VerifyRequest,
+  VerifyCacheRequest,
 } from '../../admin-api/changes.ts'
-import { ApiErrorBody, itemVerificationMethodSchema } from '../../admin-api/common.ts'
+import { AdminApiErrorBody, itemVerificationMethodSchema } from '../../admin-api/common.ts'
 import { ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
 import { CachedModule, CachedPackage, MirrorStatistics, OriginState } from '../../admin-api/inventory.ts'
 import { Job, JobEvent, JobItem } from '../../admin-api/jobs.ts'
@@ -18,20 +18,20 @@ import {
   createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonResponse,
-  ERROR_RESPONSE_SPEC,
   emptyQuerySchema,
+  OPENAPI_ERROR_RESPONSE,
 } from './route.ts'
 
 /** The schemas under `components`. Generated clients use these names, so they must not change. */
 const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
-  Problem: ApiErrorBody,
+  Problem: AdminApiErrorBody,
   Authentication: itemVerificationMethodSchema,
   Job,
   JobItem,
   JobEvent,
   WarmRequest,
   WarmPlan: WarmDryRunResponse,
-  VerifyRequest,
+  VerifyRequest: VerifyCacheRequest,
   HeldPackage: CachedPackage,
   HeldModule: CachedModule,
   OriginState,
@@ -56,7 +56,7 @@ const route = defineAdminRoute({
   request: { query: emptyQuerySchema },
   responses: {
     200: defineJsonResponse(z.looseObject({ openapi: z.string() }), 'OpenAPI 3.1.'),
-    default: ERROR_RESPONSE_SPEC,
+    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 

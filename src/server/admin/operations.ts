@@ -6,7 +6,7 @@ import type {
   PurgeUnpinnedResult,
   RefreshRequest,
   RefreshResult,
-  VerifyRequest,
+  VerifyCacheRequest,
 } from '../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../admin-api/common.ts'
 import type { ExplainResult } from '../../admin-api/explain.ts'
@@ -14,7 +14,7 @@ import type {
   CachedModule,
   CachedPackage,
   CachedRepository,
-  FleetStatistics,
+  FleetBucketStatistics,
   MirrorStatistics,
   OriginState,
 } from '../../admin-api/inventory.ts'
@@ -72,7 +72,7 @@ export interface AdminOperations {
     plan(request: WarmRequest, signal: AbortSignal): Promise<DeepReadonly<WarmDryRunResponse>>
     start(request: WarmRequest): Promise<DeepReadonly<Job>>
   }
-  readonly verify: { start(request: VerifyRequest): Promise<DeepReadonly<Job>> }
+  readonly verify: { start(request: VerifyCacheRequest): Promise<DeepReadonly<Job>> }
   /** The bucket's contents. Undefined outside a fleet. Every method throws MirrorError `BUCKET_*`. */
   readonly fleet?:
     | {
@@ -85,7 +85,7 @@ export interface AdminOperations {
           query: RepositoryListingFilter,
           signal: AbortSignal,
         ): Promise<BucketInventoryPage<CachedRepository>>
-        statistics(signal: AbortSignal): Promise<FleetStatistics>
+        statistics(signal: AbortSignal): Promise<FleetBucketStatistics>
       }
     | undefined
   readonly cacheListing: {

@@ -11,8 +11,8 @@ import {
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
-  ERROR_RESPONSE_SPEC,
   emptyQuerySchema,
+  OPENAPI_ERROR_RESPONSE,
 } from './route.ts'
 
 const tags = ['pins']
@@ -25,7 +25,7 @@ const listPins = defineAdminRoute({
   summary: 'The pin sets, by name.',
   tags,
   request: { query: paginationQuerySchema },
-  responses: { 200: defineJsonResponse(PinSetPage, 'A page of sets.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(PinSetPage, 'A page of sets.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const showPin = defineAdminRoute({
@@ -35,7 +35,7 @@ const showPin = defineAdminRoute({
   summary: 'One pin set.',
   tags,
   request: { params, query: emptyQuerySchema },
-  responses: { 200: defineJsonResponse(PinSet, 'The set.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(PinSet, 'The set.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const pin = defineAdminRoute({
@@ -45,7 +45,7 @@ const pin = defineAdminRoute({
   summary: 'Creates or replaces a pin set. Pinned items are never evicted or purged.',
   tags,
   request: { params, query: emptyQuerySchema, body: defineJsonBody(PinRequest) },
-  responses: { 200: defineJsonResponse(PinSet, 'The updated set.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(PinSet, 'The updated set.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const unpin = defineAdminRoute({
@@ -55,7 +55,7 @@ const unpin = defineAdminRoute({
   summary: 'Deletes a pin set. Its items stay cached until they are evicted or purged.',
   tags,
   request: { params, query: emptyQuerySchema },
-  responses: { 204: { description: 'The set was deleted.' }, default: ERROR_RESPONSE_SPEC },
+  responses: { 204: { description: 'The set was deleted.' }, default: OPENAPI_ERROR_RESPONSE },
 })
 
 /** Pin sets: `/pins`. */

@@ -11,8 +11,8 @@ import {
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
-  ERROR_RESPONSE_SPEC,
   emptyQuerySchema,
+  OPENAPI_ERROR_RESPONSE,
 } from './route.ts'
 
 const route = defineAdminRoute({
@@ -24,7 +24,7 @@ const route = defineAdminRoute({
   request: { query: emptyQuerySchema, body: defineJsonBody(PurgeUnpinnedRequest) },
   responses: {
     200: defineJsonResponse(PurgeUnpinnedResult, 'What was removed, or with `dryRun` would be.'),
-    default: ERROR_RESPONSE_SPEC,
+    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 

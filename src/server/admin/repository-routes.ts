@@ -11,7 +11,7 @@ import {
   createEmptyAdminRouter,
   defineAdminRoute,
   defineJsonResponse,
-  ERROR_RESPONSE_SPEC,
+  OPENAPI_ERROR_RESPONSE,
 } from './route.ts'
 
 const list = defineAdminRoute({
@@ -21,7 +21,10 @@ const list = defineAdminRoute({
   summary: 'The cached git repositories, by name.',
   tags: ['stock'],
   request: { query: CachedRepositoryListQuery },
-  responses: { 200: defineJsonResponse(CachedRepositoryPage, 'A page of repositories.'), default: ERROR_RESPONSE_SPEC },
+  responses: {
+    200: defineJsonResponse(CachedRepositoryPage, 'A page of repositories.'),
+    default: OPENAPI_ERROR_RESPONSE,
+  },
 })
 
 const purge = defineAdminRoute({
@@ -32,7 +35,7 @@ const purge = defineAdminRoute({
   tags: ['changes'],
   // The address is not in the path, because it has any number of slashes.
   request: { query: PurgeQuery.extend({ address: z.string().max(512) }) },
-  responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 /** Cached git repositories: `/repositories`. */

@@ -1,6 +1,6 @@
 import { createRoute as createTypedRoute, OpenAPIHono, type RouteConfig } from '@hono/zod-openapi'
 import { z } from 'zod'
-import { ApiErrorBody, type DeepReadonly } from '../../admin-api/common.ts'
+import { AdminApiErrorBody, type DeepReadonly } from '../../admin-api/common.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { zodIssuesToRequestError } from './request-problems.ts'
 
@@ -38,7 +38,7 @@ export function defineJsonResponse<Schema extends z.ZodType>(schema: Schema, des
 }
 
 /** The OpenAPI description of every error response. */
-export const ERROR_RESPONSE_SPEC = defineJsonResponse(ApiErrorBody, 'What went wrong, why, and what to do.')
+export const OPENAPI_ERROR_RESPONSE = defineJsonResponse(AdminApiErrorBody, 'What went wrong, why, and what to do.')
 
 /** Casts away `readonly` for Hono's types. Hono does not modify the value. */
 export function asMutable<T>(value: DeepReadonly<T>): T {

@@ -15,7 +15,7 @@ import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
-import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, OPENAPI_ERROR_RESPONSE } from './route.ts'
 
 const TAR = 'application/x-tar'
 /** Reverse proxies often allow only 4 kB of headers. */
@@ -51,7 +51,7 @@ const exporting = defineAdminRoute({
           .meta({ description: 'What is left out, and what changes for clients. One line each, percent-encoded.' }),
       }),
     },
-    default: ERROR_RESPONSE_SPEC,
+    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 
@@ -64,7 +64,7 @@ const importing = defineAdminRoute({
   description:
     'An export may be compressed with gzip or zstd. With `layout=mirror`, the tar has the files of a directory that `terraform providers mirror` wrote. Its archives must match what the origins published. If that cannot be checked, they must match a `.terraform.lock.hcl` that precedes them in the tar.',
   request: { query: ImportQuery, body: { required: true, content: archive } },
-  responses: { 200: defineJsonResponse(ImportResult, 'The result for each item.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(ImportResult, 'The result for each item.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 /** Transfers between mirrors: `/export`, `/import`. */

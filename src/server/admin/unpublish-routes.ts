@@ -8,7 +8,7 @@ import {
 } from '../../terraform/protocol/item-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
-import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, ERROR_RESPONSE_SPEC } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, OPENAPI_ERROR_RESPONSE } from './route.ts'
 
 const previewing = defineAdminRoute({
   method: 'get',
@@ -17,7 +17,7 @@ const previewing = defineAdminRoute({
   summary: 'Shows where a version of an in-house origin is stored, and who fetched it.',
   tags: ['publish'],
   request: { query: UnpublishPreviewQuery },
-  responses: { 200: defineJsonResponse(UnpublishPreview, 'What would be deleted.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(UnpublishPreview, 'What would be deleted.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const unpublishing = defineAdminRoute({
@@ -30,7 +30,7 @@ const unpublishing = defineAdminRoute({
   request: { query: UnpublishQuery },
   responses: {
     200: defineJsonResponse(UnpublishResult, 'The version is no longer served.'),
-    default: ERROR_RESPONSE_SPEC,
+    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 

@@ -7,8 +7,8 @@ import {
   defineAdminRoute,
   defineJsonBody,
   defineJsonResponse,
-  ERROR_RESPONSE_SPEC,
   emptyQuerySchema,
+  OPENAPI_ERROR_RESPONSE,
 } from './route.ts'
 
 const list = defineAdminRoute({
@@ -18,7 +18,7 @@ const list = defineAdminRoute({
   summary: 'What callers needed and the mirror does not have. In a fleet, from all replicas.',
   tags: ['stock'],
   request: { query: emptyQuerySchema },
-  responses: { 200: defineJsonResponse(WantedList, 'The wanted list.'), default: ERROR_RESPONSE_SPEC },
+  responses: { 200: defineJsonResponse(WantedList, 'The wanted list.'), default: OPENAPI_ERROR_RESPONSE },
 })
 
 const clear = defineAdminRoute({
@@ -28,7 +28,7 @@ const clear = defineAdminRoute({
   summary: 'Removes the given lines, or all, from the wanted list. What is still needed returns with its next request.',
   tags: ['stock'],
   request: { query: emptyQuerySchema, body: { ...defineJsonBody(ClearWantedRequest), required: false } },
-  responses: { 204: { description: 'The entries are removed.' }, default: ERROR_RESPONSE_SPEC },
+  responses: { 204: { description: 'The entries are removed.' }, default: OPENAPI_ERROR_RESPONSE },
 })
 
 /** The wanted list: `/wanted`. */

@@ -8,7 +8,7 @@ import type { PolicyViolation } from '../policy/policy.ts'
  */
 
 /** Fetching and verifying. */
-export interface FetchObserver {
+export interface DownloadAndVerificationObserver {
   /** One platform of a release was accepted by this rule, or its metadata or archive was rejected with this code. */
   verificationEnded(result: PackageAuthentication['rule'] | ErrorCode): void
   /**
@@ -30,7 +30,7 @@ export interface PolicyObserver {
 export type EvictionReason = 'unused' | 'orphan'
 
 /** Making room on the disk. */
-export interface DiskSpaceObserver {
+export interface CacheEvictionObserver {
   /** An item or an orphan was deleted. `bytes` is the freed disk space, or 0 if another item shares the blob. */
   evicted(eviction: { readonly reason: EvictionReason; readonly bytes: number }): void
   /** A download was rejected with `STORAGE_FULL`, because nothing could be evicted for it. */
@@ -57,7 +57,7 @@ export interface JobObserver {
 }
 
 /** The results of verification. */
-export interface ScrubObserver {
+export interface CacheVerificationObserver {
   /** One stored file was checked; `bytes` is what was read of it. */
   scrubbed(check: { readonly bytes: number; readonly result: 'good' | 'damaged' | 'missing' }): void
   /** A verification of everything has ended at `at` (ms since 1970). The numbers include repaired problems. */

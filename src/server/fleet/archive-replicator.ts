@@ -8,7 +8,7 @@ import { notCachedError } from '../mirror/upstreams.ts'
 import type { ReleaseBucketSync, ReleaseBucketSyncParts } from './release-sync.ts'
 
 /** Copies provider archives to and from the bucket. */
-export class ArchiveReplicator implements FleetArchiveSync {
+export class ProviderArchiveBucketSync implements FleetArchiveSync {
   readonly #parts: ReleaseBucketSyncParts
   readonly #sync: ReleaseBucketSync
   readonly #resumed = new ConcurrencyLimit(2)

@@ -1,4 +1,4 @@
-import type { CachedRepository, FleetStatistics } from '../../admin-api/inventory.ts'
+import type { CachedRepository, FleetBucketStatistics } from '../../admin-api/inventory.ts'
 import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import { parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
@@ -11,7 +11,7 @@ import {
 import type { ListingRowByKind } from '../operations/kinds/kind.ts'
 import { paginateRepositories, type RepositoryListingFilter } from '../operations/repositories/repository-listing.ts'
 import { MOST_USED_ITEMS_LIMIT } from '../operations/statistics.ts'
-import type { FleetBucketContents } from '../operations/transfer/export.ts'
+import type { ExportableBucketContents } from '../operations/transfer/export.ts'
 import type { BucketIndex } from './bucket-index.ts'
 import type { BucketIndexCache } from './bucket-index-cache.ts'
 import type { FleetParts } from './fleet-parts.ts'
@@ -61,7 +61,7 @@ export class FleetInventory {
     }
   }
 
-  async statistics(signal: AbortSignal): Promise<FleetStatistics> {
+  async statistics(signal: AbortSignal): Promise<FleetBucketStatistics> {
     const { usage, maxSize = null } = this.#parts
     const { index, indexedAt } = await this.#recent(signal)
     const { items, repositories } = index
@@ -84,13 +84,13 @@ export class FleetInventory {
   }
 
   /** For the catalog; as recent as the listings. */
-  async recentContents(signal: AbortSignal): Promise<FleetBucketContents> {
+  async recentContents(signal: AbortSignal): Promise<ExportableBucketContents> {
     const { index } = await this.#recent(signal)
     return { items: index.items.all(), copies: listRepositoryCopies(index) }
   }
 
   /** Unlike the listings, it is never out of date, and has no unpublished version. */
-  async contents(signal: AbortSignal): Promise<FleetBucketContents> {
+  async contents(signal: AbortSignal): Promise<ExportableBucketContents> {
     const { index } = await awaitUnlessAborted(this.#parts.indexCache.current(), signal)
     const items = []
     for (const item of index.items.all()) if (!(await this.#parts.isUnpublished(item.name))) items.push(item)

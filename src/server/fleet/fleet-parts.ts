@@ -3,7 +3,7 @@ import type { AddressByItemKind, ItemAddress, ItemKind } from '../../terraform/p
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { ItemRemover } from '../cache/inventory/item-remover.ts'
-import type { FetchObserver } from '../cache/observer.ts'
+import type { DownloadAndVerificationObserver } from '../cache/observer.ts'
 import type { AllowedUpstreamSources } from '../mirror/upstreams.ts'
 import type { VersionAndPlatform } from '../operations/kinds/kind.ts'
 import type { BlobHoldTracker } from '../store/blob-holds.ts'
@@ -39,7 +39,7 @@ export interface FleetParts {
   /** Call it when an item was cached. Runs `SharedVersionLists.cacheList` in the background. */
   readonly cacheVersionList: (item: ItemAddress) => void
   readonly metadata: MetadataCache
-  readonly observer: FetchObserver
+  readonly observer: DownloadAndVerificationObserver
   readonly shutdown: AbortSignal
   readonly log: Log
 }

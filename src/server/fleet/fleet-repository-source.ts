@@ -6,7 +6,7 @@ import {
   parseRepositoryFromGitSource,
   type RepositoryAddress,
 } from '../../terraform/protocol/repository-address.ts'
-import type { RepositoryFetchRequest, RepositorySource } from '../mirror/repositories/repository-source.ts'
+import type { RepositoryFetchRequest, RepositorySyncStrategy } from '../mirror/repositories/repository-source.ts'
 import type { RepositoryUpdater } from '../mirror/repositories/repository-updater.ts'
 import { notCachedError } from '../mirror/upstreams.ts'
 import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
@@ -20,7 +20,7 @@ import { BucketGitBundleRemover } from './git-bundle-remover.ts'
 import { SharedGitBundleStore } from './shared-bundles.ts'
 import {
   EMPTY_SHARED_REPOSITORY_RECORD,
-  type FleetRepositorySourceParts,
+  type FleetRepositorySyncStrategyParts,
   fleetRecordHasAllReleaseTags,
   GIT_CHANGE_FEED_TOPIC,
   purgeSharedRepository,
@@ -46,14 +46,14 @@ interface Update {
  * Fetches git repositories for a replica. Each replica has its own copies, and the bucket has the frozen tags and a
  * bundle of each repository.
  */
-export class FleetRepositorySource implements RepositorySource {
-  readonly #parts: FleetRepositorySourceParts
+export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
+  readonly #parts: FleetRepositorySyncStrategyParts
   readonly #sharedTags: SharedGitTagStore
   readonly #bundles: SharedGitBundleStore
   readonly #bundleRemover: BucketGitBundleRemover
   readonly #listings = new SingleFlight<string[]>()
 
-  constructor(parts: FleetRepositorySourceParts) {
+  constructor(parts: FleetRepositorySyncStrategyParts) {
     this.#parts = parts
     this.#sharedTags = new SharedGitTagStore(parts)
     this.#bundleRemover = new BucketGitBundleRemover(parts.store, parts.shutdown)

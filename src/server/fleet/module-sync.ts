@@ -7,7 +7,7 @@ import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../cache/item-name.ts'
 import { hasFrozenModuleChanged } from '../mirror/modules/module-change.ts'
 import type { ProposedModuleRecord } from '../mirror/modules/module-fleet.ts'
-import { listCachedModuleContents, ModuleRecord } from '../mirror/modules/module-record.ts'
+import { listCachedModuleSnapshots, ModuleRecord } from '../mirror/modules/module-record.ts'
 import type { ModuleStore } from '../mirror/modules/module-store.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
@@ -162,7 +162,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
         if (overrulesPins) return { ...FORGOTTEN_MODULE, purged: false, purgedAt: store.bucket.now() }
         if (current?.record === null) return undefined
         const shared = current ?? { record: own, purged: false, overrules: false }
-        const states = shared.purged ? [] : listCachedModuleContents(shared.record ?? undefined)
+        const states = shared.purged ? [] : listCachedModuleSnapshots(shared.record ?? undefined)
         if (!states.every((state) => selectItem({ name: formatModuleVersionId(id), ...state }))) return undefined
         const purgedAt = shared.purged ? shared.purgedAt : store.bucket.now()
         return { ...(forget ? FORGOTTEN_MODULE : shared), purged: true, purgedAt }
@@ -214,7 +214,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
     earlierDigest?: Sha256,
   ): Promise<ModuleRecord | undefined> {
     const { store, moduleStore, holds, cacheVersionList } = this.#parts
-    const digests = listCachedModuleContents(record).map(({ digest }) => digest)
+    const digests = listCachedModuleSnapshots(record).map(({ digest }) => digest)
     await using held = new AsyncDisposableStack()
     for (const digest of digests) held.use(await holds.hold(digest, 'recording'))
     if (!(await store.blobs.download(record.state.digest))) return undefined

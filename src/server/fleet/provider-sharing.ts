@@ -3,7 +3,7 @@ import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { storedVersionEntrySchema } from '../mirror/providers/provider-version-lister.ts'
 import { toPackageListingRow } from '../operations/kinds/provider/package-rows.ts'
-import type { ArchiveReplicator } from './archive-replicator.ts'
+import type { ProviderArchiveBucketSync } from './archive-replicator.ts'
 import type { FleetItemKindAdapter, FleetParts } from './fleet-parts.ts'
 import { type BucketRecordSummary, EMPTY_BUCKET_RECORD_SUMMARY } from './record-summary.ts'
 import type { ReleaseBucketSync } from './release-sync.ts'
@@ -14,7 +14,7 @@ import type { FleetSignedProviderTracker } from './signed-provider-tracker.ts'
 /** Providers in the bucket: one record for each release. */
 export function createFleetProviderAdapter(
   sync: ReleaseBucketSync,
-  { archives, trust }: { archives: ArchiveReplicator; trust: FleetSignedProviderTracker },
+  { archives, trust }: { archives: ProviderArchiveBucketSync; trust: FleetSignedProviderTracker },
 ): FleetItemKindAdapter<'provider'> {
   return {
     topic: 'release',

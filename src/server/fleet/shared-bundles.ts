@@ -11,7 +11,7 @@ import type { GitBundleInfo, IncomingGitBundle, RepositoryUpdateOptions } from '
 import type { BucketGitBundleRemover } from './git-bundle-remover.ts'
 import {
   EMPTY_SHARED_REPOSITORY_RECORD,
-  type FleetRepositorySourceParts,
+  type FleetRepositorySyncStrategyParts,
   type SharedGitTagStore,
   SharedRepositoryRecord,
 } from './shared-tags.ts'
@@ -33,7 +33,7 @@ export interface GitBundleUploadOptions {
 
 /** One bundle of each repository in the bucket, for replicas that are new, sealed, or cut off from the origin. */
 export class SharedGitBundleStore {
-  readonly #parts: FleetRepositorySourceParts
+  readonly #parts: FleetRepositorySyncStrategyParts
   readonly #sharedTags: SharedGitTagStore
   readonly #remover: BucketGitBundleRemover
   /** By repository, the digest of the last bundle that had nothing new for the local copy. */
@@ -41,7 +41,7 @@ export class SharedGitBundleStore {
   readonly #serial = new KeyedMutex()
   readonly #uploads = new ConcurrencyLimit(MAX_UPLOADS)
 
-  constructor(parts: FleetRepositorySourceParts, sharedTags: SharedGitTagStore, remover: BucketGitBundleRemover) {
+  constructor(parts: FleetRepositorySyncStrategyParts, sharedTags: SharedGitTagStore, remover: BucketGitBundleRemover) {
     this.#parts = parts
     this.#sharedTags = sharedTags
     this.#remover = remover

@@ -1,14 +1,14 @@
 import { isDeepStrictEqual } from 'node:util'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
-import { createPinnedSet, PinnedSet, type PinSetUpdateFunction } from '../cache/pins/pinned-set.ts'
+import { createPinSetRecord, PinSetRecord, type PinSetUpdateFunction } from '../cache/pins/pinned-set.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 
 /** Null after an operator deleted the set. */
-const SharedSetSchema = PinnedSet.nullable()
-type SharedChange = (shared: PinnedSet | null | undefined) => typeof shared
+const SharedSetSchema = PinSetRecord.nullable()
+type SharedChange = (shared: PinSetRecord | null | undefined) => typeof shared
 
 /**
  * The pin sets of all replicas. Changes are written to the bucket first. Every method throws MirrorError `BUCKET_*` and
@@ -28,11 +28,11 @@ export class SharedPinStore implements ChangeFeedFollower {
   }
 
   /** Creates or changes a set at all replicas. */
-  async put(name: string, change: PinSetUpdateFunction): Promise<PinnedSet> {
+  async put(name: string, change: PinSetUpdateFunction): Promise<PinSetRecord> {
     const now = this.#store.bucket.now()
-    let set = createPinnedSet(name, change(this.#sets.get(name)), now)
+    let set = createPinSetRecord(name, change(this.#sets.get(name)), now)
     await this.#replace(name, (shared) => {
-      if (shared !== undefined) set = createPinnedSet(name, change(shared ?? undefined), now)
+      if (shared !== undefined) set = createPinSetRecord(name, change(shared ?? undefined), now)
       return set
     })
     return set
@@ -54,7 +54,7 @@ export class SharedPinStore implements ChangeFeedFollower {
   /** If the record is missing or invalid, the copy of this replica restores it. */
   async changed(name: string): Promise<void> {
     let isRestored = false
-    const restore = (shared: PinnedSet | null | undefined) => {
+    const restore = (shared: PinSetRecord | null | undefined) => {
       isRestored = shared === undefined && this.#sets.get(name) !== undefined
       return isRestored ? this.#sets.get(name) : undefined
     }

@@ -6,7 +6,7 @@ import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { readStoredRecord, storedSha256Schema } from '../cache/stored-record.ts'
 import { getRepositoryRecordKey } from '../mirror/repositories/frozen-tags.ts'
 import { renamedRepositoryAddressSchema } from '../mirror/repositories/renames.ts'
-import type { RepositorySourceParts } from '../mirror/repositories/repository-source.ts'
+import type { RepositorySyncStrategyParts } from '../mirror/repositories/repository-source.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { RecordStore } from '../store/record-store.ts'
 import type { ReleaseTagCommits } from '../upstream/git-repository-store.ts'
@@ -45,7 +45,7 @@ export type SharedRepositoryRecord = z.infer<typeof SharedRepositoryRecord>
 /** Stands in for a repository that has no record in the bucket. */
 export const EMPTY_SHARED_REPOSITORY_RECORD: SharedRepositoryRecord = { format: 1, releases: {}, accepted: [] }
 
-export interface FleetRepositorySourceParts extends RepositorySourceParts {
+export interface FleetRepositorySyncStrategyParts extends RepositorySyncStrategyParts {
   readonly store: FleetStore
   /** The records of this replica. */
   readonly records: RecordStore
@@ -59,9 +59,9 @@ export interface FleetRepositorySourceParts extends RepositorySourceParts {
  * attempt, and throws MirrorError `BUCKET_*` or `STORAGE_*`.
  */
 export class SharedGitTagStore {
-  readonly #parts: FleetRepositorySourceParts
+  readonly #parts: FleetRepositorySyncStrategyParts
 
-  constructor(parts: FleetRepositorySourceParts) {
+  constructor(parts: FleetRepositorySyncStrategyParts) {
     this.#parts = parts
   }
 

@@ -15,7 +15,7 @@ import type { FleetParts } from './fleet-parts.ts'
 const CONCURRENT_READS = 16
 
 /** Where the versions of a provider or module are in the bucket. */
-export interface BucketVersionSource<Address, Entry> {
+export interface BucketVersionRecordLayout<Address, Entry> {
   keyOf(address: Address): RecordKey
   /** Reads back an entry that was saved as JSON. */
   readonly schema: z.ZodType<Entry>
@@ -28,7 +28,7 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
   implements FleetVersionSource<Address, Entry>
 {
   readonly #parts: FleetParts
-  readonly #source: BucketVersionSource<Address, Entry>
+  readonly #source: BucketVersionRecordLayout<Address, Entry>
   readonly #lists = new LRUCache<string, { at: number; entries: Entry[] }>({ max: 2_000 })
   /** By name and ETag. */
   readonly #entries = new LRUCache<string, { entry: Entry | undefined }>({ max: 10_000 })
@@ -36,7 +36,7 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
   readonly #listings = new SingleFlight<void>()
   readonly #loads = new SingleFlight<Entry[]>()
 
-  constructor(parts: FleetParts, source: BucketVersionSource<Address, Entry>) {
+  constructor(parts: FleetParts, source: BucketVersionRecordLayout<Address, Entry>) {
     this.#parts = parts
     this.#source = source
   }

@@ -13,7 +13,7 @@ import type { ProviderService } from '../mirror/providers/provider-service.ts'
 import type { UncompressedArchiveCache } from '../mirror/providers/uncompressed-archives.ts'
 import type { GitRepositoryService } from '../mirror/repositories/git-repository-service.ts'
 import type { AllowedUpstreamSources } from '../mirror/upstreams.ts'
-import type { CallerView } from '../mirror/view.ts'
+import type { CallerAccessView } from '../mirror/view.ts'
 import type { RepositoryFileReader } from '../operations/wanted/lacks-directory.ts'
 import { getMirrorBaseUrl } from './requests/base-url.ts'
 import { getRequestLogContext, type HonoNodeEnv } from './requests/request-log-context.ts'
@@ -25,7 +25,7 @@ import {
   UNCOMPRESSED_MIRROR_BASE_PATH,
 } from './responses/links.ts'
 import { addDefaultOriginToPath } from './routes/default-origin.ts'
-import { createExplainMissingItemRoutes } from './routes/explain-routes.ts'
+import { createFailedInitDiagnosisRoutes } from './routes/explain-routes.ts'
 import { createGitRoutes, GIT_BASE_PATH } from './routes/git-routes.ts'
 import { createHealthRoutes, type ReadinessState } from './routes/health-routes.ts'
 import { createInstallerRoutes, type InstallerRouteParts } from './routes/installer-routes.ts'
@@ -57,11 +57,12 @@ export interface PublicAppParts
   readonly modules: ModuleService
   readonly sources: AllowedUpstreamSources
   /**
-   * All configured origins. Use it only for results that are the same for every caller. Routes call `getCallerView`.
+   * All configured origins. Use it only for results that are the same for every caller. Routes call
+   * `getCallerAccessView`.
    */
-  readonly unrestrictedView: CallerView
-  readonly getClientProfile: (view: CallerView) => CallerAccessProfile
-  readonly allowsDirectDownload: (view: CallerView, item: ItemVersion) => Promise<boolean>
+  readonly unrestrictedView: CallerAccessView
+  readonly getClientProfile: (view: CallerAccessView) => CallerAccessProfile
+  readonly allowsDirectDownload: (view: CallerAccessView, item: ItemVersion) => Promise<boolean>
   readonly login: () => LoginServiceAdvertiser | undefined
   readonly instanceId: string
   readonly delivery: ArchiveDeliveryMode
@@ -93,7 +94,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HonoNodeEnv> {
   if (parts.repositories !== undefined)
     app.route(GIT_BASE_PATH, createGitRoutes(parts.repositories, { hasParent: parts.sources.parentOf !== undefined }))
   app.route('/', createServiceDiscoveryRoutes(parts))
-  app.route('/', createExplainMissingItemRoutes(parts))
+  app.route('/', createFailedInitDiagnosisRoutes(parts))
   app.route(PROGRAM_RELEASES_ROUTE_PREFIX, createReleaseSiteRoutes(parts))
   app.route('/', createHealthRoutes(parts))
   app.route('/', createInstallerRoutes(parts))

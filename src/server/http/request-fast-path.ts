@@ -1,10 +1,10 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
-import type { CallerView } from '../mirror/view.ts'
+import type { CallerAccessView } from '../mirror/view.ts'
 import { nextRequestId } from './requests/request-id.ts'
 import { userAgentAcceptsOnlyH1Hashes } from './requests/user-agent.ts'
 import { getResponseCacheKey, type HotResponseCache } from './responses/hot-response-cache.ts'
-import { parseNegotiationHeaders } from './responses/rendered-json-response.ts'
+import { parseEtagAndGzipHeaders } from './responses/rendered-json-response.ts'
 
 /** Node lowercases header names. */
 const HOPS = HOPS_HEADER.toLowerCase()
@@ -13,7 +13,7 @@ const HOPS = HOPS_HEADER.toLowerCase()
 export type RequestFastPath = (
   incoming: IncomingMessage,
   outgoing: ServerResponse,
-  view: CallerView,
+  view: CallerAccessView,
   client: string | undefined,
 ) => boolean
 
@@ -27,7 +27,7 @@ export function createRequestFastPath(responseCache: HotResponseCache): RequestF
     // Only the app detects loops between mirrors, and makes sure that there are hashes for old clients.
     if (method !== 'GET' || headers[HOPS] !== undefined || userAgentAcceptsOnlyH1Hashes(headers['user-agent']))
       return false
-    const variant = responseCache.find(getResponseCacheKey(view, incoming), parseNegotiationHeaders(incoming))
+    const variant = responseCache.find(getResponseCacheKey(view, incoming), parseEtagAndGzipHeaders(incoming))
     if (variant === undefined) return false
     const id = nextRequestId()
     outgoing.writeHead(variant.status, [...variant.headers, id])

@@ -2,7 +2,7 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { getRequestListener } from '@hono/node-server'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
-import { findMaliciousUrlReason } from './requests/malicious-url.ts'
+import { findMaliciousRequestTargetReason } from './requests/malicious-url.ts'
 import {
   createRequestLogContext,
   getRequestLogContext,
@@ -90,12 +90,12 @@ export function findBadMethodOrUrlError(
   if (method !== 'GET' && method !== 'HEAD' && !isGitPost(incoming)) {
     return new MirrorError('METHOD_NOT_ALLOWED', `${method} is not served here; use GET or HEAD`, { method })
   }
-  return findMaliciousUrlError(url)
+  return findMaliciousRequestTargetError(url)
 }
 
 /** The error for a malicious request target, or undefined if the target is safe. */
-export function findMaliciousUrlError(target: string): MirrorError | undefined {
-  const reason = findMaliciousUrlReason(target)
+export function findMaliciousRequestTargetError(target: string): MirrorError | undefined {
+  const reason = findMaliciousRequestTargetReason(target)
   return reason === undefined ? undefined : hostileInputError(reason)
 }
 

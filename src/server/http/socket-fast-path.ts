@@ -3,16 +3,16 @@ import type { Socket } from 'node:net'
 import { LRUCache } from 'lru-cache'
 import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { CallerAuthenticator } from '../access/caller-authenticator.ts'
-import { urlMayHaveCredentials } from './requests/credentials.ts'
+import { requestTargetMayHaveCredentials } from './requests/credentials.ts'
 import { nextRequestId } from './requests/request-id.ts'
 import type { TrustedProxies } from './requests/trusted-proxies.ts'
 import { userAgentAcceptsOnlyH1Hashes } from './requests/user-agent.ts'
 import { getResponseCacheKey, type HotResponseCache } from './responses/hot-response-cache.ts'
-import { type NegotiationHeaders, parseNegotiationHeaders } from './responses/rendered-json-response.ts'
+import { type EtagAndGzipHeaders, parseEtagAndGzipHeaders } from './responses/rendered-json-response.ts'
 import { SocketWriteBatch } from './responses/write-batch.ts'
 
 /** A request whose exact bytes were seen before. */
-interface KnownRequest extends NegotiationHeaders {
+interface KnownRequest extends EtagAndGzipHeaders {
   readonly key: string
   /** The view in `key`. */
   readonly viewId: string
@@ -117,9 +117,9 @@ export class SocketFastPath {
     )
       return
     const view = this.#authenticator().anonymous?.view
-    if (view === undefined || urlMayHaveCredentials(incoming.url ?? '')) return
+    if (view === undefined || requestTargetMayHaveCredentials(incoming.url ?? '')) return
     const known = {
-      ...parseNegotiationHeaders(incoming),
+      ...parseEtagAndGzipHeaders(incoming),
       key: getResponseCacheKey(view, incoming),
       viewId: view.id,
       headers,

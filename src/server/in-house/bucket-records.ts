@@ -85,7 +85,7 @@ export function getInHousePublicationTime(record: InHouseVersionBucketRecord): n
 }
 
 /** The digests of the files that a record references. */
-export function getPublishedDigests(record: InHouseVersionBucketRecord | undefined) {
+export function getInHouseRecordFileDigests(record: InHouseVersionBucketRecord | undefined) {
   if (record === undefined) return []
   return 'packages' in record ? record.packages.map(({ digest }) => digest) : record.digest ? [record.digest] : []
 }

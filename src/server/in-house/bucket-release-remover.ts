@@ -8,7 +8,7 @@ import { recordFilePath } from '../store/disk/record-path.ts'
 import {
   CachingBucketRecordLister,
   getInHousePublicationTime,
-  getPublishedDigests,
+  getInHouseRecordFileDigests,
   IN_HOUSE_BUCKET_FILES_PREFIX,
   IN_HOUSE_BUCKET_PREFIX,
   InHouseVersionBucketRecord,
@@ -32,7 +32,7 @@ export class InHouseBucketReleaseRemover implements InHouseReleaseRemover {
   }
 
   async find(item: ItemVersion) {
-    const digests = getPublishedDigests(
+    const digests = getInHouseRecordFileDigests(
       await this.#store.records.read(keyOf(item), InHouseVersionBucketRecord).catch(skipInvalidBucketRecord),
     )
     return { places: digests.map((digest) => formatLocation(IN_HOUSE_BUCKET_FILES_PREFIX + digest)), digests }
@@ -44,7 +44,7 @@ export class InHouseBucketReleaseRemover implements InHouseReleaseRemover {
     const empty = (current: InHouseVersionBucketRecord | undefined): InHouseVersionBucketRecord | undefined => {
       // Only an operator's command reserves a number, or a slow replica could undo `--forget`.
       const isDue = current
-        ? getInHousePublicationTime(current) <= before && getPublishedDigests(current).length > 0
+        ? getInHousePublicationTime(current) <= before && getInHouseRecordFileDigests(current).length > 0
         : before === Infinity
       if (!isDue) return undefined
       const record = { format: 1, version: item.version, publishedAt: current?.publishedAt ?? 0 } as const
@@ -57,7 +57,7 @@ export class InHouseBucketReleaseRemover implements InHouseReleaseRemover {
     const findUnowned = async (): Promise<string[]> => {
       const all = await this.#listRecords()
       return stored.flatMap((digest) => {
-        const owners = all.filter(({ record }) => getPublishedDigests(record).some((each) => each === digest))
+        const owners = all.filter(({ record }) => getInHouseRecordFileDigests(record).some((each) => each === digest))
         if (owners.length === 0) return IN_HOUSE_BUCKET_FILES_PREFIX + digest
         const reason = `it is also the content of ${owners.map(({ key }) => inHouseRecordKeyToItemName(key)).join(', ')}; unpublish that too`
         result.remaining.push({ place: formatLocation(IN_HOUSE_BUCKET_FILES_PREFIX + digest), reason })
@@ -90,7 +90,9 @@ export class InHouseBucketReleaseRemover implements InHouseReleaseRemover {
       const all = await this.#listRecords()
       if (all.some(({ record }) => record === undefined)) return []
       const needed = new Set(
-        all.flatMap(({ record }) => getPublishedDigests(record).map((digest) => IN_HOUSE_BUCKET_FILES_PREFIX + digest)),
+        all.flatMap(({ record }) =>
+          getInHouseRecordFileDigests(record).map((digest) => IN_HOUSE_BUCKET_FILES_PREFIX + digest),
+        ),
       )
       const orphans: string[] = []
       // A file may have been uploaded again since the listing.

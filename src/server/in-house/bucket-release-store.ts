@@ -169,7 +169,7 @@ export class InHouseBucketReleaseStore implements InHouseReleaseStore {
  * while `shared.key` is rotated.
  * @throws MirrorError `BUCKET_*`
  */
-export async function loadFleetSigningKey({ records, keys, bucket }: FleetStore): Promise<PrivateKey> {
+export async function loadFleetInHouseSigningKey({ records, keys, bucket }: FleetStore): Promise<PrivateKey> {
   const { openpgp } = await loadOpenPgp()
   const passphrases = keys.derive('signing key')
   const key = [IN_HOUSE_BUCKET_PREFIX, 'signing-key']

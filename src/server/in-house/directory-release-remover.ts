@@ -9,7 +9,7 @@ import { parseVersion, type Version } from '../../terraform/protocol/versions/ve
 import { fsyncDirectory } from '../store/disk/durable-directories.ts'
 import {
   inHouseModulePathSegments,
-  listInHouseProviderDirectories,
+  listInHouseProviderDirEntries,
   MAX_IN_HOUSE_PROVIDER_DIR_DEPTH,
 } from './directory-release-store.ts'
 import { InHouseDirectory, type InHouseDirectoryEntry, isDirectoryMissingOrEmpty } from './in-house-directory.ts'
@@ -85,7 +85,7 @@ async function findProviderEntries(
 ): Promise<InHouseDirectoryEntry[]> {
   const versionOf = ({ name }: InHouseDirectoryEntry) => parseReleaseFileName(name)?.release?.version
   const found: InHouseDirectoryEntry[] = []
-  for (const entry of await listInHouseProviderDirectories(directory, address)) {
+  for (const entry of await listInHouseProviderDirEntries(directory, address)) {
     const files = await directory.files([entry], MAX_IN_HOUSE_PROVIDER_DIR_DEPTH)
     const isNamed = entry.stats.isDirectory() && parseVersion(entry.name.replace(/^v/i, '')) === version
     const isWhole = isNamed && files.every((file) => (versionOf(file) ?? version) === version)

@@ -47,7 +47,7 @@ export class InHouseDirectoryReleaseStore implements InHouseReleaseStore {
 
   async providers(address: ProviderAddress): Promise<InHouseProviderRelease[]> {
     const { needsSignature } = this.#parts
-    const { directory, entries } = await this.#list((directory) => listInHouseProviderDirectories(directory, address))
+    const { directory, entries } = await this.#list((directory) => listInHouseProviderDirEntries(directory, address))
     const files = await directory.files(entries, MAX_IN_HOUSE_PROVIDER_DIR_DEPTH)
     const found = await readInHouseProviderReleases(files, { directory, type: address.type, needsSignature })
     const releases = new Map(found.map((release) => [release.version, release]))
@@ -182,7 +182,7 @@ export class InHouseDirectoryReleaseStore implements InHouseReleaseStore {
 }
 
 /** The top-level entries in a provider's directories. */
-export async function listInHouseProviderDirectories(
+export async function listInHouseProviderDirEntries(
   directory: InHouseDirectory,
   address: ProviderAddress,
 ): Promise<InHouseDirectoryEntry[]> {

@@ -11,11 +11,11 @@ import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
 import { type InHouseDirectory, type InHouseDirectoryEntry, memoizeFileInspection } from './in-house-directory.ts'
 import {
   hasTerraformExtension,
-  type InHouseModuleFileListing,
+  type InHouseModuleDirectoryContents,
   type InHouseModuleUnpackingParts,
-  listInHouseModuleFiles,
   openInHouseModuleArchive,
   openInHouseModuleDirectory,
+  scanInHouseModuleDirectory,
 } from './module-trees.ts'
 import type { InHouseModuleRelease } from './releases.ts'
 
@@ -114,10 +114,10 @@ async function measureComplete(
  * Waits if the last change is recent.
  * @throws MirrorError `MODULE_INVALID` if the directory is still changing
  */
-async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<InHouseModuleFileListing> {
+async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<InHouseModuleDirectoryContents> {
   // Listing can be slow, and may miss changes made after it began.
   const listedAt = Date.now()
-  const listing = await listInHouseModuleFiles(path, limits)
+  const listing = await scanInHouseModuleDirectory(path, limits)
   if (!listing.entries.some((entry) => hasTerraformExtension(entry.path))) {
     throw invalidModuleError('it has no .tf or .tofu file')
   }
@@ -125,7 +125,7 @@ async function listWhenStable(path: string, limits: ModuleSizeLimits): Promise<I
   const waitMs = Math.min(SETTLE_MS, listing.changedAt + SETTLE_MS - listedAt)
   if (waitMs <= 0) return listing
   await sleep(waitMs)
-  const again = await listInHouseModuleFiles(path, limits)
+  const again = await scanInHouseModuleDirectory(path, limits)
   if (again.changedAt !== listing.changedAt || again.entries.length !== listing.entries.length) {
     throw invalidModuleError('its files are still changing')
   }

@@ -9,10 +9,10 @@ import {
   resolveModuleTreeLinks,
 } from '../../terraform/module-archive/tree-links.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
-import { findCommonDirectoryPrefix, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
+import { findModuleWrapperDirectory, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { unpackModulePackedByOtherMirror } from '../upstream/module-source/packed-module.ts'
 import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
-import type { ModuleFile, ModuleFileTree, ModuleSizeLimits } from '../upstream/module-upstream.ts'
+import type { ModuleFileTree, ModuleFileTreeEntry, ModuleSizeLimits } from '../upstream/module-upstream.ts'
 
 export interface InHouseModuleUnpackingParts {
   readonly workspaces: TempWorkspaceFactory
@@ -26,7 +26,7 @@ export interface CleanedInHouseModuleTree extends ModuleFileTree {
 }
 
 /** The files and links below a directory. `content` is an absolute path. */
-export interface InHouseModuleFileListing {
+export interface InHouseModuleDirectoryContents {
   readonly entries: readonly FileOrLinkEntry<string>[]
   /** When something in it last changed. Milliseconds since 1970. */
   readonly changedAt: number
@@ -36,10 +36,10 @@ export interface InHouseModuleFileListing {
  * Lists a module's directory without following links.
  * @throws MirrorError `MODULE_INVALID`; system errors
  */
-export async function listInHouseModuleFiles(
+export async function scanInHouseModuleDirectory(
   root: string,
   limits: ModuleSizeLimits,
-): Promise<InHouseModuleFileListing> {
+): Promise<InHouseModuleDirectoryContents> {
   const entries: FileOrLinkEntry<string>[] = []
   const directories = ['']
   let changedAt = 0
@@ -67,11 +67,11 @@ export async function listInHouseModuleFiles(
  * @throws MirrorError `MODULE_INVALID`; system errors
  */
 export function openInHouseModuleDirectory(
-  { entries }: InHouseModuleFileListing,
+  { entries }: InHouseModuleDirectoryContents,
   limits: ModuleSizeLimits,
 ): Promise<ModuleFileTree> {
   const { files, notes } = resolveModuleTreeLinks(entries, { limits, stripTopDirectory: false })
-  const readable = [...files].map(([path, file]): [string, ModuleFile] => [
+  const readable = [...files].map(([path, file]): [string, ModuleFileTreeEntry] => [
     path,
     { ...file, read: () => createReadStream(file.content) },
   ])
@@ -106,7 +106,7 @@ export function hasTerraformExtension(path: string): boolean {
 async function toModule(tree: Omit<ModuleFileTree, 'revision'>): Promise<CleanedInHouseModuleTree> {
   const kept = [...tree.files].filter(([path]) => !path.split('/').some(isStateOrToolFile))
   if (!kept.some(([path]) => hasTerraformExtension(path))) throw invalidModuleError('it has no .tf or .tofu file')
-  const top = findCommonDirectoryPrefix(kept.map(([path]) => path))
+  const top = findModuleWrapperDirectory(kept.map(([path]) => path))
   const files = kept.map(([path, file]) => [path.slice(top.length), file] as const)
   const working = new Set([...tree.files.keys()].flatMap((path) => path.split('/').find(isStateOrToolFile) ?? []))
   const changes = [

@@ -6,7 +6,7 @@ import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
-import type { SignedChecksums } from '../../terraform/protocol/unverified-release.ts'
+import type { MirrorSignedChecksums } from '../../terraform/protocol/unverified-release.ts'
 import type { ListInHouseItems } from '../operations/in-house-inventory.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
@@ -88,7 +88,7 @@ export class InHouseOriginSet {
   }
 
   /** Signs digests, by file name, with the mirror's own key. */
-  readonly sign = async (digests: ReadonlyMap<string, string>): Promise<SignedChecksums> =>
+  readonly sign = async (digests: ReadonlyMap<string, string>): Promise<MirrorSignedChecksums> =>
     await signChecksums(digests, await this.#openOwnKey())
 
   /**
@@ -162,7 +162,7 @@ export class InHouseOriginSet {
     const open = async (): Promise<PrivateKey> =>
       fleetStore === undefined
         ? await loadOrCreateInHouseSigningKey(config.stateDir)
-        : await (await import('./bucket-release-store.ts')).loadFleetSigningKey(fleetStore)
+        : await (await import('./bucket-release-store.ts')).loadFleetInHouseSigningKey(fleetStore)
     this.#ownKey ??= open().catch((error: unknown) => {
       this.#ownKey = undefined
       throw error

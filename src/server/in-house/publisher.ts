@@ -44,7 +44,7 @@ const MAX_FILES = 100
 const MAX_RELEASE_ARCHIVES = 4
 
 /** Identifies a version's content: the SHA-256 of each package by platform, or the digest of a module's files. */
-export type VersionContentDigests = ReadonlyMap<string, string>
+export type InHouseVersionDigests = ReadonlyMap<string, string>
 
 export interface PublisherParts extends InHouseModuleUnpackingParts, InHouseSignatureRules {
   readonly store: InHouseReleaseStore
@@ -63,16 +63,16 @@ export interface PublishUpload {
    * The digests that clients have already installed for a version, even if the origin has lost its files since.
    * @throws MirrorError `VERSION_EXISTS` if it was unpublished
    */
-  readonly findInstalled: (item: ItemVersion) => Promise<VersionContentDigests>
+  readonly findInstalled: (item: ItemVersion) => Promise<InHouseVersionDigests>
   readonly signal: AbortSignal
 }
 
 /** A validated upload. */
 interface Candidate {
   readonly item: ItemVersion
-  readonly digests: VersionContentDigests
+  readonly digests: InHouseVersionDigests
   /** Undefined if the source does not have the version. */
-  findPublished(source: InHouseReleaseSource): Promise<VersionContentDigests | undefined>
+  findPublished(source: InHouseReleaseSource): Promise<InHouseVersionDigests | undefined>
   add(): Promise<boolean>
 }
 
@@ -155,12 +155,12 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   await pipeline(packTar(toTarFiles(tree)), createGzip(), createWriteStream(archive), { signal })
   const result = await addOnce(upload, parts, {
     item: { kind: 'module', address, version },
-    digests: getInHouseModuleDigests(tree),
+    digests: getInHouseModuleContentDigests(tree),
     async findPublished(source) {
       const published = findRelease(await source.modules(address), upload, version)
       if (!published?.isComplete) return published && new Map()
       await using files = await published.open(signal)
-      return getInHouseModuleDigests(files)
+      return getInHouseModuleContentDigests(files)
     },
     add: () => store.addModule(address, version, archive),
   })
@@ -191,9 +191,9 @@ function addOnce(
   { item, digests, findPublished, add }: Candidate,
 ) {
   const subject = { address: formatItemAddress(item), version: item.version }
-  const isContained = (other: VersionContentDigests): boolean =>
+  const isContained = (other: InHouseVersionDigests): boolean =>
     [...other].every(([name, digest]) => digests.get(name) === digest)
-  const isSame = (other: VersionContentDigests | undefined): boolean =>
+  const isSame = (other: InHouseVersionDigests | undefined): boolean =>
     other?.size === digests.size && isContained(other)
   const adding = serialByAddress.run(subject.address.toLowerCase(), async () => {
     let published = await findPublished(store)
@@ -239,13 +239,13 @@ async function receiveFiles({ body, path }: Staging, maxFileBytes: number): Prom
   }
 }
 
-async function packageDigests({ packages }: InHouseProviderRelease): Promise<VersionContentDigests> {
+async function packageDigests({ packages }: InHouseProviderRelease): Promise<InHouseVersionDigests> {
   const digests = new Map<string, string>()
   for (const { platform, digest } of packages) digests.set(formatPlatform(platform), await digest())
   return digests
 }
 
-export function getInHouseModuleDigests({ revision }: Pick<ModuleFileTree, 'revision'>): VersionContentDigests {
+export function getInHouseModuleContentDigests({ revision }: Pick<ModuleFileTree, 'revision'>): InHouseVersionDigests {
   return new Map([['files', revision.kind === 'archive' ? revision.digest : revision.commit]])
 }
 

@@ -6,14 +6,14 @@ import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { ModuleStore } from '../mirror/modules/module-store.ts'
 import type { ProviderStore } from '../mirror/providers/provider-store.ts'
 import { createInternalRequestContext } from '../mirror/request-context.ts'
-import type { OperationsByKind } from '../operations/kinds/kind.ts'
+import type { OperationsByItemKind } from '../operations/kinds/kind.ts'
 import type { PolicyExplainer } from '../operations/policy-explainer.ts'
 import type { InHouseOriginSet } from './origins.ts'
-import { getInHouseModuleDigests, type VersionContentDigests } from './publisher.ts'
+import { getInHouseModuleContentDigests, type InHouseVersionDigests } from './publisher.ts'
 
 export interface PublishOperationParts {
   readonly inHouse: InHouseOriginSet
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   readonly providerStore: ProviderStore
   readonly moduleStore: ModuleStore
   readonly policyReview: PolicyExplainer
@@ -60,10 +60,10 @@ export function createPublishOperation(parts: PublishOperationParts) {
 async function findInstalled(
   item: ItemVersion,
   { providerStore, moduleStore }: PublishOperationParts,
-): Promise<VersionContentDigests> {
+): Promise<InHouseVersionDigests> {
   if (item.kind === 'module') {
     const record = await moduleStore.findIncludingRemoved(item)
-    return record === undefined ? new Map() : getInHouseModuleDigests(record.state)
+    return record === undefined ? new Map() : getInHouseModuleContentDigests(record.state)
   }
   const { frozen, release } = await providerStore.find(item)
   const platforms = Object.entries((frozen && release?.platforms) ?? {})

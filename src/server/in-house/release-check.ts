@@ -1,7 +1,7 @@
 import { isMirrorError } from '../../base/errors.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import type { PublicSigningKey } from '../../terraform/protocol/unverified-release.ts'
-import { verifySignature } from '../../terraform/verify/signature.ts'
+import { verifyOpenPgpSignature } from '../../terraform/verify/signature.ts'
 import type { ModuleFileTree } from '../upstream/module-upstream.ts'
 import type { InHouseFileProblem, InHouseProviderRelease } from './releases.ts'
 
@@ -54,7 +54,7 @@ export async function findInHouseSignatureProblem(
   if (keys === undefined) return undefined
   if (sums === undefined || signature === undefined) return 'it is not signed'
   try {
-    await verifySignature(sums, signature, keys, { now: new Date(), expiredKeys })
+    await verifyOpenPgpSignature(sums, signature, keys, { now: new Date(), expiredKeys })
     return undefined
   } catch (error) {
     if (!isMirrorError(error) || !error.is('SIGNATURE_INVALID', 'KEY_UNREADABLE')) throw error

@@ -1,7 +1,7 @@
 import type { PrivateKey } from 'openpgp'
 import { MirrorError } from '../../base/errors.ts'
 import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts'
-import type { SignedChecksums } from '../../terraform/protocol/unverified-release.ts'
+import type { MirrorSignedChecksums } from '../../terraform/protocol/unverified-release.ts'
 import { readOpenPgpKeyFile, toRegistrySigningKey } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
 import { getOpenPgpKeyExpirationTime } from '../../terraform/verify/signature.ts'
@@ -93,7 +93,7 @@ export async function signChecksums(
   digests: ReadonlyMap<string, string>,
   key: PrivateKey,
   atMs = 0,
-): Promise<SignedChecksums> {
+): Promise<MirrorSignedChecksums> {
   const lines = [...digests.keys()].sort().map((name) => `${digests.get(name)}  ${name}\n`)
   const sums = Buffer.from(lines.join(''))
   return { keys: [toRegistrySigningKey(key)], sums, signature: await sign(sums, key, atMs) }

@@ -4,7 +4,11 @@ import { fileURLToPath } from 'node:url'
 import type { TarInputFile } from '../../base/files/tar.ts'
 import { INSTALL_SOURCE_MIRROR_FILES } from '../../base/runtime/install-source-mirror.ts'
 import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
-import { findUnbundledPackage, UNBUNDLED_PACKAGE_FILES, UNBUNDLED_PACKAGES } from '../../base/runtime/unbundled.ts'
+import {
+  findUnbundledNpmPackageDirectory,
+  UNBUNDLED_PACKAGE_FILES,
+  UNBUNDLED_PACKAGES,
+} from '../../base/runtime/unbundled.ts'
 import { tarEntryFromFile, tarEntryFromText } from './tar-files.ts'
 
 /**
@@ -24,7 +28,8 @@ export async function listCliPackageFiles(): Promise<TarInputFile[]> {
   const project = fileURLToPath(PROJECT_ROOT_URL)
   const { name, version, license } = await readManifest(project)
   const dependencies: Record<string, unknown> = {}
-  for (const each of UNBUNDLED_PACKAGES) dependencies[each] = (await readManifest(findUnbundledPackage(each))).version
+  for (const each of UNBUNDLED_PACKAGES)
+    dependencies[each] = (await readManifest(findUnbundledNpmPackageDirectory(each))).version
   const manifest = {
     name,
     version,
@@ -43,7 +48,7 @@ export async function listCliPackageFiles(): Promise<TarInputFile[]> {
   }
   await add('package', project, OWN_FILES)
   for (const each of UNBUNDLED_PACKAGES)
-    await add(`package/node_modules/${each}`, findUnbundledPackage(each), UNBUNDLED_PACKAGE_FILES)
+    await add(`package/node_modules/${each}`, findUnbundledNpmPackageDirectory(each), UNBUNDLED_PACKAGE_FILES)
   return files
 }
 

@@ -1,6 +1,6 @@
 import { Counter, Gauge, type GaugeConfiguration, type Registry } from 'prom-client'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-import type { DiskSpaceObserver, EvictionReason, ScrubObserver } from '../cache/observer.ts'
+import type { CacheEvictionObserver, CacheVerificationObserver, EvictionReason } from '../cache/observer.ts'
 import { sumMetricSeries } from './sum.ts'
 
 const KIND_LABELS: Record<ItemKind, string> = { provider: 'package', module: 'module' }
@@ -30,7 +30,7 @@ const DISK_GAUGES: readonly (readonly [keyof DiskGaugeValues, string, string])[]
 ]
 
 /** Metrics of the disk: usage, eviction, and damaged files. */
-export class StorageMetrics implements DiskSpaceObserver, ScrubObserver {
+export class StorageMetrics implements CacheEvictionObserver, CacheVerificationObserver {
   /** Total size of all stored archives and verification files. */
   readonly cacheBytes: Gauge
   readonly #damaged: Counter

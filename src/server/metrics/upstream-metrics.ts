@@ -2,7 +2,7 @@ import { Counter, Gauge, Histogram, type Registry } from 'prom-client'
 import type { OriginState } from '../../admin-api/inventory.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import type { UpstreamMetricsObserver } from '../upstream/observer.ts'
-import type { RetryReason } from '../upstream/upstream-errors.ts'
+import type { UpstreamRetryReason } from '../upstream/upstream-errors.ts'
 import { sumMetricSeries } from './sum.ts'
 
 const MAX_HOSTS = 100
@@ -102,7 +102,7 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
     this.#bytes.inc({ host: this.hostLabel(name) }, bytes)
   }
 
-  retried(name: string, reason: RetryReason): void {
+  retried(name: string, reason: UpstreamRetryReason): void {
     this.#retries.inc({ host: this.hostLabel(name), reason })
   }
 

@@ -1,8 +1,8 @@
 import { Counter, Gauge, type Registry } from 'prom-client'
 import { VERIFICATION_ERROR_CODES } from '../../base/errors.ts'
-import type { FetchObserver } from '../cache/observer.ts'
+import type { DownloadAndVerificationObserver } from '../cache/observer.ts'
 
-export class VerificationMetrics implements FetchObserver {
+export class VerificationMetrics implements DownloadAndVerificationObserver {
   readonly #results: Counter<'verdict'>
   readonly #releaseChanges: Counter
   readonly #downloads: Gauge
@@ -29,7 +29,7 @@ export class VerificationMetrics implements FetchObserver {
     })
   }
 
-  verificationEnded(verdict: Parameters<FetchObserver['verificationEnded']>[0]): void {
+  verificationEnded(verdict: Parameters<DownloadAndVerificationObserver['verificationEnded']>[0]): void {
     this.#results.inc({ verdict })
   }
 

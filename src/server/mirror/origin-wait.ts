@@ -6,7 +6,7 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { RequestContext } from './request-context.ts'
 
 /** How long to keep retrying a busy origin, in milliseconds. */
-export interface OriginRetryLimits {
+export interface BusyOriginWaitLimits {
   /** The maximum wait for rate limits to end. */
   readonly rateLimitMs: number
   /** The maximum wait for metadata that takes longer than a client's deadline. */
@@ -22,7 +22,7 @@ const MIN_PAUSE_MS = 1_000
  * attempt finds its response.
  * @throws the error from `work` once a limit would be exceeded; the reason of the signal
  */
-export async function retryWhileOriginBusy<T>(work: () => Promise<T>, limits: OriginRetryLimits): Promise<T> {
+export async function retryWhileOriginBusy<T>(work: () => Promise<T>, limits: BusyOriginWaitLimits): Promise<T> {
   const startedAt = performance.now()
   for (;;) {
     try {
@@ -37,7 +37,7 @@ export async function retryWhileOriginBusy<T>(work: () => Promise<T>, limits: Or
 
 function findPause(
   error: unknown,
-  { rateLimitMs, slowMs }: OriginRetryLimits,
+  { rateLimitMs, slowMs }: BusyOriginWaitLimits,
 ): { ms: number; maxWaitMs: number } | undefined {
   if (!isMirrorError(error)) return undefined
   if (error.is('UPSTREAM_RATE_LIMITED')) {
@@ -47,13 +47,13 @@ function findPause(
 }
 
 /** What a caller waits for, and the origin that it comes from. */
-export interface OriginFetchTarget {
+export interface AwaitedOriginItem {
   readonly name: string
   readonly hostname: Hostname
 }
 
 /** The origin did not respond within the time that a caller can wait. */
-export function originTimeoutError({ name, hostname }: OriginFetchTarget): MirrorError<'UPSTREAM_TIMEOUT'> {
+export function originTimeoutError({ name, hostname }: AwaitedOriginItem): MirrorError<'UPSTREAM_TIMEOUT'> {
   const message = `${name}: ${hostname} did not respond in time; the request continues, so try again shortly`
   return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl: `https://${hostname}/` })
 }
@@ -62,14 +62,14 @@ export function originTimeoutError({ name, hostname }: OriginFetchTarget): Mirro
  * Waits for `work` until `signal` fires. The work itself continues.
  * @throws MirrorError `UPSTREAM_TIMEOUT`; any error from `work`
  */
-export function awaitOriginOrTimeout<T>(work: Promise<T>, signal: AbortSignal, target: OriginFetchTarget): Promise<T> {
+export function awaitOriginOrTimeout<T>(work: Promise<T>, signal: AbortSignal, target: AwaitedOriginItem): Promise<T> {
   return awaitUnlessAborted(work, signal, () => originTimeoutError(target))
 }
 
 /** Describes a refresh with the deadline and the cancel signal of a request. */
 export function createDeadlineBoundRevalidation<T>(
   { deadline, cancelSignal }: RequestContext,
-  target: OriginFetchTarget,
+  target: AwaitedOriginItem,
   fetch: RevalidationRequest<T>['fetch'],
 ): RevalidationRequest<T> {
   return { fetch, cancelSignal, deadline: deadline.signal, timeoutError: () => originTimeoutError(target) }

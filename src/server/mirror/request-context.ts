@@ -1,6 +1,6 @@
 import { createDeadline, type Deadline } from '../../base/concurrency/deadline.ts'
 import type { MirrorError } from '../../base/errors.ts'
-import { MIRROR_METADATA_RESPONSE_TIMEOUT_MS } from '../../terraform/protocol/metadata-timeout.ts'
+import { METADATA_SERVING_DEADLINE_MS } from '../../terraform/protocol/metadata-timeout.ts'
 
 /** The deadline, hops and options of the request that a use case is serving. */
 export interface RequestContext {
@@ -17,14 +17,14 @@ export interface RequestContext {
 }
 
 /** The context for a request that the mirror makes for itself or for an operator. It times out after `ms`. */
-export function createInternalRequestContext(ms = MIRROR_METADATA_RESPONSE_TIMEOUT_MS): RequestContext {
+export function createInternalRequestContext(ms = METADATA_SERVING_DEADLINE_MS): RequestContext {
   return { deadline: createDeadline(ms), hops: [] }
 }
 
 /** The context for background work. It times out after `ms`, or ends early when the signal aborts. */
 export function createBackgroundRequestContext(
   cancelSignal: AbortSignal,
-  ms = MIRROR_METADATA_RESPONSE_TIMEOUT_MS,
+  ms = METADATA_SERVING_DEADLINE_MS,
 ): RequestContext {
   const { signal, remainingMs } = createDeadline(ms)
   return { deadline: { signal: AbortSignal.any([signal, cancelSignal]), remainingMs }, hops: [], cancelSignal }

@@ -1,6 +1,6 @@
 import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { SignedChecksums } from '../../terraform/protocol/unverified-release.ts'
+import type { MirrorSignedChecksums } from '../../terraform/protocol/unverified-release.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ParentMirror } from '../upstream/parent-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
@@ -26,7 +26,7 @@ export type ModuleUpstreamByHost = (hostname: Hostname) => ModuleUpstream | unde
 /** Signs on request for releases that cannot have a signature. */
 export interface MirrorChecksumSigner {
   /** Signs digests, by file name, with the mirror's own key. */
-  sign(digests: ReadonlyMap<string, string>): Promise<SignedChecksums>
+  sign(digests: ReadonlyMap<string, string>): Promise<MirrorSignedChecksums>
   isNetworkMirror(hostname: Hostname): boolean
 }
 

@@ -1,7 +1,7 @@
 import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
-import { findProgramByAddress, type MirroredProgram } from '../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress, type MirroredProgram } from '../../terraform/protocol/programs.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { VersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
@@ -9,14 +9,14 @@ import type { PolicyViolation } from '../policy/policy.ts'
 import type { RequestContext, ValueWithCacheOutcome } from './request-context.ts'
 
 /** What a caller may see. It is the first argument of every client use case, and is checked only on entry. */
-export interface CallerView {
+export interface CallerAccessView {
   /** Part of the cache key of rendered responses. */
   readonly id: string
   /** False for the hosts of programs, so that code must opt in to treating a program as a provider. */
   readonly allowsOrigin: (hostname: Hostname) => boolean
   readonly servesPrograms?: (() => boolean) | undefined
   /** Undefined if no policy applies. */
-  readonly filter?: VisibilityFilter | undefined
+  readonly filter?: CallerPolicyFilter | undefined
 }
 
 /** How to fetch a response that lists versions, and how to remove versions from it. */
@@ -28,7 +28,7 @@ export interface FilterableVersionList<Document> {
 }
 
 /** Applies the policies of a view. A hidden item fails with the same error as an item that does not exist. */
-export interface VisibilityFilter {
+export interface CallerPolicyFilter {
   /** Whether anything can be hidden, or the policies only report. */
   readonly isEnforced: boolean
   list<Document>(
@@ -52,7 +52,7 @@ export interface VisibilityFilter {
 }
 
 /** @throws MirrorError `ORIGIN_NOT_ALLOWED` */
-export function assertOriginAllowed(view: CallerView, hostname: Hostname): void {
+export function assertOriginAllowed(view: CallerAccessView, hostname: Hostname): void {
   if (view.allowsOrigin(hostname)) return
   const remedy = `add the host to "origins"${view.filter?.isEnforced ? ', and to your policy' : ''}`
   const message = `this mirror does not serve ${hostname}; its operator can ${remedy}`
@@ -61,7 +61,7 @@ export function assertOriginAllowed(view: CallerView, hostname: Hostname): void 
 
 /** @throws MirrorError `ORIGIN_NOT_ALLOWED` */
 export function assertProgramDownloadsEnabled(
-  view: CallerView,
+  view: CallerAccessView,
   { name, address: { hostname } }: MirroredProgram,
 ): void {
   if (view.servesPrograms?.()) return
@@ -70,8 +70,8 @@ export function assertProgramDownloadsEnabled(
 }
 
 /** Like `assertOriginAllowed`, for an item that may be a program. */
-export function assertItemOriginServed(view: CallerView, item: ItemAddress): void {
-  const program = findProgramByAddress(formatItemAddress(item))
+export function assertItemOriginServed(view: CallerAccessView, item: ItemAddress): void {
+  const program = findMirroredProgramByAddress(formatItemAddress(item))
   if (program === undefined) assertOriginAllowed(view, item.address.hostname)
   else assertProgramDownloadsEnabled(view, program)
 }
@@ -80,7 +80,7 @@ export function assertItemOriginServed(view: CallerView, item: ItemAddress): voi
  * A hidden repository fails like one that is not configured.
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`
  */
-export function assertRepositoryVisible(view: CallerView, address: RepositoryAddress): void {
+export function assertRepositoryVisible(view: CallerAccessView, address: RepositoryAddress): void {
   if (view.filter?.allowsRepository(address) === false) throw repositoryNotServedError(address)
 }
 
@@ -95,7 +95,7 @@ export function repositoryNotServedError({ host, path }: RepositoryAddress): Mir
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if nothing of it is visible; any error from `listing.get`
  */
 export async function listVisibleVersions<Document>(
-  view: CallerView,
+  view: CallerAccessView,
   item: ItemAddress,
   context: RequestContext,
   listing: FilterableVersionList<Document>,
@@ -109,7 +109,7 @@ export async function listVisibleVersions<Document>(
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if it is hidden; any error from `work`
  */
 export async function runIfVisibleToCaller<T>(
-  view: CallerView,
+  view: CallerAccessView,
   item: ItemVersion,
   context: RequestContext | undefined,
   work: () => Promise<ValueWithCacheOutcome<T>>,
@@ -123,7 +123,7 @@ export async function runIfVisibleToCaller<T>(
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`
  */
 export async function findIfVisibleToCaller<T>(
-  view: CallerView,
+  view: CallerAccessView,
   item: ItemVersion,
   find: () => Promise<T | undefined>,
 ): Promise<T | undefined> {

@@ -4,7 +4,7 @@ import type { CacheInventory } from '../cache/inventory/inventory.ts'
 import type { CachedItemQuery } from '../cache/inventory/item-index.ts'
 import type { ItemUsageTracker } from '../cache/inventory/item-usage-tracker.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
-import type { ItemKindOperations, ItemUsageLookup, ListingRowByKind } from './kinds/kind.ts'
+import type { ItemHitsAndPinsLookup, ItemKindOperations, ListingRowByKind } from './kinds/kind.ts'
 
 export type CacheListingQuery = Omit<CachedItemQuery, 'kind'>
 
@@ -49,7 +49,7 @@ export class CachedItemLister {
 export function getItemUsageAndPins(
   { usage, pins }: Pick<CachedItemListerParts, 'usage' | 'pins'>,
   name: string,
-): ReturnType<ItemUsageLookup> {
+): ReturnType<ItemHitsAndPinsLookup> {
   const { lastUsedAt, hits } = usage.of(name)
   const time = lastUsedAt === undefined ? null : new Date(lastUsedAt).toISOString()
   return { lastUsedAt: time, hits, pins: [...pins.setsOf(name)] }

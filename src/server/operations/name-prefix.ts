@@ -5,7 +5,7 @@ import {
   parseFullItemAddress,
   replaceVersionAtSignWithSpace,
 } from '../../terraform/protocol/item-address.ts'
-import { findProgramByName } from '../../terraform/protocol/programs.ts'
+import { findMirroredProgramByName } from '../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import {
   formatRepositoryAddress,
@@ -53,7 +53,7 @@ function expandRepository(text: string, names: readonly string[]): string[] {
 function expandItem(text: string, names: readonly string[]): string[] {
   const [written = '', ...rest] = replaceVersionAtSignWithSpace(text.trim()).split(/\s+/)
   if (written === '') return []
-  const program = findProgramByName(written)
+  const program = findMirroredProgramByName(written)
   const address = program === undefined ? written : formatProviderAddress(program.address)
   const hosts = /^[^/]*[.:]/.test(address)
     ? ['']

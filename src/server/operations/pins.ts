@@ -7,14 +7,14 @@ import { withEventLoopYields } from '../../base/concurrency/event-loop.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { addressIncludesHost, replaceVersionAtSignWithSpace } from '../../terraform/protocol/item-address.ts'
-import { findProgramByName } from '../../terraform/protocol/programs.ts'
+import { findMirroredProgramByName } from '../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { normalizePinnedItemName } from '../cache/pins/pinned-item.ts'
-import { type PinnedSet, type PinSetUpdateFunction, sortPinnedGitRefsOldestFirst } from '../cache/pins/pinned-set.ts'
+import { type PinSetRecord, type PinSetUpdateFunction, sortPinnedGitRefsOldestFirst } from '../cache/pins/pinned-set.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from './jobs/job.ts'
 import type { JobContext } from './jobs/job-handler.ts'
 import { isJobItemSuccessful } from './jobs/job-items.ts'
@@ -167,12 +167,12 @@ export class PinSetOperations {
     return items
   }
 
-  async #describeSet(set: PinnedSet): Promise<DeepReadonly<PinSet>> {
+  async #describeSet(set: PinSetRecord): Promise<DeepReadonly<PinSet>> {
     const [described] = await this.#addCachedTotals([set])
     return described ?? { ...set, held: 0, bytes: 0 }
   }
 
-  async #addCachedTotals(sets: readonly PinnedSet[]): Promise<DeepReadonly<PinSet>[]> {
+  async #addCachedTotals(sets: readonly PinSetRecord[]): Promise<DeepReadonly<PinSet>[]> {
     const counts = new Map(sets.map(({ name }) => [name, { held: 0, bytes: 0 }]))
     let scanned = 0
     const { inventory, repositories } = this.#parts
@@ -232,7 +232,7 @@ function readItems(texts: readonly string[], defaultHost: Hostname): string[] {
 function withHost(text: string, defaultHost: Hostname): string {
   if (hasGitSourcePrefix(text)) return text
   const [address = '', ...rest] = replaceVersionAtSignWithSpace(text).split(' ')
-  const program = findProgramByName(address)
+  const program = findMirroredProgramByName(address)
   if (program !== undefined) return [formatProviderAddress(program.address), ...rest].join(' ')
   return [addressIncludesHost(address) || !address.includes('/') ? address : `${defaultHost}/${address}`, ...rest].join(
     ' ',

@@ -15,13 +15,13 @@ import { createInternalRequestContext, type RequestContext } from '../mirror/req
 import { getVersionsFromCachedList } from '../mirror/version-list-cache.ts'
 import type { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
 import { formatPolicyViolation, type PolicyViolation } from '../policy/policy.ts'
-import type { OperationsByKind } from './kinds/kind.ts'
+import type { OperationsByItemKind } from './kinds/kind.ts'
 import { formatNewestVersions } from './maintenance/explain-findings.ts'
 
 export interface PolicyExplainerParts {
   /** The current view of each named policy, and under `undefined` that of the global policy. */
   readonly views: () => ReadonlyMap<string | undefined, { readonly filter?: PolicyFilter }>
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   /** The names of what clients requested, each with the last time in milliseconds since 1970. */
   readonly listRequested: () => Promise<Iterable<readonly [string, number]>>
   readonly now: () => number

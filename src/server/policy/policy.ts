@@ -1,8 +1,8 @@
 import { type AddressPattern, matchesAddressPattern } from '../../terraform/protocol/address-pattern.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 import { formatItemAddress, type ItemAddress, type ItemKind } from '../../terraform/protocol/item-address.ts'
-import { findProgramByAddress } from '../../terraform/protocol/programs.ts'
-import { normalizeRepositoryPath, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { findMirroredProgramByAddress } from '../../terraform/protocol/programs.ts'
+import { decodeAndCaseFoldRepositoryPath, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { isPrerelease, type Version } from '../../terraform/protocol/versions/version.ts'
 import {
   formatVersionConstraint,
@@ -20,7 +20,7 @@ export interface PolicyIncludeExcludePatterns<Pattern> {
 }
 
 /** A minimum age in milliseconds that replaces the policy's own for some items, or for one version of them. */
-export interface MinimumAgeOverride {
+export interface PerAddressMinimumAgeRule {
   readonly pattern: AddressPattern
   readonly version?: Version
   readonly age: number
@@ -39,7 +39,7 @@ export interface Policy {
   readonly versions: readonly { readonly pattern: AddressPattern; readonly constraint: VersionConstraint }[]
   /** Milliseconds; 0 for none. */
   readonly minimumAge: number
-  readonly minimumAgeFor: readonly MinimumAgeOverride[]
+  readonly minimumAgeFor: readonly PerAddressMinimumAgeRule[]
   readonly preReleases: boolean
   /** Keys are long ids or fingerprints in uppercase. */
   readonly signers: readonly { readonly pattern: AddressPattern; readonly keys: readonly string[] }[]
@@ -74,15 +74,17 @@ export interface VersionDateAndSigners {
 /** Checks a provider, module or program as a whole. */
 export function findAddressPolicyViolations(policy: Policy, item: ItemAddress): PolicyViolation[] {
   const address = formatItemAddress(item)
-  const rule = findProgramByAddress(address) ? 'programs' : SECTIONS[item.kind]
-  const reason = findExclusionReason(policy[rule], (pattern) => matchesAddressPattern(pattern, address))
+  const rule = findMirroredProgramByAddress(address) ? 'programs' : SECTIONS[item.kind]
+  const reason = findPolicyExclusionReason(policy[rule], (pattern) => matchesAddressPattern(pattern, address))
   return reason === undefined ? [] : [createViolation(policy, rule, reason)]
 }
 
 /** Ignores letter case, because many git hosts do. */
 export function findRepositoryPolicyViolations(policy: Policy, { host, path }: RepositoryAddress): PolicyViolation[] {
-  const name = normalizeRepositoryPath(`${host}/${path}`)
-  const reason = findExclusionReason(policy.git, (pattern) => matchesGlob(normalizeRepositoryPath(pattern), name))
+  const name = decodeAndCaseFoldRepositoryPath(`${host}/${path}`)
+  const reason = findPolicyExclusionReason(policy.git, (pattern) =>
+    matchesGlob(decodeAndCaseFoldRepositoryPath(pattern), name),
+  )
   return reason === undefined ? [] : [createViolation(policy, 'git', reason)]
 }
 
@@ -145,7 +147,7 @@ export function getMinimumVersionAge(
   return Math.max(usual, ...matching.filter((rule) => rule.version !== undefined).map(({ age }) => age))
 }
 
-function countWildcards({ pattern }: MinimumAgeOverride): number {
+function countWildcards({ pattern }: PerAddressMinimumAgeRule): number {
   return pattern.split('*').length - 1
 }
 
@@ -155,7 +157,7 @@ export function getMatchingSignerRules({ signers }: Policy, address: string): Po
 }
 
 /** Why a selection leaves something out; undefined if it passes. */
-export function findExclusionReason<Pattern extends string>(
+export function findPolicyExclusionReason<Pattern extends string>(
   selection: PolicyIncludeExcludePatterns<Pattern> | undefined,
   matches: (pattern: Pattern) => boolean,
 ): string | undefined {

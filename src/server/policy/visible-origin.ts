@@ -3,7 +3,7 @@ import {
   intersectAddressPatterns,
   matchesAddressPattern,
 } from '../../terraform/protocol/address-pattern.ts'
-import { findExclusionReason, type Policy, type PolicyIncludeExcludePatterns } from './policy.ts'
+import { findPolicyExclusionReason, type Policy, type PolicyIncludeExcludePatterns } from './policy.ts'
 
 /** Whether the policies together allow any provider or module of a host. */
 export function isOriginVisibleUnderPolicies(policies: readonly Policy[], hostname: string): boolean {
@@ -28,7 +28,7 @@ function passesAny(
   }
   return included.some((sample) =>
     selections.every(
-      (each) => findExclusionReason(each, (pattern) => matchesAddressPattern(pattern, sample)) === undefined,
+      (each) => findPolicyExclusionReason(each, (pattern) => matchesAddressPattern(pattern, sample)) === undefined,
     ),
   )
 }

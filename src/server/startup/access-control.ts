@@ -13,19 +13,19 @@ import { SessionCookieSigner } from '../http/requests/sessions.ts'
 import { TrustedProxies } from '../http/requests/trusted-proxies.ts'
 import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
 import type { OriginVersionList } from '../mirror/version-list-cache.ts'
-import type { CallerView } from '../mirror/view.ts'
+import type { CallerAccessView } from '../mirror/view.ts'
 import { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
 import { VersionDateAndSignerLookup } from '../mirror/visibility/version-date-and-signer-lookup.ts'
 import { VersionDateStore } from '../mirror/visibility/version-date-store.ts'
 import { PolicyViolationReporter } from '../mirror/visibility/violation-reporter.ts'
-import type { OperationsByKind } from '../operations/kinds/kind.ts'
+import type { OperationsByItemKind } from '../operations/kinds/kind.ts'
 import type { Policy } from '../policy/policy.ts'
 import { isOriginVisibleUnderPolicies } from '../policy/visible-origin.ts'
 import type { FleetServices } from './fleet.ts'
 import type { MirrorInfrastructure } from './infrastructure.ts'
 
 /** A view whose filter can also explain why it hides an item. */
-export interface CallerPolicyView extends CallerView {
+export interface CallerPolicyView extends CallerAccessView {
   readonly filter?: PolicyFilter
 }
 
@@ -62,7 +62,7 @@ export class AccessControl {
   /** Denies everyone until a configuration is applied. */
   constructor(
     infrastructure: MirrorInfrastructure,
-    { kinds, fleet }: { kinds: OperationsByKind; fleet: FleetServices | undefined },
+    { kinds, fleet }: { kinds: OperationsByItemKind; fleet: FleetServices | undefined },
   ) {
     const { dataDirectory, sources, metrics, shutdown, log } = infrastructure
     const now = fleet?.now ?? infrastructure.now
@@ -107,7 +107,7 @@ export class AccessControl {
   async prepare(config: Config): Promise<() => void> {
     const { auth, policy, policies } = config
     const views = this.#createViews(config)
-    const viewOf = (name: string | undefined): CallerView => {
+    const viewOf = (name: string | undefined): CallerAccessView => {
       const view = views.get(name)
       if (view === undefined) throw new Error(`there is no policy ${name}`)
       return view
@@ -189,7 +189,7 @@ export class AccessControl {
   }
 
   /** Restricts a view by the policies. An origin that they deny entirely counts as not configured. */
-  #narrow({ id, allowsOrigin, servesPrograms }: CallerView, policies: readonly Policy[]): CallerPolicyView {
+  #narrow({ id, allowsOrigin, servesPrograms }: CallerAccessView, policies: readonly Policy[]): CallerPolicyView {
     const shown = new LRUCache<string, boolean>({
       max: 1_000,
       memoMethod: (host) => isOriginVisibleUnderPolicies(policies, host),
@@ -207,7 +207,7 @@ export class AccessControl {
   async #openAuth(
     auth: AuthConfig,
     config: Config,
-    getPolicyView: (name: string | undefined) => CallerView,
+    getPolicyView: (name: string | undefined) => CallerAccessView,
   ): Promise<Callers> {
     const { now, log } = this.#infrastructure
     const { stateDir, strictAccess: isStrict } = config

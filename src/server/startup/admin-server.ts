@@ -12,7 +12,7 @@ import {
 import { AuditLog } from '../admin/audit-log.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { getRequestOperator, OperatorAuthenticator } from '../admin/operators.ts'
-import { createRequestListener, findMaliciousUrlError } from '../http/request-listener.ts'
+import { createRequestListener, findMaliciousRequestTargetError } from '../http/request-listener.ts'
 import type { HonoNodeEnv } from '../http/requests/request-log-context.ts'
 import { sendMetrics } from '../http/routes/health-routes.ts'
 import { formatListenerUrl, type HttpListenerOptions, openHttpListener } from '../listener/listener.ts'
@@ -81,7 +81,7 @@ export async function openAdminServer(
   const pages = createRequestListener<AdminHonoEnv>(consoleApp, {
     recorder: createAdminRequestRecorder(parts),
     proxies: parts.proxies,
-    findRejection: ({ url = '' }) => findMaliciousUrlError(url),
+    findRejection: ({ url = '' }) => findMaliciousRequestTargetError(url),
   })
   const isSocket = 'socket' in config.listen
   const listener = await openHttpListener({

@@ -2,7 +2,7 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import { parseDuration } from '../../config/units.ts'
 import type { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
-import { type CleanupCandidate, UnpinnedItemCleanup } from '../operations/maintenance/cleanup.ts'
+import { UnpinnedItemCleanup, type UnpinnedItemCleanupCandidate } from '../operations/maintenance/cleanup.ts'
 import type { CachePurger } from '../operations/maintenance/purge.ts'
 import { DISABLED_REPOSITORY_OPERATIONS } from '../operations/repositories/repository-operations.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
@@ -34,7 +34,7 @@ export function createUnpinnedItemCleanup(
 async function listStored(
   { inventory, usage, fleet, git }: AssembledMirror,
   signal: AbortSignal,
-): Promise<CleanupCandidate[]> {
+): Promise<UnpinnedItemCleanupCandidate[]> {
   if (!(await settledWithin(Promise.all([inventory.whenReconciled(signal), usage.whenLoaded]), LOAD_MS))) {
     throw new MirrorError('OVERLOADED', 'the mirror is still reading what it has cached; try again later', {
       limit: 'startup',

@@ -3,7 +3,7 @@ import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { PackageId } from '../cache/item-name.ts'
-import { ArchiveReplicator } from '../fleet/archive-replicator.ts'
+import { ProviderArchiveBucketSync } from '../fleet/archive-replicator.ts'
 import { BucketCacheRemover } from '../fleet/bucket-cache-remover.ts'
 import { BucketCleanup, type BucketEvictionLimits } from '../fleet/bucket-cleanup.ts'
 import { BucketIndexCache } from '../fleet/bucket-index-cache.ts'
@@ -14,7 +14,7 @@ import type { FleetAdaptersByItemKind, FleetParts } from '../fleet/fleet-parts.t
 import { FleetPurger } from '../fleet/fleet-purger.ts'
 import { FleetWideItemRefresher } from '../fleet/fleet-refresher.ts'
 import { FleetReleaseLookup } from '../fleet/fleet-release-lookup.ts'
-import { FleetRepositorySource } from '../fleet/fleet-repository-source.ts'
+import { FleetRepositorySyncStrategy } from '../fleet/fleet-repository-source.ts'
 import { createFleetModuleAdapter, createSharedModuleVersionLists } from '../fleet/module-sharing.ts'
 import { ModuleBucketSync } from '../fleet/module-sync.ts'
 import { createFleetProviderAdapter, createSharedProviderVersionLists } from '../fleet/provider-sharing.ts'
@@ -22,7 +22,7 @@ import { ReleaseBucketSync } from '../fleet/release-sync.ts'
 import { BUCKET_GIT_RECORD_SUMMARIZER } from '../fleet/repository-sharing.ts'
 import { copyAuditLineToBucket, createSharedActivityStore } from '../fleet/shared-activity.ts'
 import { SharedPinStore } from '../fleet/shared-pins.ts'
-import type { FleetRepositorySourceParts } from '../fleet/shared-tags.ts'
+import type { FleetRepositorySyncStrategyParts } from '../fleet/shared-tags.ts'
 import { SharedUsageTracker } from '../fleet/shared-usage.ts'
 import { SharedVersionDateStore } from '../fleet/shared-version-dates.ts'
 import { createSharedWantedListStore } from '../fleet/shared-wanted.ts'
@@ -87,7 +87,7 @@ export function createFleetServices(
   }
   const releaseSync = new ReleaseBucketSync(providerParts)
   const moduleSync = new ModuleBucketSync({ ...parts, moduleStore })
-  const archives: ArchiveReplicator = new ArchiveReplicator(providerParts, releaseSync)
+  const archives: ProviderArchiveBucketSync = new ProviderArchiveBucketSync(providerParts, releaseSync)
   const kinds: FleetAdaptersByItemKind = {
     provider: createFleetProviderAdapter(releaseSync, { ...providerParts, archives }),
     module: createFleetModuleAdapter(moduleSync, parts),
@@ -120,8 +120,8 @@ export function createFleetServices(
     inventory: new FleetInventory({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize }),
     jobs: new FleetBackgroundJobService(store, { clientWork, observer: metrics.jobs, log }),
     copies: new BucketCacheRemover(operatorParts),
-    shareRepositories: (local: Omit<FleetRepositorySourceParts, 'store' | 'records' | 'pins' | 'shutdown'>) =>
-      new FleetRepositorySource({ ...local, store, records: dataDirectory.records, pins, shutdown }),
+    shareRepositories: (local: Omit<FleetRepositorySyncStrategyParts, 'store' | 'records' | 'pins' | 'shutdown'>) =>
+      new FleetRepositorySyncStrategy({ ...local, store, records: dataDirectory.records, pins, shutdown }),
     sharePurge: (local: Pick<CachePurger, 'purge'>) => new FleetPurger(operatorParts, local),
     shareRefresh: (local: Pick<CachedItemRefresher, 'refresh'>) => new FleetWideItemRefresher(operatorParts, local),
     publish: (id: ItemVersion) => dispatchByItemKind(kinds, id).publish(id),

@@ -12,7 +12,7 @@ const TIMEOUT_MS = 3000
  * Requests `/healthz` from the local mirror with this configuration, for the image's `HEALTHCHECK`. Returns the
  * problem, or undefined if the mirror is healthy and responds within three seconds.
  */
-export async function findBuiltInMirrorHealthProblem(config: Config): Promise<string | undefined> {
+export async function findLocalHealthzProblem(config: Config): Promise<string | undefined> {
   const { host, port } = config.listen
   const address = toLocalConnectAddress(host)
   try {

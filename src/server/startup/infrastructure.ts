@@ -3,7 +3,7 @@ import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import {
-  findProgramByHost,
+  findMirroredProgramByHost,
   MIRRORED_PROGRAMS,
   type MirroredProgram,
   type ProgramName,
@@ -13,7 +13,7 @@ import { readProgramSigningKeys } from '../../terraform/verify/program-keys.ts'
 import { InHouseOriginSet } from '../in-house/origins.ts'
 import { Metrics } from '../metrics/metrics.ts'
 import { ForegroundOriginFetchCounter } from '../mirror/client-fetch-tracker.ts'
-import type { CallerView } from '../mirror/view.ts'
+import type { CallerAccessView } from '../mirror/view.ts'
 import { OriginHealthTracker } from '../upstream/origin-health-tracker.ts'
 import { findOriginConfig, getModuleSizeLimits, OriginUpstreamPool } from './origin-upstreams.ts'
 import type { ServerOptions } from './server-options.ts'
@@ -34,9 +34,9 @@ export async function openMirrorInfrastructure(
   const { config, version, now = Date.now, log } = options
   let originKeys = Object.keys(config.origins)
   const keyOf = (hostname: string): string | undefined => matchConfiguredOrigin(originKeys, hostname)
-  const view: CallerView = {
+  const view: CallerAccessView = {
     id: 'everything',
-    allowsOrigin: (hostname) => keyOf(hostname) !== undefined && !findProgramByHost(hostname),
+    allowsOrigin: (hostname) => keyOf(hostname) !== undefined && !findMirroredProgramByHost(hostname),
     servesPrograms: () => config.programs !== undefined,
   }
   let programKeys = await readAllProgramKeys(config)

@@ -6,7 +6,7 @@ import { getOriginSettingsViaParent, getProgramSettingsViaParent } from '../../c
 import type { Config, OriginConfig } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
-import { findProgramByHost, type MirroredProgram } from '../../terraform/protocol/programs.ts'
+import { findMirroredProgramByHost, type MirroredProgram } from '../../terraform/protocol/programs.ts'
 import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
 import { ServiceDiscoveryClient } from '../upstream/discovery.ts'
 import type { UpstreamKeyValueStore } from '../upstream/discovery-cache.ts'
@@ -119,7 +119,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`
    */
   providersFor(hostname: Hostname): ProviderUpstream {
-    const program = this.#parts.config.programs && findProgramByHost(hostname)
+    const program = this.#parts.config.programs && findMirroredProgramByHost(hostname)
     return program ? this.#releaseSite(program) : this.#origin(hostname).upstream
   }
 

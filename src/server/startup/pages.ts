@@ -3,10 +3,14 @@ import type { AuthConfig } from '../../config/auth-schema.ts'
 import { listConfiguredCiIdentities } from '../../terraform/protocol/ci-job-yaml.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { findProgramByHost } from '../../terraform/protocol/programs.ts'
+import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
 import { createCallerAccessProfile } from '../access/client-profile.ts'
 import type { InstalledManual } from '../http/routes/manual.ts'
-import type { CatalogOrManualPageRequest, PageRenderer, PublicHtmlPageRequest } from '../http/routes/page-routes.ts'
+import type {
+  CatalogOrManualPageRequest,
+  PublicHtmlPageRequest,
+  PublicSitePageRenderers,
+} from '../http/routes/page-routes.ts'
 import type { CatalogPermissions } from '../operations/catalog/catalog.ts'
 import { renderCatalogPage } from '../ui/catalog/catalog-pages.ts'
 import { OIDC_AUDIENCE_PLACEHOLDER } from '../ui/ci-section.ts'
@@ -22,7 +26,7 @@ export function createPublicPages(
   mirror: AssembledMirror,
   identity: ServerCertificateSource | undefined,
   manual: InstalledManual,
-): PageRenderer {
+): PublicSitePageRenderers {
   const { config, version, inventory, catalog, git } = mirror
   const { stored } = mirror.space.blobs
   const origins = () =>
@@ -51,7 +55,7 @@ export function createPublicPages(
   }
   const viewerOf = ({ allowsOrigin, filter }: CallerPolicyView): CatalogPermissions => ({
     allowsOrigin: (host) =>
-      findProgramByHost(host)
+      findMirroredProgramByHost(host)
         ? config.programs !== undefined
         : (listsAll() || findClientByDefaultRegistry(host) !== undefined) && allowsOrigin(host),
     allowsRepository: (address) => listsAll() && git?.operations.isAllowed(address) === true,

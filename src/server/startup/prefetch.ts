@@ -1,7 +1,7 @@
 import type { Config } from '../../config/schema.ts'
 import { PolicyFilteredPrefetchSource } from '../operations/prefetch/policy-filtered-source.ts'
 import { NewReleasePrefetcher } from '../operations/prefetch/prefetch.ts'
-import { PrefetchQuota } from '../operations/prefetch/prefetch-quota.ts'
+import { PrefetchDiskQuota } from '../operations/prefetch/prefetch-quota.ts'
 import { NewReleasePrefetchTracker } from '../operations/prefetch/prefetch-tracker.ts'
 import type { AccessControl } from './access-control.ts'
 import type { MirrorInfrastructure } from './infrastructure.ts'
@@ -22,7 +22,7 @@ export async function startNewReleasePrefetch(parts: MirrorInfrastructure & Mirr
   const prefetch = new NewReleasePrefetcher({
     ...common,
     everyMs: every,
-    quota: new PrefetchQuota({ ...common, maxBytes }),
+    quota: new PrefetchDiskQuota({ ...common, maxBytes }),
     source: new PolicyFilteredPrefetchSource({ ...common, views }),
   })
   metrics.onRead(() => metrics.prefetch.setTotals(prefetched.statistics()))

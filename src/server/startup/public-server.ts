@@ -13,7 +13,11 @@ import { HotResponseCache } from '../http/responses/hot-response-cache.ts'
 import { isGitUploadPackPost } from '../http/routes/git-routes.ts'
 import type { ReadinessState } from '../http/routes/health-routes.ts'
 import { InstalledManual } from '../http/routes/manual.ts'
-import { createAccessDeniedPageApp, type PageRenderer, type PublicPageRouteParts } from '../http/routes/page-routes.ts'
+import {
+  createAccessDeniedPageApp,
+  type PublicPageRouteParts,
+  type PublicSitePageRenderers,
+} from '../http/routes/page-routes.ts'
 import { SocketFastPath } from '../http/socket-fast-path.ts'
 import { capConnectionsToUlimit } from '../listener/connections.ts'
 import {
@@ -114,7 +118,7 @@ async function createPageParts(
   identity: ServerCertificateSource | undefined,
 ): Promise<PublicPageRouteParts> {
   const manual = await InstalledManual.open(PROJECT_ROOT_URL)
-  let pages: Promise<PageRenderer> | undefined
+  let pages: Promise<PublicSitePageRenderers> | undefined
   return {
     pages: () =>
       (pages ??= import('./pages.ts').then(({ createPublicPages }) => createPublicPages(mirror, identity, manual))),

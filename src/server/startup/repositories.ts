@@ -5,10 +5,13 @@ import { formatRepositoryAddress } from '../../terraform/protocol/repository-add
 import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
 import { FrozenTagStore } from '../mirror/repositories/frozen-tags.ts'
 import { GitRepositoryService } from '../mirror/repositories/git-repository-service.ts'
-import { createParentRepositorySource } from '../mirror/repositories/parent-source.ts'
+import { createParentRepositorySyncStrategy } from '../mirror/repositories/parent-source.ts'
 import { RepositoryRenameStore } from '../mirror/repositories/renames.ts'
 import { RepositoryCaseResolver } from '../mirror/repositories/repository-case-resolver.ts'
-import { createOriginRepositorySource, type RepositorySourceParts } from '../mirror/repositories/repository-source.ts'
+import {
+  createOriginRepositorySyncStrategy,
+  type RepositorySyncStrategyParts,
+} from '../mirror/repositories/repository-source.ts'
 import { RepositoryDiskSpaceTracker } from '../mirror/repositories/repository-space.ts'
 import { RepositoryUpdater } from '../mirror/repositories/repository-updater.ts'
 import { createRepositoryOperations } from '../operations/repositories/repository-operations.ts'
@@ -58,10 +61,10 @@ export function createGitRepositoryServices(
   return { repositories: new GitRepositoryService({ ...common, updates }), operations, updates }
 }
 
-function createSource({ config, upstreams, dataDirectory }: MirrorInfrastructure, stored: RepositorySourceParts) {
-  const origin = createOriginRepositorySource(stored)
+function createSource({ config, upstreams, dataDirectory }: MirrorInfrastructure, stored: RepositorySyncStrategyParts) {
+  const origin = createOriginRepositorySyncStrategy(stored)
   if (config.parent === undefined || upstreams === undefined) return origin
-  return createParentRepositorySource(origin, {
+  return createParentRepositorySyncStrategy(origin, {
     parent: () => upstreams.clients.parent(),
     cache: dataDirectory.metadata,
   })

@@ -7,9 +7,9 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
 import { suggestOriginAndGitSettings } from '../../config/unlisted-sources.ts'
 import {
-  findExportSignatureFiles,
+  findDetachedExportSignatureFiles,
   listPossibleExportSignaturePaths,
-  readExportSignatureFiles,
+  readDetachedExportSignatures,
 } from '../../terraform/verify/signature-files.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { getAddressFromItemName } from '../operations/activity/name-query.ts'
@@ -153,8 +153,8 @@ export class SeedImporter {
 
   async #readSignature(path: string): Promise<Uint8Array | undefined> {
     const { config, log } = this.#mirror
-    const files = await findExportSignatureFiles(path)
-    if (config.trustedExportKeys !== undefined) return await readExportSignatureFiles(files)
+    const files = await findDetachedExportSignatureFiles(path)
+    if (config.trustedExportKeys !== undefined) return await readDetachedExportSignatures(files)
     if (files.length > 0)
       log.warn({ files }, 'not verifying the signature of a seed file, because trustedExportKeys is not set')
     return undefined

@@ -9,9 +9,9 @@ import { parseOpenPgpPublicKeyFile, readOpenPgpKeyFile } from '../../terraform/v
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
 import {
   assertKeyMaySign,
-  formatKeyId,
+  formatOpenPgpKeyId,
   MAX_SIGNATURE_PACKETS,
-  type SignatureRules,
+  type OpenPgpSignatureTimeRules,
   type SignerCandidate,
 } from '../../terraform/verify/signature.ts'
 import { parseExportSignatures, unverifiedExportError } from '../../terraform/verify/signature-files.ts'
@@ -90,12 +90,12 @@ export async function prepareExportVerification(
 async function findEligibleSignatures(
   packets: readonly SignaturePacket[],
   keys: readonly Key[],
-  rules: SignatureRules,
+  rules: OpenPgpSignatureTimeRules,
 ): Promise<EligibleSignature[]> {
   const eligible: EligibleSignature[] = []
   const reasons = new Set<string>()
   for (const packet of packets) {
-    const id = formatKeyId(packet.issuerKeyID)
+    const id = formatOpenPgpKeyId(packet.issuerKeyID)
     const candidates = keys.flatMap((key) => key.getKeys(packet.issuerKeyID).map((issuer) => ({ packet, key, issuer })))
     if (candidates.length === 0)
       reasons.add(
@@ -113,7 +113,7 @@ async function findEligibleSignatures(
   return eligible
 }
 
-async function checkEligibility(candidate: SignerCandidate, rules: SignatureRules): Promise<ExportSigner> {
+async function checkEligibility(candidate: SignerCandidate, rules: OpenPgpSignatureTimeRules): Promise<ExportSigner> {
   const { openpgp } = await loadOpenPgp()
   if (candidate.packet.signatureType !== openpgp.enums.signature.binary)
     throw new Error('it is not a binary signature, so it does not cover every byte. Sign with "gpg --no-textmode"')

@@ -16,10 +16,10 @@ import { OrphanBlobSweeper } from '../cache/space/orphan-sweep.ts'
 import { DiskSpaceTrackingTempWorkspaces } from '../cache/space/space-tracking-workspaces.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
-import { ModuleItemRecords } from '../mirror/modules/module-item-records.ts'
+import { ModuleItemRecordStore } from '../mirror/modules/module-item-records.ts'
 import { ModuleStore } from '../mirror/modules/module-store.ts'
 import { PackageHashCache } from '../mirror/providers/package-hash-cache.ts'
-import { ProviderItemRecords } from '../mirror/providers/provider-item-records.ts'
+import { ProviderItemRecordStore } from '../mirror/providers/provider-item-records.ts'
 import { ProviderStore } from '../mirror/providers/provider-store.ts'
 import { BlobHoldTracker } from '../store/blob-holds.ts'
 import { type DataDirectory, findEnclosingDataDirectory, openDataDirectory } from '../store/disk/data-directory.ts'
@@ -120,8 +120,8 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
   const providerStore = new ProviderStore(records, inventory, log)
   const moduleStore = new ModuleStore({ records, inventory, holds, log })
   const itemRecords = Object.values({
-    provider: new ProviderItemRecords(providerStore),
-    module: new ModuleItemRecords(moduleStore),
+    provider: new ProviderItemRecordStore(providerStore),
+    module: new ModuleItemRecordStore(moduleStore),
   } satisfies Record<ItemKind, ItemRecordStore>)
   const hashes = new PackageHashCache({
     records,

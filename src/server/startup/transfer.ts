@@ -10,7 +10,10 @@ import type { LostFileRestorer } from '../operations/maintenance/lost-file-resto
 import { CacheExporter } from '../operations/transfer/export.ts'
 import { CacheImporter } from '../operations/transfer/import.ts'
 import { ImportImpactReporter } from '../operations/transfer/import-impact.ts'
-import { damagedImportTarError, MirrorDirectoryImporter } from '../operations/transfer/mirror-directory-import.ts'
+import {
+  damagedMirrorDirectoryTarError,
+  MirrorDirectoryImporter,
+} from '../operations/transfer/mirror-directory-import.ts'
 import type { WantedListTracker } from '../operations/wanted/wanted.ts'
 import { packExportArchive, unpackExportArchive } from '../store/disk/export-archive.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
@@ -55,7 +58,7 @@ export function createExportImportOperations(
     const { exports, directories } = createImporters(mirror, impactReporter)
     const items = await (layout === 'export'
       ? exports.importArchive(mirror.view, archive, signal)
-      : directories.importFiles(mirror.view, readTarEntries(archive, damagedImportTarError), signal))
+      : directories.importFiles(mirror.view, readTarEntries(archive, damagedMirrorDirectoryTarError), signal))
     // A cleanup must know the time of this import, also after a crash or at another replica.
     await settledWithin(Promise.all([mirror.usage.flush(), fleet?.usage.flush()]), SAVE_MS)
     return { items, ...(await impactReporter.finish(items)) }

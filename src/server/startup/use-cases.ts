@@ -13,9 +13,9 @@ import { ProviderVersionLister } from '../mirror/providers/provider-version-list
 import { ProviderReleaseCache } from '../mirror/providers/release-cache.ts'
 import { ReleaseReplacer } from '../mirror/providers/release-replacer.ts'
 import { UncompressedArchiveCache } from '../mirror/providers/uncompressed-archives.ts'
-import { ProviderVersionDetailsCache } from '../mirror/providers/version-details.ts'
+import { ProviderVersionDescriptionCache } from '../mirror/providers/version-details.ts'
 import type { VersionListCacheParts } from '../mirror/version-list-cache.ts'
-import type { OperationsByKind } from '../operations/kinds/kind.ts'
+import type { OperationsByItemKind } from '../operations/kinds/kind.ts'
 import { createModuleOperations } from '../operations/kinds/module/module-operations.ts'
 import { createProviderOperations } from '../operations/kinds/provider/provider-operations.ts'
 import { unpackModulePackedByOtherMirror } from '../upstream/module-source/packed-module.ts'
@@ -50,7 +50,7 @@ export async function createMirrorUseCases(infrastructure: MirrorInfrastructure,
   const lists = listsParts(infrastructure, onList)
   const providers = createProviders(infrastructure, lists, fleet ?? NO_OP_FLEET)
   const modules = createModules(infrastructure, lists, fleet ?? NO_OP_FLEET)
-  const kinds: OperationsByKind = {
+  const kinds: OperationsByItemKind = {
     provider: createProviderOperations({
       ...infrastructure,
       ...providers,
@@ -96,7 +96,7 @@ function createProviders(
     delivery: config.archives.delivery,
   })
   const downloads = new DownloadMetadataReader({ ...common, releases, signer: sources.signer, fleet: fleet.releases })
-  const details = new ProviderVersionDetailsCache({ ...lists, ...common, lists: providerLists })
+  const details = new ProviderVersionDescriptionCache({ ...lists, ...common, lists: providerLists })
   const providers = new ProviderService({
     ...common,
     lists: providerLists,

@@ -6,7 +6,7 @@ const MIN_BYTES_PER_SECOND = 100_000
 const MAX_CREDIT_MS = 15_000
 
 /** Counts the bytes of a blob that are sent to one client. Dispose of it when the transfer ends. */
-export interface ClientDownloadRateMeter extends Disposable {
+export interface SlowClientDownloadMeter extends Disposable {
   sent(bytes: number): void
 }
 
@@ -16,7 +16,7 @@ export class SlowClientTracker {
   readonly #clients = new Set<{ dueAt: number; readonly drop: (reason: MirrorError) => void }>()
 
   /** `drop` must end the transfer. */
-  add(drop: (reason: MirrorError) => void): ClientDownloadRateMeter {
+  add(drop: (reason: MirrorError) => void): SlowClientDownloadMeter {
     const client = { dueAt: performance.now() + MAX_CREDIT_MS, drop }
     this.#clients.add(client)
     return {

@@ -27,8 +27,8 @@ export interface InstanceStateStore {
  * Asserts that `name` is a valid journal name.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export function assertJournalName(name: string): void {
-  if (isJournalName(name)) return
+export function assertStateStoreJournalName(name: string): void {
+  if (isStateStoreJournalName(name)) return
   const reason = 'the name of a journal has up to 100 characters of a-z0-9._-'
   throw new MirrorError('STORAGE_FAILED', `Cannot use ${JSON.stringify(name.slice(0, 100))}: ${reason}.`, {
     operation: 'name a journal',
@@ -36,6 +36,6 @@ export function assertJournalName(name: string): void {
 }
 
 /** True for a valid journal name. */
-export function isJournalName(name: string): boolean {
+export function isStateStoreJournalName(name: string): boolean {
   return /^[a-z0-9][a-z0-9._-]{0,99}$/.test(name)
 }

@@ -6,7 +6,7 @@ import {
   formatClientConfiguration,
   type TerraformOrTofu,
 } from '../../terraform/protocol/client-configuration.ts'
-import { NETWORK_MIRROR_VARIANTS, SETUP_PAGE_TERRAFORM_CLIS } from './client-section.ts'
+import { NETWORK_MIRROR_SNIPPET_VARIANTS, SETUP_PAGE_TERRAFORM_CLIS } from './client-section.ts'
 import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 import { type RadioGroup, renderRadioGroup } from './radio-group.ts'
 
@@ -71,7 +71,7 @@ ${content}
 
 function jobBlocks(options: CiSetupOptions, credentials: CiJobAuthMethod): HtmlMarkup[] {
   return SETUP_PAGE_TERRAFORM_CLIS.flatMap(({ value: client, label: clientName }) =>
-    NETWORK_MIRROR_VARIANTS.flatMap(({ value: form, direct }) =>
+    NETWORK_MIRROR_SNIPPET_VARIANTS.flatMap(({ value: form, direct }) =>
       SYSTEMS.map(({ value: system, label }) => {
         const code = formatCiJobYaml({
           ...options,

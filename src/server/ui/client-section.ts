@@ -29,7 +29,7 @@ export const SETUP_PAGE_TERRAFORM_CLIS = (['terraform', 'tofu'] as const).map((v
 })
 
 /** The variants of the network mirror configuration. */
-export const NETWORK_MIRROR_VARIANTS: readonly Variant[] = [
+export const NETWORK_MIRROR_SNIPPET_VARIANTS: readonly Variant[] = [
   {
     value: 'mirror',
     label: 'Network mirror',
@@ -45,19 +45,23 @@ export const NETWORK_MIRROR_VARIANTS: readonly Variant[] = [
   },
 ]
 
-export const CLIENT_RADIO_GROUP: RadioGroup = {
+export const TERRAFORM_CLI_RADIO_GROUP: RadioGroup = {
   name: 'client',
   legend: 'Your client',
   options: SETUP_PAGE_TERRAFORM_CLIS,
 }
-export const SETUP_VARIANT_RADIO_GROUP: RadioGroup = { name: 'form', legend: 'Setup', options: NETWORK_MIRROR_VARIANTS }
+export const SETUP_VARIANT_RADIO_GROUP: RadioGroup = {
+  name: 'form',
+  legend: 'Setup',
+  options: NETWORK_MIRROR_SNIPPET_VARIANTS,
+}
 
 const TOKEN_ADVICE = html`<p>Replace each <code>${TOKEN_PLACEHOLDER}</code> with your token, and make the file readable only by you.</p>`
 
 /** The network mirror configurations to copy, for every client and variant. */
 export function renderNetworkMirrorSection(setup: SetupInstructionOptions, origins: readonly string[]): HtmlMarkup {
   const blocks = SETUP_PAGE_TERRAFORM_CLIS.flatMap((client) =>
-    NETWORK_MIRROR_VARIANTS.map(({ value, direct }) => {
+    NETWORK_MIRROR_SNIPPET_VARIANTS.map(({ value, direct }) => {
       const block = configurationBlock(setup, client, { door: 'mirror', direct, origins })
       return html`<div data-client="${client.value}" data-form="${value}">${block}</div>`
     }),
@@ -66,8 +70,8 @@ export function renderNetworkMirrorSection(setup: SetupInstructionOptions, origi
 <h2 id="configure">Start with providers</h2>
 <div class="content">
 <p>A network mirror needs no extra software. Put this into the client’s own configuration, not into your <code>.tf</code> files${setup.caPem && html`, and <a href="#trust">trust the mirror’s certificate</a>`}. Source addresses stay as they are.</p>
-<div class="choices">${renderRadioGroup(CLIENT_RADIO_GROUP)}${renderRadioGroup(SETUP_VARIANT_RADIO_GROUP)}</div>
-${NETWORK_MIRROR_VARIANTS.map(({ value, about }) => html`<p class="about" data-form="${value}">${about}</p>`)}
+<div class="choices">${renderRadioGroup(TERRAFORM_CLI_RADIO_GROUP)}${renderRadioGroup(SETUP_VARIANT_RADIO_GROUP)}</div>
+${NETWORK_MIRROR_SNIPPET_VARIANTS.map(({ value, about }) => html`<p class="about" data-form="${value}">${about}</p>`)}
 ${blocks}
 ${setup.withToken && TOKEN_ADVICE}
 <p class="note">Keep the trailing slash in each URL. Without it, clients drop the last segment of the path.</p>

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { html, raw } from 'hono/html'
-import type { HtmlPage } from '../http/routes/page-routes.ts'
+import type { HtmlPageResponse } from '../http/routes/page-routes.ts'
 import type { HtmlMarkup } from './code-block.ts'
 import { CONTENT_PAGE_CSS } from './content-style.ts'
 import { COPY_BUTTON_SCRIPT } from './script.ts'
@@ -26,7 +26,14 @@ export interface PageLayoutOptions {
 }
 
 /** Renders a whole page. Style and script are inline, so that visitors who are not signed in get them too. */
-export function renderPageLayout({ title, header, main, footer, allows = [], ...own }: PageLayoutOptions): HtmlPage {
+export function renderPageLayout({
+  title,
+  header,
+  main,
+  footer,
+  allows = [],
+  ...own
+}: PageLayoutOptions): HtmlPageResponse {
   const style = BASE_CSS + (own.style ?? CONTENT_PAGE_CSS)
   const script = `${COPY_BUTTON_SCRIPT};${own.script ?? ''}`
   const page = html`<!doctype html>

@@ -1,9 +1,9 @@
 import { html, raw } from 'hono/html'
 import type { InstalledManual } from '../http/routes/manual.ts'
-import type { HtmlPage } from '../http/routes/page-routes.ts'
+import type { HtmlPageResponse } from '../http/routes/page-routes.ts'
 import type { HtmlMarkup } from './code-block.ts'
 import { renderEmptyState, renderPageHeading } from './elements.ts'
-import { type DocumentationSearchResult, MAX_SEARCH_QUERY_LENGTH, searchDocumentation } from './manual-search.ts'
+import { type DocumentationSearchResult, MAX_MANUAL_SEARCH_QUERY_LENGTH, searchDocumentation } from './manual-search.ts'
 import { type RenderedMarkdown, renderMarkdown } from './markdown.ts'
 import { type PublicSiteInfo, renderPublicPage } from './public-layout.ts'
 
@@ -22,9 +22,9 @@ export async function renderManualPage(
   path: string,
   site: PublicSiteInfo,
   url: URL,
-): Promise<HtmlPage | undefined> {
+): Promise<HtmlPageResponse | undefined> {
   if (path === 'docs/') {
-    const query = (url.searchParams.get('q') ?? '').trim().slice(0, MAX_SEARCH_QUERY_LENGTH)
+    const query = (url.searchParams.get('q') ?? '').trim().slice(0, MAX_MANUAL_SEARCH_QUERY_LENGTH)
     const main = html`${renderPageHeading('Manual', 'The documentation of the version that runs here.', searchForm(site, query))}
 ${query === '' ? raw(await renderIndex(manual, site)) : resultList(await searchDocumentation(manual, query), site)}`
     return renderPublicPage(site, 'Manual', { title: query === '' ? 'Manual' : `${query} · Manual`, main })
@@ -69,7 +69,7 @@ function fitTables(content: string): string {
 }
 
 function searchForm({ root }: PublicSiteInfo, query = ''): HtmlMarkup {
-  return html`<form class="search" role="search" action="${root}docs/"><input type="search" name="q" value="${query}" maxlength="${MAX_SEARCH_QUERY_LENGTH}" aria-label="Search the manual" placeholder="Search the manual"><button>Search</button></form>`
+  return html`<form class="search" role="search" action="${root}docs/"><input type="search" name="q" value="${query}" maxlength="${MAX_MANUAL_SEARCH_QUERY_LENGTH}" aria-label="Search the manual" placeholder="Search the manual"><button>Search</button></form>`
 }
 
 function resultList(results: readonly DocumentationSearchResult[], { root }: PublicSiteInfo): HtmlMarkup {

@@ -3,7 +3,7 @@ import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import type { InstalledManual } from '../http/routes/manual.ts'
 import { type MarkdownSection, splitMarkdownSections } from './markdown.ts'
 
-export const MAX_SEARCH_QUERY_LENGTH = 200
+export const MAX_MANUAL_SEARCH_QUERY_LENGTH = 200
 const MAX_TERMS = 12
 const MAX_RESULTS = 20
 /** Characters. */

@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { HtmlPage, PageRenderer, PageVisitor } from '../http/routes/page-routes.ts'
+import type { HtmlPageResponse, PageVisitor, PublicSitePageRenderers } from '../http/routes/page-routes.ts'
 import { type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 import { renderErrorNotice } from './elements.ts'
 import { renderBrandLink, renderMainNavigation, renderPageLayout } from './layout.ts'
@@ -42,7 +42,7 @@ export function renderPublicPage(
   site: PublicSiteInfo,
   current: string,
   { title, main }: { title: string; main: HtmlMarkup },
-): HtmlPage {
+): HtmlPageResponse {
   return renderPageLayout({
     title: `${title} · Terramirror`,
     header: renderPublicHeader(site, current),
@@ -53,7 +53,9 @@ export function renderPublicPage(
 }
 
 /** What a browser shows with a 401. It reveals nothing about the mirror. */
-export function renderPublicSignInPage(...[denial, links]: Parameters<PageRenderer['signIn']>): HtmlPage {
+export function renderPublicSignInPage(
+  ...[denial, links]: Parameters<PublicSitePageRenderers['signIn']>
+): HtmlPageResponse {
   const steps = links
     ? html`<p><a class="button primary" href="${links.sso}">Sign in with your company account</a></p>
 <p class="note">Or <a href="${links.token}">use a token</a>: enter any user name, and the token as the password.</p>`

@@ -2,19 +2,19 @@ import { html } from 'hono/html'
 import type { HtmlMarkup } from './code-block.ts'
 
 /** An origin registry, and what is verified of its providers. */
-export interface ServedOrigin {
+export interface SetupPageOrigin {
   /** A host name or a pattern, as in the configuration. */
   readonly host: string
   readonly signatures: 'required' | 'whenListed'
 }
 
-const RULES: Readonly<Record<ServedOrigin['signatures'], string>> = {
+const RULES: Readonly<Record<SetupPageOrigin['signatures'], string>> = {
   required: 'publisher’s signature and checksums required',
   whenListed: 'signature checked where the registry lists keys, checksums always',
 }
 
 /** The registries that this mirror serves. */
-export function renderServedRegistriesSection(origins: readonly ServedOrigin[]): HtmlMarkup {
+export function renderServedRegistriesSection(origins: readonly SetupPageOrigin[]): HtmlMarkup {
   return html`<section aria-labelledby="served">
 <h2 id="served">Served registries</h2>
 <div class="content">

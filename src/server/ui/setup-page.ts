@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
 import type { MirroredGitHosts } from '../../terraform/protocol/git-rules.ts'
-import type { HtmlPage, PageVisitor } from '../http/routes/page-routes.ts'
+import type { HtmlPageResponse, PageVisitor } from '../http/routes/page-routes.ts'
 import {
   CI_CREDENTIALS_RADIO_GROUP,
   CI_SYSTEM_RADIO_GROUP,
@@ -9,10 +9,10 @@ import {
   renderAuthenticatedCiSection,
 } from './ci-section.ts'
 import {
-  CLIENT_RADIO_GROUP,
   renderHostBlocksSection,
   renderNetworkMirrorSection,
   SETUP_VARIANT_RADIO_GROUP,
+  TERRAFORM_CLI_RADIO_GROUP,
 } from './client-section.ts'
 import type { HtmlMarkup } from './code-block.ts'
 import { renderExecSetupSection } from './exec-section.ts'
@@ -22,15 +22,15 @@ import { renderPageLayout } from './layout.ts'
 import { renderInstallProgramsSection } from './programs-section.ts'
 import { renderPublicHeader } from './public-layout.ts'
 import { buildRadioGroupCss } from './radio-group.ts'
-import { renderNoRegistriesSection, renderServedRegistriesSection, type ServedOrigin } from './served-section.ts'
+import { renderNoRegistriesSection, renderServedRegistriesSection, type SetupPageOrigin } from './served-section.ts'
 import { SETUP_PAGE_CSS } from './setup-style.ts'
-import { type CacheSizeTotals, describeSealedMirrorScope, type MirrorServingMode } from './status-line.ts'
+import { type CacheSizeTotals, describeWhatSealedMirrorServes, type MirrorServingMode } from './status-line.ts'
 import { OPERATING_SYSTEM_RADIO_GROUP, renderTrustCaSection } from './trust-section.ts'
 
 /** What the page says about the mirror. */
 export interface SetupPageMirrorInfo extends MirrorServingMode {
   readonly version: string
-  readonly origins: readonly ServedOrigin[]
+  readonly origins: readonly SetupPageOrigin[]
   /** Undefined if the visitor may not see it. */
   readonly usage: () => CacheSizeTotals | undefined
   /** The CA certificate that clients must trust, if the mirror created it. */
@@ -60,7 +60,7 @@ export interface SetupPageRequest {
 const OWN_STYLE =
   SETUP_PAGE_CSS +
   buildRadioGroupCss([
-    CLIENT_RADIO_GROUP,
+    TERRAFORM_CLI_RADIO_GROUP,
     SETUP_VARIANT_RADIO_GROUP,
     OPERATING_SYSTEM_RADIO_GROUP,
     CI_SYSTEM_RADIO_GROUP,
@@ -68,7 +68,7 @@ const OWN_STYLE =
   ])
 
 /** Creates the renderer of the setup page. All input is escaped. */
-export function createSetupPageRenderer(mirror: SetupPageMirrorInfo): (request: SetupPageRequest) => HtmlPage {
+export function createSetupPageRenderer(mirror: SetupPageMirrorInfo): (request: SetupPageRequest) => HtmlPageResponse {
   return (request) => {
     const { baseUrl, wrongPath, auth } = request
     return renderPageLayout({
@@ -110,7 +110,7 @@ function introduction(servingMode: MirrorServingMode, baseUrl: URL): HtmlMarkup 
 <h1>A caching mirror for Terraform and OpenTofu</h1>
 ${
   servingMode.mode === 'sealed'
-    ? html`<p class="lead">${location} It is sealed: it serves ${describeSealedMirrorScope(servingMode)}, and never contacts a registry.</p>`
+    ? html`<p class="lead">${location} It is sealed: it serves ${describeWhatSealedMirrorServes(servingMode)}, and never contacts a registry.</p>`
     : html`<p class="lead">${location} It fetches each archive once, and serves it even while a registry is slow or down. Providers are verified, and modules are trusted on first use.</p>
 ${renderRequestFlowDiagram()}`
 }

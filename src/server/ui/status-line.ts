@@ -18,13 +18,14 @@ export interface MirrorServingMode {
 }
 
 /** What a sealed mirror serves. */
-export function describeSealedMirrorScope({ hasInHouse }: MirrorServingMode): string {
+export function describeWhatSealedMirrorServes({ hasInHouse }: MirrorServingMode): string {
   return `only what is cached${hasInHouse ? ' or in-house' : ''}`
 }
 
 /** The state of the mirror in one line. */
 export function renderMirrorStatusLine(servingMode: MirrorServingMode, usage: CacheSizeTotals | undefined): HtmlMarkup {
-  const mode = servingMode.mode === 'sealed' ? `Sealed: ${describeSealedMirrorScope(servingMode)} is served` : 'Online'
+  const mode =
+    servingMode.mode === 'sealed' ? `Sealed: ${describeWhatSealedMirrorServes(servingMode)} is served` : 'Online'
   if (usage === undefined) return html`<p class="state"><span class="mode">${mode}</span></p>`
   const { packages, bytes } = usage
   const counted =

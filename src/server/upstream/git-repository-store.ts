@@ -1,4 +1,4 @@
-import type { ModuleFile } from '../../terraform/module-archive/module-tree.ts'
+import type { ModuleFileTreeEntry } from '../../terraform/module-archive/module-tree.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 
@@ -97,7 +97,7 @@ export interface GitSubmodule {
 
 /** The files of a commit by path, with links replaced by their targets. The caller disposes of it. */
 export interface CommitTree extends AsyncDisposable {
-  readonly files: ReadonlyMap<string, ModuleFile>
+  readonly files: ReadonlyMap<string, ModuleFileTreeEntry>
   readonly submodules: readonly GitSubmodule[]
 }
 

@@ -1,10 +1,10 @@
 import {
-  BACKSLASH_BYTE,
-  CLOSE_ARRAY_BYTE,
-  CLOSE_OBJECT_BYTE,
-  OPEN_ARRAY_BYTE,
-  OPEN_OBJECT_BYTE,
-  QUOTE_BYTE,
+  JSON_BACKSLASH_BYTE,
+  JSON_CLOSE_ARRAY_BYTE,
+  JSON_CLOSE_OBJECT_BYTE,
+  JSON_OPEN_ARRAY_BYTE,
+  JSON_OPEN_OBJECT_BYTE,
+  JSON_QUOTE_BYTE,
 } from '../../terraform/protocol/json-complexity.ts'
 
 /** Longer than any version, date or URL that is accepted. */
@@ -38,18 +38,18 @@ export class JsonDepthPruner {
       const byte = chunk[at] ?? 0
       let level = depth
       if (characters < 0) {
-        if (byte === QUOTE_BYTE) characters = 0
+        if (byte === JSON_QUOTE_BYTE) characters = 0
         depth += DEPTH_CHANGES[byte] ?? 0
         // Brackets belong to the outer level, so that a pruned value keeps both of them.
         level = Math.min(level, depth)
       } else if (isEscaped) {
         isEscaped = false
         hexDigits = countHexDigitsAfter(byte)
-      } else if (byte === QUOTE_BYTE) characters = -1
+      } else if (byte === JSON_QUOTE_BYTE) characters = -1
       else if (hexDigits > 0) hexDigits--
       else {
         characters++
-        isEscaped = byte === BACKSLASH_BYTE
+        isEscaped = byte === JSON_BACKSLASH_BYTE
       }
       if (level <= maxDepth && characters <= MAX_STRING_BYTES) kept[length++] = byte
     }
@@ -65,8 +65,8 @@ export class JsonDepthPruner {
 
 /** How a byte outside of a string changes the nesting depth. */
 function getDepthChange(byte: number): number {
-  if (byte === OPEN_ARRAY_BYTE || byte === OPEN_OBJECT_BYTE) return 1
-  return byte === CLOSE_ARRAY_BYTE || byte === CLOSE_OBJECT_BYTE ? -1 : 0
+  if (byte === JSON_OPEN_ARRAY_BYTE || byte === JSON_OPEN_OBJECT_BYTE) return 1
+  return byte === JSON_CLOSE_ARRAY_BYTE || byte === JSON_CLOSE_OBJECT_BYTE ? -1 : 0
 }
 
 /** `escapeLetter` is the byte after a backslash. */

@@ -7,8 +7,8 @@ import type { UpstreamRequestContext } from './provider-upstream.ts'
 
 export type {
   ModuleCommitOrDigest,
-  ModuleFile,
   ModuleFileTree,
+  ModuleFileTreeEntry,
   ModuleSizeLimits,
 } from '../../terraform/module-archive/module-tree.ts'
 

@@ -1,4 +1,4 @@
-import type { RetryReason } from './upstream-errors.ts'
+import type { UpstreamRetryReason } from './upstream-errors.ts'
 
 /** Receives events of upstream requests, for metrics. Methods must not throw. */
 export interface UpstreamMetricsObserver {
@@ -9,5 +9,5 @@ export interface UpstreamMetricsObserver {
   /** Bytes of a body as received, before decoding. */
   received(host: string, bytes: number): void
   /** An attempt failed and will be retried. */
-  retried(host: string, reason: RetryReason): void
+  retried(host: string, reason: UpstreamRetryReason): void
 }

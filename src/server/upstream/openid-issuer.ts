@@ -46,7 +46,7 @@ export async function fetchIssuerKeys(
  * Fetches the sign-in URLs, with the rest of the OpenID configuration.
  * @throws MirrorError `UPSTREAM_*`
  */
-export function fetchLoginEndpoints(
+export function fetchOidcLoginEndpoints(
   issuer: string,
   client: OriginClient,
   signal: AbortSignal,

@@ -4,17 +4,17 @@ import { AddressRefused } from './address-guard.ts'
 import { blockedUrlError } from './outbound-url-guard.ts'
 
 /** Why a request is retried; the label of a metric. */
-export type RetryReason = 'connection' | 'timeout' | 'torn' | 'status' | 'rate-limit'
+export type UpstreamRetryReason = 'connection' | 'timeout' | 'torn' | 'status' | 'rate-limit'
 
 /** An attempt failed, but the next one may succeed. `failure` is the error to throw if there is no next one. */
 export class AttemptFailed extends Error {
   override readonly name = 'AttemptFailed'
   readonly failure: MirrorError
-  readonly reason: RetryReason
+  readonly reason: UpstreamRetryReason
   /** How long the upstream asked us to wait. */
   readonly retryAfterMs: number | undefined
 
-  constructor(failure: MirrorError, reason: RetryReason, retryAfterMs?: number) {
+  constructor(failure: MirrorError, reason: UpstreamRetryReason, retryAfterMs?: number) {
     super(failure.message, { cause: failure })
     this.failure = failure
     this.reason = reason

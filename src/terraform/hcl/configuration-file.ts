@@ -1,10 +1,10 @@
 import { EMPTY_EVALUATION_SCOPE } from './evaluation.ts'
 import {
-  type ExpressionWithLine,
   getBlocksOfType,
   type HclBlock,
   type HclBody,
   type HclExpression,
+  type HclExpressionWithLine,
   isExpressionKind,
 } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
@@ -25,7 +25,7 @@ export interface TerraformFileDeclarations {
   readonly uses: ImplicitProviderRequirement[]
   readonly calls: ModuleCallBlock[]
   /** By name. */
-  readonly locals: Map<string, ExpressionWithLine>
+  readonly locals: Map<string, HclExpressionWithLine>
   readonly variables: Map<string, VariableDeclaration>
   /** The file configures state storage, which only root modules do. */
   readonly hasBackend: boolean
@@ -73,7 +73,7 @@ export interface ImplicitProviderRequirement {
 /** A `module` block. Its arguments are evaluated later, because they may depend on those of its caller. */
 export interface ModuleCallBlock {
   readonly name: string
-  readonly attributes: ReadonlyMap<string, ExpressionWithLine>
+  readonly attributes: ReadonlyMap<string, HclExpressionWithLine>
   readonly line: number
 }
 
@@ -115,7 +115,7 @@ class DeclarationReader implements TerraformFileDeclarations {
   readonly providerBlocks: ProviderBlock[] = []
   readonly uses: ImplicitProviderRequirement[] = []
   readonly calls: ModuleCallBlock[] = []
-  readonly locals = new Map<string, ExpressionWithLine>()
+  readonly locals = new Map<string, HclExpressionWithLine>()
   readonly variables = new Map<string, VariableDeclaration>()
   readonly faults: HclFileError[] = []
   hasBackend = false
@@ -149,7 +149,7 @@ class DeclarationReader implements TerraformFileDeclarations {
     for (const [name, item] of block.body.attributes) this.#readRequirement(name, item)
   }
 
-  #readRequirement(name: string, { value, line }: ExpressionWithLine): void {
+  #readRequirement(name: string, { value, line }: HclExpressionWithLine): void {
     const faults = this.faults.length
     const add = (source: HclConstantString | undefined, version: HclConstantString | undefined) =>
       this.requirements.push({ name, source, version, line, faulty: this.faults.length > faults })
@@ -217,7 +217,7 @@ class DeclarationReader implements TerraformFileDeclarations {
   }
 
   /** Treats `null` as unset. */
-  #readConstantString(item: ExpressionWithLine | undefined, what: string): HclConstantString | undefined {
+  #readConstantString(item: HclExpressionWithLine | undefined, what: string): HclConstantString | undefined {
     if (item === undefined) return undefined
     try {
       const text = evaluateHclStringArgument(item, EMPTY_EVALUATION_SCOPE)

@@ -13,7 +13,7 @@ import type {
   VariableDeclaration,
 } from './configuration-file.ts'
 import { CHILD_MODULE_IMPORT_BLOCK_KEY } from './configuration-file.ts'
-import type { ExpressionWithLine } from './hcl-body.ts'
+import type { HclExpressionWithLine } from './hcl-body.ts'
 import { type ProviderRequirement, ProviderRequirementSet } from './provider-requirements.ts'
 import { parseProviderSource } from './provider-source.ts'
 import { type FileAndLine, hclFileErrorToProblem, type RequirementScanProblem } from './requirement-scan.ts'
@@ -32,7 +32,7 @@ const MAX_PROBLEMS = 200
 type WithFile<T> = T & { readonly file: string }
 
 /** Merges the files of one module as clients do. An error in one file does not affect the others. */
-export class ModuleFileMerger {
+export class HclModuleFileMerger {
   readonly #registry: Hostname
   readonly #requirements = new Map<string, WithFile<RequiredProviderEntry>[]>()
   readonly #providerBlocks = new Map<string, WithFile<ProviderBlock>>()
@@ -41,7 +41,7 @@ export class ModuleFileMerger {
   readonly #otherUses: WithFile<ImplicitProviderRequirement>[] = []
   readonly #calls = new Map<string, WithFile<ModuleCallBlock>>()
   readonly #values = {
-    locals: new Map<string, ExpressionWithLine>(),
+    locals: new Map<string, HclExpressionWithLine>(),
     variables: new Map<string, VariableDeclaration>(),
     hasBackend: false,
   }

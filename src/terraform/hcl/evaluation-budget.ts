@@ -11,14 +11,14 @@ let stepsLeft: number | undefined
  * Counts `work` and its result as a step of the current evaluation, or begins one.
  * @throws HclNotConstantError
  */
-export function withEvaluationBudget<T>(work: () => T): T {
+export function withHclEvaluationBudget<T>(work: () => T): T {
   const isOutermost = stepsLeft === undefined
   try {
-    spendEvaluationSteps(1)
+    spendHclEvaluationSteps(1)
     const value = work()
-    if (typeof value === 'string') spendEvaluationSteps(value.length / CHARACTERS_PER_STEP)
-    else if (value instanceof Map) spendEvaluationSteps(value.size / 8)
-    else if (Array.isArray(value)) spendEvaluationSteps(value.length / 8)
+    if (typeof value === 'string') spendHclEvaluationSteps(value.length / CHARACTERS_PER_STEP)
+    else if (value instanceof Map) spendHclEvaluationSteps(value.size / 8)
+    else if (Array.isArray(value)) spendHclEvaluationSteps(value.length / 8)
     return value
   } catch (error) {
     throw isOutermost && error instanceof RangeError ? new HclNotConstantError('it is nested too deeply') : error
@@ -28,10 +28,10 @@ export function withEvaluationBudget<T>(work: () => T): T {
 }
 
 /**
- * Counts work before it is done. Call it only inside `withEvaluationBudget`.
+ * Counts work before it is done. Call it only inside `withHclEvaluationBudget`.
  * @throws HclNotConstantError
  */
-export function spendEvaluationSteps(steps: number): void {
+export function spendHclEvaluationSteps(steps: number): void {
   stepsLeft = (stepsLeft ?? MAX_STEPS) - steps
   if (stepsLeft < 0) throw new HclNotConstantError('it takes too long to evaluate')
 }

@@ -1,6 +1,6 @@
-import { withEvaluationBudget } from './evaluation-budget.ts'
+import { withHclEvaluationBudget } from './evaluation-budget.ts'
 import {
-  asPrimitiveValue,
+  asHclPrimitive,
   type HclFunctionTable,
   joinHclStringsWithinLimit,
   PURE_HCL_FUNCTIONS,
@@ -24,7 +24,7 @@ import {
 } from './value.ts'
 
 /** What an expression can refer to. */
-export interface EvaluationScope {
+export interface HclEvaluationScope {
   /** `local`, `var` and the like. */
   readonly names: HclObjectValue
   /** Functions in addition to the built-in pure ones. */
@@ -32,13 +32,13 @@ export interface EvaluationScope {
 }
 
 /** An expression, and the scope that it is written in. */
-export interface ScopedExpression {
+export interface ScopedHclExpression {
   readonly expression: HclExpression
-  readonly scope: EvaluationScope
+  readonly scope: HclEvaluationScope
 }
 
 /** For expressions that must not refer to anything. */
-export const EMPTY_EVALUATION_SCOPE: EvaluationScope = { names: new Map() }
+export const EMPTY_EVALUATION_SCOPE: HclEvaluationScope = { names: new Map() }
 
 const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => HclValue>> = {
   '+': (a, b) => a + b,
@@ -53,21 +53,21 @@ const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => HclVa
 }
 
 /** The expression behind each lazy member of an object. */
-const definitions = new WeakMap<() => HclValue, () => ScopedExpression>()
+const definitions = new WeakMap<() => HclValue, () => ScopedHclExpression>()
 
 /**
  * Evaluates a constant expression lazily: unused parts are skipped.
  * @throws HclNotConstantError
  */
-export function evaluateExpression(expression: HclExpression, scope: EvaluationScope): HclValue {
+export function evaluateExpression(expression: HclExpression, scope: HclEvaluationScope): HclValue {
   if (typeof expression !== 'object' || expression === null) return expression
-  return withEvaluationBudget(() => compute(expression, scope))
+  return withHclEvaluationBudget(() => compute(expression, scope))
 }
 
 /** An object whose members are these expressions. `scope` is called on first use, so it may contain the object. */
 export function createLazyHclObject(
   members: Iterable<readonly [string, { readonly value: HclExpression }]>,
-  scope: () => EvaluationScope,
+  scope: () => HclEvaluationScope,
 ): HclObjectValue {
   return new Map(Array.from(members, ([name, { value }]) => [name, lazyMember(value, scope)]))
 }
@@ -76,7 +76,7 @@ export function createLazyHclObject(
  * Follows references to the expression that defines their value, without evaluating that.
  * @throws HclNotConstantError
  */
-export function findDefiningExpression({ expression, scope }: ScopedExpression): ScopedExpression {
+export function findDefiningExpression({ expression, scope }: ScopedHclExpression): ScopedHclExpression {
   const member = tryEvaluateHcl(() => {
     if (isExpressionKind(expression, 'name')) return scope.names.get(expression.name)
     if (!isExpressionKind(expression, 'index')) return undefined
@@ -85,7 +85,7 @@ export function findDefiningExpression({ expression, scope }: ScopedExpression):
     )
   })
   const found = typeof member === 'function' ? definitions.get(member)?.() : undefined
-  return found === undefined ? { expression, scope } : withEvaluationBudget(() => findDefiningExpression(found))
+  return found === undefined ? { expression, scope } : withHclEvaluationBudget(() => findDefiningExpression(found))
 }
 
 /**
@@ -94,27 +94,27 @@ export function findDefiningExpression({ expression, scope }: ScopedExpression):
  */
 export function createForLoopScopes(
   { keyName, valueName, collection, filter = true }: ForExpression,
-  scope: EvaluationScope,
-): EvaluationScope[] {
+  scope: HclEvaluationScope,
+): HclEvaluationScope[] {
   const source = evaluateExpression(collection, scope)
   const elements = Array.isArray(source)
     ? source.map((element, index) => [HCL_LISTS_MARKED_AS_SETS.has(source) ? element : index, () => element] as const)
     : sortedHclObjectMembers(asHclObject(source))
   return elements
-    .map(([index, element]): EvaluationScope => {
-      const names = withEvaluationBudget(() => new Map(scope.names).set(valueName, element))
+    .map(([index, element]): HclEvaluationScope => {
+      const names = withHclEvaluationBudget(() => new Map(scope.names).set(valueName, element))
       return { ...scope, names: keyName === undefined ? names : names.set(keyName, () => index) }
     })
     .filter((inner) => asHclBoolean(evaluateExpression(filter, inner)))
 }
 
-function lazyMember(expression: HclExpression, scope: () => EvaluationScope): () => HclValue {
+function lazyMember(expression: HclExpression, scope: () => HclEvaluationScope): () => HclValue {
   const member = lazyHclValue(() => evaluateExpression(expression, scope()))
   definitions.set(member, () => ({ expression, scope: scope() }))
   return member
 }
 
-function compute(expression: CompoundExpression, scope: EvaluationScope): HclValue {
+function compute(expression: CompoundExpression, scope: HclEvaluationScope): HclValue {
   const of = (inner: HclExpression) => evaluateExpression(inner, scope)
   switch (expression.kind) {
     case 'name': {
@@ -159,13 +159,13 @@ function applyOperator(operator: string, left: HclValue, right: () => HclValue):
   const arithmetic = ARITHMETIC[operator]
   if (arithmetic !== undefined) return arithmetic(asHclNumber(left), asHclNumber(right()))
   const other = right()
-  const isEqual = left === null || other === null ? left === other : asPrimitiveValue(left) === asPrimitiveValue(other)
+  const isEqual = left === null || other === null ? left === other : asHclPrimitive(left) === asHclPrimitive(other)
   return isEqual === (operator === '==')
 }
 
 function evaluateCall(
   { name, args, spreads }: Extract<CompoundExpression, { kind: 'call' }>,
-  scope: EvaluationScope,
+  scope: HclEvaluationScope,
 ): HclValue {
   if (name === 'try' || name === 'can') {
     for (const argument of args) {
@@ -185,7 +185,7 @@ function evaluateCall(
   return apply(...(spreads ? [...values.slice(0, -1), ...asHclList(values.at(-1))] : values))
 }
 
-function evaluateFor(expression: ForExpression, scope: EvaluationScope): HclValue {
+function evaluateFor(expression: ForExpression, scope: HclEvaluationScope): HclValue {
   const { key, value, groups } = expression
   const scopes = createForLoopScopes(expression, scope)
   if (key === undefined) return scopes.map((inner) => evaluateExpression(value, inner))

@@ -1,4 +1,4 @@
-import type { ExpressionWithLine, ForExpression, HclExpression } from './hcl-body.ts'
+import type { ForExpression, HclExpression, HclExpressionWithLine } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
 import { parseHclWithinLimits } from './hcl-file-error.ts'
 import { HclTemplateReader } from './template-syntax.ts'
@@ -137,7 +137,7 @@ function readCall(cursor: HclCursor, name: string): HclExpression {
 
 function readList(cursor: HclCursor): HclExpression {
   if (cursor.keyword('for')) return readFor(cursor, ']')
-  const items: ExpressionWithLine[] = []
+  const items: HclExpressionWithLine[] = []
   while (cursor.peek() !== ']') {
     items.push({ line: cursor.line, value: readHclExpression(cursor) })
     if (!cursor.take(',')) break
@@ -149,7 +149,7 @@ function readList(cursor: HclCursor): HclExpression {
 function readObject(cursor: HclCursor): HclExpression {
   cursor.peek(true)
   if (cursor.keyword('for')) return cursor.nested(true, () => readFor(cursor, '}'))
-  const entries: (ExpressionWithLine & { key: HclExpression })[] = []
+  const entries: (HclExpressionWithLine & { key: HclExpression })[] = []
   for (let next = cursor.peek(true); next !== '}'; next = cursor.peek(true)) {
     const written = readHclExpression(cursor)
     // A bare name is the key itself; in parentheses it is a reference.

@@ -27,7 +27,7 @@ export function getTerraformFileKind(name: string): TerraformFileKind | undefine
  * The files of one kind that a client reads, sorted. OpenTofu reads `.tofu` files in place of the `.tf` files with the
  * same name, and Terraform ignores them. The same goes for test files.
  */
-export function selectFilesForClient(
+export function selectTerraformOrTofuFiles(
   names: readonly string[],
   kind: TerraformFileKind,
   client: TerraformOrTofu,

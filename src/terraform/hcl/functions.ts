@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module'
 import { posix } from 'node:path'
 import type { parse as parseYaml } from 'yaml'
-import { withEvaluationBudget } from './evaluation-budget.ts'
+import { withHclEvaluationBudget } from './evaluation-budget.ts'
 import { MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { findHclRegexMatches, replaceHclRegexMatches } from './regex.ts'
 import {
@@ -54,9 +54,9 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   coalesce: (...values) => values.find((value) => value !== null && value !== '') ?? fail('all arguments are empty'),
   compact: (list) => asHclList(list).filter((value) => value !== null && value !== ''),
   concat: (...lists) => lists.flatMap(asHclList),
-  contains: (list, value) => asHclList(list).includes(asPrimitiveValue(value)),
+  contains: (list, value) => asHclList(list).includes(asHclPrimitive(value)),
   dirname: (path) => posix.dirname(asHclString(path)),
-  distinct: (list) => [...new Set(asHclList(list).map(asPrimitiveValue))],
+  distinct: (list) => [...new Set(asHclList(list).map(asHclPrimitive))],
   element: (list, index) =>
     asHclList(list).length === 0
       ? fail('the list is empty')
@@ -123,7 +123,7 @@ export function joinHclStringsWithinLimit(texts: readonly string[], separator = 
  * Comparisons are supported only for primitive values.
  * @throws HclNotConstantError
  */
-export function asPrimitiveValue(value: HclValue | undefined): HclValue {
+export function asHclPrimitive(value: HclValue | undefined): HclValue {
   if (typeof value === 'object' && value !== null) throw new HclNotConstantError('lists and objects are not compared')
   return value ?? null
 }
@@ -136,19 +136,19 @@ export function sortedHclObjectMembers(object: HclObjectValue): [string, () => H
 function encodeJson(value: HclValue): string {
   if (Array.isArray(value))
     return `[${joinHclStringsWithinLimit(
-      value.map((item) => withEvaluationBudget(() => encodeJson(item))),
+      value.map((item) => withHclEvaluationBudget(() => encodeJson(item))),
       ',',
     )}]`
   if (!isHclObject(value))
     return JSON.stringify(value).replace(/[<>&]/g, (mark) => `\\u00${mark.charCodeAt(0).toString(16)}`)
   const members = sortedHclObjectMembers(value).map(
-    ([name, member]) => `${encodeJson(name)}:${withEvaluationBudget(() => encodeJson(member()))}`,
+    ([name, member]) => `${encodeJson(name)}:${withHclEvaluationBudget(() => encodeJson(member()))}`,
   )
   return `{${joinHclStringsWithinLimit(members, ',')}}`
 }
 
 function flatten(list: readonly HclValue[]): HclValue[] {
-  return list.flatMap((item) => (Array.isArray(item) ? withEvaluationBudget(() => flatten(item)) : [item]))
+  return list.flatMap((item) => (Array.isArray(item) ? withHclEvaluationBudget(() => flatten(item)) : [item]))
 }
 
 function format(pattern: HclValue | undefined, ...values: (HclValue | undefined)[]): string {
@@ -157,7 +157,7 @@ function format(pattern: HclValue | undefined, ...values: (HclValue | undefined)
     .map((part) => {
       if (!part.startsWith('%')) return part
       if (part === '%%') return '%'
-      if (/^%[sdv]$/.test(part)) return asHclString(asPrimitiveValue(values.shift()))
+      if (/^%[sdv]$/.test(part)) return asHclString(asHclPrimitive(values.shift()))
       throw new HclNotConstantError('format() is only evaluated with %s, %d and %v')
     })
   return joinHclStringsWithinLimit(parts)

@@ -5,14 +5,14 @@ export interface HclBody {
 }
 
 /** An argument, an item of a list or an entry of an object. */
-export interface ExpressionWithLine {
+export interface HclExpressionWithLine {
   readonly value: HclExpression
   /** Where the value begins. */
   readonly line: number
 }
 
 /** `name = value`. */
-export interface HclAttribute extends ExpressionWithLine {
+export interface HclAttribute extends HclExpressionWithLine {
   /** The line of the name. */
   readonly nameLine: number
 }
@@ -33,8 +33,8 @@ export type CompoundExpression =
   | { readonly kind: 'name'; readonly name: string }
   | { readonly kind: 'index'; readonly of: HclExpression; readonly key: HclExpression; readonly hasBrackets: boolean }
   | { readonly kind: 'splat'; readonly of: HclExpression }
-  | { readonly kind: 'list'; readonly items: readonly ExpressionWithLine[] }
-  | { readonly kind: 'object'; readonly entries: readonly (ExpressionWithLine & { readonly key: HclExpression })[] }
+  | { readonly kind: 'list'; readonly items: readonly HclExpressionWithLine[] }
+  | { readonly kind: 'object'; readonly entries: readonly (HclExpressionWithLine & { readonly key: HclExpression })[] }
   | { readonly kind: 'template'; readonly parts: readonly HclExpression[] }
   | { readonly kind: 'call'; readonly name: string; readonly args: readonly HclExpression[]; readonly spreads: boolean }
   | {

@@ -1,10 +1,10 @@
 import { parseHclTemplate } from './expression-syntax.ts'
 import {
-  type ExpressionWithLine,
   type HclAttribute,
   type HclBlock,
   type HclBody,
   type HclExpression,
+  type HclExpressionWithLine,
   isExpressionKind,
 } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
@@ -43,17 +43,17 @@ function validate(text: string): void {
 }
 
 /** Reads valid JSON. Unlike `JSON.parse`, it records lines and keeps duplicate names, which repeated blocks have. */
-function readItem(cursor: HclCursor): ExpressionWithLine {
+function readItem(cursor: HclCursor): HclExpressionWithLine {
   const isAt = (mark: string) => cursor.match(SEPARATORS) !== undefined && cursor.take(mark)
   cursor.match(SEPARATORS)
   const { line } = cursor
   if (isAt('[')) {
-    const items: ExpressionWithLine[] = []
+    const items: HclExpressionWithLine[] = []
     while (!isAt(']')) items.push(readItem(cursor))
     return { line, value: { kind: 'list', items } }
   }
   if (isAt('{')) {
-    const entries: (ExpressionWithLine & { key: string })[] = []
+    const entries: (HclExpressionWithLine & { key: string })[] = []
     while (!isAt('}')) entries.push({ key: JSON.parse(cursor.match(STRING) ?? ''), ...readItem(cursor) })
     return { line, value: { kind: 'object', entries } }
   }
@@ -74,7 +74,7 @@ function asTemplate(value: HclExpression): HclExpression {
 type JsonObject = Extract<HclExpression, { kind: 'object' }> & { readonly line: number }
 
 /** The block bodies in a value: one for an object, one per item for a list, and none for null. */
-function toObjects({ line, value }: ExpressionWithLine): JsonObject[] {
+function toObjects({ line, value }: HclExpressionWithLine): JsonObject[] {
   if (value === null) return []
   if (isExpressionKind(value, 'object')) return [{ ...value, line }]
   if (isExpressionKind(value, 'list')) return value.items.flatMap(toObjects)
@@ -96,7 +96,7 @@ function readBody(objects: readonly JsonObject[], schema: HclJsonBlockSchema = {
 
 function readBlocks(
   type: string,
-  item: ExpressionWithLine,
+  item: HclExpressionWithLine,
   schema: HclJsonBlockSchema[string],
   labels: readonly string[],
 ): HclBlock[] {

@@ -15,7 +15,7 @@ import {
 import { type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
 import { HclFileError, MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { scanModuleRequirements } from './module-requirements.ts'
-import { type RequirementScanProblem, startRequirementScan } from './requirement-scan.ts'
+import { createRequirementScan, type RequirementScanProblem } from './requirement-scan.ts'
 import { createInMemorySourceFileSystem, getSourceTreeParentPath, SourceTree } from './source-tree.ts'
 
 /** The files of a module package, by path. */
@@ -79,7 +79,7 @@ export async function validateModuleCode(
   const errors = new Set<string>()
   const warnings = new Set<string>()
   for (const client of ['terraform', 'tofu'] as const) {
-    const scan = startRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
+    const scan = createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
     for (const path of entryModules) await scanModuleRequirements({ tree, path }, scan)
     const { problems, calls, called } = scan.requirements
     for (const path of called) used.add(path)

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { isOverrideFile, selectFilesForClient } from './file-names.ts'
+import { isOverrideFile, selectTerraformOrTofuFiles } from './file-names.ts'
 import { type HclAttribute, type HclExpression, isExpressionKind } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import { parseHclOrJson } from './source-tree.ts'
@@ -45,7 +45,7 @@ export interface ModuleInterface {
 export async function readModuleInterface(files: ReadonlyMap<string, string | undefined>): Promise<ModuleInterface> {
   const blocks = { variable: new Map<string, Partial<ModuleInput>>(), output: new Map<string, Partial<ModuleInput>>() }
   const problems = new Set<string>()
-  const names = selectFilesForClient([...files.keys()], 'module', 'tofu')
+  const names = selectTerraformOrTofuFiles([...files.keys()], 'module', 'tofu')
   let length = 0
   for (const name of names.sort((a, b) => Number(isOverrideFile(a)) - Number(isOverrideFile(b)))) {
     const text = files.get(name)

@@ -3,14 +3,14 @@ import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../protocol/default-registry.ts'
 import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
-import { type ModuleConfiguration, ModuleFileMerger } from './configuration.ts'
+import { HclModuleFileMerger, type ModuleConfiguration } from './configuration.ts'
 import { type ModuleCallBlock, readFileDeclarations, TF_JSON_BLOCK_SCHEMA } from './configuration-file.ts'
-import { type EvaluationScope, evaluateExpression } from './evaluation.ts'
+import { evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
 import {
   getTerraformFileKind,
   isOverrideFile,
   isTofuFile,
-  selectFilesForClient,
+  selectTerraformOrTofuFiles,
   tofuToTfFileName,
 } from './file-names.ts'
 import { getBlocksOfType, type HclBody } from './hcl-body.ts'
@@ -28,7 +28,7 @@ import {
   tryCountModuleCall,
 } from './requirement-scan.ts'
 import { joinSourceTreePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
-import { findVarInCliArgs, isUpgradeFlag, listInitArgsFromEnv } from './variable-arguments.ts'
+import { findVarInTfCliArgsEnv, isUpgradeFlag, listInitArgsFromEnv } from './variable-arguments.ts'
 import { AutoLoadedTfvars } from './variable-files.ts'
 
 /** How a module is called. */
@@ -56,7 +56,7 @@ export interface EvaluatedModuleCall {
 }
 
 /** Clients fail on a cycle too, unless the arguments of the calls end it. */
-export const CIRCULAR_CALL_PROBLEM = {
+export const CIRCULAR_MODULE_CALL_PROBLEM = {
   kind: 'unknown',
   reason: 'the call leads back to one of its callers, so it is not followed',
 } as const
@@ -88,7 +88,7 @@ export async function scanRootModule(
   const inputs: TypedVariableLookup = (name, type) => {
     const overriding = forced?.(name, type)
     if (overriding !== undefined) return overriding
-    const argument = findVarInCliArgs(name, environment)
+    const argument = findVarInTfCliArgsEnv(name, environment)
     const inFile = argument === undefined ? variables.get(name) : undefined
     if (inFile !== undefined) return inFile
     const value = argument ?? environment?.get(`TF_VAR_${name}`) ?? given?.(name)
@@ -187,7 +187,7 @@ export async function scanModuleCall(
     directory,
     scope,
     ...caller
-  }: { directory: SourceDirectory; scope: EvaluationScope } & Omit<ModuleCallContext, 'inputs'>,
+  }: { directory: SourceDirectory; scope: HclEvaluationScope } & Omit<ModuleCallContext, 'inputs'>,
   scan: RequirementScan,
   follow?: CalledModuleScanner,
 ): Promise<void> {
@@ -254,7 +254,7 @@ export async function followModuleCall(
   const submodule = tree.files.submoduleSource?.(path)
   if (submodule !== undefined) return addRemote(submodule)
   if (chain.includes(path))
-    return void requirements.problems.push({ ...origin, ...CIRCULAR_CALL_PROBLEM, optional: true })
+    return void requirements.problems.push({ ...origin, ...CIRCULAR_MODULE_CALL_PROBLEM, optional: true })
   if ((await tree.files.list(path)) === undefined) {
     const reason = `the called directory ${source} does not exist, or has no configuration files`
     return void requirements.problems.push({ ...origin, kind: 'missing', directory: tree.describe(path), reason })
@@ -274,7 +274,7 @@ async function scanConfiguration(
   directory: SourceDirectory,
   scan: RequirementScan,
   { inputs, root = directory.path, chain = [directory.path] }: ModuleCallContext,
-): Promise<EvaluationScope> {
+): Promise<HclEvaluationScope> {
   await yieldToEventLoop(scan)
   await detectClientsFromFiles(directory, scan)
   addDeclaredProvidersToScan(configuration, directory.tree, scan)
@@ -298,9 +298,9 @@ async function mergeFiles(
   { tree, path }: SourceDirectory,
   names: readonly string[],
   scan: RequirementScan,
-): Promise<ModuleFileMerger> {
-  const merger = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
-  const files = selectFilesForClient(names, 'module', scan.client)
+): Promise<HclModuleFileMerger> {
+  const merger = new HclModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
+  const files = selectTerraformOrTofuFiles(names, 'module', scan.client)
   for (const name of [...files.filter((each) => !isOverrideFile(each)), ...files.filter(isOverrideFile)]) {
     const file = joinSourceTreePath(path, name)
     const parse = () =>
@@ -320,7 +320,7 @@ async function readTests(
 ): Promise<{ file: string; body: HclBody }[]> {
   const tests: { file: string; body: HclBody }[] = []
   for (const directory of [path, joinSourceTreePath(path, TEST_DIRECTORY)]) {
-    for (const name of selectFilesForClient((await tree.files.list(directory)) ?? [], 'test', scan.client)) {
+    for (const name of selectTerraformOrTofuFiles((await tree.files.list(directory)) ?? [], 'test', scan.client)) {
       const file = joinSourceTreePath(directory, name)
       const body = parseScannedFileOrReport({ tree, path: file }, { ...scan, optional: true }, () =>
         tree.parse(file, TEST_SCHEMA),

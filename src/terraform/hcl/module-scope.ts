@@ -1,6 +1,11 @@
 import { posix } from 'node:path'
 import type { ModuleConfiguration } from './configuration.ts'
-import { createLazyHclObject, EMPTY_EVALUATION_SCOPE, type EvaluationScope, evaluateExpression } from './evaluation.ts'
+import {
+  createLazyHclObject,
+  EMPTY_EVALUATION_SCOPE,
+  evaluateExpression,
+  type HclEvaluationScope,
+} from './evaluation.ts'
 import type { HclFunctionTable } from './functions.ts'
 import type { SourceDirectory } from './source-tree.ts'
 import {
@@ -27,7 +32,7 @@ export type TypedVariableLookup = (name: string, type: VariableTypeConstraint) =
 export function createHclModuleScope(
   { locals, variables }: ModuleConfiguration,
   { directory, root, inputs }: { directory: SourceDirectory; root: string; inputs: TypedVariableLookup },
-): EvaluationScope {
+): HclEvaluationScope {
   const { tree, path } = directory
   const variable = (name: string): HclValue => {
     const { default: fallback, type: written, nullable = true } = variables.get(name) ?? {}
@@ -42,7 +47,7 @@ export function createHclModuleScope(
       )
     return type.convert(evaluateExpression(fallback, EMPTY_EVALUATION_SCOPE))
   }
-  const scope: EvaluationScope = {
+  const scope: HclEvaluationScope = {
     names: createHclObject({
       local: lazyHclValue(() => createLazyHclObject(locals, () => scope)),
       var: lazyHclValue(() => new Variables(variable)),

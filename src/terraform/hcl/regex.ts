@@ -1,6 +1,6 @@
 import { createRequire } from 'node:module'
 import type { Matcher, RE2JS } from 're2js'
-import { spendEvaluationSteps } from './evaluation-budget.ts'
+import { spendHclEvaluationSteps } from './evaluation-budget.ts'
 import { CatchableHclError, HclNotConstantError, type HclValue, jsonToHclValue, lazyHclValue } from './value.ts'
 
 /** Evaluation is synchronous, so it cannot wait for `import()`. */
@@ -45,12 +45,12 @@ export function* findHclRegexMatches(pattern: string, text: string): Generator<H
  */
 export function replaceHclRegexMatches(pattern: string, text: string, replacement: string): string[] {
   const regex = compile(pattern)
-  spendEvaluationSteps(replacement.length / 8)
+  spendHclEvaluationSteps(replacement.length / 8)
   const parts = replacement.split(REFERENCE)
   const chunks: string[] = []
   let end = 0
   for (const match of search(regex, text)) {
-    spendEvaluationSteps(parts.length + replacement.length / 64)
+    spendHclEvaluationSteps(parts.length + replacement.length / 64)
     chunks.push(text.slice(end, match.start()))
     for (const [index, part] of parts.entries()) chunks.push(index % 2 === 0 ? part : expand(part, match))
     end = match.end()
@@ -71,7 +71,7 @@ function* search(regex: RE2JS, text: string): Generator<Matcher> {
   const stepsPerCharacter = (regex.programSize() * (1 + regex.groupCount() / 8)) / INSTRUCTIONS_PER_STEP
   for (let end = -1; ; end = matcher.end()) {
     // A search cannot be interrupted, and may read the rest of the text even if its match is short.
-    spendEvaluationSteps(1 + regex.groupCount() + stepsPerCharacter * (text.length - end))
+    spendHclEvaluationSteps(1 + regex.groupCount() + stepsPerCharacter * (text.length - end))
     if (!matcher.find()) return
     if (matcher.end() > end) yield matcher
   }
@@ -80,7 +80,7 @@ function* search(regex: RE2JS, text: string): Generator<Matcher> {
 function compile(pattern: string): RE2JS {
   if (pattern.length > MAX_PATTERN_LENGTH)
     throw new HclNotConstantError(`a regular expression is longer than ${MAX_PATTERN_LENGTH} characters`)
-  spendEvaluationSteps(stepsToCompile(pattern))
+  spendHclEvaluationSteps(stepsToCompile(pattern))
   const { RE2JS, RE2JSSyntaxException } = engine()
   try {
     // The first alternative never matches. It turns off an optimization for `^…$` that takes cubic time to prepare.

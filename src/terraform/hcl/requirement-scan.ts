@@ -1,11 +1,11 @@
 import type { TerraformOrTofu } from '../protocol/client-configuration.ts'
 import type { Hostname } from '../protocol/hostname.ts'
-import { type EvaluationScope, evaluateExpression } from './evaluation.ts'
-import type { ExpressionWithLine } from './hcl-body.ts'
+import { evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
+import type { HclExpressionWithLine } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import type { LockedProvider } from './lock-file.ts'
 import type { ProviderRequirement } from './provider-requirements.ts'
-import { type SourceDirectory, UnreadableHclFileError } from './source-tree.ts'
+import { HclFileMissingOrTooLargeError, type SourceDirectory } from './source-tree.ts'
 import { asHclString, CatchableHclError, HclNotConstantError, tryEvaluateHcl } from './value.ts'
 
 /** Lines count from 1. */
@@ -88,7 +88,7 @@ export interface RequirementScan {
   readonly signal?: AbortSignal | undefined
 }
 
-export function startRequirementScan(
+export function createRequirementScan(
   options: Pick<RequirementScan, 'client' | 'defaultOrigin'> & Partial<RequirementScan>,
 ): RequirementScan {
   return { optional: false, ...options, requirements: new InitRequirements(), visits: { count: 0 } }
@@ -133,7 +133,7 @@ export function hclFileErrorToProblem(error: unknown, file: string): Requirement
   return {
     file,
     line: error.line ?? 1,
-    kind: error instanceof UnreadableHclFileError ? 'unknown' : 'syntax',
+    kind: error instanceof HclFileMissingOrTooLargeError ? 'unknown' : 'syntax',
     reason: error.message,
   }
 }
@@ -158,8 +158,8 @@ export function parseScannedFileOrReport<T>(
  * @throws HclNotConstantError
  */
 export function evaluateHclStringArgument(
-  item: ExpressionWithLine | undefined,
-  scope: EvaluationScope,
+  item: HclExpressionWithLine | undefined,
+  scope: HclEvaluationScope,
 ): string | undefined {
   const value = item === undefined ? null : evaluateExpression(item.value, scope)
   return value === null ? undefined : asHclString(value).trim()
@@ -174,11 +174,11 @@ export function evaluateHclOrReportProblem<T>(
 ): T | undefined {
   const result = tryEvaluateHcl(compute)
   if (!(result instanceof HclNotConstantError)) return result
-  requirements.problems.push(createUnknownValueProblem(what, location, result))
+  requirements.problems.push(createUnevaluableHclProblem(what, location, result))
   return undefined
 }
 
-export function createUnknownValueProblem(
+export function createUnevaluableHclProblem(
   what: string,
   location: RequirementLocation,
   cause: HclNotConstantError,

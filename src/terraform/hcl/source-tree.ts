@@ -71,12 +71,12 @@ export class SourceTree {
 
   /**
    * Counts syntax that stays in memory with this tree, and returns it.
-   * @throws UnreadableHclFileError if it does not fit
+   * @throws HclFileMissingOrTooLargeError if it does not fit
    */
   retain<T extends object>(syntax: T): T {
     const nodes = this.#retainedNodes + countNodes(syntax)
     if (nodes > MAX_RETAINED_NODES)
-      throw new UnreadableHclFileError('too many expressions to keep in memory with those of the other files')
+      throw new HclFileMissingOrTooLargeError('too many expressions to keep in memory with those of the other files')
     syntaxMemoryUsageListener.getStore()?.(nodes - this.#retainedNodes)
     this.#retainedNodes = nodes
     return syntax
@@ -90,7 +90,7 @@ export class SourceTree {
     const syntax = this.files.syntax?.(path)
     if (syntax !== undefined) return syntax
     const text = this.files.read(path)
-    if (text === undefined) throw new UnreadableHclFileError('the file is missing, or larger than 1 MB')
+    if (text === undefined) throw new HclFileMissingOrTooLargeError('the file is missing, or larger than 1 MB')
     return parseHclOrJson(path, text, schema)
   }
 
@@ -145,7 +145,7 @@ function countNodes(root: object): number {
 }
 
 /** A file cannot be read here, which says nothing about its validity. */
-export class UnreadableHclFileError extends HclFileError {}
+export class HclFileMissingOrTooLargeError extends HclFileError {}
 
 /**
  * Parses a text in the syntax that the name of its file implies.

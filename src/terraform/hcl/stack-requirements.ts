@@ -1,9 +1,9 @@
 import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
-import { ModuleFileMerger } from './configuration.ts'
+import { HclModuleFileMerger } from './configuration.ts'
 import { readFileDeclarations, TF_JSON_BLOCK_SCHEMA } from './configuration-file.ts'
 import { evaluateExpression } from './evaluation.ts'
-import { selectFilesForClient } from './file-names.ts'
+import { selectTerraformOrTofuFiles } from './file-names.ts'
 import type { HclBlock } from './hcl-body.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
 import {
@@ -30,9 +30,9 @@ export async function scanTerraformStack(
   caller: Omit<ModuleCallContext, 'inputs'> = {},
 ): Promise<void> {
   const { tree, path } = directory
-  const merger = new ModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
+  const merger = new HclModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
   const calls: (HclBlock & { readonly file: string })[] = []
-  for (const name of selectFilesForClient((await tree.files.list(path)) ?? [], 'stack', scan.client)) {
+  for (const name of selectTerraformOrTofuFiles((await tree.files.list(path)) ?? [], 'stack', scan.client)) {
     const file = joinSourceTreePath(path, name)
     merger.add(file, () => {
       const { attributes, blocks } = tree.parse(file, SCHEMA)

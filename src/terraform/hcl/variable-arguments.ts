@@ -9,7 +9,7 @@ const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
  * The text that `-var` in `TF_CLI_ARGS` or `TF_CLI_ARGS_init` gives a variable; undefined if there is none.
  * @throws HclNotConstantError if a `-var-file` could override it
  */
-export function findVarInCliArgs(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
+export function findVarInTfCliArgsEnv(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
   const args = listInitArgsFromEnv(environment)
   for (const [index, word] of [...args.entries()].reverse()) {
     const [, option, value = args[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []

@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { evaluateExpression } from './evaluation.ts'
 import { getTerraformFileKind } from './file-names.ts'
-import type { ExpressionWithLine } from './hcl-body.ts'
+import type { HclExpressionWithLine } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { HclNotConstantError, type HclValue, isHclObject, lazyHclValue } from './value.ts'
@@ -19,7 +19,7 @@ export class AutoLoadedTfvars {
   readonly #requested = new Set<string>()
   /** The members of objects in `#used` that were read. */
   readonly #usedMembers = new WeakSet<() => HclValue>()
-  #items: ReadonlyMap<string, ExpressionWithLine> | HclNotConstantError | undefined
+  #items: ReadonlyMap<string, HclExpressionWithLine> | HclNotConstantError | undefined
 
   /** `names` are those of all files in the directory. */
   static of(directory: SourceDirectory, names: readonly string[]): AutoLoadedTfvars {
@@ -119,7 +119,7 @@ export class AutoLoadedTfvars {
     return `{ ${members.join(', ')} }`
   }
 
-  #parse(): ReadonlyMap<string, ExpressionWithLine> | HclNotConstantError {
+  #parse(): ReadonlyMap<string, HclExpressionWithLine> | HclNotConstantError {
     try {
       const { tree } = this.#directory
       this.#items ??= new Map(this.#paths.flatMap((path) => [...tree.retain(tree.parse(path, {}).attributes)]))

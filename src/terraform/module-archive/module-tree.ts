@@ -1,4 +1,4 @@
-export interface ModuleFile {
+export interface ModuleFileTreeEntry {
   readonly size: number
   readonly executable: boolean
   /**
@@ -30,7 +30,7 @@ export type ModuleCommitOrDigest =
 export interface ModuleFileTree extends AsyncDisposable {
   readonly revision: ModuleCommitOrDigest
   /** Files by their path below the root, with `/` between the names, sorted by UTF-16 code units. Never empty. */
-  readonly files: ReadonlyMap<string, ModuleFile>
+  readonly files: ReadonlyMap<string, ModuleFileTreeEntry>
   /** What was left out and why, for the log. */
   readonly notes: readonly string[]
 }

@@ -6,7 +6,7 @@ export interface UnpackSpoolFileOffset {
   readonly offset: number
 }
 
-export interface UnpackLimits {
+export interface ModuleUnpackLimits {
   readonly unpackedBytes: number
   readonly files: number
 }
@@ -21,12 +21,12 @@ export async function writeAllBytes(handle: FileHandle, bytes: Uint8Array, posit
 /** Writes the contents of all files of an archive into one file, so that they can be read in any order later. */
 export class UnpackSpoolFile {
   readonly #handle: FileHandle
-  readonly #limits: UnpackLimits
+  readonly #limits: ModuleUnpackLimits
   readonly #packedBytes: number
   #size = 0
 
   /** The caller closes the handle. `packedBytes` is the size of the archive. */
-  constructor(handle: FileHandle, { limits, packedBytes }: { limits: UnpackLimits; packedBytes: number }) {
+  constructor(handle: FileHandle, { limits, packedBytes }: { limits: ModuleUnpackLimits; packedBytes: number }) {
     this.#handle = handle
     this.#limits = limits
     this.#packedBytes = packedBytes

@@ -9,7 +9,7 @@ import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress } from '../../base/files/decompress.ts'
 import type { DetectedArchiveFormat } from './archive-format.ts'
 import { decompressBzip2File } from './bzip2-blocks.ts'
-import type { UnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
+import type { ModuleUnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
 import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
 type TarEntry = Extract extends AsyncIterable<infer Entry> ? Entry : never
@@ -25,7 +25,7 @@ const FILE_TYPES = new Set(['file', 'contiguous-file', 'fifo', 'character-device
 export async function unpackModuleTar(
   path: string,
   format: Exclude<DetectedArchiveFormat, 'zip'>,
-  { spool, limits }: { spool: UnpackSpoolFile; limits: UnpackLimits },
+  { spool, limits }: { spool: UnpackSpoolFile; limits: ModuleUnpackLimits },
 ): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
   const extract = createExtract()
   const done = decode(path, format, extract)

@@ -2,7 +2,7 @@ import { open } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
 import yauzl, { type Entry } from 'yauzl'
 import { isMirrorError } from '../../base/errors.ts'
-import type { UnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
+import type { ModuleUnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
 import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
 const UNIX = 3
@@ -22,7 +22,7 @@ const END_SEARCH_BYTES = 65 * 1024
  */
 export async function unpackModuleZip(
   path: string,
-  { spool, limits }: { spool: UnpackSpoolFile; limits: UnpackLimits },
+  { spool, limits }: { spool: UnpackSpoolFile; limits: ModuleUnpackLimits },
 ): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
   const entries: FileOrLinkEntry<UnpackSpoolFileOffset>[] = []
   await trimPadding(path)

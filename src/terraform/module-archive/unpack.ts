@@ -1,7 +1,7 @@
 import { open } from 'node:fs/promises'
 import type { ArchiveFormat } from '../protocol/module-source.ts'
 import { detectArchiveFormat, FORMAT_DETECTION_BYTES } from './archive-format.ts'
-import { type UnpackLimits, UnpackSpoolFile, type UnpackSpoolFileOffset } from './spool.ts'
+import { type ModuleUnpackLimits, UnpackSpoolFile, type UnpackSpoolFileOffset } from './spool.ts'
 import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 import { unpackModuleTar } from './unpack-tar.ts'
 import { unpackModuleZip } from './unpack-zip.ts'
@@ -14,7 +14,7 @@ export interface ModuleArchiveUnpackTask {
   readonly spoolPath: string
   /** The format that the source declares. Used only if the first bytes do not identify the format. */
   readonly declaredFormat: ArchiveFormat | undefined
-  readonly limits: UnpackLimits
+  readonly limits: ModuleUnpackLimits
 }
 
 /**

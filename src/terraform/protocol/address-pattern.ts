@@ -1,7 +1,7 @@
 import { parseOrUndefined } from '../../base/errors.ts'
 import { parseHostname } from './hostname.ts'
 import { parseModuleAddress } from './module-address.ts'
-import { findProgramByAddress } from './programs.ts'
+import { findMirroredProgramByAddress } from './programs.ts'
 import { parseProviderAddress } from './provider-address.ts'
 
 declare const patternBrand: unique symbol
@@ -41,7 +41,7 @@ export function parseAddressPattern(text: string, kind: 'provider' | 'module'): 
  * cannot bypass an exclusion. No wildcard matches a program, because it is not a provider.
  */
 export function matchesAddressPattern(pattern: AddressPattern, address: string): boolean {
-  if (findProgramByAddress(address) !== undefined) return pattern === address
+  if (findMirroredProgramByAddress(address) !== undefined) return pattern === address
   const expected = pattern.split('/')
   const parts = address.toLowerCase().split('/')
   return parts.length === expected.length && expected.every((part, index) => part === '*' || part === parts[index])

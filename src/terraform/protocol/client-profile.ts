@@ -24,7 +24,7 @@ export const GIT_ERROR_CODE_HEADER = 'terramirror-error'
  * The error codes for a repository that the mirror allows but cannot fetch. `exec` then sends git to the origin,
  * because git may have credentials that the mirror lacks.
  */
-export const UNFETCHABLE_REPOSITORY_CODES = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/
+export const DIRECT_GIT_FALLBACK_ERROR_PATTERN = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/
 
 /** Clients write these names into configuration files, so they must not need escaping. */
 const host = z.string().regex(/^(?:\*\.)?[\w.:[\]-]{1,260}$/)

@@ -17,10 +17,10 @@ export function hasLfsRule(attributes: string): boolean {
 
 /** Whether git replaces pointers with their files. `filters` is the output for `LIST_LFS_FILTERS_ARGS`. */
 export function isGitLfsSmudgeEnabled(filters: string, env: NodeJS.ProcessEnv): boolean {
-  return filters !== '' && !filters.includes('--skip') && !skipsLfsFiles(env)
+  return filters !== '' && !filters.includes('--skip') && !isGitLfsSkipSmudgeSet(env)
 }
 
 /** Whether these variables make git leave the pointers in place. */
-export function skipsLfsFiles({ GIT_LFS_SKIP_SMUDGE = '' }: NodeJS.ProcessEnv): boolean {
+export function isGitLfsSkipSmudgeSet({ GIT_LFS_SKIP_SMUDGE = '' }: NodeJS.ProcessEnv): boolean {
   return /^(?:1|true|on|yes)$/i.test(GIT_LFS_SKIP_SMUDGE)
 }

@@ -32,14 +32,14 @@ export interface GitUrlAlias {
 }
 
 /** The settings of a git host that decide which URLs lead to it. `{}` gives the usual ones. */
-export interface GitHostUrls {
+export interface GitHostUrlMatchSettings {
   readonly include?: readonly string[]
   readonly url?: string
   readonly aliases?: readonly GitUrlAlias[]
 }
 
 /** The git hosts that a mirror serves, by `host[:port]`: the section `git` of its configuration. */
-export type MirroredGitHosts = Readonly<Record<string, GitHostUrls>>
+export type MirroredGitHosts = Readonly<Record<string, GitHostUrlMatchSettings>>
 
 /** A setting of git, as for `git -c KEY=VALUE`. A key may occur several times. */
 export type GitConfigEntry = readonly [key: string, value: string]
@@ -81,7 +81,7 @@ export function listGitUrlPrefixes(hosts: MirroredGitHosts): { prefix: string; h
     .map(({ path = '', ...rule }) => ({ ...rule, path }))
 }
 
-function configuredAliases({ url, aliases = [] }: GitHostUrls): GitUrlAlias[] {
+function configuredAliases({ url, aliases = [] }: GitHostUrlMatchSettings): GitUrlAlias[] {
   return [...aliases, ...(url === undefined ? [] : [{ prefix: url }])].flatMap(withSshUrl)
 }
 

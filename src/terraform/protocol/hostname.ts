@@ -92,7 +92,7 @@ function findLabelProblem(label: { written: string; ascii: string; shown: string
   if (label.shown.slice(2, 4) === '--')
     return 'a part is not valid punycode, although its third and fourth characters are hyphens'
   // Normalization maps full-width digits, ligatures, soft hyphens and the like, which would give another name.
-  const folded = foldUnicodeCase(label.written)
+  const folded = foldCaseForIdn(label.written)
   const same = folded === label.shown || (punycode && folded === label.ascii)
   return same && isAscii(folded) === isAscii(label.written)
     ? undefined
@@ -100,7 +100,7 @@ function findLabelProblem(label: { written: string; ascii: string; shown: string
 }
 
 /** Lower case and NFC. Converts each character alone, because IDN treats the final sigma as another letter. */
-export function foldUnicodeCase(text: string): string {
+export function foldCaseForIdn(text: string): string {
   return Array.from(text, (character) => character.toLowerCase())
     .join('')
     .normalize('NFC')

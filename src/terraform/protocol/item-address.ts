@@ -2,7 +2,7 @@ import { createInvalidInputError } from '../../base/errors.ts'
 import type { Hostname } from './hostname.ts'
 import { formatModuleAddress, type ModuleAddress, parseModuleAddressText } from './module-address.ts'
 import { formatPlatform, type Platform } from './platform.ts'
-import { findProgramByName } from './programs.ts'
+import { findMirroredProgramByName } from './programs.ts'
 import { formatProviderAddress, type ProviderAddress, parseProviderAddressText } from './provider-address.ts'
 import { parseModuleVersion, parseVersion, throwInvalidVersion, type Version } from './versions/version.ts'
 
@@ -111,7 +111,7 @@ export function formatItemName(selector: ItemSelector): string {
  * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
  */
 export function parseItemAddress(text: string, defaultHost: Hostname): ItemAddress {
-  const program = findProgramByName(text)
+  const program = findMirroredProgramByName(text)
   if (program !== undefined) return { kind: 'provider', address: program.address }
   const full = addressIncludesHost(text) ? text : `${defaultHost}/${text}`
   if (detectItemKind(full) !== undefined) return parseFullItemAddress(full)
@@ -122,7 +122,7 @@ export function parseItemAddress(text: string, defaultHost: Hostname): ItemAddre
 
 /** True if the text of an address begins with a host, or implies one as the name of a program does. */
 export function addressIncludesHost(text: string): boolean {
-  if (findProgramByName(text) !== undefined) return true
+  if (findMirroredProgramByName(text) !== undefined) return true
   const parts = text.split('/', 5)
   // Only hosts have dots or colons, so three segments are never ambiguous.
   return parts.length === 4 || (parts.length === 3 && /[.:]/.test(parts[0] ?? ''))

@@ -8,7 +8,7 @@ export const OIDC_LOGIN_SETTINGS_PATH = 'v1/login'
 export const OFFLINE_ACCESS_SCOPE = 'offline_access'
 
 /** How far the clock of an issuer may be off. */
-export const CLOCK_SKEW_SECONDS = 60
+export const OIDC_CLOCK_SKEW_SECONDS = 60
 
 /** Part of the message for a JWT whose identity depends on a claim that it omits. `doctor` looks for it. */
 export const JWT_LACKS_CLAIM_MESSAGE = 'its issuer left out the claim'

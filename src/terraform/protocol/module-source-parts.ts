@@ -10,11 +10,11 @@ export interface ModuleSourceComponents {
   /** Path below the package's root; empty for the root. */
   readonly subfolder: string
   /** The parameters in their order. */
-  readonly query: readonly QueryParameter[]
+  readonly query: readonly ModuleSourceQueryParameter[]
 }
 
 /** One `name=value` of a query. A name without `=` has an empty value. */
-export interface QueryParameter {
+export interface ModuleSourceQueryParameter {
   readonly name: string
   readonly value: string
   /** The whole parameter. */
@@ -57,22 +57,22 @@ export function joinModuleSource({ getter, location, subfolder, query }: ModuleS
 }
 
 /** Splits a query without its question mark. */
-export function splitQueryIntoParameters(text: string): QueryParameter[] {
+export function splitModuleSourceQuery(text: string): ModuleSourceQueryParameter[] {
   return text
     .split('&')
     .filter((part) => part !== '')
-    .map(splitQueryNameAndValue)
+    .map(parseModuleSourceQueryParameter)
 }
 
 /** Splits `name=value`. */
-export function splitQueryNameAndValue(text: string): QueryParameter {
+export function parseModuleSourceQueryParameter(text: string): ModuleSourceQueryParameter {
   const { before: name, after: value } = splitAt(text, '=')
   return { name, value, text }
 }
 
 function splitLocation(text: string): Pick<ModuleSourceComponents, 'location' | 'subfolder' | 'query'> {
   const { before: path, after } = splitAt(text, '?')
-  const query = splitQueryIntoParameters(after)
+  const query = splitModuleSourceQuery(after)
   const scheme = path.indexOf('://')
   const slashes = path.indexOf('//', scheme < 0 ? 0 : scheme + '://'.length)
   if (slashes < 0) return { location: path, subfolder: '', query }
@@ -86,7 +86,7 @@ function splitRef(parts: ModuleSourceComponents): ModuleSourceComponents {
   return {
     ...parts,
     subfolder: last.value.slice(slashes + 2),
-    query: [...parts.query.slice(0, -1), splitQueryNameAndValue(`ref=${last.value.slice(0, slashes)}`)],
+    query: [...parts.query.slice(0, -1), parseModuleSourceQueryParameter(`ref=${last.value.slice(0, slashes)}`)],
   }
 }
 

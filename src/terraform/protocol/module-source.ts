@@ -8,10 +8,10 @@ import { formatSourceChecksum, type ModuleSourceChecksum, parseSourceChecksum } 
 import {
   joinModuleSource,
   type ModuleSourceComponents,
-  type QueryParameter,
+  type ModuleSourceQueryParameter,
+  parseModuleSourceQueryParameter,
   splitModuleSource,
-  splitQueryIntoParameters,
-  splitQueryNameAndValue,
+  splitModuleSourceQuery,
 } from './module-source-parts.ts'
 
 /** Archive formats that clients unpack. */
@@ -113,7 +113,8 @@ export function formatModuleSource(source: ParsedModuleSource): string {
         getter: 'git',
         location: source.url.href,
         subfolder: source.subfolder,
-        query: source.ref === undefined ? [] : [splitQueryNameAndValue(`ref=${encodeURIComponent(source.ref)}`)],
+        query:
+          source.ref === undefined ? [] : [parseModuleSourceQueryParameter(`ref=${encodeURIComponent(source.ref)}`)],
       })
     case 'http-archive':
       return formatArchiveSource(source)
@@ -129,9 +130,11 @@ function formatArchiveSource({ url, format, checksum, subfolder }: HttpArchiveSo
     location: location.href,
     subfolder,
     query: [
-      ...splitQueryIntoParameters(url.search.slice(1)),
-      ...(format === implied ? [] : [splitQueryNameAndValue(`archive=${format ?? false}`)]),
-      ...(checksum === undefined ? [] : [splitQueryNameAndValue(`checksum=${formatSourceChecksum(checksum)}`)]),
+      ...splitModuleSourceQuery(url.search.slice(1)),
+      ...(format === implied ? [] : [parseModuleSourceQueryParameter(`archive=${format ?? false}`)]),
+      ...(checksum === undefined
+        ? []
+        : [parseModuleSourceQueryParameter(`checksum=${formatSourceChecksum(checksum)}`)]),
     ],
   })
 }
@@ -186,13 +189,13 @@ function parseRef(value: string): string | undefined {
  * Clients resolve a ref in a fresh clone, where `origin/main` is the branch `main`. Returns the repository's own name
  * for such a ref (`refs/heads/main`, `HEAD`), or undefined for other refs.
  */
-export function resolveRemoteTrackingRef(ref: string): string | undefined {
+export function remoteTrackingRefToBranchRef(ref: string): string | undefined {
   const [, branch] = /^(?:(?:(?:refs\/)?remotes\/)?origin\/|(?=HEAD$))(.+)$/.exec(ref) ?? []
   return branch === undefined || branch === 'HEAD' ? branch : `refs/heads/${branch}`
 }
 
 /** As in go-getter, the first parameter with the name counts, and an empty one is the same as none. */
-function parameter(query: readonly QueryParameter[], name: string): string {
+function parameter(query: readonly ModuleSourceQueryParameter[], name: string): string {
   return query.find((each) => each.name === name)?.value ?? ''
 }
 

@@ -3,7 +3,7 @@ import {
   invalidVersionListError,
   quoteVersionForLog,
   readPublishedAt,
-  truncateProblemList,
+  truncateVersionListProblems,
   type VersionListSource,
 } from './version-list.ts'
 import { parseModuleVersion, sortByVersion, type Version } from './versions/version.ts'
@@ -55,7 +55,7 @@ export function parseModuleVersions(body: unknown, source: VersionListSource): M
       () => 0,
     ),
     source: readSource(module && getFieldIgnoringCase(module, 'source')),
-    problems: truncateProblemList(problems),
+    problems: truncateVersionListProblems(problems),
   }
 }
 

@@ -74,17 +74,17 @@ const ALL = Object.values(MIRRORED_PROGRAMS)
 const BY_ADDRESS = new Map(ALL.map((program) => [formatProviderAddress(program.address), program]))
 
 /** The program with this name, as people write it. */
-export function findProgramByName(name: string): MirroredProgram | undefined {
+export function findMirroredProgramByName(name: string): MirroredProgram | undefined {
   return ALL.find((program) => program.name === name || program.toolName === name)
 }
 
 /** The program that is cached under this full address. */
-export function findProgramByAddress(address: string): MirroredProgram | undefined {
+export function findMirroredProgramByAddress(address: string): MirroredProgram | undefined {
   return BY_ADDRESS.get(address)
 }
 
 /** The program whose address has this host. */
-export function findProgramByHost(hostname: string): MirroredProgram | undefined {
+export function findMirroredProgramByHost(hostname: string): MirroredProgram | undefined {
   return ALL.find(({ address }) => address.hostname === hostname)
 }
 

@@ -1,5 +1,5 @@
 import { createInvalidInputError, MirrorError, parseOrUndefined } from '../../base/errors.ts'
-import { foldUnicodeCase, type Hostname, parseHostname } from './hostname.ts'
+import { foldCaseForIdn, type Hostname, parseHostname } from './hostname.ts'
 
 /** The address of a provider: the origin registry's host, a namespace and a type, all lower case. */
 export interface ProviderAddress {
@@ -58,7 +58,7 @@ export function formatProviderAddress(address: ProviderAddress): string {
 
 function parsePart(name: 'namespace' | 'type', text: string): string {
   assertHarmless(name, text)
-  const part = foldUnicodeCase(text)
+  const part = foldCaseForIdn(text)
   const plain = part.normalize('NFKC') === part
   if (
     plain &&

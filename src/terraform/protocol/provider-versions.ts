@@ -4,7 +4,7 @@ import {
   invalidVersionListError,
   quoteVersionForLog,
   readPublishedAt,
-  truncateProblemList,
+  truncateVersionListProblems,
   type VersionListSource,
 } from './version-list.ts'
 import { parseVersion, sortByVersion, type Version } from './versions/version.ts'
@@ -50,7 +50,7 @@ export function parseProviderVersions(body: unknown, source: VersionListSource):
   return {
     versions: sortByVersion(listed.values(), (entry) => entry.version),
     warnings: filterStringElements(body.warnings),
-    problems: truncateProblemList(problems),
+    problems: truncateVersionListProblems(problems),
   }
 }
 

@@ -47,7 +47,7 @@ export function isStateOrToolFile(name: string): boolean {
  * The directories that enclose all files of a module, with a final slash; empty if there are none. The mirror serves a
  * module without them. A package that has only submodules keeps its `modules/`, which callers name in their sources.
  */
-export function findCommonDirectoryPrefix(paths: readonly string[]): string {
+export function findModuleWrapperDirectory(paths: readonly string[]): string {
   let enclosing = ''
   for (const name of paths[0]?.split('/').slice(0, -1) ?? []) {
     if (name === 'modules' || !paths.every((path) => path.startsWith(`${enclosing}${name}/`))) break

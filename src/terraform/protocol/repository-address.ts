@@ -58,7 +58,7 @@ export function isPublicGitHost(host: string): boolean {
 }
 
 /** A path or pattern without percent-encoding. Unless `caseSensitive`, all spellings of a path give the same text. */
-export function normalizeRepositoryPath(path: string, { caseSensitive = false } = {}): string {
+export function decodeAndCaseFoldRepositoryPath(path: string, { caseSensitive = false } = {}): string {
   const text = percentDecode(path).normalize()
   return caseSensitive ? text : text.toLowerCase()
 }

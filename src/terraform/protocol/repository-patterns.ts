@@ -1,8 +1,8 @@
 import { matchesGlob } from './glob.ts'
 import {
+  decodeAndCaseFoldRepositoryPath,
   gitSshPathPrefixToHttps,
   isPublicGitHost,
-  normalizeRepositoryPath,
   type RepositoryAddress,
 } from './repository-address.ts'
 
@@ -14,14 +14,14 @@ export function matchesRepositoryPatterns(
 ): boolean {
   const options = { caseSensitive: caseSensitive && !isPublicGitHost(host) }
   return patterns.some((pattern) =>
-    matchesGlob(normalizeRepositoryPath(pattern, options), normalizeRepositoryPath(path, options)),
+    matchesGlob(decodeAndCaseFoldRepositoryPath(pattern, options), decodeAndCaseFoldRepositoryPath(path, options)),
   )
 }
 
 /** The part of a pattern that is below a path with a final slash. Undefined if there is none. */
 export function narrowRepositoryGlobToPrefix(pattern: string, { host, path }: RepositoryAddress): string | undefined {
-  const directories = normalizeRepositoryPath(gitSshPathPrefixToHttps(host, path)).split('/').slice(0, -1)
-  const parts = normalizeRepositoryPath(pattern).split('/')
+  const directories = decodeAndCaseFoldRepositoryPath(gitSshPathPrefixToHttps(host, path)).split('/').slice(0, -1)
+  const parts = decodeAndCaseFoldRepositoryPath(pattern).split('/')
   for (const [index, directory] of directories.entries()) {
     const [part = '', ...rest] = parts.slice(index)
     const open = part.indexOf('**')

@@ -16,7 +16,7 @@ export interface PublicSigningKey {
 }
 
 /** A SHA256SUMS that the mirror wrote and signed. */
-export interface SignedChecksums {
+export interface MirrorSignedChecksums {
   readonly keys: readonly PublicSigningKey[]
   readonly sums: Uint8Array
   readonly signature: Uint8Array

@@ -14,7 +14,7 @@ export function findRequestedCommits(body: Uint8Array): string[] {
 }
 
 /** The pull request refs that a request looks up, on GitHub, GitLab, Azure DevOps, Bitbucket, Gitea or Gerrit. */
-export function findPullRequestRefs(body: Uint8Array): string[] {
+export function findRequestedPullRequestRefs(body: Uint8Array): string[] {
   return findNamed(body, /ref-prefix (refs\/(?:pull|pull-requests|merge-requests|changes\/\d+)\/\d+\/\w+)\n/g)
 }
 

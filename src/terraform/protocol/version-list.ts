@@ -12,7 +12,7 @@ const MAX_PROBLEMS = 20
 const MAX_QUOTED = 80
 
 /** Keeps the first 20 problems and a count of the rest, to bound the size of a log entry. */
-export function truncateProblemList(problems: readonly string[]): string[] {
+export function truncateVersionListProblems(problems: readonly string[]): string[] {
   if (problems.length <= MAX_PROBLEMS) return [...problems]
   return [...problems.slice(0, MAX_PROBLEMS), `and ${problems.length - MAX_PROBLEMS} more`]
 }

@@ -2,7 +2,7 @@ import { getErrorMessage, MirrorError, tryOrUndefined } from '../../base/errors.
 import { redactInput } from '../../base/redaction.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import { type ItemAddress, parseItemAddress } from './item-address.ts'
-import { findProgramByName, partialVersionToConstraint } from './programs.ts'
+import { findMirroredProgramByName, partialVersionToConstraint } from './programs.ts'
 import { hasGitSourcePrefix } from './repository-address.ts'
 
 /** A provider or module that is to be warmed, as the API takes it. */
@@ -28,7 +28,7 @@ export function parseWarmArguments(args: readonly string[]): WarmRequestItems {
   const texts: string[] = []
   for (const arg of args) {
     const isRef = hasGitSourcePrefix(texts.at(-1) ?? '') && !arg.includes('@')
-    const isProgram = !isRef && findProgramByName(arg.replace(/[@\s].*/s, '')) !== undefined
+    const isProgram = !isRef && findMirroredProgramByName(arg.replace(/[@\s].*/s, '')) !== undefined
     if (arg.includes('/') || isProgram || texts.length === 0) texts.push(arg)
     else texts.push(`${texts.pop()} ${arg}`)
   }
@@ -51,7 +51,7 @@ export function parseWarmRequestItem(text: string): WarmRequestItem {
       `${quote(text)}: expected [HOST/]NAMESPACE/TYPE [VERSION], or git::https://HOST/PATH for a repository`,
     )
   }
-  const isProgram = findProgramByName(source) !== undefined
+  const isProgram = findMirroredProgramByName(source) !== undefined
   if (!source.includes('/') && !isProgram) {
     throw invalid(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
   }

@@ -5,7 +5,7 @@ import type { PackageAuthentication } from '../protocol/authentication.ts'
 import { parseSha256OrThrow, type Sha256 } from '../protocol/package-hash.ts'
 import type { OriginPlatformMetadata, UnverifiedChecksums } from '../protocol/unverified-release.ts'
 import { parseSha256Sums, type Sha256Sums } from './sha256sums.ts'
-import { verifySignature } from './signature.ts'
+import { verifyOpenPgpSignature } from './signature.ts'
 
 /** The requirements for a release, from the configuration and the provider's history. */
 export interface ProviderVerificationRules {
@@ -79,7 +79,7 @@ export class ChecksumsVerifier {
         expiredKeys: this.#rules.expiredKeys,
         upstreamUrl: redactedSignatureUrl(checksums),
       }
-      const signer = await verifySignature(sums, signature, published.signingKeys, rules)
+      const signer = await verifyOpenPgpSignature(sums, signature, published.signingKeys, rules)
       return {
         basis: { rule: 'signed-checksums', sums: sha256(sums), signature: sha256(signature), signer },
         entries,

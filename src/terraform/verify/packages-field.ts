@@ -11,7 +11,7 @@ export interface KnownArchiveHashes {
 }
 
 /** The verified data that the `packages` field of download metadata is compared with. */
-export interface VerifiedReleaseHashes {
+export interface PackagesFieldExpectedHashes {
   /** The platform of the download metadata, as `OS_ARCH`. */
   readonly platform: string
   /** By `OS_ARCH`. */
@@ -27,7 +27,10 @@ export interface VerifiedReleaseHashes {
  * clients write all of it into lock files and reject an incomplete field. It must include the requested platform, have
  * a form that clients read, and agree with the verified data.
  */
-export function findPackagesFieldProblem(packages: JsonValue, context: VerifiedReleaseHashes): string | undefined {
+export function findPackagesFieldProblem(
+  packages: JsonValue,
+  context: PackagesFieldExpectedHashes,
+): string | undefined {
   if (!isJsonObject(packages)) return 'it is not an object'
   if (!Object.hasOwn(packages, context.platform)) return `it lacks ${context.platform}`
   for (const [platform, entry] of Object.entries(packages)) {
@@ -37,7 +40,11 @@ export function findPackagesFieldProblem(packages: JsonValue, context: VerifiedR
   return undefined
 }
 
-function findEntryProblem(entry: JsonObject, platform: string, context: VerifiedReleaseHashes): string | undefined {
+function findEntryProblem(
+  entry: JsonObject,
+  platform: string,
+  context: PackagesFieldExpectedHashes,
+): string | undefined {
   const { hashes, package_size: size } = entry
   const known = context.known.get(platform)
   if (!Array.isArray(hashes) || !hashes.every((hash) => typeof hash === 'string'))

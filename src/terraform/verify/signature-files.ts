@@ -24,7 +24,7 @@ export function listPossibleExportSignaturePaths(path: string): string[] {
 }
 
 /** The signature files beside an export. */
-export async function findExportSignatureFiles(path: string): Promise<string[]> {
+export async function findDetachedExportSignatureFiles(path: string): Promise<string[]> {
   const found: string[] = []
   for (const name of listPossibleExportSignaturePaths(path))
     if ((await stat(name).catch(() => undefined))?.isFile()) found.push(name)
@@ -36,7 +36,7 @@ export async function findExportSignatureFiles(path: string): Promise<string[]> 
  * hide a good one. Undefined without files.
  * @throws MirrorError `EXPORT_UNVERIFIED` if none of them has a signature
  */
-export async function readExportSignatureFiles(files: readonly string[]): Promise<Uint8Array | undefined> {
+export async function readDetachedExportSignatures(files: readonly string[]): Promise<Uint8Array | undefined> {
   const results = await Promise.allSettled(files.map(readSignatureFile))
   const signatures = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []))
   if (signatures.length > 0) return Buffer.concat(signatures)

@@ -5,7 +5,7 @@ import type { PublicSigningKey } from '../protocol/unverified-release.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 import { parseOpenPgpSigningKeys } from './signing-keys.ts'
 
-export interface SignatureRules {
+export interface OpenPgpSignatureTimeRules {
   readonly now: Date
   /** What to do with a key that was valid when it signed and has expired since. */
   readonly expiredKeys: 'accept' | 'refuse'
@@ -28,11 +28,11 @@ const WEAK_BITS = 2048
  * @throws MirrorError `SIGNATURE_INVALID`; `KEY_UNREADABLE` if no readable key has the signature's key id and some
  *   listed key could not be read
  */
-export async function verifySignature(
+export async function verifyOpenPgpSignature(
   data: Uint8Array,
   signature: Uint8Array,
   keys: readonly PublicSigningKey[],
-  rules: SignatureRules,
+  rules: OpenPgpSignatureTimeRules,
 ): Promise<VerifiedSigner> {
   const packets = await readSignature(signature, rules)
   const { readable, unreadable } = await parseOpenPgpSigningKeys(keys)
@@ -51,18 +51,18 @@ export async function verifySignature(
         if (!signer.keyExpired) return signer
         expired ??= signer
       } catch (error) {
-        reasons.add(`${formatKeyId(key.getKeyID())}: ${getErrorMessage(error).slice(0, 200)}`)
+        reasons.add(`${formatOpenPgpKeyId(key.getKeyID())}: ${getErrorMessage(error).slice(0, 200)}`)
       }
     }
   }
   if (expired !== undefined) return expired
   if (!issuerIsReadable)
-    reasons.add(`no readable key has id ${packets.map((packet) => formatKeyId(packet.issuerKeyID)).join(', ')}`)
+    reasons.add(`no readable key has id ${packets.map((packet) => formatOpenPgpKeyId(packet.issuerKeyID)).join(', ')}`)
   if (!issuerIsReadable && unreadable.length > 0) throw keyUnreadable([...reasons, ...unreadable], rules)
   throw invalid([...reasons], rules)
 }
 
-async function readSignature(bytes: Uint8Array, rules: SignatureRules): Promise<SignaturePacket[]> {
+async function readSignature(bytes: Uint8Array, rules: OpenPgpSignatureTimeRules): Promise<SignaturePacket[]> {
   const { openpgp, config } = await loadOpenPgp()
   const problem = findFormatProblem(bytes)
   if (problem !== undefined) throw invalid([problem], rules)
@@ -95,7 +95,7 @@ export interface SignerCandidate {
 /** Throws an Error with the reason unless the key was allowed to sign. Does not verify the signature itself. */
 export async function assertKeyMaySign(
   { packet, key, issuer }: SignerCandidate,
-  rules: SignatureRules,
+  rules: OpenPgpSignatureTimeRules,
 ): Promise<VerifiedSigner> {
   const { openpgp, config } = await loadOpenPgp()
   // With no date, binding and flags are checked and every revocation counts, also "retired" and "superseded".
@@ -114,7 +114,7 @@ export async function assertKeyMaySign(
     throw new Error(`the key expired on ${new Date(expiresAt).toISOString()}, and expired keys are rejected here`)
   }
   return {
-    keyId: formatKeyId(key.getKeyID()),
+    keyId: formatOpenPgpKeyId(key.getKeyID()),
     fingerprint: key.getFingerprint(),
     userId: key.getUserIDs()[0] ?? '',
     signedAt: signedAt.toISOString(),
@@ -168,17 +168,17 @@ function isWeak(key: Key | Subkey): boolean {
   return bits !== undefined && bits < WEAK_BITS && (algorithm.startsWith('rsa') || algorithm === 'dsa')
 }
 
-export function formatKeyId(keyId: KeyID): string {
+export function formatOpenPgpKeyId(keyId: KeyID): string {
   return keyId.toHex().toUpperCase()
 }
 
-function invalid(reasons: readonly string[], { upstreamUrl }: SignatureRules, cause?: unknown): MirrorError {
+function invalid(reasons: readonly string[], { upstreamUrl }: OpenPgpSignatureTimeRules, cause?: unknown): MirrorError {
   const reason = reasons.join('; ').slice(0, MAX_REASON_LENGTH)
   const message = `the signature of SHA256SUMS${from(upstreamUrl)} is not valid: ${reason}; ask the publisher`
   return new MirrorError('SIGNATURE_INVALID', message, { reason, ...(upstreamUrl && { upstreamUrl }) }, cause)
 }
 
-function keyUnreadable(reasons: readonly string[], { upstreamUrl }: SignatureRules): MirrorError {
+function keyUnreadable(reasons: readonly string[], { upstreamUrl }: OpenPgpSignatureTimeRules): MirrorError {
   const reason = reasons.join('; ').slice(0, MAX_REASON_LENGTH)
   const message = `the signature of SHA256SUMS${from(upstreamUrl)} cannot be checked, because a listed key is unreadable: ${reason}; ask the publisher for another key`
   return new MirrorError('KEY_UNREADABLE', message, { reason })

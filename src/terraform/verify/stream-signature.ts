@@ -9,7 +9,7 @@ import { type SignerCandidate, startSignatureVerification } from './signature.ts
  */
 
 /** Signs data chunk by chunk. An unfinished signer needs no cleanup. */
-export interface StreamSigner {
+export interface OpenPgpStreamSigner {
   update(chunk: Uint8Array): Promise<void>
   /** The armored signature. */
   finish(): Promise<string>
@@ -19,7 +19,7 @@ export interface StreamSigner {
  * `keyId` names the primary key or a subkey, which must be decrypted.
  * @throws Error if it cannot sign
  */
-export async function createStreamSigner(key: PrivateKey, keyId: KeyID): Promise<StreamSigner> {
+export async function createOpenPgpStreamSigner(key: PrivateKey, keyId: KeyID): Promise<OpenPgpStreamSigner> {
   const { openpgp } = await loadOpenPgp()
   const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>()
   const message = await openpgp.createMessage({ binary: readable })

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import type { JobEvent } from '../../../src/admin-api/jobs.ts'
 import { AdminClient } from '../../../src/operator/api/client.ts'
 import { parseAdminServerAddress } from '../../../src/operator/api/server-address.ts'
-import { streamJobEvents } from '../../../src/operator/job/job-events.ts'
+import { subscribeToJobEvents } from '../../../src/operator/job/job-events.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
 import { sampleFailedJobItem, sampleFinishedJob, sampleRunningJob } from '../samples.ts'
 import { adminErrorBody, STUB_ADMIN_TOKEN } from '../stub-admin-routes.ts'
@@ -33,11 +33,11 @@ async function follow(
   const { signal = new AbortController().signal } = options
   const events: JobEvent[] = []
   const onLost = (reason: string) => lost.push(reason)
-  for await (const event of streamJobEvents(client, 'job-1', { ...options, signal, onLost })) events.push(event)
+  for await (const event of subscribeToJobEvents(client, 'job-1', { ...options, signal, onLost })) events.push(event)
   return events
 }
 
-describe('streamJobEvents', () => {
+describe('subscribeToJobEvents', () => {
   test("yields a job's events up to its final state, and then stops", async () => {
     api.route('GET jobs/job-1/events', async function* () {
       yield running

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
-import { PlainTextJobProgress } from '../../../src/operator/job/plain-text-progress.ts'
+import { PlainTextJobProgressDisplay } from '../../../src/operator/job/plain-text-progress.ts'
 import { sampleFailedJobItem, sampleRunningJob } from '../samples.ts'
 
 /** Simulates a job of this many seconds, with ten updates per second. */
-function show(seconds: number): { lines: string[]; display: PlainTextJobProgress } {
+function show(seconds: number): { lines: string[]; display: PlainTextJobProgressDisplay } {
   let now = 0
   const lines: string[] = []
-  const display = new PlainTextJobProgress(
+  const display = new PlainTextJobProgressDisplay(
     () => now,
     (line) => lines.push(line),
   )
@@ -49,7 +49,7 @@ test('each failed or repaired item is printed immediately and only once, with it
 test('a queued job is shown as waiting for other jobs', () => {
   const lines: string[] = []
   let now = 0
-  const display = new PlainTextJobProgress(
+  const display = new PlainTextJobProgressDisplay(
     () => now,
     (line) => lines.push(line),
   )
@@ -61,7 +61,7 @@ test('a queued job is shown as waiting for other jobs', () => {
 test('an unchanged progress line is repeated only every ten seconds', () => {
   const lines: string[] = []
   let now = 0
-  const display = new PlainTextJobProgress(
+  const display = new PlainTextJobProgressDisplay(
     () => now,
     (line) => lines.push(line),
   )

@@ -3,7 +3,7 @@ import type { ProviderStore } from '../../../src/server/mirror/providers/provide
 import type {
   ProviderArchiveRecord,
   ProviderReleaseRecord,
-  VersionFreezeRecord,
+  ProviderVersionFrozenMarker,
 } from '../../../src/server/mirror/providers/release-record.ts'
 
 export async function withVersionLock<Id, Locked extends Disposable>(
@@ -20,7 +20,7 @@ export function createLockingWriter(store: ProviderStore) {
   return {
     saveRelease: (id: ProviderReleaseId, release: ProviderReleaseRecord) =>
       withVersionLock(store, id, (version) => version.saveRelease(release)),
-    saveFreeze: (id: ProviderReleaseId, { generation, pinnedAt }: VersionFreezeRecord) =>
+    saveFreeze: (id: ProviderReleaseId, { generation, pinnedAt }: ProviderVersionFrozenMarker) =>
       withVersionLock(store, id, (version) => version.freeze(generation, pinnedAt)),
     saveArchive: (id: PackageId, archive: ProviderArchiveRecord) =>
       withVersionLock(store, id, (version) => version.saveArchive(archive)),

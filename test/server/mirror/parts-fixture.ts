@@ -3,7 +3,7 @@ import { createLog, type Log } from '../../../src/base/log.ts'
 import { CacheInventory } from '../../../src/server/cache/inventory/inventory.ts'
 import { ItemRemover } from '../../../src/server/cache/inventory/item-remover.ts'
 import type { ProviderReleaseId } from '../../../src/server/cache/item-name.ts'
-import type { FetchObserver } from '../../../src/server/cache/observer.ts'
+import type { DownloadAndVerificationObserver } from '../../../src/server/cache/observer.ts'
 import type { FreshnessSettings } from '../../../src/server/mirror/freshness.ts'
 import { NO_OP_FLEET } from '../../../src/server/mirror/no-op-fleet.ts'
 import { ProviderArchiveCache } from '../../../src/server/mirror/providers/archive-cache.ts'
@@ -13,16 +13,16 @@ import type {
 } from '../../../src/server/mirror/providers/archive-download.ts'
 import { DownloadMetadataReader } from '../../../src/server/mirror/providers/download-metadata.ts'
 import { PackageHashCache, type ZipHasher } from '../../../src/server/mirror/providers/package-hash-cache.ts'
-import { ProviderItemRecords } from '../../../src/server/mirror/providers/provider-item-records.ts'
+import { ProviderItemRecordStore } from '../../../src/server/mirror/providers/provider-item-records.ts'
 import { ProviderService } from '../../../src/server/mirror/providers/provider-service.ts'
 import { ProviderStore } from '../../../src/server/mirror/providers/provider-store.ts'
 import { ProviderVersionLister } from '../../../src/server/mirror/providers/provider-version-lister.ts'
 import { ProviderReleaseCache } from '../../../src/server/mirror/providers/release-cache.ts'
 import { ReleaseReplacer } from '../../../src/server/mirror/providers/release-replacer.ts'
-import { ProviderVersionDetailsCache } from '../../../src/server/mirror/providers/version-details.ts'
+import { ProviderVersionDescriptionCache } from '../../../src/server/mirror/providers/version-details.ts'
 import type { RequestContext } from '../../../src/server/mirror/request-context.ts'
 import type { AllowedUpstreamSources } from '../../../src/server/mirror/upstreams.ts'
-import type { CallerView } from '../../../src/server/mirror/view.ts'
+import type { CallerAccessView } from '../../../src/server/mirror/view.ts'
 import type { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
 import type { BlobStore } from '../../../src/server/store/blob-store.ts'
 import type { MetadataCache } from '../../../src/server/store/metadata-cache.ts'
@@ -41,7 +41,7 @@ export const widgetProviderAddress = parseProviderAddressText('registry.example.
 export const gadgetProviderAddress = parseProviderAddressText('other.example.test/acme/gadget')
 export const VERSION_1_0_0 = parseVersionOrThrow('1.0.0')
 export const widgetV1ReleaseId: ProviderReleaseId = { address: widgetProviderAddress, version: VERSION_1_0_0 }
-export const unrestrictedView: CallerView = { id: 'test', allowsOrigin: () => true }
+export const unrestrictedView: CallerAccessView = { id: 'test', allowsOrigin: () => true }
 
 /** The short grace period uses real time. The cache lifetimes use the test's clock. */
 export const testFreshness: FreshnessSettings = {
@@ -137,7 +137,7 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
   const controller = new AbortController()
   const observed: string[] = []
   const used: string[] = []
-  const observer: FetchObserver = {
+  const observer: DownloadAndVerificationObserver = {
     verificationEnded: (result) => observed.push(`judged ${result}`),
     releaseChanged: () => observed.push('changed'),
     downloading: (change) => observed.push(`downloading ${change}`),
@@ -165,7 +165,7 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     cache,
     freshness: () => times,
   })
-  const removal = new ItemRemover({ itemRecords: [new ProviderItemRecords(providerStore)], holds, pins: NO_PINS })
+  const removal = new ItemRemover({ itemRecords: [new ProviderItemRecordStore(providerStore)], holds, pins: NO_PINS })
   const replacement = new ReleaseReplacer({ providerStore, records, removal, log })
   const rulesFor = () => ({ signatures, expiredKeys: 'accept' as const })
   const releases = new ProviderReleaseCache({
@@ -187,7 +187,12 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     findUnsafeEntry,
   })
   const downloads = new DownloadMetadataReader({ ...common, releases, hashes, fleet: NO_OP_FLEET.releases })
-  const details = new ProviderVersionDetailsCache({ ...common, cache, freshness: () => times, lists: providerLists })
+  const details = new ProviderVersionDescriptionCache({
+    ...common,
+    cache,
+    freshness: () => times,
+    lists: providerLists,
+  })
   const usage = { touch: (name: string): void => void used.push(name) }
   const entry = {
     providerStore,

@@ -3,7 +3,7 @@ import { HttpResponse, http } from 'msw'
 import { setupServer } from 'msw/node'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { loadConfig } from '../../../src/config/load.ts'
-import { findBuiltInMirrorHealthProblem } from '../../../src/server/startup/health-check.ts'
+import { findLocalHealthzProblem } from '../../../src/server/startup/health-check.ts'
 
 /** Nothing real listens there. */
 const HEALTH = 'http://127.0.0.1:1/healthz'
@@ -21,7 +21,7 @@ afterAll(() => {
 })
 
 async function check(): Promise<string | undefined> {
-  return findBuiltInMirrorHealthProblem(
+  return findLocalHealthzProblem(
     await loadConfig({ set: ['listen.tls=off', 'listen.host=0.0.0.0', 'listen.port=1'], cwd: '/', env: {} }),
   )
 }

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
-import { parseJsonResponse } from '../../../src/server/upstream/registry/origin-response.ts'
+import { parseRegistryJsonResponse } from '../../../src/server/upstream/registry/origin-response.ts'
 import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../../terraform/protocol/parser-assertions.ts'
 
 const url = new URL('https://registry.acme.example/v1/providers/acme/widget/versions?token=secret')
 
 function parse(text: string) {
-  return parseJsonResponse({
+  return parseRegistryJsonResponse({
     url,
     status: 200,
     mediaType: 'application/json',

@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
 import { EMPTY_EVALUATION_SCOPE, evaluateExpression } from '../../../src/terraform/hcl/evaluation.ts'
 import { parseHclExpression } from '../../../src/terraform/hcl/expression-syntax.ts'
-import { startRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
+import { createRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { scanRootRequirements } from '../../../src/terraform/hcl/root-requirements.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { findPrograms } from '../../clients.ts'
@@ -90,7 +90,7 @@ describe('regular expressions in HCL', () => {
 
   it('canceling a scan stops it before the regular expression of the next module block', async () => {
     const job = new AbortController()
-    const scan = startRequirementScan({
+    const scan = createRequirementScan({
       client: 'tofu',
       defaultOrigin: parseHostname('example.test'),
       signal: job.signal,

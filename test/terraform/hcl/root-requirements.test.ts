@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { type InitRequirements, startRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
+import { createRequirementScan, type InitRequirements } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
 import {
   createTestSourceTree,
@@ -18,7 +18,7 @@ const providersOf = ({ providers }: InitRequirements) =>
 /** The requirements of the first remote call, if its package has these files. */
 async function follow(needs: InitRequirements, files: HclFilesByPath, path = ''): Promise<InitRequirements> {
   const [call] = listInitRuns(needs).flatMap(({ calls }) => calls)
-  const scan = startRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform })
+  const scan = createRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform })
   await call?.follow({ tree: createTestSourceTree(files), path }, scan)
   return scan.requirements
 }

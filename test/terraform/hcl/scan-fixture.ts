@@ -1,4 +1,4 @@
-import { type InitRequirements, startRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
+import { createRequirementScan, type InitRequirements } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { scanRootRequirements } from '../../../src/terraform/hcl/root-requirements.ts'
 import { createInMemorySourceFileSystem, SourceTree } from '../../../src/terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../../src/terraform/protocol/client-configuration.ts'
@@ -28,7 +28,7 @@ export async function scanRequirements(
   path = '',
   client: TerraformOrTofu = 'terraform',
 ): Promise<InitRequirements> {
-  const scan = startRequirementScan({ client, defaultOrigin: parseHostname('default.example.test') })
+  const scan = createRequirementScan({ client, defaultOrigin: parseHostname('default.example.test') })
   await scanRootRequirements({ tree: createTestSourceTree(files), path }, scan)
   return scan.requirements
 }

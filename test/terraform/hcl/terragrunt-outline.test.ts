@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { readFileDeclarations } from '../../../src/terraform/hcl/configuration-file.ts'
 import { parseHcl } from '../../../src/terraform/hcl/hcl-syntax.ts'
-import { GeneratedHclFilter } from '../../../src/terraform/hcl/terragrunt/generated-hcl-filter.ts'
+import { TerragruntGeneratedHclPruner } from '../../../src/terraform/hcl/terragrunt/generated-hcl-filter.ts'
 import { expandInterpolationMarkers } from './scan-fixture.ts'
 
 const marks = fc.array(
@@ -33,7 +33,7 @@ it('reducing a generated file to its outline preserves its declarations and thei
   fc.assert(
     fc.property(file, (written) => {
       const { text = '' } = expandInterpolationMarkers({ text: written })
-      const outline = new GeneratedHclFilter()
+      const outline = new TerragruntGeneratedHclPruner()
       for (const chunk of text.split(/(?<=\n)/)) outline.append(chunk)
       expect(readFileDeclarations(outline.parse())).toEqual(readFileDeclarations(parseHcl(text)))
     }),

@@ -4,9 +4,9 @@ import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { startRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
+import { createRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { scanRootRequirements } from '../../../src/terraform/hcl/root-requirements.ts'
-import { findVarInCliArgs } from '../../../src/terraform/hcl/variable-arguments.ts'
+import { findVarInTfCliArgsEnv } from '../../../src/terraform/hcl/variable-arguments.ts'
 import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
 import { findPrograms } from '../../clients.ts'
 import { hasPrograms } from '../../prerequisites.ts'
@@ -107,7 +107,7 @@ function createRoot(cases: readonly Case[]): { files: HclFilesByPath; environmen
 }
 
 async function read({ files, environment }: { files: HclFilesByPath; environment: HclFilesByPath }) {
-  const scan = startRequirementScan({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
+  const scan = createRequirementScan({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
   await scanRootRequirements({ tree: createTestSourceTree(files, environment), path: '' }, scan)
   return scan.requirements
 }
@@ -161,7 +161,7 @@ describe('input variables', () => {
       fc.property(fc.string(), (text) => {
         const escaped = text.replace(/[\\"' ]/g, '\\$&')
         for (const word of [`'${text.replaceAll("'", `'"'"'`)}'`, `"${escaped}"`, escaped])
-          expect(findVarInCliArgs('v', new Map([['TF_CLI_ARGS', `-var v=${word} -var w=1`]]))).toBe(text)
+          expect(findVarInTfCliArgsEnv('v', new Map([['TF_CLI_ARGS', `-var v=${word} -var w=1`]]))).toBe(text)
       }),
     )
   })

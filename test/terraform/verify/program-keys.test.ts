@@ -2,7 +2,7 @@ import { generateKey } from 'openpgp'
 import { describe, expect, test } from 'vitest'
 import { MIRRORED_PROGRAMS, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
 import { readProgramSigningKeys } from '../../../src/terraform/verify/program-keys.ts'
-import { verifySignature } from '../../../src/terraform/verify/signature.ts'
+import { verifyOpenPgpSignature } from '../../../src/terraform/verify/signature.ts'
 import { parseOpenPgpSigningKeys } from '../../../src/terraform/verify/signing-keys.ts'
 import { hasTestVectors, readTestVectorBytes } from './vectors.ts'
 import { createScratchDirectory } from './zip-fixture.ts'
@@ -36,7 +36,7 @@ describe('the built-in keys', () => {
     async (version, suffix, isValid) => {
       const path = `signatures/terraform_${version}/terraform_${version}_SHA256SUMS`
       const verify = async (name: ProgramName) =>
-        await verifySignature(
+        await verifyOpenPgpSignature(
           readTestVectorBytes(path),
           readTestVectorBytes(path + suffix),
           [await builtIn(name)],

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { verifySignature } from '../../../src/terraform/verify/signature.ts'
+import { verifyOpenPgpSignature } from '../../../src/terraform/verify/signature.ts'
 import { createTempGpgKeyring, hasGpg, type TempGpgKeyring } from './gpg-fixture.ts'
 import { FIXED_NOW, toSigningKeyEntry } from './key-fixture.ts'
 
@@ -15,7 +15,7 @@ describe.skipIf(!hasGpg)('signatures of GnuPG', () => {
   afterAll(() => gpg[Symbol.asyncDispose]())
 
   function verify(user: string, signature: Buffer) {
-    return verifySignature(sums, signature, [toSigningKeyEntry(gpg.exportKey(user))], {
+    return verifyOpenPgpSignature(sums, signature, [toSigningKeyEntry(gpg.exportKey(user))], {
       now: FIXED_NOW,
       expiredKeys: 'accept',
     })

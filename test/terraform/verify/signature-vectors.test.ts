@@ -1,6 +1,6 @@
 import { readdirSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
-import { verifySignature } from '../../../src/terraform/verify/signature.ts'
+import { verifyOpenPgpSignature } from '../../../src/terraform/verify/signature.ts'
 import { parseOpenPgpSigningKeys } from '../../../src/terraform/verify/signing-keys.ts'
 import { FIXED_NOW, toSigningKeyEntry } from './key-fixture.ts'
 import { hasTestVectors, readTestVectorBytes, testVectorUrl } from './vectors.ts'
@@ -71,14 +71,16 @@ describe.skipIf(!hasTestVectors)('real signatures', () => {
     async (signature, good) => {
       const [data, bytes] = [signedFile(signature), readTestVectorBytes(`signatures/${signature}`)]
       for (const name of keys) {
-        const result = verifySignature(data, bytes, [keyFile(name)], rules)
+        const result = verifyOpenPgpSignature(data, bytes, [keyFile(name)], rules)
         if (!good.includes(name)) {
           await expect(result, name).rejects.toMatchObject({ code: 'SIGNATURE_INVALID' })
           continue
         }
         const keyExpired = OLD_COPIES.includes(name) || BY_EXPIRED_SUBKEY.includes(signature)
         await expect(result, name).resolves.toMatchObject({ keyExpired, weak: false })
-        await expect(verifySignature(Buffer.from(`${data}\n`), bytes, [keyFile(name)], rules)).rejects.toMatchObject({
+        await expect(
+          verifyOpenPgpSignature(Buffer.from(`${data}\n`), bytes, [keyFile(name)], rules),
+        ).rejects.toMatchObject({
           code: 'SIGNATURE_INVALID',
           message: expect.stringContaining('digest did not match'),
         })
@@ -90,7 +92,12 @@ describe.skipIf(!hasTestVectors)('real signatures', () => {
     'the signing key of %s, if any, is found in a list of all test keys',
     async (signature, good) => {
       const all = keys.map(keyFile)
-      const result = verifySignature(signedFile(signature), readTestVectorBytes(`signatures/${signature}`), all, rules)
+      const result = verifyOpenPgpSignature(
+        signedFile(signature),
+        readTestVectorBytes(`signatures/${signature}`),
+        all,
+        rules,
+      )
       if (good.length === 0) await expect(result).rejects.toMatchObject({ code: 'SIGNATURE_INVALID' })
       else await expect(result).resolves.toMatchObject({ keyExpired: BY_EXPIRED_SUBKEY.includes(signature) })
     },
@@ -100,7 +107,7 @@ describe.skipIf(!hasTestVectors)('real signatures', () => {
     const path = 'terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS'
     const bytes = readTestVectorBytes(`signatures/${path}.72D7468F.sig`)
     const key = keyFile('hashicorp-releases-terraform-repo.asc')
-    expect(await verifySignature(readTestVectorBytes(`signatures/${path}`), bytes, [key], rules)).toEqual({
+    expect(await verifyOpenPgpSignature(readTestVectorBytes(`signatures/${path}`), bytes, [key], rules)).toEqual({
       keyId: '34365D9472D7468F',
       fingerprint: 'c874011f0ab405110d02105534365d9472d7468f',
       userId: 'HashiCorp Security (hashicorp.com/security) <security@hashicorp.com>',
@@ -116,7 +123,7 @@ describe.skipIf(!hasTestVectors)('real signatures', () => {
     const key = keyFile('hashicorp-releases-terraform-repo.asc')
     const strict = { now: FIXED_NOW, expiredKeys: 'refuse' } as const
     await expect(
-      verifySignature(readTestVectorBytes(`signatures/${path}`), bytes, [key], strict),
+      verifyOpenPgpSignature(readTestVectorBytes(`signatures/${path}`), bytes, [key], strict),
     ).rejects.toMatchObject({
       code: 'SIGNATURE_INVALID',
       message: expect.stringMatching(/34365D9472D7468F: the key expired on 2022-04-20.*rejected here/),

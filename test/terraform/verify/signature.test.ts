@@ -1,7 +1,7 @@
 import * as openpgp from 'openpgp'
 import { describe, expect, it } from 'vitest'
 import type { PublicSigningKey } from '../../../src/terraform/protocol/unverified-release.ts'
-import { verifySignature } from '../../../src/terraform/verify/signature.ts'
+import { verifyOpenPgpSignature } from '../../../src/terraform/verify/signature.ts'
 import {
   daysFromFixedNow,
   FIXED_NOW,
@@ -18,7 +18,7 @@ const good = await signDetached(sums, acme.privateKey, daysFromFixedNow(-100))
 const upstreamUrl = 'https://acme.example/SHA256SUMS.sig'
 
 function verify(signature: Uint8Array, keys: readonly PublicSigningKey[], expiredKeys: 'accept' | 'refuse' = 'accept') {
-  return verifySignature(sums, signature, keys, { now: FIXED_NOW, expiredKeys, upstreamUrl })
+  return verifyOpenPgpSignature(sums, signature, keys, { now: FIXED_NOW, expiredKeys, upstreamUrl })
 }
 
 function rejection(code: string, message: string | RegExp = '') {
@@ -26,7 +26,7 @@ function rejection(code: string, message: string | RegExp = '') {
   return { name: 'MirrorError', code, message: text }
 }
 
-describe('verifySignature', () => {
+describe('verifyOpenPgpSignature', () => {
   it('accepts a signature by the listed key, and returns the signer and the time', async () => {
     expect(await verify(good, [toSigningKeyEntry(acme.publicKey)])).toEqual({
       keyId: acme.publicKey.getKeyID().toHex().toUpperCase(),
@@ -39,7 +39,7 @@ describe('verifySignature', () => {
   })
 
   it('rejects a signature over different data, and names the URL', async () => {
-    const tampered = verifySignature(Buffer.from(`${sums}\n`), good, [toSigningKeyEntry(acme.publicKey)], {
+    const tampered = verifyOpenPgpSignature(Buffer.from(`${sums}\n`), good, [toSigningKeyEntry(acme.publicKey)], {
       now: FIXED_NOW,
       expiredKeys: 'accept',
       upstreamUrl,

@@ -21,7 +21,7 @@ export function getItemBlobs({ digest, earlier = [] }: CachedItem): Set<Sha256> 
   return new Set([digest, ...earlier])
 }
 
-export function isSameCachedItem(a: CachedItem, b: CachedItem): boolean {
+export function hasSameCachedItemFields(a: CachedItem, b: CachedItem): boolean {
   return (
     a.name === b.name &&
     a.digest === b.digest &&

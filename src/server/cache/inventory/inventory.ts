@@ -6,7 +6,7 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { CursorPage } from '../cursor-page.ts'
 import { BackgroundThrottle } from './background-throttle.ts'
-import { type CachedItem, isSameCachedItem } from './cached-item.ts'
+import { type CachedItem, hasSameCachedItemFields } from './cached-item.ts'
 import { InventoryJournal } from './inventory-journal.ts'
 import { type InventoryJournalEntry, toInventoryJournalLine, toInventorySnapshotLines } from './inventory-line.ts'
 import { CachedItemIndex, type CachedItemQuery } from './item-index.ts'
@@ -225,7 +225,7 @@ export class CacheInventory {
     for (const item of recorded) {
       if (changed.has(item.name)) continue
       const indexed = this.get(item.name)
-      if (indexed !== undefined && isSameCachedItem(indexed, item)) {
+      if (indexed !== undefined && hasSameCachedItemFields(indexed, item)) {
         seen.add(indexed)
       } else {
         this.#index.set(item)

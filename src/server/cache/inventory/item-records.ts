@@ -5,7 +5,7 @@ import type { RecordKey } from '../../store/record-store.ts'
 import type { CachedItem } from './cached-item.ts'
 
 /** The recorded contents of one provider or module version. */
-export interface RecordedVersionContents {
+export interface VersionInventoryContents {
   readonly items: readonly CachedItem[]
   /** Blobs that a release needs apart from its archives. */
   readonly verificationFiles: Iterable<Sha256>
@@ -54,7 +54,7 @@ export interface ItemRecordStore {
    * Everything that is recorded, version by version, in no particular order.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  recorded(): AsyncIterable<RecordedVersionContents>
+  recorded(): AsyncIterable<VersionInventoryContents>
   /**
    * One item as it is recorded now.
    * @throws MirrorError `STORAGE_FAILED`

@@ -2,7 +2,7 @@ import { formatItemName, type ItemVersion } from '../../../terraform/protocol/it
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { parseItemName } from '../item-name.ts'
 import type { PinSetStore } from '../pins/pin-set-store.ts'
-import { type CachedItem, isSameCachedItem } from './cached-item.ts'
+import { type CachedItem, hasSameCachedItemFields } from './cached-item.ts'
 import type { ItemRecordStore, VersionWriteLock } from './item-records.ts'
 
 export interface ItemRemoverParts {
@@ -47,7 +47,7 @@ export class ItemRemover {
     if (id === undefined) return 0
     using version = await this.#lock(id)
     const current = version.items.find(({ name }) => name === item.name) ?? item
-    return isSameCachedItem(current, item) ? ((await this.removeFrom(version, item, reason)) ?? 0) : 0
+    return hasSameCachedItemFields(current, item) ? ((await this.removeFrom(version, item, reason)) ?? 0) : 0
   }
 
   /** Removes the items of a version, or one platform. If no item remains, `forget` allows the version to change. */

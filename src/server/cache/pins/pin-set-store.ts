@@ -4,14 +4,14 @@ import type { Log } from '../../../base/log.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import { getCoveringPinKeys, toPinKey } from './pinned-item.ts'
 import {
-  createPinnedSet,
+  createPinSetRecord,
   type PinnedGitRef,
-  PinnedSet,
+  PinSetRecord,
   type PinSetUpdateFunction,
   sortPinnedGitRefsOldestFirst,
 } from './pinned-set.ts'
 
-const pinSetRecordSchema = PinnedSet.omit({ name: true })
+const pinSetRecordSchema = PinSetRecord.omit({ name: true })
   .extend({ format: z.literal(1) })
   .transform(({ format: _, ...set }) => set)
 
@@ -30,7 +30,7 @@ export class PinSetStore {
   /** The names of the sets whose records are damaged, until they are replaced or deleted. */
   readonly unreadable = new Set<string>()
   readonly #parts: PinSetStoreParts
-  readonly #sets = new Map<string, PinnedSet>()
+  readonly #sets = new Map<string, PinSetRecord>()
   /** The names of the sets by pinned item. */
   readonly #setsByItem = new Map<string, Set<string>>()
   readonly #serial = new KeyedMutex()
@@ -57,11 +57,11 @@ export class PinSetStore {
   }
 
   /** All sets, sorted by name. */
-  list(): PinnedSet[] {
+  list(): PinSetRecord[] {
     return [...this.#sets.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
   }
 
-  get(name: string): PinnedSet | undefined {
+  get(name: string): PinSetRecord | undefined {
     return this.#sets.get(name)
   }
 
@@ -69,8 +69,8 @@ export class PinSetStore {
    * Creates or replaces a set. Any of its items that is cached when this resolves stays cached.
    * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`, `STORAGE_FULL`, `STORAGE_FAILED`
    */
-  async put(name: string, change: PinSetUpdateFunction): Promise<PinnedSet> {
-    const create = () => createPinnedSet(name, change(this.get(name)), this.#parts.now())
+  async put(name: string, change: PinSetUpdateFunction): Promise<PinSetRecord> {
+    const create = () => createPinSetRecord(name, change(this.get(name)), this.#parts.now())
     return await this.#serial.run(name, () => this.#write(create()))
   }
 
@@ -78,7 +78,7 @@ export class PinSetStore {
    * Like `put`, for a set that exists elsewhere.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
    */
-  async save(set: PinnedSet): Promise<PinnedSet> {
+  async save(set: PinSetRecord): Promise<PinSetRecord> {
     return await this.#serial.run(set.name, () => this.#write(set))
   }
 
@@ -123,7 +123,7 @@ export class PinSetStore {
     return sortPinnedGitRefsOldestFirst(refs.filter((each) => each.repository === repository))
   }
 
-  async #write(set: PinnedSet): Promise<PinnedSet> {
+  async #write(set: PinSetRecord): Promise<PinSetRecord> {
     const { name, ...record } = set
     await this.#parts.records.put(['pins', name], { format: 1, ...record })
     this.#removeFromIndex(name)
@@ -132,7 +132,7 @@ export class PinSetStore {
     return set
   }
 
-  #addToIndex(set: PinnedSet): void {
+  #addToIndex(set: PinSetRecord): void {
     this.#sets.set(set.name, set)
     for (const item of set.items.map(toPinKey)) {
       const names = this.#setsByItem.get(item)

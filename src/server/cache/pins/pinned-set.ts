@@ -14,7 +14,7 @@ export const PinnedGitRef = z.object({
 export type PinnedGitRef = z.infer<typeof PinnedGitRef>
 
 /** A named set of items that eviction and purge leave alone. */
-export const PinnedSet = z.object({
+export const PinSetRecord = z.object({
   name: z.string(),
   /** ISO 8601. */
   updatedAt: z.string(),
@@ -24,16 +24,20 @@ export const PinnedSet = z.object({
   /** Why the last job that was pinned did not provide all that was requested. */
   incomplete: z.string().optional(),
 })
-export type PinnedSet = z.infer<typeof PinnedSet>
+export type PinSetRecord = z.infer<typeof PinSetRecord>
 
 /** Computes the contents of a set from the set that it replaces. It may be called again. */
-export type PinSetUpdateFunction = (before: PinnedSet | undefined) => Omit<PinnedSet, 'name' | 'updatedAt'>
+export type PinSetUpdateFunction = (before: PinSetRecord | undefined) => Omit<PinSetRecord, 'name' | 'updatedAt'>
 
 /**
  * If a ref has several entries, the last one wins. `now` is in milliseconds since 1970.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-export function createPinnedSet(name: string, contents: ReturnType<PinSetUpdateFunction>, now: number): PinnedSet {
+export function createPinSetRecord(
+  name: string,
+  contents: ReturnType<PinSetUpdateFunction>,
+  now: number,
+): PinSetRecord {
   const { incomplete } = contents
   const items = [...new Set(contents.items.map(normalizePinnedItemName))].sort()
   const keys = new Set(items.map(toPinKey))

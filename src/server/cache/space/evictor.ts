@@ -5,7 +5,7 @@ import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { type CachedItem, getItemBlobs } from '../inventory/cached-item.ts'
 import type { CacheInventory } from '../inventory/inventory.ts'
 import type { ItemRemover } from '../inventory/item-remover.ts'
-import type { DiskSpaceObserver } from '../observer.ts'
+import type { CacheEvictionObserver } from '../observer.ts'
 import type { PinSetStore } from '../pins/pin-set-store.ts'
 import { type EvictionCandidate, type EvictionScanResult, findEvictionCandidates } from './eviction-order.ts'
 import type { EvictionResult } from './evictor-chain.ts'
@@ -32,7 +32,7 @@ export interface CacheEvictorParts {
   readonly removal: Pick<ItemRemover, 'remove'>
   readonly orphans: Pick<OrphanBlobSweeper, 'run'>
   readonly holds: BlobHoldTracker
-  readonly observer: Pick<DiskSpaceObserver, 'evicted'>
+  readonly observer: Pick<CacheEvictionObserver, 'evicted'>
   readonly shutdown: AbortSignal
   readonly log: Log
 }

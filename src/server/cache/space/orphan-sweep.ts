@@ -2,13 +2,13 @@ import type { Log } from '../../../base/log.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { CacheInventory } from '../inventory/inventory.ts'
-import type { DiskSpaceObserver } from '../observer.ts'
+import type { CacheEvictionObserver } from '../observer.ts'
 
 export interface OrphanBlobSweeperParts {
   readonly inventory: Pick<CacheInventory, 'whenReconciled'>
   readonly blobs: Pick<BlobStore, 'list'>
   readonly holds: BlobHoldTracker
-  readonly observer: Pick<DiskSpaceObserver, 'evicted'>
+  readonly observer: Pick<CacheEvictionObserver, 'evicted'>
   readonly log: Log
 }
 

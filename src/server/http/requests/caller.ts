@@ -1,6 +1,6 @@
 import type { Context } from 'hono'
 import type { SignedLinkSegment } from '../../access/caller-authenticator.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import { getRequestLogContext, type HonoNodeEnv } from './request-log-context.ts'
 
 /**
@@ -8,7 +8,7 @@ import { getRequestLogContext, type HonoNodeEnv } from './request-log-context.ts
  * cannot reach any other route.
  * @throws MirrorError `LINK_INVALID`
  */
-export function getCallerView({ env }: Context<HonoNodeEnv>, scope?: string): CallerView {
+export function getCallerAccessView({ env }: Context<HonoNodeEnv>, scope?: string): CallerAccessView {
   const { caller } = getRequestLogContext(env.incoming)
   if (caller === undefined) throw new Error('this path is open to everyone, so its requests have no view')
   caller.assertScope?.(scope)

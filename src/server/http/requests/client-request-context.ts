@@ -4,7 +4,7 @@ import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
 import { HOPS_HEADER, parseHopsHeader } from '../../../terraform/protocol/hops.ts'
-import { MIRROR_METADATA_RESPONSE_TIMEOUT_MS } from '../../../terraform/protocol/metadata-timeout.ts'
+import { METADATA_SERVING_DEADLINE_MS } from '../../../terraform/protocol/metadata-timeout.ts'
 import type { RequestContext } from '../../mirror/request-context.ts'
 import type { HonoNodeEnv } from './request-log-context.ts'
 
@@ -18,8 +18,7 @@ const MODULE_ARCHIVE_TIMEOUT_MS = 15 * 60_000
 export function createClientRequestContext(context: Context<HonoNodeEnv>, instanceId: string): RequestContext {
   const hops = parseHopsHeader(context.req.header(HOPS_HEADER))
   const isProbe = context.req.header(DIAGNOSTIC_REQUEST_HEADER) !== undefined
-  if (!hops.includes(instanceId))
-    return { deadline: createDeadline(MIRROR_METADATA_RESPONSE_TIMEOUT_MS), hops, isProbe }
+  if (!hops.includes(instanceId)) return { deadline: createDeadline(METADATA_SERVING_DEADLINE_MS), hops, isProbe }
   throw new MirrorError(
     'MIRROR_LOOP',
     `the mirrors form a loop: ${[...hops, instanceId].join(' -> ')}; correct the origins of one of them`,

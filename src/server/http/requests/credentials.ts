@@ -31,7 +31,7 @@ export function extractRequestCredentials(incoming: IncomingMessage): RequestCre
 }
 
 /** True if a request target may contain a token or a signed link. */
-export function urlMayHaveCredentials(url: string): boolean {
+export function requestTargetMayHaveCredentials(url: string): boolean {
   return url.startsWith('/t/') || url.includes('/~')
 }
 

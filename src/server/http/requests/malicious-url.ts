@@ -5,7 +5,7 @@ const MAX_LENGTH = 2_048
  * dot segments (plain or encoded). No real client sends these. Returns undefined for a safe target. Expects the raw
  * target, before any normalization.
  */
-export function findMaliciousUrlReason(target: string): string | undefined {
+export function findMaliciousRequestTargetReason(target: string): string | undefined {
   if (target.length > MAX_LENGTH) return `the URL is longer than ${MAX_LENGTH} characters`
   const [path = ''] = target.split('?', 1)
   if (!path.startsWith('/')) return 'the request target is not a path'

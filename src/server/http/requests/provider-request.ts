@@ -1,7 +1,7 @@
 import type { Context } from 'hono'
 import { MirrorError } from '../../../base/errors.ts'
 import { formatPlatform, parsePlatform } from '../../../terraform/protocol/platform.ts'
-import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByHost } from '../../../terraform/protocol/programs.ts'
 import {
   formatProviderAddress,
   type ProviderAddress,
@@ -29,7 +29,7 @@ export interface ProviderRouteParts {
 export function parseRequestedProvider(context: Context<HonoNodeEnv>): ProviderAddress {
   const { hostname = '', namespace = '', type = '' } = getRouteParameters(context)
   const address = parseProviderAddress({ hostname, namespace, type })
-  if (findProgramByHost(address.hostname)) {
+  if (findMirroredProgramByHost(address.hostname)) {
     const message = `${address.hostname} is not a provider registry; programs are served below /releases/`
     throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname: address.hostname })
   }

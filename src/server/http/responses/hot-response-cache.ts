@@ -1,10 +1,10 @@
 import type { IncomingMessage } from 'node:http'
 import { LRUCache } from 'lru-cache'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import type { FastPathHitRecorder, RequestLogAndMetricsRecorder } from '../requests/request-recorder.ts'
 import { prefersOnlyZhHashes } from '../requests/user-agent.ts'
-import type { NegotiationHeaders, RenderedJsonResponse } from './rendered-json-response.ts'
+import type { EtagAndGzipHeaders, RenderedJsonResponse } from './rendered-json-response.ts'
 
 /** A response in one encoding, with everything that stays the same each time it is sent. */
 export interface CachedResponseVariant {
@@ -45,7 +45,7 @@ export class HotResponseCache {
   }
 
   /** The cached response in an encoding that the client accepts, if it is still current. */
-  find(key: string, accepted: NegotiationHeaders): CachedResponseVariant | undefined {
+  find(key: string, accepted: EtagAndGzipHeaders): CachedResponseVariant | undefined {
     const entry = this.#entries.get(key)
     if (entry === undefined) return undefined
     if (entry.isCurrent()) return entry.selectVariant(accepted)
@@ -53,7 +53,7 @@ export class HotResponseCache {
     return undefined
   }
 
-  store(view: CallerView, incoming: IncomingMessage, response: HotResponseCacheEntry): void {
+  store(view: CallerAccessView, incoming: IncomingMessage, response: HotResponseCacheEntry): void {
     // Query strings are ignored, so one response could otherwise fill the cache with keys.
     if (incoming.url?.includes('?')) return
     const entry = new Entry(response, this.#recorder)
@@ -63,7 +63,7 @@ export class HotResponseCache {
   }
 }
 
-export function getResponseCacheKey({ id }: CallerView, { headers, url }: IncomingMessage): string {
+export function getResponseCacheKey({ id }: CallerAccessView, { headers, url }: IncomingMessage): string {
   return `${id} ${prefersOnlyZhHashes(headers['user-agent'])} ${headers.host} ${url}`
 }
 
@@ -83,7 +83,7 @@ class Entry {
     this.#unmodified = this.#createVariant(304, response.rendered.headers, Buffer.alloc(0))
   }
 
-  selectVariant({ ifNoneMatch, gzip }: NegotiationHeaders): CachedResponseVariant {
+  selectVariant({ ifNoneMatch, gzip }: EtagAndGzipHeaders): CachedResponseVariant {
     const { rendered } = this.#response
     if (rendered.matches(ifNoneMatch)) return this.#unmodified
     const compressed = gzip ? rendered.compressed : undefined

@@ -1,9 +1,9 @@
 import type { Context } from 'hono'
 import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
-import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
+import { getCacheControlHeader, getCallerAccessView } from '../requests/caller.ts'
 import { getRequestLogContext, type HonoNodeEnv } from '../requests/request-log-context.ts'
 import type { HotResponseCache } from './hot-response-cache.ts'
-import { parseNegotiationHeaders, RenderedJsonResponse } from './rendered-json-response.ts'
+import { parseEtagAndGzipHeaders, RenderedJsonResponse } from './rendered-json-response.ts'
 
 /**
  * Sends JSON metadata, compressed if the client accepts gzip. With `responseCache`, the response is cached while it is
@@ -24,10 +24,10 @@ export function sendMetadataResponse(
   const rendered = new RenderedJsonResponse(result, getCacheControlHeader(context, 'document'), vary)
   if (responseCache !== undefined && isCurrent !== undefined) {
     const { route, fields } = logContext
-    responseCache.store(getCallerView(context), incoming, { rendered, isCurrent, outcome, route, fields })
+    responseCache.store(getCallerAccessView(context), incoming, { rendered, isCurrent, outcome, route, fields })
   }
   const { headers, bytes } = rendered
-  const { ifNoneMatch, gzip } = parseNegotiationHeaders(incoming)
+  const { ifNoneMatch, gzip } = parseEtagAndGzipHeaders(incoming)
   if (rendered.matches(ifNoneMatch)) return context.body(null, 304, headers)
   const compressed = gzip ? rendered.compressed : undefined
   const encoding = compressed === undefined ? {} : { 'Content-Encoding': 'gzip' }

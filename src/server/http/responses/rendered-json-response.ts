@@ -6,12 +6,12 @@ import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 /** Smaller bodies fit into one packet uncompressed. */
 const MIN_COMPRESSED_BYTES = 1_024
 
-export interface NegotiationHeaders {
+export interface EtagAndGzipHeaders {
   readonly ifNoneMatch: string | undefined
   readonly gzip: boolean
 }
 
-export function parseNegotiationHeaders({ headers }: IncomingMessage): NegotiationHeaders {
+export function parseEtagAndGzipHeaders({ headers }: IncomingMessage): EtagAndGzipHeaders {
   const accepted = String(headers['accept-encoding'] ?? '')
   const gzip = accepted === 'gzip' || /\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))/i.test(accepted)
   return { ifNoneMatch: headers['if-none-match'], gzip }

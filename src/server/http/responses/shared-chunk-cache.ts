@@ -8,7 +8,7 @@ export interface PooledChunk extends Disposable {
 }
 
 /** Fills a buffer from its start, and returns the number of bytes. */
-export type BufferFiller = (buffer: Buffer) => Promise<number>
+export type FillChunkBufferCallback = (buffer: Buffer) => Promise<number>
 
 interface Entry {
   readonly key: string | undefined
@@ -44,7 +44,7 @@ export class SharedChunkCache {
    * key, the chunk is not shared. The caller must dispose of it.
    * @throws the errors of `fill`
    */
-  async get(key: string | undefined, fill: BufferFiller): Promise<PooledChunk> {
+  async get(key: string | undefined, fill: FillChunkBufferCallback): Promise<PooledChunk> {
     const entry = this.#byKey.get(key) ?? { key, filled: this.#fill(key, fill), users: 0 }
     if (key !== undefined) this.#byKey.set(key, entry)
     this.#unused.delete(entry)
@@ -61,7 +61,7 @@ export class SharedChunkCache {
     }
   }
 
-  async #fill(key: string | undefined, fill: BufferFiller): Promise<Filled> {
+  async #fill(key: string | undefined, fill: FillChunkBufferCallback): Promise<Filled> {
     const [oldest] = this.#pool.available > 0 ? [] : this.#unused
     if (oldest !== undefined) this.#drop(...oldest)
     const buffer = await this.#pool.acquire()

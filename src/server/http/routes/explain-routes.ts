@@ -21,7 +21,7 @@ import {
 } from '../../operations/wanted/check-requirement.ts'
 import { assertParentMirrorHasItem, assertParentMirrorHasRef } from '../../operations/wanted/query-parent.ts'
 import { LATEST_STABLE_VERSION, parseVersionConstraintToWarm } from '../../operations/warm/requested-version.ts'
-import { getCallerView } from '../requests/caller.ts'
+import { getCallerAccessView } from '../requests/caller.ts'
 import { createClientRequestContext } from '../requests/client-request-context.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
@@ -33,13 +33,13 @@ const PLAIN_REF = /^\w[\w./+@-]{0,127}$/
  * Explains to `exec` why an `init` did not get an item. A miss is an ordinary error, so it appears in the log and the
  * history.
  */
-export function createExplainMissingItemRoutes(
+export function createFailedInitDiagnosisRoutes(
   parts: FailedInitDiagnosisParts & { readonly instanceId: string },
 ): Hono<HonoNodeEnv> {
   const routes = new Hono<HonoNodeEnv>()
   routes.get(`/${EXPLAIN_MISSING_VERSION_PATH}:address{.+}`, async (context) => {
     const { fields } = recordMatchedRoute(context)
-    const view = getCallerView(context)
+    const view = getCallerAccessView(context)
     const query = context.req.query()
     const item = parseFullItemAddress(context.req.param('address'))
     const { text, constraint } = parseVersionConstraintToWarm(query.version || LATEST_STABLE_VERSION.text, item.kind)
@@ -80,12 +80,17 @@ export function createExplainMissingItemRoutes(
     const directory = recordDirectory(fields, context.req.query('directory'))
     const { hops } = createClientRequestContext(context, parts.instanceId)
     await assertParentMirrorHasRef(
-      getCallerView(context),
+      getCallerAccessView(context),
       address,
       { query: new URL(context.req.url).search, hops },
       parts,
     )
-    await assertSealedMirrorHasRef(getCallerView(context), { address, ref, directory }, context.req.raw.signal, parts)
+    await assertSealedMirrorHasRef(
+      getCallerAccessView(context),
+      { address, ref, directory },
+      context.req.raw.signal,
+      parts,
+    )
     return sendMetadataResponse(context, { value: {}, outcome: 'hit' })
   })
   return routes

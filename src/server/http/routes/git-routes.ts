@@ -4,11 +4,11 @@ import { setImmediate } from 'node:timers/promises'
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { GIT_ERROR_CODE_HEADER, UNFETCHABLE_REPOSITORY_CODES } from '../../../terraform/protocol/client-profile.ts'
+import { DIRECT_GIT_FALLBACK_ERROR_PATTERN, GIT_ERROR_CODE_HEADER } from '../../../terraform/protocol/client-profile.ts'
 import { REVALIDATE_GIT_REFS_HEADER } from '../../../terraform/protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
-import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
+import { getCacheControlHeader, getCallerAccessView } from '../requests/caller.ts'
 import { withoutIdleTimeout } from '../requests/client-request-context.ts'
 import { GitRequestBodyReader } from '../requests/git-request-body.ts'
 import {
@@ -52,7 +52,7 @@ export function createGitRoutes(
       )
     const { incoming } = context.env
     const address = await withoutIdleTimeout(incoming, () =>
-      repositories.find(getCallerView(context), parseRequestedRepository(context)),
+      repositories.find(getCallerAccessView(context), parseRequestedRepository(context)),
     )
     const revalidate = context.req.header(REVALIDATE_GIT_REFS_HEADER) === 'true'
     logContext.outcome = await withoutIdleTimeout(incoming, () => repositories.refresh(address, { revalidate }))
@@ -63,7 +63,7 @@ export function createGitRoutes(
 
   routes.post('/:host/:path{.+}/git-upload-pack', async (context) => {
     recordMatchedRoute(context)
-    const address = await repositories.find(getCallerView(context), parseRequestedRepository(context))
+    const address = await repositories.find(getCallerAccessView(context), parseRequestedRepository(context))
     using body = await bodyReader.read(context.env.incoming)
     return await sendUploadPack(context, repositories, { address, body: body.bytes, maxStallMs })
   })
@@ -78,7 +78,7 @@ export function createGitRoutes(
     if (context.req.method === 'POST' && isMirrorError(error) && error.is('MODULE_NOT_FOUND')) return errorPacket(body)
     context.env.outgoing.statusMessage = reasonPhrase
     const code = isMirrorError(logContext.error) ? logContext.error.code : undefined
-    const isShown = code !== undefined && !(hasParent && UNFETCHABLE_REPOSITORY_CODES.test(code))
+    const isShown = code !== undefined && !(hasParent && DIRECT_GIT_FALLBACK_ERROR_PATTERN.test(code))
     return new Response(body, { status, headers: { ...headers, ...(isShown && { [GIT_ERROR_CODE_HEADER]: code }) } })
   })
 
@@ -115,22 +115,27 @@ async function sendUploadPack(
   const given = context.req.header('git-protocol')
   const protocol = given !== undefined && /^version=[012]$/.test(given) ? given : undefined
   try {
-    await repositories.serveUploadPack(getCallerView(context), address, { body, protocol, signal }, async (chunks) => {
-      // On timeout, Node closes the connection. It restores the usual timeout for the next request.
-      outgoing.setTimeout(maxStallMs)
-      outgoing.writeHead(200, {
-        'Content-Type': `application/x-git-upload-pack-${body === undefined ? 'advertisement' : 'result'}`,
-        'Cache-Control': getCacheControlHeader(context, 'document'),
-        ...(logContext.outcome === undefined ? {} : { 'Terramirror-Cache': logContext.outcome }),
-      })
-      if (body === undefined && protocol !== 'version=2') outgoing.write('001e# service=git-upload-pack\n0000')
-      for await (const chunk of chunks) {
-        await waitForOwnTick()
-        logContext.sentBytes += chunk.length
-        if (!outgoing.write(chunk)) await once(outgoing, 'drain', { signal })
-      }
-      outgoing.end()
-    })
+    await repositories.serveUploadPack(
+      getCallerAccessView(context),
+      address,
+      { body, protocol, signal },
+      async (chunks) => {
+        // On timeout, Node closes the connection. It restores the usual timeout for the next request.
+        outgoing.setTimeout(maxStallMs)
+        outgoing.writeHead(200, {
+          'Content-Type': `application/x-git-upload-pack-${body === undefined ? 'advertisement' : 'result'}`,
+          'Cache-Control': getCacheControlHeader(context, 'document'),
+          ...(logContext.outcome === undefined ? {} : { 'Terramirror-Cache': logContext.outcome }),
+        })
+        if (body === undefined && protocol !== 'version=2') outgoing.write('001e# service=git-upload-pack\n0000')
+        for await (const chunk of chunks) {
+          await waitForOwnTick()
+          logContext.sentBytes += chunk.length
+          if (!outgoing.write(chunk)) await once(outgoing, 'drain', { signal })
+        }
+        outgoing.end()
+      },
+    )
   } catch (error) {
     if (!outgoing.headersSent) throw error
     // A partial pack must not look complete.

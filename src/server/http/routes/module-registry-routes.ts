@@ -10,7 +10,7 @@ import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import { toAbsoluteLinkOnPublicUrl } from '../requests/base-url.ts'
-import { getCacheControlHeader, getCallerView, signLinkForCaller } from '../requests/caller.ts'
+import { getCacheControlHeader, getCallerAccessView, signLinkForCaller } from '../requests/caller.ts'
 import {
   createClientRequestContext,
   createModuleArchiveRequestContext,
@@ -40,7 +40,7 @@ export function createModuleRegistryRoutes(parts: {
   routes.get('/:hostname/:namespace/:name/:system/versions', async (context) => {
     recordMatchedRoute(context)
     const result = await modules.describeVersions(
-      getCallerView(context),
+      getCallerAccessView(context),
       parseRequestedModule(context),
       createClientRequestContext(context, instanceId),
     )
@@ -51,7 +51,7 @@ export function createModuleRegistryRoutes(parts: {
     const logContext = recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
     const { value, outcome, reason } = await modules.locate(
-      getCallerView(context),
+      getCallerAccessView(context),
       id,
       createClientRequestContext(context, instanceId),
     )
@@ -69,7 +69,7 @@ export function createModuleRegistryRoutes(parts: {
     recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
     const digest = parseSha256OrThrow(context.req.param('digest'))
-    const view = getCallerView(context, formatLinkScope(id, digest))
+    const view = getCallerAccessView(context, formatLinkScope(id, digest))
     if (context.req.method === 'HEAD')
       return respondToArchiveHead(context, await modules.describeArchive(view, id, digest), RESPONSE_OPTIONS)
     const requestContext = createModuleArchiveRequestContext(context, instanceId)
@@ -81,7 +81,7 @@ export function createModuleRegistryRoutes(parts: {
   routes.get('/:hostname/:namespace/:name/:system/:version/archive/:filename', async (context) => {
     recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
-    const view = getCallerView(context, formatLinkScope(id, undefined))
+    const view = getCallerAccessView(context, formatLinkScope(id, undefined))
     if (context.req.method !== 'HEAD') {
       const requestContext = createModuleArchiveRequestContext(context, instanceId)
       const open = () => modules.openLatestArchive(view, id, requestContext)

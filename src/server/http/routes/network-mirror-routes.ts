@@ -8,8 +8,8 @@ import { formatReleaseId, type ProviderReleaseId } from '../../cache/item-name.t
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { UncompressedArchiveCache } from '../../mirror/providers/uncompressed-archives.ts'
 import { addResponseCacheCondition, type RequestContext } from '../../mirror/request-context.ts'
-import type { CallerView } from '../../mirror/view.ts'
-import { getCallerView, signLinkForCaller } from '../requests/caller.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
+import { getCallerAccessView, signLinkForCaller } from '../requests/caller.ts'
 import { createClientRequestContext } from '../requests/client-request-context.ts'
 import {
   type ProviderRouteParts,
@@ -41,7 +41,7 @@ export function createNetworkMirrorRoutes(
 
   routes.get('/:hostname/:namespace/:type/index.json', async (context) => {
     recordMatchedRoute(context)
-    const view = getCallerView(context)
+    const view = getCallerAccessView(context)
     const address = parseRequestedProvider(context)
     const requestContext = createClientRequestContext(context, instanceId)
     const result = await providers.listVersions(view, address, requestContext)
@@ -55,7 +55,7 @@ export function createNetworkMirrorRoutes(
 
   routes.get('/:hostname/:namespace/:type/:version{[^/]+\\.json}', async (context) => {
     const logContext = recordMatchedRoute(context)
-    const view = getCallerView(context)
+    const view = getCallerAccessView(context)
     try {
       const { address, version } = parseRequestedProviderRelease(context, '.json')
       const requestContext = createClientRequestContext(context, instanceId)
@@ -92,7 +92,8 @@ export function createNetworkMirrorRoutes(
     recordMatchedRoute(context)
     const id = parseRequestedProviderPackage(context)
     const response = await servePackageArchive(context, parts, id)
-    if (copies && context.req.method === 'GET') void copies.prepare(getCallerView(context, formatReleaseId(id)), id)
+    if (copies && context.req.method === 'GET')
+      void copies.prepare(getCallerAccessView(context, formatReleaseId(id)), id)
     return response
   })
 
@@ -121,7 +122,7 @@ function withoutRedundantH1(hashes: readonly PackageHash[]): readonly PackageHas
  */
 async function ensureH1(
   providers: ProviderService,
-  view: CallerView,
+  view: CallerAccessView,
   id: ProviderReleaseId,
   context: RequestContext,
 ): Promise<void> {

@@ -3,7 +3,7 @@ import { parseSha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatReleaseId, type PackageId } from '../../cache/item-name.ts'
 import { InProgressArchiveReader } from '../../mirror/providers/in-progress-archive.ts'
 import type { UncompressedArchiveCache } from '../../mirror/providers/uncompressed-archives.ts'
-import { getCallerView } from '../requests/caller.ts'
+import { getCallerAccessView } from '../requests/caller.ts'
 import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-request-context.ts'
 import { type ProviderRouteParts, parseRequestedProviderPackage } from '../requests/provider-request.ts'
 import { getRequestLogContext, type HonoNodeEnv } from '../requests/request-log-context.ts'
@@ -27,7 +27,7 @@ export async function servePackageArchive(
 ): Promise<Response> {
   const { incoming } = context.env
   getRequestLogContext(incoming).retriesServerErrors = isOpenTofuUserAgent(context.req.header('user-agent'))
-  const view = getCallerView(context, formatReleaseId(id))
+  const view = getCallerAccessView(context, formatReleaseId(id))
   const requestContext = createClientRequestContext(context, instanceId)
   const options = { allowsUnconditionalRanges: delivery === 'verified', ...(mediaType && { mediaType }) }
   if (context.req.method === 'HEAD')
@@ -59,7 +59,7 @@ export async function serveUncompressedArchive(
   const { incoming } = context.env
   getRequestLogContext(incoming).retriesServerErrors = isOpenTofuUserAgent(context.req.header('user-agent'))
   const id = parseRequestedProviderPackage(context)
-  const view = getCallerView(context, formatReleaseId(id))
+  const view = getCallerAccessView(context, formatReleaseId(id))
   const digest = parseSha256(context.req.param('digest') ?? '')
   const requestContext = createClientRequestContext(context, instanceId)
   const { value, outcome } = await withoutIdleTimeout(incoming, () => copies.open(view, id, digest, requestContext))

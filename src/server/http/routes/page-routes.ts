@@ -4,9 +4,9 @@ import { accepts } from 'hono/accepts'
 import type { ContentfulStatusCode } from 'hono/utils/http-status'
 import { getOidcTokenHolderName } from '../../../base/token-holder.ts'
 import type { BrowserLogin } from '../../access/caller-authenticator.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import { getMirrorBaseUrl } from '../requests/base-url.ts'
-import { getCallerView } from '../requests/caller.ts'
+import { getCallerAccessView } from '../requests/caller.ts'
 import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { formatReturnToQuery } from '../requests/single-sign-on.ts'
 import { type ErrorResponseBody, toErrorResponse, toErrorResponseBody } from '../responses/error-response.ts'
@@ -24,7 +24,7 @@ export interface PublicHtmlPageRequest {
   /** Where clients reach this mirror; ends with `/`. */
   readonly baseUrl: URL
   readonly wrongPath?: WrongPathHint
-  readonly view: CallerView
+  readonly view: CallerAccessView
   /** Set if the mirror has `auth`. */
   readonly auth: PageVisitor | undefined
 }
@@ -48,7 +48,7 @@ export interface CatalogOrManualPageRequest extends PublicHtmlPageRequest {
 }
 
 /** HTML, and a content security policy that allows only the page's own script and style. */
-export interface HtmlPage {
+export interface HtmlPageResponse {
   readonly html: string
   readonly contentSecurityPolicy: string
   /** Default 200. */
@@ -56,18 +56,18 @@ export interface HtmlPage {
 }
 
 /** The pages for people. `src/server/ui` renders them; this directory does not know what they look like. */
-export interface PageRenderer {
-  setup(context: PublicHtmlPageRequest): HtmlPage
-  catalog(context: CatalogOrManualPageRequest): Promise<HtmlPage>
+export interface PublicSitePageRenderers {
+  setup(context: PublicHtmlPageRequest): HtmlPageResponse
+  catalog(context: CatalogOrManualPageRequest): Promise<HtmlPageResponse>
   /** `path` is that of a Markdown file, or `docs/` for the index and the search. Undefined if there is no such page. */
-  manual(path: string, context: CatalogOrManualPageRequest): Promise<HtmlPage | undefined>
+  manual(path: string, context: CatalogOrManualPageRequest): Promise<HtmlPageResponse | undefined>
   /** `links` is set if the visitor can sign in at an OIDC provider. */
-  signIn(denial: ErrorResponseBody, links?: Readonly<Record<'home' | 'sso' | 'token', string>>): HtmlPage
+  signIn(denial: ErrorResponseBody, links?: Readonly<Record<'home' | 'sso' | 'token', string>>): HtmlPageResponse
 }
 
 export interface PublicPageRouteParts {
   /** Loads their code at the first call. */
-  readonly pages: () => Promise<PageRenderer>
+  readonly pages: () => Promise<PublicSitePageRenderers>
   readonly manual: InstalledManual
   /** Undefined without `auth.login.browser`. */
   readonly browserLogin: () => BrowserLogin | undefined
@@ -197,7 +197,7 @@ export async function sendSetupPage(
 /** Sends a page with the headers that keep other sites and caches away from it. */
 export function sendHtml(
   context: Pick<Context, 'body'>,
-  page: HtmlPage,
+  page: HtmlPageResponse,
   headers: Record<string, string> = {},
 ): Response {
   const own = {
@@ -226,7 +226,7 @@ function toPageRequest(context: Context<HonoNodeEnv>, { publicUrl }: PublicPageR
     user: caller?.hasSession ? getOidcTokenHolderName(fields) : undefined,
     nextQuery: formatReturnToQuery(context),
   }
-  return { baseUrl: getMirrorBaseUrl(context, publicUrl), view: getCallerView(context), auth: auth && visitor }
+  return { baseUrl: getMirrorBaseUrl(context, publicUrl), view: getCallerAccessView(context), auth: auth && visitor }
 }
 
 function toBrowsePageRequest(context: Context<HonoNodeEnv>, parts: PublicPageRouteParts): CatalogOrManualPageRequest {

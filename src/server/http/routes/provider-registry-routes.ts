@@ -3,7 +3,7 @@ import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
 import { buildDownloadMetadata, buildProviderVersionsResponse } from '../../../terraform/protocol/provider-registry.ts'
 import { formatReleaseId } from '../../cache/item-name.ts'
 import { toAbsoluteLinkOnPublicUrl } from '../requests/base-url.ts'
-import { getCacheControlHeader, getCallerView, signLinkForCaller } from '../requests/caller.ts'
+import { getCacheControlHeader, getCallerAccessView, signLinkForCaller } from '../requests/caller.ts'
 import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-request-context.ts'
 import {
   type ProviderRouteParts,
@@ -30,7 +30,7 @@ export function createProviderRegistryRoutes(
   routes.get('/:hostname/:namespace/:type/versions', async (context) => {
     recordMatchedRoute(context)
     const result = await providers.describeVersions(
-      getCallerView(context),
+      getCallerAccessView(context),
       parseRequestedProvider(context),
       createClientRequestContext(context, instanceId),
     )
@@ -47,7 +47,7 @@ export function createProviderRegistryRoutes(
     return sendMetadataResponse(
       context,
       await providers.describeVersion(
-        getCallerView(context),
+        getCallerAccessView(context),
         parseRequestedProviderRelease(context),
         createClientRequestContext(context, instanceId),
       ),
@@ -58,7 +58,7 @@ export function createProviderRegistryRoutes(
     recordMatchedRoute(context)
     const id = parseRequestedProviderPackage(context)
     const result = await providers.getDownload(
-      getCallerView(context),
+      getCallerAccessView(context),
       id,
       createClientRequestContext(context, instanceId),
     )
@@ -80,7 +80,7 @@ export function createProviderRegistryRoutes(
     const logContext = recordMatchedRoute(context)
     const digest = parseSha256OrThrow(context.req.param('digest'))
     const id = parseRequestedProviderRelease(context)
-    const view = getCallerView(context, formatReleaseId(id))
+    const view = getCallerAccessView(context, formatReleaseId(id))
     const { value, outcome } = await providers.readChecksums(
       view,
       id,
@@ -100,7 +100,7 @@ export function createProviderRegistryRoutes(
     recordMatchedRoute(context)
     const find = () =>
       providers.getLockHashes(
-        getCallerView(context),
+        getCallerAccessView(context),
         parseRequestedProviderPackage(context),
         createClientRequestContext(context, instanceId),
       )

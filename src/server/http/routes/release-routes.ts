@@ -15,8 +15,8 @@ import { formatProviderAddress } from '../../../terraform/protocol/provider-addr
 import type { PublicSigningKey } from '../../../terraform/protocol/unverified-release.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
-import { assertProgramDownloadsEnabled, type CallerView } from '../../mirror/view.ts'
-import { getCacheControlHeader, getCallerView } from '../requests/caller.ts'
+import { assertProgramDownloadsEnabled, type CallerAccessView } from '../../mirror/view.ts'
+import { getCacheControlHeader, getCallerAccessView } from '../requests/caller.ts'
 import { createClientRequestContext } from '../requests/client-request-context.ts'
 import type { ProviderRouteParts } from '../requests/provider-request.ts'
 import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
@@ -29,7 +29,7 @@ const BINARY = 'application/octet-stream'
 const HTML = 'text/html; charset=utf-8'
 
 export interface ReleaseSiteRouteParts extends ProviderRouteParts {
-  readonly unrestrictedView: CallerView
+  readonly unrestrictedView: CallerAccessView
   readonly programKeys: (program: MirroredProgram) => PublicSigningKey
 }
 
@@ -61,7 +61,7 @@ export function createReleaseSiteRoutes(parts: ReleaseSiteRouteParts): Hono<Hono
       return await serveRelease(context, { program, version, filename }, parts)
     }
     const result = await parts.providers.listVersions(
-      getCallerView(context),
+      getCallerAccessView(context),
       program.address,
       createClientRequestContext(context, parts.instanceId),
     )
@@ -87,7 +87,7 @@ async function serveRelease(
     logContext.fields.platform = formatPlatform(platform)
     return await servePackageArchive(context, parts, { ...id, platform }, program.isZipped ? undefined : BINARY)
   }
-  const [view, requestContext] = [getCallerView(context), createClientRequestContext(context, instanceId)]
+  const [view, requestContext] = [getCallerAccessView(context), createClientRequestContext(context, instanceId)]
   const sums = programChecksumsName(program, version)
   const suffix = filename?.startsWith(sums) ? filename.slice(sums.length) : undefined
   if (suffix === '' || program.signatureSuffixes.some((each) => each === suffix)) {

@@ -16,9 +16,9 @@ import {
 import { OIDC_LOGIN_SETTINGS_PATH } from '../../../terraform/protocol/login.ts'
 import { buildDiscoveryDocument } from '../../../terraform/protocol/provider-registry.ts'
 import type { LoginServiceAdvertiser } from '../../access/caller-authenticator.ts'
-import { assertOriginAllowed, type CallerView } from '../../mirror/view.ts'
+import { assertOriginAllowed, type CallerAccessView } from '../../mirror/view.ts'
 import { findMatchingPublicUrl } from '../requests/base-url.ts'
-import { getCallerView } from '../requests/caller.ts'
+import { getCallerAccessView } from '../requests/caller.ts'
 import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { isTerraformOrOpenTofuUserAgent } from '../requests/user-agent.ts'
 import { buildServiceDiscoveryLinks } from '../responses/links.ts'
@@ -28,11 +28,11 @@ export interface ServiceDiscoveryRouteParts {
   /** Undefined without `auth.login`. */
   readonly login: () => LoginServiceAdvertiser | undefined
   /** All configured origins: discovery is the same for every caller. */
-  readonly unrestrictedView: CallerView
+  readonly unrestrictedView: CallerAccessView
   readonly getImplicitOrigin: (incoming: IncomingMessage) => Hostname
   readonly publicUrl: string | undefined
-  readonly getClientProfile: (view: CallerView) => CallerAccessProfile
-  readonly allowsDirectDownload: (view: CallerView, item: ItemVersion) => Promise<boolean>
+  readonly getClientProfile: (view: CallerAccessView) => CallerAccessProfile
+  readonly allowsDirectDownload: (view: CallerAccessView, item: ItemVersion) => Promise<boolean>
 }
 
 /**
@@ -65,7 +65,7 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryRouteParts):
     const { fields, identityRank } = getRequestLogContext(context.env.incoming).caller ?? {}
     const ignoresToken = fields?.ignoredToken ? true : undefined
     const value = {
-      ...parts.getClientProfile(getCallerView(context)),
+      ...parts.getClientProfile(getCallerAccessView(context)),
       caller: fields?.issuer ? getOidcTokenHolderName(fields) : fields?.caller,
       identity: fields?.issuer && fields.caller,
       identityRank,
@@ -77,7 +77,7 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryRouteParts):
     recordMatchedRoute(context)
     const { address = '', version = '' } = context.req.query()
     const item = parseFullItemAddress(address)
-    const allowed = await parts.allowsDirectDownload(getCallerView(context), {
+    const allowed = await parts.allowsDirectDownload(getCallerAccessView(context), {
       ...item,
       version: parseItemVersionOrThrow(item.kind, version),
     })

@@ -12,7 +12,7 @@ import type { CacheOutcome, RequestContext, ValueWithCacheOutcome } from '../req
 import { notCachedError } from '../upstreams.ts'
 import type { ModuleFetchRequest } from './module-fetcher.ts'
 import type { FleetModuleSync, ModuleOriginFetchCallbacks } from './module-fleet.ts'
-import { type CachedModuleContent, listCachedModuleContents, type ModuleRecord } from './module-record.ts'
+import { type CachedModuleSnapshot, listCachedModuleSnapshots, type ModuleRecord } from './module-record.ts'
 import { ModuleRefChecker, type ModuleRefCheckerParts } from './module-ref-checker.ts'
 import type { ModuleStore } from './module-store.ts'
 
@@ -89,14 +89,14 @@ export class ModuleArchiveCache {
    * @throws MirrorError `MODULE_PENDING` at the deadline; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
    *   `UPSTREAM_*`, `STORAGE_*`
    */
-  async get(id: ModuleVersionId, context: RequestContext): Promise<ValueWithCacheOutcome<CachedModuleContent>> {
+  async get(id: ModuleVersionId, context: RequestContext): Promise<ValueWithCacheOutcome<CachedModuleSnapshot>> {
     const found = await this.#getOrJoin(id, context)
     if ('value' in found) return found
     throw pendingError(id)
   }
 
   /** Like `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
-  async getShared(id: ModuleVersionId, context: RequestContext): Promise<ValueWithCacheOutcome<CachedModuleContent>> {
+  async getShared(id: ModuleVersionId, context: RequestContext): Promise<ValueWithCacheOutcome<CachedModuleSnapshot>> {
     await awaitUnlessAborted(this.#parts.fleet.publish(id), context.cancelSignal)
     return await this.get(id, context)
   }
@@ -209,7 +209,7 @@ export class ModuleArchiveCache {
     id: ModuleVersionId,
     context: RequestContext,
     { untilDelayed = false } = {},
-  ): Promise<ValueWithCacheOutcome<CachedModuleContent> | PendingFetch> {
+  ): Promise<ValueWithCacheOutcome<CachedModuleSnapshot> | PendingFetch> {
     const name = formatModuleVersionId(id)
     const cached = await this.find(id)
     const { fleet, sources } = this.#parts
@@ -286,7 +286,7 @@ export class ModuleArchiveCache {
 }
 
 function hasArchive(record: ModuleRecord, digest: Sha256): boolean {
-  return listCachedModuleContents(record).some((state) => state.digest === digest)
+  return listCachedModuleSnapshots(record).some((state) => state.digest === digest)
 }
 
 function pendingError(id: ModuleVersionId): MirrorError<'MODULE_PENDING'> {

@@ -6,7 +6,7 @@ import { addTarFile } from '../../../base/files/tar.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
 import type { ModuleFileTree } from '../../upstream/module-upstream.ts'
 
-export interface PackedModuleBlobInfo {
+export interface ModuleTarDigestAndUnpackedSize {
   /** SHA-256 of the tar inside, which identifies the files however they are compressed. Lowercase hexadecimal. */
   readonly tarDigest: string
   /** Bytes of all files together. */
@@ -26,7 +26,7 @@ export async function packModuleIntoCacheBlob(
   tree: Pick<ModuleFileTree, 'files'>,
   blob: Pick<IncomingBlob, 'append'>,
   signal: AbortSignal,
-): Promise<PackedModuleBlobInfo> {
+): Promise<ModuleTarDigestAndUnpackedSize> {
   const tar = createPack()
   const feeding = feed(tar, tree.files, signal)
   // The loop below reads the tar and fails with this error.

@@ -4,7 +4,7 @@ import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import type { Log } from '../../../base/log.ts'
 import { scanModuleRequirements } from '../../../terraform/hcl/module-requirements.ts'
-import { type InitRequirements, startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
+import { createRequirementScan, type InitRequirements } from '../../../terraform/hcl/requirement-scan.ts'
 import {
   createInMemorySourceFileSystem,
   getSourceTreeParentPath,
@@ -33,7 +33,7 @@ export interface ModuleCallsReaderParts {
 }
 
 /** The configuration files of a cached module. `path` is the directory of its root. */
-export interface ModuleConfigFiles extends SourceDirectory {
+export interface CachedModuleHclFiles extends SourceDirectory {
   /** The directories that the module publishes: its root, and each directory in `modules/`. */
   readonly published: readonly string[]
   /** All directories with configuration files, relative to its root. */
@@ -61,7 +61,7 @@ export class ModuleCallsReader {
    * Unpacks a module's configuration files into memory. Null if the archive is unreadable, undefined if not cached.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async open({ address, version, state }: ModuleRecord): Promise<ModuleConfigFiles | null | undefined> {
+  async open({ address, version, state }: ModuleRecord): Promise<CachedModuleHclFiles | null | undefined> {
     const { blobs, shutdown, log } = this.#parts
     await using blob = await blobs.open(state.digest)
     if (blob === undefined) return undefined
@@ -114,11 +114,11 @@ export class ModuleCallsReader {
     return stored.calls
   }
 
-  async #summarize({ tree, published }: ModuleConfigFiles): Promise<ModuleDependencySummary> {
+  async #summarize({ tree, published }: CachedModuleHclFiles): Promise<ModuleDependencySummary> {
     const { shutdown: signal } = this.#parts
     const entries: InitRequirements[] = []
     for (const path of published) {
-      const scan = startRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
+      const scan = createRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
       await scanModuleRequirements({ tree, path }, scan)
       entries.push(scan.requirements)
     }
@@ -130,7 +130,7 @@ function toModuleFiles(
   texts: ReadonlyMap<string, string | undefined>,
   name: string,
   subfolder: string,
-): ModuleConfigFiles {
+): CachedModuleHclFiles {
   const path = joinSourceTreePath('', subfolder)
   const tree = new SourceTree({ ...createInMemorySourceFileSystem(texts), describe: (file) => `${name} //${file}` })
   const all = [...new Set([...texts.keys()].map(getSourceTreeParentPath))]

@@ -2,7 +2,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleCommitOrDigest } from '../../upstream/module-upstream.ts'
-import type { CachedModuleContent } from './module-record.ts'
+import type { CachedModuleSnapshot } from './module-record.ts'
 
 /** Identifies the files that an origin offers for a version, before they are cached. */
 export interface FetchedModuleDigests {
@@ -19,14 +19,14 @@ export type ModuleContentCheck = (offered: FetchedModuleDigests) => void
 export function acceptAnyModuleContent(): void {}
 
 /** The first copy wins, even after its bytes were lost. Only a branch may bring other files. */
-export function hasFrozenModuleChanged(cached: CachedModuleContent, offered: FetchedModuleDigests): boolean {
+export function hasFrozenModuleChanged(cached: CachedModuleSnapshot, offered: FetchedModuleDigests): boolean {
   return cached.tarDigest !== offered.tarDigest && !(cached.revision.kind === 'commit' && cached.revision.moving)
 }
 
 /** @throws MirrorError `RELEASE_CHANGED` */
 export function assertModuleUnchanged(
   id: ModuleVersionId,
-  cached: CachedModuleContent,
+  cached: CachedModuleSnapshot,
   offered: FetchedModuleDigests,
 ): void {
   if (!hasFrozenModuleChanged(cached, offered)) return
@@ -42,7 +42,7 @@ export function assertModuleUnchanged(
 /** The error that reports a changed module to an operator, who can accept the change. */
 export function moduleChangeNotAcceptedError(
   id: ModuleVersionId,
-  cached: CachedModuleContent,
+  cached: CachedModuleSnapshot,
   offered: FetchedModuleDigests,
 ): MirrorError<'ACCEPT_REQUIRED'> {
   const message = `${describeChange(id, cached, offered)}; the cached files stay, unless you accept the change`
@@ -53,7 +53,7 @@ export function moduleChangeNotAcceptedError(
   })
 }
 
-function describeChange(id: ModuleVersionId, cached: CachedModuleContent, offered: FetchedModuleDigests): string {
+function describeChange(id: ModuleVersionId, cached: CachedModuleSnapshot, offered: FetchedModuleDigests): string {
   const [was, is] = [cached.revision, offered.revision].map((revision) =>
     revision.kind === 'commit' ? revision.commit : revision.digest,
   )

@@ -6,10 +6,10 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import { MIRROR_METADATA_RESPONSE_TIMEOUT_MS } from '../../../terraform/protocol/metadata-timeout.ts'
+import { METADATA_SERVING_DEADLINE_MS } from '../../../terraform/protocol/metadata-timeout.ts'
 import type { ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
-import type { FetchObserver } from '../../cache/observer.ts'
+import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
 import type { UpstreamRequestContext } from '../../upstream/provider-upstream.ts'
 import { type AllowedUpstreamSources, type ModuleUpstreamByHost, notCachedError } from '../upstreams.ts'
@@ -22,7 +22,7 @@ import {
   moduleChangeNotAcceptedError,
 } from './module-change.ts'
 import type { FleetModuleSync, ModuleOriginFetchCallbacks } from './module-fleet.ts'
-import { listCachedModuleContents, type ModuleRecord } from './module-record.ts'
+import { listCachedModuleSnapshots, type ModuleRecord } from './module-record.ts'
 import type { ModuleRecorder, ModuleRecordUpdate, PackedModuleArchive } from './module-recorder.ts'
 import type { ModuleStore } from './module-store.ts'
 import type { ModuleVersionLister } from './module-version-lister.ts'
@@ -51,7 +51,7 @@ export interface ModuleFetcherParts {
   readonly upstreamFor: ModuleUpstreamByHost
   readonly fleet: FleetModuleSync
   readonly shutdown: AbortSignal
-  readonly observer: FetchObserver
+  readonly observer: DownloadAndVerificationObserver
   readonly now: () => number
   readonly log: Log
   /** The timeout for downloading a module. Default 15 minutes. */
@@ -91,7 +91,7 @@ export class ModuleFetcher {
     const { moduleStore, lists, sources } = this.#parts
     if (sources.isSealed(id.address.hostname)) throw notCachedError(formatModuleVersionId(id))
     const { hops, abandoned: cancelSignal } = request
-    const context = { deadline: createDeadline(MIRROR_METADATA_RESPONSE_TIMEOUT_MS), hops, cancelSignal }
+    const context = { deadline: createDeadline(METADATA_SERVING_DEADLINE_MS), hops, cancelSignal }
     const { spelling } = await lists.getVersion(id, context)
     const tieOrder = await lists.tieOrder(id)
     const location = await this.#locate(id, spelling, request)
@@ -107,7 +107,7 @@ export class ModuleFetcher {
         spelling,
         tieOrder,
         before: earlier,
-        earlier: listCachedModuleContents(earlier),
+        earlier: listCachedModuleSnapshots(earlier),
       })
     }
   }
@@ -126,7 +126,7 @@ export class ModuleFetcher {
     if (revision.kind === 'archive') return cached
     const location = await this.#locate(id, cached.spelling, request)
     const { source } = location
-    const current = await this.#withTimeout(MIRROR_METADATA_RESPONSE_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
+    const current = await this.#withTimeout(METADATA_SERVING_DEADLINE_MS, { id, request }, (upstreamRequest) =>
       this.#upstream(id).currentCommit(location, upstreamRequest),
     )
     const offeredCommit = current ?? (source.kind === 'git' ? source.ref : undefined)
@@ -139,7 +139,7 @@ export class ModuleFetcher {
       return await this.#record(id, packed, {
         spelling: cached.spelling,
         before: cached,
-        earlier: listCachedModuleContents(cached),
+        earlier: listCachedModuleSnapshots(cached),
       })
     }
     this.#moved.set(formatModuleVersionId(id), { at: this.#parts.now(), offered: offeredCommit })
@@ -167,7 +167,7 @@ export class ModuleFetcher {
   ): Promise<ModuleRecord> {
     const { lists } = this.#parts
     const { hops, abandoned: cancelSignal } = request
-    const context = { deadline: createDeadline(MIRROR_METADATA_RESPONSE_TIMEOUT_MS), hops, cancelSignal }
+    const context = { deadline: createDeadline(METADATA_SERVING_DEADLINE_MS), hops, cancelSignal }
     const { spelling } = await lists.getVersion(id, context)
     const location = await this.#locate(id, spelling, request)
     const checkContent = (offered: FetchedModuleDigests): void => {
@@ -182,7 +182,7 @@ export class ModuleFetcher {
     return await this.#record(id, packed, {
       spelling,
       before: cached,
-      earlier: moving ? listCachedModuleContents(cached) : [],
+      earlier: moving ? listCachedModuleSnapshots(cached) : [],
     })
   }
 
@@ -192,7 +192,7 @@ export class ModuleFetcher {
   }
 
   async #locate(id: ModuleVersionId, spelling: string, request: ModuleFetchRequest): Promise<ModuleDownloadLocation> {
-    return await this.#withTimeout(MIRROR_METADATA_RESPONSE_TIMEOUT_MS, { id, request }, (upstreamRequest) =>
+    return await this.#withTimeout(METADATA_SERVING_DEADLINE_MS, { id, request }, (upstreamRequest) =>
       this.#upstream(id).locate(id.address, spelling, upstreamRequest),
     )
   }

@@ -8,15 +8,15 @@ import type {
   CachedFilesOfVersion,
   ItemRecordSchemas,
   ItemRecordStore,
-  RecordedVersionContents,
+  VersionInventoryContents,
 } from '../../cache/inventory/item-records.ts'
 import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
 import { cachedModuleCallsRecordSchema } from './module-calls.ts'
-import { listCachedModuleContents, ModuleRecord, toCachedModuleItem } from './module-record.ts'
+import { listCachedModuleSnapshots, ModuleRecord, toCachedModuleItem } from './module-record.ts'
 import type { ModuleStore } from './module-store.ts'
 
-export class ModuleItemRecords implements ItemRecordStore, ItemRecordSchemas {
+export class ModuleItemRecordStore implements ItemRecordStore, ItemRecordSchemas {
   readonly kind = 'module'
   readonly schemas = { 'modules/*/*/*/*/*': ModuleRecord }
   readonly derivedSchemas = { calls: cachedModuleCallsRecordSchema, 'tofu-calls': cachedModuleCallsRecordSchema }
@@ -32,7 +32,7 @@ export class ModuleItemRecords implements ItemRecordStore, ItemRecordSchemas {
     return address && version && ({ kind: this.kind, address, version } as const)
   }
 
-  async *recorded(): AsyncIterable<RecordedVersionContents> {
+  async *recorded(): AsyncIterable<VersionInventoryContents> {
     for await (const address of this.#moduleStore.modules()) {
       const versions = await this.#moduleStore.cachedVersions(address)
       yield* mapInBatches(versions, async (version) => {
@@ -71,7 +71,7 @@ export class ModuleItemRecords implements ItemRecordStore, ItemRecordSchemas {
     if (record === undefined) return []
     const id = { kind: 'module', address, version } as const
     const item = toCachedModuleItem(name, record)
-    return listCachedModuleContents(record).map(({ digest }, index) => {
+    return listCachedModuleSnapshots(record).map(({ digest }, index) => {
       return { digest, use: { kind: 'item', item, id }, isRequired: index === 0 }
     })
   }

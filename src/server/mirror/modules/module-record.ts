@@ -25,7 +25,7 @@ const contentSnapshotSchema = z.object({
   fetchedAt: z.string().optional(),
 })
 /** A module version's files at one point in time, and where they came from. Records store it as `state`. */
-export type CachedModuleContent = z.infer<typeof contentSnapshotSchema>
+export type CachedModuleSnapshot = z.infer<typeof contentSnapshotSchema>
 
 /** A cached module version, written after its blob. Its state never changes unless it follows a branch. */
 export const ModuleRecord = z.object({
@@ -46,7 +46,7 @@ export const ModuleRecord = z.object({
 export type ModuleRecord = z.infer<typeof ModuleRecord>
 
 /** Every snapshot that clients may still request, the newest first. */
-export function listCachedModuleContents(record: ModuleRecord | undefined): readonly CachedModuleContent[] {
+export function listCachedModuleSnapshots(record: ModuleRecord | undefined): readonly CachedModuleSnapshot[] {
   return record === undefined ? [] : [record.state, ...record.earlier]
 }
 

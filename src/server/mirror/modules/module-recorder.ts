@@ -11,7 +11,7 @@ import { purgedDuringFetchError } from '../upstreams.ts'
 import type { ModuleContentCheck } from './module-change.ts'
 import { assertModuleUnchanged } from './module-change.ts'
 import type { FleetModuleSync } from './module-fleet.ts'
-import type { CachedModuleContent, ModuleRecord } from './module-record.ts'
+import type { CachedModuleSnapshot, ModuleRecord } from './module-record.ts'
 import type { ModuleStore } from './module-store.ts'
 
 const MAX_EARLIER_STATES = 5
@@ -28,13 +28,13 @@ export interface ModuleRecorderParts {
 }
 
 /** The files of a module version, and what its record says about them. */
-export interface ModuleFilesToCache extends Pick<CachedModuleContent, 'source' | 'subfolder'> {
+export interface ModuleRecorderInput extends Pick<CachedModuleSnapshot, 'source' | 'subfolder'> {
   readonly open: () => Promise<ModuleFileTree>
 }
 
 /** An archive whose blob is held. The caller disposes of it after `record`. */
 export interface PackedModuleArchive extends AsyncDisposable {
-  readonly state: CachedModuleContent
+  readonly state: CachedModuleSnapshot
   /** @throws MirrorError `ITEM_PURGED` if the version was forgotten or unpublished since its files were opened */
   assertWanted(): void
 }
@@ -47,7 +47,7 @@ export interface ModuleRecordUpdate {
   /** The record at the time when the archive was checked. */
   readonly before: ModuleRecord | undefined
   /** States that clients may still request, the newest first. */
-  readonly earlier: readonly CachedModuleContent[]
+  readonly earlier: readonly CachedModuleSnapshot[]
 }
 
 /** Stores modules: one archive with all files, then the record. */
@@ -64,7 +64,7 @@ export class ModuleRecorder {
    */
   async pack(
     id: ModuleVersionId,
-    { open, source, subfolder }: ModuleFilesToCache,
+    { open, source, subfolder }: ModuleRecorderInput,
     { checkContent, signal }: { checkContent: ModuleContentCheck; signal: AbortSignal },
   ): Promise<PackedModuleArchive> {
     const { moduleStore, blobs, holds, now, log } = this.#parts

@@ -9,7 +9,7 @@ import { createDeadlineBoundRevalidation } from '../origin-wait.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 import type { ModuleFetcher, ModuleFetchRequest } from './module-fetcher.ts'
-import type { CachedModuleContent, ModuleRecord } from './module-record.ts'
+import type { CachedModuleSnapshot, ModuleRecord } from './module-record.ts'
 
 export interface ModuleRefCheckerParts {
   readonly fetcher: ModuleFetcher
@@ -38,7 +38,7 @@ export class ModuleRefChecker {
     id: ModuleVersionId,
     cached: ModuleRecord,
     context: RequestContext,
-  ): Promise<ValueWithCacheOutcome<CachedModuleContent>> {
+  ): Promise<ValueWithCacheOutcome<CachedModuleSnapshot>> {
     const { freshness, sources } = this.#parts
     const { hostname } = id.address
     const { revision } = cached.state

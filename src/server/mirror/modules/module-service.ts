@@ -9,10 +9,10 @@ import type { OpenBlobHandle } from '../../store/blob-store.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { createInternalRequestContext } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
-import { type CallerView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
+import { type CallerAccessView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
 import { runIfListedByParent } from '../visibility/parent-listing.ts'
 import type { ModuleArchiveCache, ModuleArchiveInfo, ServedModuleArchiveLocation } from './module-archive-cache.ts'
-import type { CachedModuleContent, ModuleRecord } from './module-record.ts'
+import type { CachedModuleSnapshot, ModuleRecord } from './module-record.ts'
 import type { ModuleVersionLister } from './module-version-lister.ts'
 
 export interface ModuleServiceParts {
@@ -39,7 +39,7 @@ export class ModuleService {
    * @throws the same errors as `ModuleVersionLister.list`
    */
   async listVersions(
-    view: CallerView,
+    view: CallerAccessView,
     address: ModuleAddress,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<readonly Version[]>> {
@@ -60,7 +60,7 @@ export class ModuleService {
    * @throws the same errors as `ModuleVersionLister.list`
    */
   async describeVersions(
-    view: CallerView,
+    view: CallerAccessView,
     address: ModuleAddress,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ModuleVersionsResponseInput>> {
@@ -76,10 +76,10 @@ export class ModuleService {
    * @throws the same errors as `ModuleArchiveCache.get`
    */
   async get(
-    view: CallerView,
+    view: CallerAccessView,
     id: ModuleVersionId,
     context: RequestContext,
-  ): Promise<ValueWithCacheOutcome<CachedModuleContent>> {
+  ): Promise<ValueWithCacheOutcome<CachedModuleSnapshot>> {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.getShared(id, context))
     this.#parts.usage.touch(formatModuleVersionId(id), 0)
     return result
@@ -90,7 +90,7 @@ export class ModuleService {
    * @throws the same errors as `ModuleArchiveCache.locate`
    */
   async locate(
-    view: CallerView,
+    view: CallerAccessView,
     id: ModuleVersionId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ServedModuleArchiveLocation>> {
@@ -104,7 +104,7 @@ export class ModuleService {
    * The record of a version if it is cached.
    * @throws the same errors as `ModuleArchiveCache.find`
    */
-  async find(view: CallerView, id: ModuleVersionId): Promise<ModuleRecord | undefined> {
+  async find(view: CallerAccessView, id: ModuleVersionId): Promise<ModuleRecord | undefined> {
     return await findIfVisibleToCaller(view, toItemVersion(id), () => this.#parts.archives.find(id))
   }
 
@@ -113,7 +113,7 @@ export class ModuleService {
    * @throws the same errors as `ModuleArchiveCache.open`
    */
   async openArchive(
-    view: CallerView,
+    view: CallerAccessView,
     id: ModuleVersionId,
     digest: Sha256,
     context: RequestContext,
@@ -128,7 +128,7 @@ export class ModuleService {
    * @throws the same errors as `ModuleArchiveCache.openLatest`
    */
   async openLatestArchive(
-    view: CallerView,
+    view: CallerAccessView,
     id: ModuleVersionId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<OpenBlobHandle>> {
@@ -142,7 +142,7 @@ export class ModuleService {
    * @throws the same errors as `ModuleArchiveCache.describe`
    */
   async describeArchive(
-    view: CallerView,
+    view: CallerAccessView,
     id: ModuleVersionId,
     digest: Sha256,
   ): Promise<ValueWithCacheOutcome<ModuleArchiveInfo>> {
@@ -155,7 +155,7 @@ export class ModuleService {
   }
 
   #ifVisible<T>(
-    view: CallerView,
+    view: CallerAccessView,
     id: ModuleVersionId,
     context: RequestContext | undefined,
     work: () => Promise<ValueWithCacheOutcome<T>>,

@@ -15,7 +15,7 @@ import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { findRecordKeyVariants } from '../../store/record-key-variants.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import { type ItemCacheValidityEpoch, ItemCacheValidityEpochTracker } from '../epochs.ts'
-import { listCachedModuleContents, ModuleRecord, toCachedModuleItem } from './module-record.ts'
+import { listCachedModuleSnapshots, ModuleRecord, toCachedModuleItem } from './module-record.ts'
 
 export interface ModuleStoreParts {
   readonly records: RecordStore
@@ -167,7 +167,7 @@ export class ModuleStore {
         return cached ? [toCachedModuleItem(name, cached)] : []
       },
       async save(record) {
-        const replaced = listCachedModuleContents(cached)
+        const replaced = listCachedModuleSnapshots(cached)
         await write(record)
         for (const { digest } of replaced) await holds.deleteIfUnused(digest, { despiteReaders: true })
       },

@@ -12,7 +12,7 @@ import type { CacheOutcome, RequestContext, ValueWithCacheOutcome } from '../req
 import { notCachedError } from '../upstreams.ts'
 import { archiveVanishedError } from './archive-download.ts'
 import { fetchAndCacheArchive, type ProviderArchiveFetchParts, verifyAndStoreArchive } from './archive-fetch.ts'
-import { ArchiveRejectionCache, type ArchiveRejectionScope } from './archive-rejection-cache.ts'
+import { ArchiveRejectionCache, type ArchiveRejectionsToForget } from './archive-rejection-cache.ts'
 import {
   type DownloadByteCount,
   InProgressArchiveDownload,
@@ -189,7 +189,7 @@ export class ProviderArchiveCache {
   }
 
   /** Lets the rejected archives of a version, or of a whole provider, be downloaded again. */
-  clearRejections(scope: ArchiveRejectionScope): void {
+  clearRejections(scope: ArchiveRejectionsToForget): void {
     this.#rejections.forget(scope)
   }
 

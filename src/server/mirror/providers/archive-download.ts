@@ -1,7 +1,7 @@
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import type { FetchObserver } from '../../cache/observer.ts'
+import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { BlobStore, IncomingBlob } from '../../store/blob-store.ts'
 import type { ArchiveDownloadStream } from '../../upstream/provider-upstream.ts'
 import type { InProgressArchiveDownload } from './in-progress-archive.ts'
@@ -38,7 +38,7 @@ export interface ArchiveDownloadParts {
   readonly blobs: BlobStore
   readonly delivery: ArchiveDeliveryMode
   readonly findUnsafeEntry: UnsafeZipEntryFinder
-  readonly observer: FetchObserver
+  readonly observer: DownloadAndVerificationObserver
 }
 
 /** Each download has an open file and up to 512 KB of buffers, and outlives its clients. */

@@ -2,7 +2,7 @@ import { isMirrorError, isVerificationError, MirrorError } from '../../../base/e
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByHost } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageId, formatReleaseId, type PackageId } from '../../cache/item-name.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
@@ -98,7 +98,7 @@ export async function verifyAndStoreArchive(
   await replication.freeze()
   const record = await recordArchive(id, { published, size }, parts)
   if (record === undefined) return undefined
-  if (!findProgramByHost(id.address.hostname)) hashes.ensure(published.digest, published.statedHashes, name)
+  if (!findMirroredProgramByHost(id.address.hostname)) hashes.ensure(published.digest, published.statedHashes, name)
   replication.publishInBackground()
   return record
 }

@@ -6,7 +6,7 @@ import { formatProviderAddress } from '../../../terraform/protocol/provider-addr
 import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 
 /** The provider, or the one version of it, whose rejections are forgotten. */
-export type ArchiveRejectionScope = Pick<ProviderReleaseId, 'address'> & Partial<Pick<ProviderReleaseId, 'version'>>
+export type ArchiveRejectionsToForget = Pick<ProviderReleaseId, 'address'> & Partial<Pick<ProviderReleaseId, 'version'>>
 
 /** How long a rejected archive is not downloaded again. */
 const REJECTION_TTL_MS = 5 * 60_000
@@ -37,7 +37,7 @@ export class ArchiveRejectionCache {
   }
 
   /** Forgets the rejected archives of a version; without a version, those of the whole provider. */
-  forget({ address, version }: ArchiveRejectionScope): void {
+  forget({ address, version }: ArchiveRejectionsToForget): void {
     const scope = version === undefined ? formatProviderAddress(address) : formatReleaseId({ address, version })
     const prefix = `${scope} `
     for (const name of [...this.#rejections.keys()]) if (name.startsWith(prefix)) this.#rejections.delete(name)

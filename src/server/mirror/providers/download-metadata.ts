@@ -5,7 +5,7 @@ import type { Log } from '../../../base/log.ts'
 import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { isNonBlankString } from '../../../terraform/protocol/provider-registry.ts'
-import type { SignedChecksums } from '../../../terraform/protocol/unverified-release.ts'
+import type { MirrorSignedChecksums } from '../../../terraform/protocol/unverified-release.ts'
 import { findPackagesFieldProblem, type KnownArchiveHashes } from '../../../terraform/verify/packages-field.ts'
 import { formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import { sha256Hex } from '../../store/digest.ts'
@@ -15,7 +15,11 @@ import type { PackageHashCache } from './package-hash-cache.ts'
 import type { FleetReleaseSync } from './provider-fleet.ts'
 import type { ProviderStore } from './provider-store.ts'
 import type { PackageWithRelease, ProviderReleaseCache } from './release-cache.ts'
-import { type ChecksumFileDigests, getDigestsOfChecksumFiles, type ProviderReleaseRecord } from './release-record.ts'
+import {
+  getDigestsOfChecksumFiles,
+  type ProviderReleaseRecord,
+  type SumsAndSignatureBlobDigests,
+} from './release-record.ts'
 
 /** The origin's download metadata for one package, all from the same release record. */
 export interface PackageDownloadMetadata {
@@ -26,7 +30,7 @@ export interface PackageDownloadMetadata {
   /** Unmodified. Undefined if the response has none, or if it must not be passed on. */
   readonly packages: JsonValue | undefined
   /** `DownloadMetadataReader.readChecksums` reads both files. */
-  readonly checksums: ChecksumFileDigests
+  readonly checksums: SumsAndSignatureBlobDigests
 }
 
 export interface DownloadMetadataReaderParts {
@@ -127,7 +131,7 @@ export class DownloadMetadataReader {
   async #sign(
     { address }: ProviderReleaseId,
     { platforms }: ProviderReleaseRecord,
-  ): Promise<SignedChecksums | undefined> {
+  ): Promise<MirrorSignedChecksums | undefined> {
     const { signer } = this.#parts
     const files = Object.values(platforms)
     const isFromLockFile = files.some(({ authentication }) => 'lockFile' in authentication)
@@ -202,7 +206,10 @@ export class DownloadMetadataReader {
   }
 }
 
-function withChecksums(document: JsonObject, { keys, sums, signature }: SignedChecksums): PackageDownloadMetadata {
+function withChecksums(
+  document: JsonObject,
+  { keys, sums, signature }: MirrorSignedChecksums,
+): PackageDownloadMetadata {
   return {
     document: { ...document, shasums_url: 'SHA256SUMS', shasums_signature_url: 'SHA256SUMS.sig' },
     signingKeys: { gpg_public_keys: keys.map((key) => key.document) },

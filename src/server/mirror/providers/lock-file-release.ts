@@ -3,7 +3,7 @@ import type { AuthenticatedRelease } from '../../../terraform/verify/authenticat
 import type { PackageId } from '../../cache/item-name.ts'
 
 /** A release with one package, known only from its archive and a lock file. The origin's next response completes it. */
-export function createReleaseFromLockFile(
+export function createLockFileVerifiedRelease(
   { address, version, platform }: PackageId,
   { filename, digest }: { readonly filename: string; readonly digest: Sha256 },
 ): AuthenticatedRelease {

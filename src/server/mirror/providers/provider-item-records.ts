@@ -9,7 +9,7 @@ import type {
   CachedFilesOfVersion,
   ItemRecordSchemas,
   ItemRecordStore,
-  RecordedVersionContents,
+  VersionInventoryContents,
 } from '../../cache/inventory/item-records.ts'
 import {
   formatPackageId,
@@ -26,18 +26,18 @@ import {
   PackageHashRecord,
   ProviderArchiveRecord,
   ProviderReleaseRecord,
+  ProviderVersionFrozenMarker,
   SignedOnlyTrustRecord,
   toCachedPackageItem,
-  VersionFreezeRecord,
 } from './release-record.ts'
 
 /** The records of packages, and of the releases that they belong to. */
-export class ProviderItemRecords implements ItemRecordStore, ItemRecordSchemas {
+export class ProviderItemRecordStore implements ItemRecordStore, ItemRecordSchemas {
   readonly kind = 'provider'
   readonly schemas = {
     'providers/*/*/*/trust': SignedOnlyTrustRecord,
     'providers/*/*/*/versions/*/release': ProviderReleaseRecord,
-    'providers/*/*/*/versions/*/pin': VersionFreezeRecord,
+    'providers/*/*/*/versions/*/pin': ProviderVersionFrozenMarker,
     'providers/*/*/*/versions/*/archives/*': ProviderArchiveRecord,
   }
   readonly derivedSchemas = { hashes: PackageHashRecord }
@@ -53,7 +53,7 @@ export class ProviderItemRecords implements ItemRecordStore, ItemRecordSchemas {
     return address && version && ({ kind: this.kind, address, version, platform: tryParsePlatform(platform) } as const)
   }
 
-  async *recorded(): AsyncIterable<RecordedVersionContents> {
+  async *recorded(): AsyncIterable<VersionInventoryContents> {
     for await (const address of this.#providerStore.records.providers()) {
       const versions = await this.#providerStore.records.versions(address)
       yield* mapInBatches(versions, (version) => this.#readContents({ address, version }))
@@ -86,7 +86,7 @@ export class ProviderItemRecords implements ItemRecordStore, ItemRecordSchemas {
     }
   }
 
-  async #readContents(id: ProviderReleaseId): Promise<RecordedVersionContents> {
+  async #readContents(id: ProviderReleaseId): Promise<VersionInventoryContents> {
     const { archives, release } = await this.#providerStore.read(id)
     const items: CachedItem[] = []
     const verificationFiles = new Set(release === undefined ? [] : getVerificationFileDigests(release))

@@ -9,15 +9,15 @@ import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import {
   ProviderArchiveRecord,
   ProviderReleaseRecord,
+  ProviderVersionFrozenMarker,
   SignedOnlyTrustRecord,
-  VersionFreezeRecord,
 } from './release-record.ts'
 
 /** Everything that is recorded of one version of a provider. */
 export interface ProviderVersionRecords {
   readonly release: ProviderReleaseRecord | undefined
   /** Set once an archive of the version was cached: from then on no known file may change. */
-  readonly frozen: VersionFreezeRecord | undefined
+  readonly frozen: ProviderVersionFrozenMarker | undefined
   /** By `OS_ARCH`, without archives of a generation that was replaced. */
   readonly archives: ReadonlyMap<string, ProviderArchiveRecord>
 }
@@ -87,8 +87,8 @@ export class ProviderRecordReader {
     return this.#read(getReleaseRecordKey(id), ProviderReleaseRecord)
   }
 
-  readFreeze(id: ProviderReleaseId): Promise<VersionFreezeRecord | undefined> {
-    return this.#read(getProviderFreezeRecordKey(id), VersionFreezeRecord)
+  readFreeze(id: ProviderReleaseId): Promise<ProviderVersionFrozenMarker | undefined> {
+    return this.#read(getProviderFreezeRecordKey(id), ProviderVersionFrozenMarker)
   }
 
   readArchive(id: PackageId): Promise<ProviderArchiveRecord | undefined> {
@@ -144,7 +144,9 @@ export function omitSupersededProviderArchives(
 }
 
 /** Rebuilds a damaged freeze record from an archive, which is always written after that record. */
-function inferFreezeRecord(archives: ReadonlyMap<string, ProviderArchiveRecord>): VersionFreezeRecord | undefined {
+function inferFreezeRecord(
+  archives: ReadonlyMap<string, ProviderArchiveRecord>,
+): ProviderVersionFrozenMarker | undefined {
   for (const { generation, cachedAt } of archives.values()) return { format: 1, generation, pinnedAt: cachedAt }
   return undefined
 }

@@ -3,7 +3,7 @@ import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { LockFileHashes } from '../../../terraform/protocol/lock-file-hashes.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
 import { type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
-import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByHost } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
@@ -13,7 +13,7 @@ import type { OpenBlobHandle } from '../../store/blob-store.ts'
 import type { ItemCacheValidityEpoch } from '../epochs.ts'
 import { addResponseCacheCondition, type RequestContext, type ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
-import { type CallerView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
+import { type CallerAccessView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
 import { runIfListedByParent } from '../visibility/parent-listing.ts'
 import type { GetProviderArchiveOptions, ProviderArchiveCache, ProviderArchiveInfo } from './archive-cache.ts'
 import type { DownloadMetadataReader, PackageDownloadMetadata } from './download-metadata.ts'
@@ -23,15 +23,15 @@ import type { ProviderStore } from './provider-store.ts'
 import type { ProviderVersionLister, ProviderVersionListing } from './provider-version-lister.ts'
 import type { ProviderReleaseCache } from './release-cache.ts'
 import {
-  type ChecksumFileDigests,
   getDigestsOfChecksumFiles,
   type ProviderArchiveRecord,
   type ReleasePackage,
+  type SumsAndSignatureBlobDigests,
 } from './release-record.ts'
-import type { ProviderVersionDetailsCache } from './version-details.ts'
+import type { ProviderVersionDescriptionCache } from './version-details.ts'
 
 /** One installable package of a version, as clients see it. */
-export interface InstallablePackage {
+export interface ServedProviderPackage {
   readonly platform: Platform
   readonly digest: Sha256
   /** Always `zh:` first; then `h1:` where it is known. */
@@ -55,7 +55,7 @@ export interface ProviderServiceParts {
   readonly archives: ProviderArchiveCache
   readonly hashes: PackageHashCache
   readonly downloads: DownloadMetadataReader
-  readonly details: ProviderVersionDetailsCache
+  readonly details: ProviderVersionDescriptionCache
   readonly usage: ItemUsageObserver
   readonly sources: AllowedUpstreamSources
 }
@@ -77,7 +77,7 @@ export class ProviderService {
    * @throws the same errors as `ProviderVersionLister.list`
    */
   async listVersions(
-    view: CallerView,
+    view: CallerAccessView,
     address: ProviderAddress,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<readonly Version[]>> {
@@ -95,7 +95,7 @@ export class ProviderService {
    * @throws the same errors as `ProviderVersionLister.describe`
    */
   async describeVersions(
-    view: CallerView,
+    view: CallerAccessView,
     address: ProviderAddress,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ProviderVersionListing>> {
@@ -111,10 +111,10 @@ export class ProviderService {
 
   /**
    * The origin's descriptive details of one version.
-   * @throws the same errors as `ProviderVersionDetailsCache.get`
+   * @throws the same errors as `ProviderVersionDescriptionCache.get`
    */
   async describeVersion(
-    view: CallerView,
+    view: CallerAccessView,
     id: ProviderReleaseId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<JsonObject>> {
@@ -134,17 +134,17 @@ export class ProviderService {
    *   is known
    */
   async listPackages(
-    view: CallerView,
+    view: CallerAccessView,
     id: ProviderReleaseId,
     context: RequestContext,
-  ): Promise<ValueWithCacheOutcome<readonly InstallablePackage[]>> {
+  ): Promise<ValueWithCacheOutcome<readonly ServedProviderPackage[]>> {
     return await this.#ifVisible(view, id, context, () => this.#listPackages(id, context))
   }
 
   async #listPackages(
     id: ProviderReleaseId,
     context: RequestContext,
-  ): Promise<ValueWithCacheOutcome<readonly InstallablePackage[]>> {
+  ): Promise<ValueWithCacheOutcome<readonly ServedProviderPackage[]>> {
     const { providerStore, releases, hashes, sources } = this.#parts
     const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
     const result = await releases.get(id, context)
@@ -152,13 +152,13 @@ export class ProviderService {
     if (fetchError !== undefined) throw fetchError
     const { archives } = await providerStore.find(id)
     const isSealed = sources.isSealed(id.address.hostname)
-    const packages: InstallablePackage[] = []
+    const packages: ServedProviderPackage[] = []
     let hasAllHashes = true
     for (const [name, published] of Object.entries(release.platforms)) {
       const isCached = archives.has(name)
       if (isSealed && !isCached && !releases.isInBucket(id, name)) continue
       const computed = isCached ? await hashes.find(published.digest) : undefined
-      if (isCached && computed === undefined && !findProgramByHost(id.address.hostname)) {
+      if (isCached && computed === undefined && !findMirroredProgramByHost(id.address.hostname)) {
         hasAllHashes = false
         hashes.ensure(published.digest, published.statedHashes, `${formatReleaseId(id)} ${name}`)
       }
@@ -177,7 +177,7 @@ export class ProviderService {
    * @throws the same errors as `DownloadMetadataReader.get`
    */
   async getDownload(
-    view: CallerView,
+    view: CallerAccessView,
     id: PackageId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<PackageDownloadMetadata>> {
@@ -189,7 +189,7 @@ export class ProviderService {
    * @throws the same errors as `DownloadMetadataReader.readChecksums`
    */
   async readChecksums(
-    view: CallerView,
+    view: CallerAccessView,
     id: ProviderReleaseId,
     digest: Sha256,
     context: RequestContext,
@@ -202,9 +202,9 @@ export class ProviderService {
    * @throws the same errors as `ProviderReleaseCache.get`, `readChecksums`
    */
   async readProgramChecksums(
-    view: CallerView,
+    view: CallerAccessView,
     id: ProviderReleaseId,
-    file: keyof ChecksumFileDigests,
+    file: keyof SumsAndSignatureBlobDigests,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<Uint8Array>> {
     const { releases, downloads } = this.#parts
@@ -223,7 +223,7 @@ export class ProviderService {
    * @throws the same errors as `ProviderArchiveCache.open`
    */
   async openArchive(
-    view: CallerView,
+    view: CallerAccessView,
     id: PackageId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<OpenBlobHandle>> {
@@ -237,7 +237,7 @@ export class ProviderService {
    * @throws the same errors as `ProviderArchiveCache.follow`
    */
   async followArchive(
-    view: CallerView,
+    view: CallerAccessView,
     id: PackageId,
     context: RequestContext,
     options: { sized: boolean },
@@ -252,7 +252,7 @@ export class ProviderService {
    * @throws the same errors as `ProviderArchiveCache.describe`
    */
   async describeArchive(
-    view: CallerView,
+    view: CallerAccessView,
     id: PackageId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ProviderArchiveInfo>> {
@@ -264,7 +264,7 @@ export class ProviderService {
    * @throws the same errors as `ProviderArchiveCache.get`
    */
   async getArchive(
-    view: CallerView,
+    view: CallerAccessView,
     id: PackageId,
     options: GetProviderArchiveOptions,
   ): Promise<ValueWithCacheOutcome<ProviderArchiveRecord>> {
@@ -275,7 +275,7 @@ export class ProviderService {
    * The record of an archive if it is cached.
    * @throws the same errors as `ProviderArchiveCache.find`
    */
-  async findArchive(view: CallerView, id: PackageId): Promise<ProviderArchiveRecord | undefined> {
+  async findArchive(view: CallerAccessView, id: PackageId): Promise<ProviderArchiveRecord | undefined> {
     return await findIfVisibleToCaller(view, toItemVersion(id), () => this.#parts.archives.find(id))
   }
 
@@ -283,7 +283,7 @@ export class ProviderService {
    * The digest that an archive must have.
    * @throws the same errors as `ProviderArchiveCache.getDigest`
    */
-  async getArchiveDigest(view: CallerView, id: PackageId, context: RequestContext): Promise<Sha256> {
+  async getArchiveDigest(view: CallerAccessView, id: PackageId, context: RequestContext): Promise<Sha256> {
     const get = async (): Promise<ValueWithCacheOutcome<Sha256>> => ({
       value: await this.#parts.archives.getDigest(id, context),
       outcome: 'hit',
@@ -296,7 +296,7 @@ export class ProviderService {
    * @throws the same errors as `listPackages`
    */
   async listPublishedFiles(
-    view: CallerView,
+    view: CallerAccessView,
     id: ProviderReleaseId,
     context: RequestContext,
   ): Promise<ProviderChecksumsEntry[]> {
@@ -326,7 +326,7 @@ export class ProviderService {
    * @throws the same errors as `getDownload` and `getArchive`
    */
   async getLockHashes(
-    view: CallerView,
+    view: CallerAccessView,
     id: PackageId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<LockFileHashes>> {
@@ -350,7 +350,7 @@ export class ProviderService {
   }
 
   #ifVisible<T>(
-    view: CallerView,
+    view: CallerAccessView,
     id: ProviderReleaseId | PackageId,
     context: RequestContext,
     work: () => Promise<ValueWithCacheOutcome<T>>,

@@ -15,7 +15,7 @@ import { createFreshnessCheck } from '../freshness.ts'
 import { awaitOriginOrTimeout, originTimeoutError } from '../origin-wait.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
-import { createReleaseFromLockFile } from './lock-file-release.ts'
+import { createLockFileVerifiedRelease } from './lock-file-release.ts'
 import type { FleetReleaseSync } from './provider-fleet.ts'
 import { type ReleaseFetchParts, verifyReleaseByOriginRules } from './release-fetch.ts'
 import {
@@ -35,7 +35,7 @@ import {
   type LastReleaseRevalidation,
   type ReleaseRevalidationResult,
   ReleaseRevalidator,
-  toOriginFetchTarget,
+  releaseToAwaitedOriginItem,
 } from './release-revalidator.ts'
 import type { ProviderVersionWriteLock } from './version-write-lock.ts'
 
@@ -117,7 +117,7 @@ export class ProviderReleaseCache {
     const maxWaitMs = known.fetchError === undefined ? graceMs - flight.ageMs : context.deadline.remainingMs()
     if (await settledWithin(flight.done, maxWaitMs)) return await this.#waitForResponse(id, flight, context)
     const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
-    return this.#toResult({ known, failure: originTimeoutError(toOriginFetchTarget(id)), confirmedAt }, 'hit')
+    return this.#toResult({ known, failure: originTimeoutError(releaseToAwaitedOriginItem(id)), confirmedAt }, 'hit')
   }
 
   /**
@@ -205,7 +205,7 @@ export class ProviderReleaseCache {
   async acceptFromLockFile(id: PackageId, file: { readonly filename: string; readonly digest: Sha256 }): Promise<void> {
     const { address, version, platform } = id
     const listed = { version, spelling: version, protocols: [], platforms: [platform] }
-    await this.#record(address, listed, createReleaseFromLockFile(id, file))
+    await this.#record(address, listed, createLockFileVerifiedRelease(id, file))
   }
 
   /**
@@ -263,7 +263,7 @@ export class ProviderReleaseCache {
     { deadline }: RequestContext,
   ): Promise<ValueWithCacheOutcome<ReleaseWithPlatformStatus>> {
     return this.#toResult(
-      await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id)),
+      await awaitOriginOrTimeout(done, deadline.signal, releaseToAwaitedOriginItem(id)),
       joined ? 'coalesced' : 'miss',
     )
   }

@@ -2,7 +2,7 @@ import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
-import { findProgramByHost, type MirroredProgram } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByHost, type MirroredProgram } from '../../../terraform/protocol/programs.ts'
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { PublicSigningKey, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import {
@@ -25,7 +25,7 @@ import type { ProviderVersionRecords } from './provider-records.ts'
 import type { ProviderStore } from './provider-store.ts'
 import type { ProviderVersionLister } from './provider-version-lister.ts'
 import { deriveOtherPlatformMetadata } from './release-derivation.ts'
-import { matchesRecordedPackage } from './release-merge.ts'
+import { isPackageMetadataAlreadyRecorded } from './release-merge.ts'
 import { getDigestsOfChecksumFiles, type ProviderReleaseRecord } from './release-record.ts'
 
 /** After this time, clients get the platforms whose metadata has arrived, and those that the checksums name. */
@@ -86,7 +86,7 @@ export async function fetchAndVerifyRelease(
   const request = await createMetadataRequest(id, { ...options, maxWaitMs }, parts)
   const { listed } = request
   // The checksums of a program are all that there is to fetch.
-  if (findProgramByHost(id.address.hostname))
+  if (findMirroredProgramByHost(id.address.hostname))
     return { listed, offered: await fetchPlatformMetadata(request, [], { includeUnlistedPlatforms: true }) }
   const platforms = unionOfPlatforms(listed.platforms, cached.release)
   const probe = platformMetadata === 'needed' ? findProbe(cached, listed) : undefined
@@ -143,7 +143,7 @@ async function createMetadataRequest(
   const softDeadline = AbortSignal.timeout(maxWaitMs)
   const signal = AbortSignal.any([deadline.signal, parts.shutdown, abandoned])
   // The URLs of a program follow from its version, so an outage of the list does not matter.
-  const listed = findProgramByHost(address.hostname)
+  const listed = findMirroredProgramByHost(address.hostname)
     ? { version, spelling: version, protocols: [], platforms: [] }
     : await parts.lists.getVersion(id, { deadline, hops, cancelSignal: abandoned })
   const authenticate = (unverified: UnverifiedRelease) => verifyReleaseByOriginRules(id, unverified, parts)
@@ -157,7 +157,7 @@ export async function verifyReleaseByOriginRules(
   { providerStore, rulesFor, programKeys, now }: ReleaseFetchParts,
 ): Promise<AuthenticatedRelease> {
   const rules = { ...rulesFor(address.hostname), everSigned: (await providerStore.findTrust(address)) !== undefined }
-  const program = findProgramByHost(address.hostname)
+  const program = findMirroredProgramByHost(address.hostname)
   const bound = program
     ? overrideProgramKeysAndFilenames(unverified, program, version, programKeys(program))
     : unverified
@@ -189,7 +189,7 @@ async function isListEnough(
 
 function matchesRecord({ packages }: AuthenticatedRelease, { platforms }: ProviderReleaseRecord): boolean {
   const isKnown = (offered: (typeof packages)[number]): boolean =>
-    matchesRecordedPackage(platforms[formatPlatform(offered.published.platform)], offered)
+    isPackageMetadataAlreadyRecorded(platforms[formatPlatform(offered.published.platform)], offered)
   return packages.length > 0 && packages.every(isKnown)
 }
 

@@ -132,7 +132,10 @@ function outdatedChecksums(previous: ProviderReleaseRecord | undefined, next: Pr
  * True if a platform's metadata and verification files are already recorded. URLs are not compared, because signed URLs
  * differ in every response.
  */
-export function matchesRecordedPackage(recorded: ReleasePackage | undefined, offered: AuthenticatedPackage): boolean {
+export function isPackageMetadataAlreadyRecorded(
+  recorded: ReleasePackage | undefined,
+  offered: AuthenticatedPackage,
+): boolean {
   if (recorded === undefined) return false
   const now = keepSignature(createPackage(offered, new Map()), recorded)
   const comparable = (each: ReleasePackage): string => {

@@ -70,7 +70,7 @@ function omitRecorded<T>(release: ProviderReleaseRecord, byPlatform: ReadonlyMap
 }
 
 /** Platforms that were requested, or will be, and are not among the accepted packages. As `OS_ARCH`. */
-export function listUnacceptedReleasePlatforms({ rejected, unfetched, absent }: AuthenticatedRelease): string[] {
+export function listUnverifiedReleasePlatforms({ rejected, unfetched, absent }: AuthenticatedRelease): string[] {
   return [...rejected, ...unfetched, ...absent].map(({ platform }) => formatPlatform(platform))
 }
 

@@ -93,7 +93,7 @@ export const ProviderReleaseRecord = z.object({
 export type ProviderReleaseRecord = z.infer<typeof ProviderReleaseRecord>
 
 /** The blobs of a package's SHA256SUMS and its signature. */
-export interface ChecksumFileDigests {
+export interface SumsAndSignatureBlobDigests {
   readonly sums?: Sha256
   readonly signature?: Sha256
 }
@@ -101,7 +101,7 @@ export interface ChecksumFileDigests {
 /** The checksum files that a package was authenticated with. Empty if its metadata names no SHA256SUMS. */
 export function getDigestsOfChecksumFiles({
   authentication,
-}: Pick<ReleasePackage, 'authentication'>): ChecksumFileDigests {
+}: Pick<ReleasePackage, 'authentication'>): SumsAndSignatureBlobDigests {
   if (authentication.rule === 'stated-checksum') return {}
   const { sums, signature } = authentication
   return signature === undefined ? { sums } : { sums, signature }
@@ -147,8 +147,12 @@ export const ProviderArchiveRecord = z.object({
 export type ProviderArchiveRecord = z.infer<typeof ProviderArchiveRecord>
 
 /** Written before the first archive of a version is recorded; from then on no known file of the version may change. */
-export const VersionFreezeRecord = z.object({ format: z.literal(1), generation: z.number(), pinnedAt: z.string() })
-export type VersionFreezeRecord = z.infer<typeof VersionFreezeRecord>
+export const ProviderVersionFrozenMarker = z.object({
+  format: z.literal(1),
+  generation: z.number(),
+  pinnedAt: z.string(),
+})
+export type ProviderVersionFrozenMarker = z.infer<typeof ProviderVersionFrozenMarker>
 
 /** Written before the first signed release of a provider is recorded; from then on unsigned ones are rejected. */
 export const SignedOnlyTrustRecord = z.object({

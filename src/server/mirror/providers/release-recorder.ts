@@ -6,7 +6,7 @@ import type { ProviderAddress } from '../../../terraform/protocol/provider-addre
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import { formatReleaseId } from '../../cache/item-name.ts'
-import type { FetchObserver } from '../../cache/observer.ts'
+import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ProviderStore } from './provider-store.ts'
@@ -22,7 +22,7 @@ import {
 } from './release-merge.ts'
 import {
   getErrorsByPlatform,
-  listUnacceptedReleasePlatforms,
+  listUnverifiedReleasePlatforms,
   type ReleaseWithPlatformStatus,
   withNewPlatformsRejected,
   withUnresolvedPlatforms,
@@ -63,7 +63,7 @@ export interface ReleaseRecorderParts {
   readonly blobs: BlobStore
   /** Removes the archives of replaced generations. */
   readonly replacement: ReleaseReplacer
-  readonly observer: FetchObserver
+  readonly observer: DownloadAndVerificationObserver
   readonly now: () => number
   readonly log: Log
 }
@@ -97,7 +97,7 @@ export class ReleaseRecorder {
     const { cached } = version
     const at = this.#parts.now()
     const problems = getErrorsByPlatform(offered, id)
-    const missing = listUnacceptedReleasePlatforms(offered)
+    const missing = listUnverifiedReleasePlatforms(offered)
     const candidate: ReleaseRecordCandidate = { id, listed, offered, cached, missing, at: new Date(at).toISOString() }
     const files = findChangedReleaseFiles(candidate)
     const adopted = replace || cached.frozen === undefined

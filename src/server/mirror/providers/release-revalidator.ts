@@ -10,7 +10,7 @@ import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
-import type { OriginFetchTarget } from '../origin-wait.ts'
+import type { AwaitedOriginItem } from '../origin-wait.ts'
 import { awaitOriginOrTimeout } from '../origin-wait.ts'
 import type { RequestContext } from '../request-context.ts'
 import type { FleetReleaseSync } from './provider-fleet.ts'
@@ -157,9 +157,9 @@ export class ReleaseRevalidator {
     // A request that others have given up waiting for may hang, while a new one would get a response.
     if (ageMs > PLATFORM_METADATA_MAX_WAIT_MS) {
       const again = this.startCheck(id, { context, platformMetadata: 'all' })
-      return (await awaitOriginOrTimeout(again.done, deadline.signal, toOriginFetchTarget(id))).known
+      return (await awaitOriginOrTimeout(again.done, deadline.signal, releaseToAwaitedOriginItem(id))).known
     }
-    return (await awaitOriginOrTimeout(done, deadline.signal, toOriginFetchTarget(id))).known
+    return (await awaitOriginOrTimeout(done, deadline.signal, releaseToAwaitedOriginItem(id))).known
   }
 
   /**
@@ -180,7 +180,7 @@ export class ReleaseRevalidator {
       await awaitOriginOrTimeout(
         this.startCheck(id, { context, platformMetadata: 'all' }).done,
         context.deadline.signal,
-        toOriginFetchTarget(id),
+        releaseToAwaitedOriginItem(id),
       )
     ).known
   }
@@ -282,6 +282,6 @@ export class ReleaseRevalidator {
   }
 }
 
-export function toOriginFetchTarget(id: ProviderReleaseId): OriginFetchTarget {
+export function releaseToAwaitedOriginItem(id: ProviderReleaseId): AwaitedOriginItem {
   return { name: formatReleaseId(id), hostname: id.address.hostname }
 }

@@ -15,7 +15,7 @@ import {
   readBlobChunks,
 } from '../../store/blob-store.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
-import type { CallerView } from '../view.ts'
+import type { CallerAccessView } from '../view.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
 import type { ProviderService } from './provider-service.ts'
 
@@ -57,7 +57,7 @@ export class UncompressedArchiveCache {
   }
 
   /** Stores the copy of a cached archive, if it can have one and there is room. Never rejects. */
-  async prepare(view: CallerView, id: PackageId): Promise<void> {
+  async prepare(view: CallerAccessView, id: PackageId): Promise<void> {
     const { providers, shutdown, log } = this.#parts
     const name = formatPackageId(id)
     try {
@@ -76,7 +76,7 @@ export class UncompressedArchiveCache {
    * @throws the same errors as `ProviderService.openArchive`; `ITEM_NOT_FOUND`, `OVERLOADED`
    */
   async open(
-    view: CallerView,
+    view: CallerAccessView,
     id: PackageId,
     digest: Sha256 | undefined,
     context: RequestContext,
@@ -94,7 +94,7 @@ export class UncompressedArchiveCache {
   }
 
   async #open(
-    view: CallerView,
+    view: CallerAccessView,
     id: PackageId,
     digest: Sha256,
     context: RequestContext,

@@ -9,7 +9,7 @@ import { type AllowedUpstreamSources, notCachedError, type ProviderUpstreamByHos
 import type { VersionListCacheParts } from '../version-list-cache.ts'
 import type { ProviderVersionLister } from './provider-version-lister.ts'
 
-export interface ProviderVersionDetailsCacheParts extends VersionListCacheParts {
+export interface ProviderVersionDescriptionCacheParts extends VersionListCacheParts {
   readonly lists: Pick<ProviderVersionLister, 'getVersion'>
   readonly sources: AllowedUpstreamSources
   readonly upstreamFor: ProviderUpstreamByHost
@@ -25,11 +25,11 @@ interface Cached {
  * Caches the origin's descriptive details of a version, unmodified. Installation does not need them, so they are cached
  * like a version list: refreshed when they expire, and served stale while the origin is down.
  */
-export class ProviderVersionDetailsCache {
-  readonly #parts: ProviderVersionDetailsCacheParts
+export class ProviderVersionDescriptionCache {
+  readonly #parts: ProviderVersionDescriptionCacheParts
   readonly #revalidator: Revalidator<JsonObject>
 
-  constructor(parts: ProviderVersionDetailsCacheParts) {
+  constructor(parts: ProviderVersionDescriptionCacheParts) {
     this.#parts = parts
     this.#revalidator = new Revalidator(parts)
   }

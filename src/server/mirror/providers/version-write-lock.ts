@@ -17,8 +17,8 @@ import {
   getVerificationFileDigests,
   type ProviderArchiveRecord,
   type ProviderReleaseRecord,
+  type ProviderVersionFrozenMarker,
   toCachedPackageItem,
-  type VersionFreezeRecord,
 } from './release-record.ts'
 
 interface ProviderVersionWriteLockParts {
@@ -72,7 +72,7 @@ export class ProviderVersionWriteLock implements VersionWriteLock {
 
   /** From then on, no known file of the version may change. */
   freeze(generation: number, pinnedAt: string): Promise<void> {
-    const frozen: VersionFreezeRecord = { format: 1, generation, pinnedAt }
+    const frozen: ProviderVersionFrozenMarker = { format: 1, generation, pinnedAt }
     return this.#write({ ...this.#cached, frozen }, ({ store }) =>
       store.put(getProviderFreezeRecordKey(this.id), frozen),
     )

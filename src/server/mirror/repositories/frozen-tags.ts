@@ -1,7 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import type { Log } from '../../../base/log.ts'
-import { normalizeRepositoryPath, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import {
+  decodeAndCaseFoldRepositoryPath,
+  type RepositoryAddress,
+} from '../../../terraform/protocol/repository-address.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
 import { findRecordKeyVariants } from '../../store/record-key-variants.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
@@ -30,7 +33,7 @@ export class FrozenTagStore {
     const paths: string[] = []
     for (const key of await findRecordKeyVariants(this.#parts.records, getRepositoryRecordKey(address), {
       fixed: 2,
-      fold: normalizeRepositoryPath,
+      fold: decodeAndCaseFoldRepositoryPath,
     })) {
       const path = key.slice(2).join('/')
       if ((await this.read({ ...address, path })).size > 0) paths.push(path)

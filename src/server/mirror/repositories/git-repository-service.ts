@@ -6,13 +6,13 @@ import { MirrorError } from '../../../base/errors.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import {
-  findPullRequestRefs,
   findRequestedCommits,
+  findRequestedPullRequestRefs,
   requestsPackfile,
 } from '../../../terraform/protocol/upload-pack-request.ts'
 import type { UploadPackRequest } from '../../upstream/git-repository-store.ts'
 import type { CacheOutcome } from '../request-context.ts'
-import { assertRepositoryVisible, type CallerView, repositoryNotServedError } from '../view.ts'
+import { assertRepositoryVisible, type CallerAccessView, repositoryNotServedError } from '../view.ts'
 import type { RepositoryParts } from './repository-parts.ts'
 
 /** How long an origin's refs stay fresh. It is short, because a clone does not reveal which ref it needs. */
@@ -52,7 +52,7 @@ export class GitRepositoryService {
    * The address under which a repository is stored, which the other methods take.
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `STORAGE_FAILED`, `BUCKET_*`
    */
-  async find(view: CallerView, requested: RepositoryAddress): Promise<RepositoryAddress> {
+  async find(view: CallerAccessView, requested: RepositoryAddress): Promise<RepositoryAddress> {
     assertRepositoryVisible(view, requested)
     if (!this.#parts.isAllowed(requested)) throw repositoryNotServedError(requested)
     return await this.#parts.caseResolver.resolve(requested)
@@ -77,7 +77,7 @@ export class GitRepositoryService {
    *   the repository was renamed to an address that the caller may not use; `OVERLOADED`; any error from `send`
    */
   async serveUploadPack(
-    view: CallerView,
+    view: CallerAccessView,
     address: RepositoryAddress,
     request: UploadPackRequest,
     send: Send,
@@ -86,7 +86,7 @@ export class GitRepositoryService {
     const { body, signal } = request
     await space.use(address, async () => {
       if (source.assertOffered || !(await gitStore.has(address))) await this.#refresh(address)
-      if (body !== undefined) await this.#refreshRefs(address, findPullRequestRefs(body))
+      if (body !== undefined) await this.#refreshRefs(address, findRequestedPullRequestRefs(body))
       await this.#assertNewNameVisible(view, address)
       // Refs are quick, and do not wait for packs.
       const isPack = body !== undefined && requestsPackfile(body)
@@ -99,14 +99,14 @@ export class GitRepositoryService {
    * Whether git finds a tag, a branch or a commit in a clone of a repository.
    * @throws the same errors as `serveUploadPack`
    */
-  async hasRef(view: CallerView, address: RepositoryAddress, ref: string, signal: AbortSignal): Promise<boolean> {
+  async hasRef(view: CallerAccessView, address: RepositoryAddress, ref: string, signal: AbortSignal): Promise<boolean> {
     const { space, gitStore } = this.#parts
     await this.refresh(address)
     await this.#assertNewNameVisible(view, address)
     return (await space.use(address, () => gitStore.resolve(address, ref, signal)))?.isInClone === true
   }
 
-  async #assertNewNameVisible({ filter }: CallerView, address: RepositoryAddress): Promise<void> {
+  async #assertNewNameVisible({ filter }: CallerAccessView, address: RepositoryAddress): Promise<void> {
     const renamedTo = filter && (await this.#parts.renames.read(address))
     if (renamedTo && !filter?.allowsRepository(renamedTo)) throw repositoryNotServedError(address)
   }

@@ -1,21 +1,21 @@
 import { isMirrorError, isRejectedByParent, MirrorError } from '../../../base/errors.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
-import { UNFETCHABLE_REPOSITORY_CODES } from '../../../terraform/protocol/client-profile.ts'
+import { DIRECT_GIT_FALLBACK_ERROR_PATTERN } from '../../../terraform/protocol/client-profile.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { MetadataCache } from '../../store/metadata-cache.ts'
 import type { ParentMirror } from '../../upstream/parent-upstream.ts'
 import { deserializeMirrorError, serializeMirrorError } from '../stored-error.ts'
-import type { RepositorySource } from './repository-source.ts'
+import type { RepositorySyncStrategy } from './repository-source.ts'
 
 const OFFERED = 'offered'
 
 /**
  * For a sidecar. Caches the parent's last response for each repository, so that a ban survives outages and restarts.
  */
-export function createParentRepositorySource(
-  origin: RepositorySource,
+export function createParentRepositorySyncStrategy(
+  origin: RepositorySyncStrategy,
   { parent, cache }: { parent: Reloadable<ParentMirror>; cache: MetadataCache },
-): RepositorySource {
+): RepositorySyncStrategy {
   const keyOf = (address: RepositoryAddress): string => `parent ${formatRepositoryAddress(address)}`
   return {
     ...origin,
@@ -28,7 +28,7 @@ export function createParentRepositorySource(
       } catch (error) {
         if (
           !isMirrorError(error) ||
-          !UNFETCHABLE_REPOSITORY_CODES.test(error.code) ||
+          !DIRECT_GIT_FALLBACK_ERROR_PATTERN.test(error.code) ||
           error.code === 'UPSTREAM_TIMEOUT'
         )
           throw error

@@ -1,8 +1,8 @@
 import { LRUCache } from 'lru-cache'
 import {
+  decodeAndCaseFoldRepositoryPath,
   formatRepositoryAddress,
   isPublicGitHost,
-  normalizeRepositoryPath,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryUpdaterParts } from './repository-updater.ts'
@@ -49,8 +49,8 @@ export class RepositoryCaseResolver {
   async #findStored(address: RepositoryAddress, isLookup: boolean): Promise<string[]> {
     const { space, tags, source } = this.#parts
     const copies = await space.list(`git::https://${address.host}/`)
-    const wanted = normalizeRepositoryPath(address.path)
-    const isSame = (path: string): boolean => normalizeRepositoryPath(path) === wanted
+    const wanted = decodeAndCaseFoldRepositoryPath(address.path)
+    const isSame = (path: string): boolean => decodeAndCaseFoldRepositoryPath(path) === wanted
     const local = [...copies.map((copy) => copy.address.path), ...(await tags.listCaseVariants(address))].filter(isSame)
     // A variant that is mistaken for a new repository would get a second set of release tags.
     const shared = (await source.listShared?.(address.host, { isRequired: local.length === 0 && !isLookup })) ?? []

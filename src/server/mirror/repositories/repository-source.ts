@@ -24,7 +24,7 @@ export interface RepositoryFetchRequest {
  * Where copies and their frozen tags come from: the origin alone, or also the bucket of a fleet. The caller changes one
  * repository by one call at a time. Errors are those of `GitRepositoryStore`, `NOT_CACHED` and `BUCKET_*`.
  */
-export interface RepositorySource {
+export interface RepositorySyncStrategy {
   /** Creates a missing copy without querying the origin, if that is possible. */
   restore?(address: RepositoryAddress, signal: AbortSignal): Promise<void>
   /** Carries out a purge that an operator ordered at another replica. */
@@ -52,7 +52,7 @@ export interface RepositorySource {
   purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number>
 }
 
-export interface RepositorySourceParts {
+export interface RepositorySyncStrategyParts {
   readonly gitStore: GitRepositoryStore
   readonly space: RepositoryDiskSpaceTracker
   readonly tags: FrozenTagStore
@@ -61,13 +61,13 @@ export interface RepositorySourceParts {
 }
 
 /** The source of a single mirror. */
-export function createOriginRepositorySource({
+export function createOriginRepositorySyncStrategy({
   gitStore,
   space,
   tags,
   renames,
   sources,
-}: RepositorySourceParts): RepositorySource {
+}: RepositorySyncStrategyParts): RepositorySyncStrategy {
   const optionsFor = async (address: RepositoryAddress, signal: AbortSignal): Promise<RepositoryUpdateOptions> => ({
     releases: await tags.read(address),
     freeze: (releases) => tags.write(address, releases).then(() => releases),

@@ -1,7 +1,7 @@
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
-import type { DiskSpaceObserver } from '../../cache/observer.ts'
+import type { CacheEvictionObserver } from '../../cache/observer.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { GitRepositoryStore, StoredGitRepository } from '../../upstream/git-repository-store.ts'
 
@@ -9,7 +9,7 @@ export interface RepositoryDiskSpaceTrackerParts {
   readonly gitStore: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
   readonly usage: Pick<ItemUsageTracker, 'forget'>
-  readonly observer: Pick<DiskSpaceObserver, 'evicted'>
+  readonly observer: Pick<CacheEvictionObserver, 'evicted'>
   /** Called with the disk space of all copies, in bytes, after every change. */
   readonly onChange: (bytes: number) => void
   readonly now: () => number

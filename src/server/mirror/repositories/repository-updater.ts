@@ -5,10 +5,14 @@ import { SingleFlight, type SingleFlightHandle } from '../../../base/concurrency
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { FetchObserver } from '../../cache/observer.ts'
+import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { IncomingGitBundle, MovedTag, RepositoryUpdateResult } from '../../upstream/git-repository-store.ts'
 import { repositoryNotServedError } from '../view.ts'
-import type { RepositoryFetchRequest, RepositorySource, RepositorySourceParts } from './repository-source.ts'
+import type {
+  RepositoryFetchRequest,
+  RepositorySyncStrategy,
+  RepositorySyncStrategyParts,
+} from './repository-source.ts'
 
 /** How long fetching a repository may take. */
 const FETCH_MS = 15 * 60_000
@@ -22,11 +26,11 @@ const MAX_REPACKS = 2
 /** Commits on no branch that one update fetches. */
 const MAX_WANTED = 64
 
-export interface RepositoryUpdaterParts extends RepositorySourceParts {
-  readonly source: RepositorySource
+export interface RepositoryUpdaterParts extends RepositorySyncStrategyParts {
+  readonly source: RepositorySyncStrategy
   /** Whether the configuration includes a repository. */
   readonly isAllowed: (address: RepositoryAddress) => boolean
-  readonly observer: Pick<FetchObserver, 'releaseChanged'>
+  readonly observer: Pick<DownloadAndVerificationObserver, 'releaseChanged'>
   readonly shutdown: AbortSignal
   readonly now: () => number
   readonly log: Log
@@ -123,7 +127,7 @@ export class RepositoryUpdater {
     return await this.#update(address, () => this.#parts.source.import(address, bundle, this.#createTimeoutSignal()))
   }
 
-  /** See `RepositorySource.purge`. */
+  /** See `RepositorySyncStrategy.purge`. */
   async purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number> {
     return await this.#runExclusive(address, () => {
       this.#last.delete(formatRepositoryAddress(address))
@@ -131,7 +135,7 @@ export class RepositoryUpdater {
     })
   }
 
-  /** See `RepositorySource.publish`. */
+  /** See `RepositorySyncStrategy.publish`. */
   async publish(address: RepositoryAddress): Promise<void> {
     await this.#runExclusive(address, async () => this.#parts.source.publish?.(address, this.#createTimeoutSignal()))
   }

@@ -50,6 +50,6 @@ export function formatTooNewNotice(item: ItemSelector, until: number): string {
 }
 
 /** True for the error of a version list whose allowed versions are all too new. */
-export function isTooNewError(error: unknown): boolean {
+export function isMinimumAgeError(error: unknown): boolean {
   return error instanceof Error && error.cause instanceof HiddenByPolicy && error.message.includes(TOO_NEW)
 }

@@ -7,7 +7,7 @@ import {
   type ItemSelector,
   type ItemVersion,
 } from '../../../terraform/protocol/item-address.ts'
-import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import {
@@ -30,7 +30,7 @@ import {
 } from '../../policy/policy.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
-import type { FilterableVersionList, VisibilityFilter } from '../view.ts'
+import type { CallerPolicyFilter, FilterableVersionList } from '../view.ts'
 import { checkPolicyOnLikelyVersions } from './likely-versions.ts'
 import {
   addressOrVersionNotFoundError,
@@ -50,7 +50,7 @@ export interface PolicyFilterParts {
 }
 
 /** Allows what all of its policies allow. Rules about names apply before anything is looked up. */
-export class PolicyFilter implements VisibilityFilter {
+export class PolicyFilter implements CallerPolicyFilter {
   readonly isEnforced: boolean
   readonly #policies: readonly Policy[]
   readonly #enforced: readonly Policy[]
@@ -80,7 +80,7 @@ export class PolicyFilter implements VisibilityFilter {
     const isUnchanged = provenance.whileUnchanged()
     const violationsByVersion = await this.evaluateVersions(item, versions)
     const address = formatItemAddress(item)
-    for (const version of findProgramByAddress(address) ? await this.listUndated(item, [...unverified]) : [])
+    for (const version of findMirroredProgramByAddress(address) ? await this.listUndated(item, [...unverified]) : [])
       violationsByVersion
         .get(version)
         ?.push(...this.#enforced.flatMap((policy) => findUnknownAgeViolations(policy, address, version)))
@@ -236,7 +236,7 @@ export class PolicyFilter implements VisibilityFilter {
     this.#parts.report.requested(formatAddressAndVersion(item), violations)
     const [cause, until] = [new HiddenByPolicy(violation), findExpiry(violations)]
     // Installers show only this error. For providers and modules, `exec` requests an explanation.
-    if (Number.isFinite(until) && findProgramByAddress(formatItemAddress(item)))
+    if (Number.isFinite(until) && findMirroredProgramByAddress(formatItemAddress(item)))
       throw addressOrVersionNotFoundError(item, formatTooNewNotice(item, until), cause)
     throw hiddenOrMissingError(item, cause, this.#parts)
   }

@@ -1,6 +1,6 @@
 import { matchesAddressPattern } from '../../../terraform/protocol/address-pattern.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
-import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { parseVersion, type Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   formatVersionConstraint,
@@ -77,7 +77,7 @@ function getPolicyKeys(
   address: string,
   isServed: (host: string) => boolean,
 ): { ban: string; release: string[] } | undefined {
-  const program = findProgramByAddress(address)?.name
+  const program = findMirroredProgramByAddress(address)?.name
   if (program !== undefined) return { ban: program, release: [program] }
   const [origin = ''] = address.split('/')
   if (!isServed(origin)) return undefined
@@ -106,5 +106,5 @@ function proposeBan(
 }
 
 function getRuleKey({ pattern }: { pattern: string }): string {
-  return findProgramByAddress(pattern)?.name ?? pattern
+  return findMirroredProgramByAddress(pattern)?.name ?? pattern
 }

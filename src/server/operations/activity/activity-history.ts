@@ -22,7 +22,7 @@ export const HourlyTraffic = z.object({
 export type HourlyTraffic = z.infer<typeof HourlyTraffic>
 
 /** The requests of one caller for one item. `item` and `caller` are empty where they are unknown. */
-const CallerRequestSummary = z.object({
+const CallerItemUsageSummary = z.object({
   item: z.string(),
   /** The name of a token or identity, or else an IP address. */
   caller: z.string(),
@@ -32,10 +32,10 @@ const CallerRequestSummary = z.object({
   lastAt: Time,
   count: z.number(),
 })
-export type CallerRequestSummary = z.infer<typeof CallerRequestSummary>
+export type CallerItemUsageSummary = z.infer<typeof CallerItemUsageSummary>
 
 /** Requests that failed with the same code. The message fields come from the latest request. */
-const RejectedRequestSummary = CallerRequestSummary.extend({
+const RejectedRequestSummary = CallerItemUsageSummary.extend({
   code: z.string(),
   message: z.string(),
   /** The rule of a policy that hides the item. */
@@ -62,9 +62,9 @@ export type StoredUsageHistoryCoverage = z.infer<typeof StoredUsageHistoryCovera
 export interface ActivityHistory {
   readonly hours: HourlyTraffic[]
   readonly rejections: RejectedRequestSummary[]
-  readonly fetches: CallerRequestSummary[]
+  readonly fetches: CallerItemUsageSummary[]
   /** Requests for version lists. Their items have no version, and their counts leave out repeated responses. */
-  readonly lists: CallerRequestSummary[]
+  readonly lists: CallerItemUsageSummary[]
   readonly coverage: StoredUsageHistoryCoverage
 }
 
@@ -72,8 +72,8 @@ export interface ActivityHistory {
 export const storedActivitySchema = z.object({
   hours: z.array(HourlyTraffic.partial({ hitBytes: true })),
   rejections: z.array(RejectedRequestSummary),
-  fetches: z.array(CallerRequestSummary),
-  lists: z.array(CallerRequestSummary).optional(),
+  fetches: z.array(CallerItemUsageSummary),
+  lists: z.array(CallerItemUsageSummary).optional(),
   coverage: StoredUsageHistoryCoverage.optional(),
 })
 
@@ -93,7 +93,7 @@ export function anonymizeActivity({ hours, rejections }: ActivityHistory): Activ
   return { hours, rejections: anonymous, fetches: [], lists: [], coverage: {} }
 }
 
-function inferCoverage(fetches: readonly CallerRequestSummary[]): StoredUsageHistoryCoverage {
+function inferCoverage(fetches: readonly CallerItemUsageSummary[]): StoredUsageHistoryCoverage {
   const startedAt = fetches.map(({ firstAt }) => firstAt).sort((a, b) => a - b)[0]
   if (fetches.length < FEWEST_AFTER_DROP) return { startedAt }
   const times = fetches.map(({ lastAt }) => lastAt).sort((a, b) => a - b)

@@ -1,7 +1,7 @@
 import { isIP } from 'node:net'
 import {
   type ActivityHistory,
-  type CallerRequestSummary,
+  type CallerItemUsageSummary,
   HOUR_MS,
   HourlyTraffic,
   type RejectedRequestSummary,
@@ -27,8 +27,8 @@ const WEEK_MS = 7 * 24 * HOUR_MS
 export class ActivityLog {
   readonly #hours = new Map<number, HourlyTraffic>()
   readonly #rejections = new Map<string, RejectedRequestSummary>()
-  readonly #fetches = new Map<string, CallerRequestSummary>()
-  readonly #lists = new Map<string, CallerRequestSummary>()
+  readonly #fetches = new Map<string, CallerItemUsageSummary>()
+  readonly #lists = new Map<string, CallerItemUsageSummary>()
   readonly #coverage: StoredUsageHistoryCoverage = {}
   #idCount = 0
 
@@ -108,11 +108,11 @@ export class ActivityLog {
   }
 }
 
-function keyOf({ item, caller, project }: CallerRequestSummary): string {
+function keyOf({ item, caller, project }: CallerItemUsageSummary): string {
   return `${item}\n${caller}\n${project}`
 }
 
-function merge<Entry extends CallerRequestSummary>(entries: Map<string, Entry>, key: string, entry: Entry): Entry {
+function merge<Entry extends CallerItemUsageSummary>(entries: Map<string, Entry>, key: string, entry: Entry): Entry {
   const before = entries.get(key) ?? { ...entry, count: 0 }
   const latest = before.lastAt > entry.lastAt ? before : entry
   const merged = { ...latest, firstAt: Math.min(before.firstAt, entry.firstAt), count: before.count + entry.count }
@@ -128,7 +128,7 @@ function trim<Key, Entry>(entries: Map<Key, Entry>, max: number, rank: (all: Ent
   return [...dropped]
 }
 
-export function sortActivityByLatestRequest<Entry extends CallerRequestSummary>(entries: readonly Entry[]): Entry[] {
+export function sortActivityByLatestRequest<Entry extends CallerItemUsageSummary>(entries: readonly Entry[]): Entry[] {
   return entries.toSorted((a, b) => b.lastAt - a.lastAt)
 }
 
@@ -151,10 +151,10 @@ function interleaveGroups<Entry>(entries: readonly Entry[], share: number, group
  * Ranks the last week's entries first, round-robin by caller, so that a noisy caller evicts only its own entries.
  * Anyone can have many addresses or projects, so accounts are interleaved too, and all anonymous callers count as one.
  */
-function rankFairlyByCaller<Entry extends CallerRequestSummary & { code?: string }>(
+function rankFairlyByCaller<Entry extends CallerItemUsageSummary & { code?: string }>(
   entries: readonly Entry[],
 ): Entry[] {
-  const accountOf = ({ caller, project }: CallerRequestSummary) =>
+  const accountOf = ({ caller, project }: CallerItemUsageSummary) =>
     isIP(caller) === 0 ? caller : project === '' ? '(anonymous)' : '(rejected token)'
   const all = sortActivityByLatestRequest(entries)
   const recent = all.filter(({ lastAt }) => (all[0]?.lastAt ?? 0) - lastAt < WEEK_MS)

@@ -4,7 +4,7 @@ import type { TrafficTotals } from '../statistics.ts'
 import {
   type ActivityHistory,
   anonymizeActivity,
-  type CallerRequestSummary,
+  type CallerItemUsageSummary,
   HOUR_MS,
   type HourlyTraffic,
   type RejectedRequestSummary,
@@ -44,7 +44,7 @@ export interface ActivityRecorderParts {
   readonly log: Log
 }
 
-type Request = Pick<CallerRequestSummary, 'item' | 'caller' | 'project'>
+type Request = Pick<CallerItemUsageSummary, 'item' | 'caller' | 'project'>
 
 /** Records the history that operators see. It is collected in memory, and saved at least once a minute. */
 export class ActivityRecorder {
@@ -134,7 +134,7 @@ export class ActivityRecorder {
     return this.#saveOrWarn()
   }
 
-  #singleRequestNow(): Pick<CallerRequestSummary, 'firstAt' | 'lastAt' | 'count'> {
+  #singleRequestNow(): Pick<CallerItemUsageSummary, 'firstAt' | 'lastAt' | 'count'> {
     const now = this.#parts.now()
     return { firstAt: now, lastAt: now, count: 1 }
   }

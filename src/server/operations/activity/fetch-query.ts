@@ -3,7 +3,7 @@ import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-addre
 import { parseModuleVersion, parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import { parseVersionConstraint, satisfiesConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { CursorPage } from '../../cache/cursor-page.ts'
-import type { ActivityHistory, CallerRequestSummary } from './activity-history.ts'
+import type { ActivityHistory, CallerItemUsageSummary } from './activity-history.ts'
 import { sortActivityByLatestRequest } from './activity-log.ts'
 import { getAddressFromItemName, normalizeAddressForSearch, parseItemNameSearchTerm } from './name-query.ts'
 
@@ -35,14 +35,14 @@ export function queryUsageHistory(
   const { name, path, version: attached } = parseItemNameSearchTerm(query.address ?? '')
   const matchesVersion = createVersionMatcher(query.version?.trim() || attached || '')
   const who = query.caller?.trim().toLowerCase() ?? ''
-  const isByCaller = ({ caller, project }: CallerRequestSummary) => `${caller} ${project}`.toLowerCase().includes(who)
+  const isByCaller = ({ caller, project }: CallerItemUsageSummary) => `${caller} ${project}`.toLowerCase().includes(who)
   const addresses = [...new Set([...fetches, ...lists].map(({ item }) => getAddressFromItemName(item)))]
   const named = new Set(
     addresses.filter((each) => name === '' || `/${normalizeAddressForSearch(each)}/`.includes(`/${name}/`)),
   )
-  const isSelected = (each: CallerRequestSummary) => named.has(getAddressFromItemName(each.item)) && isByCaller(each)
+  const isSelected = (each: CallerItemUsageSummary) => named.has(getAddressFromItemName(each.item)) && isByCaller(each)
   // The ref of a repository is unknown, so it may be any version.
-  const hasVersion = ({ item }: CallerRequestSummary) =>
+  const hasVersion = ({ item }: CallerItemUsageSummary) =>
     hasGitSourcePrefix(item) || matchesVersion(item.slice(getAddressFromItemName(item).length + 1))
   const found = fetches
     .filter((each) => isSelected(each) && hasVersion(each))
@@ -72,13 +72,13 @@ export function queryUsageHistory(
   }
 }
 
-function toFetch({ item, caller, project, firstAt, lastAt }: CallerRequestSummary): UsageHistoryEntry {
+function toFetch({ item, caller, project, firstAt, lastAt }: CallerItemUsageSummary): UsageHistoryEntry {
   const [firstFetchedAt, lastFetchedAt] = [new Date(firstAt).toISOString(), new Date(lastAt).toISOString()]
   return { item, caller, project: project || null, firstFetchedAt, lastFetchedAt }
 }
 
 /** A caller's requests for the version list and for the versions of one address all have the same key. */
-export function toCallerAndItemKey({ item, caller, project }: CallerRequestSummary): string {
+export function toCallerAndItemKey({ item, caller, project }: CallerItemUsageSummary): string {
   return `${getAddressFromItemName(item)}\n${caller}\n${project}`
 }
 

@@ -15,7 +15,7 @@ import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { isViolationEnforced } from '../../policy/policy.ts'
 import type { CacheListingQuery } from '../cached-item-lister.ts'
-import type { ListingRowByKind, OperationsByKind } from '../kinds/kind.ts'
+import type { ListingRowByKind, OperationsByItemKind } from '../kinds/kind.ts'
 import {
   type CatalogEntry,
   type CatalogItem,
@@ -46,7 +46,7 @@ export interface CatalogDetailsReaderParts {
   ) => Promise<CursorPage<ListingRowByKind[K]>>
   readonly releaseTags: (address: RepositoryAddress) => Promise<ReadonlyMap<string, string>>
   readonly moduleDocs: (id: ModuleVersionId, publishedAt?: number) => Promise<ModuleDocs | undefined>
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   readonly sources: AllowedUpstreamSources
 }
 

@@ -33,7 +33,10 @@ export interface CatalogEntry {
 }
 
 /** Groups items that are sorted by name. */
-export function groupItemsByAddress(items: readonly CatalogItem[], useOf: (name: string) => ItemUsage): CatalogEntry[] {
+export function groupCatalogItemsByAddress(
+  items: readonly CatalogItem[],
+  useOf: (name: string) => ItemUsage,
+): CatalogEntry[] {
   const groups: CatalogEntry[] = []
   for (let start = 0; start < items.length; ) {
     const [address = ''] = items[start]?.name.split(' ', 1) ?? []

@@ -2,7 +2,7 @@ import { distance } from 'fastest-levenshtein'
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { type ItemKind, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
-import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import {
   hasGitSourcePrefix,
   parseRepositoryFromGitSource,
@@ -12,7 +12,7 @@ import type { ItemUsage } from '../../cache/inventory/item-usage-tracker.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { isViolationEnforced } from '../../policy/policy.ts'
 import { type ListInHouseItems, mergeInHouseItems } from '../in-house-inventory.ts'
-import type { FleetBucketContents } from '../transfer/export.ts'
+import type { ExportableBucketContents } from '../transfer/export.ts'
 import { CatalogDetailsReader, type CatalogDetailsReaderParts } from './catalog-details.ts'
 import {
   buildCatalogEntry,
@@ -20,7 +20,7 @@ import {
   type CatalogItem,
   type CatalogKind,
   getVersionOfCatalogItem,
-  groupItemsByAddress,
+  groupCatalogItemsByAddress,
   isCatalogItemCached,
   matchesCatalogSearchWords,
 } from './catalog-entry.ts'
@@ -80,7 +80,7 @@ export interface CatalogSearchResults {
 
 export interface CatalogParts extends CatalogDetailsReaderParts {
   /** The contents of the data directory or, in a fleet, of the bucket. */
-  readonly contents: (signal: AbortSignal) => Promise<FleetBucketContents>
+  readonly contents: (signal: AbortSignal) => Promise<ExportableBucketContents>
   readonly useOf: (name: string) => ItemUsage
   readonly isPinned: (name: string) => boolean
   readonly listPublished: ListInHouseItems
@@ -194,16 +194,16 @@ export class Catalog {
     const published = await listing
     const items = mergeInHouseItems(all.items, published.items)
     const ofKind = (wanted: ItemKind) =>
-      groupItemsByAddress(
+      groupCatalogItemsByAddress(
         items.filter(({ kind }) => kind === wanted),
         useOf,
       )
     const packaged = ofKind('provider')
     const groups = {
-      provider: packaged.filter(({ address }) => !findProgramByAddress(address)),
-      program: packaged.filter(({ address }) => findProgramByAddress(address)),
+      provider: packaged.filter(({ address }) => !findMirroredProgramByAddress(address)),
+      program: packaged.filter(({ address }) => findMirroredProgramByAddress(address)),
       module: ofKind('module'),
-      repository: groupItemsByAddress(copies, useOf),
+      repository: groupCatalogItemsByAddress(copies, useOf),
       isIncomplete: published.warnings.length > 0,
     }
     // Otherwise each lookup of one page would wait for an origin that hangs.

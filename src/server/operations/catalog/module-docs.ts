@@ -16,7 +16,7 @@ import {
 } from '../../mirror/modules/configuration-files.ts'
 import type { ModuleDependencySummary } from '../../mirror/modules/module-calls.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
-import type { CachedModuleContent } from '../../mirror/modules/module-record.ts'
+import type { CachedModuleSnapshot } from '../../mirror/modules/module-record.ts'
 import type { ModuleStore } from '../../mirror/modules/module-store.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
@@ -71,7 +71,7 @@ export function createModuleDocsReader({ moduleStore, blobs, calls, upstreamFor,
     }
     return docsCache.get(key) ?? (await limit.run(async () => docsCache.get(key) ?? (await load())))
   }
-  const readCached = async ({ digest, subfolder }: CachedModuleContent, signal: AbortSignal): Promise<ModuleDocs> => {
+  const readCached = async ({ digest, subfolder }: CachedModuleSnapshot, signal: AbortSignal): Promise<ModuleDocs> => {
     await using blob = await blobs.open(digest)
     if (blob === undefined) throw new UnreadableArchive('its archive is no longer cached')
     const root = joinSourceTreePath('', subfolder)

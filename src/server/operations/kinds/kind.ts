@@ -7,7 +7,7 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { RequestContext } from '../../mirror/request-context.ts'
 import type { OriginVersionList } from '../../mirror/version-list-cache.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import type { VersionMetadataSource } from '../../mirror/visibility/version-date-and-signer-lookup.ts'
 import type { VersionCacheExplanation } from '../maintenance/explanation-summary.ts'
 import type { NewReleasePrefetchResult } from '../prefetch/prefetch.ts'
@@ -57,15 +57,15 @@ export interface ListingRowByKind {
   module: CachedModule
 }
 
-export type ItemUsageLookup = (name: string) => Pick<ListingRowByKind[ItemKind], 'lastUsedAt' | 'hits' | 'pins'>
+export type ItemHitsAndPinsLookup = (name: string) => Pick<ListingRowByKind[ItemKind], 'lastUsedAt' | 'hits' | 'pins'>
 
 /** The operations for one kind of item. Shared operations implement the common rules, and delegate the rest here. */
 export interface ItemKindOperations<K extends ItemKind> {
   at(address: AddressByItemKind[K]): ProviderOrModuleOperations
   /** The rows of these items, in their order, without items that were removed meanwhile. */
-  describe(items: readonly CachedItem[], usageOf: ItemUsageLookup): Promise<ListingRowByKind[K][]>
-  createImportReader(view: CallerView, signal: AbortSignal): ImportRecordReader
+  describe(items: readonly CachedItem[], usageOf: ItemHitsAndPinsLookup): Promise<ListingRowByKind[K][]>
+  createImportReader(view: CallerAccessView, signal: AbortSignal): ImportRecordReader
 }
 
 /** The table of kinds; `server/startup/use-cases.ts` fills it. */
-export type OperationsByKind = { readonly [K in ItemKind]: ItemKindOperations<K> }
+export type OperationsByItemKind = { readonly [K in ItemKind]: ItemKindOperations<K> }

@@ -7,10 +7,10 @@ import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
 import { createInternalRequestContext } from '../../mirror/request-context.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { OperationsByKind } from '../kinds/kind.ts'
+import type { OperationsByItemKind } from '../kinds/kind.ts'
 
 export interface CachedVersionRemoverParts {
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   readonly inventory: CacheInventory
   readonly removal: ItemRemover
   readonly holds: BlobHoldTracker

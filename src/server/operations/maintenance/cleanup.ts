@@ -4,7 +4,7 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import type { ItemSelector } from '../../../terraform/protocol/item-address.ts'
-import { findProgramByName } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByName } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { stripPlatformFromName, toLastImportTimeKey } from '../../cache/inventory/import-times.ts'
@@ -16,7 +16,7 @@ import type { RepositoryOperations } from '../repositories/repository-operations
 import { matchesNamePrefix } from '../transfer/export-selection.ts'
 
 /** A package, a module version or a repository. Items with the same digest share their bytes. */
-export interface CleanupCandidate {
+export interface UnpinnedItemCleanupCandidate {
   readonly name: string
   readonly size: number
   readonly cachedAt: number
@@ -27,7 +27,7 @@ type PurgeItem = (scope: ItemSelector) => Promise<PurgeResult>
 
 export interface UnpinnedItemCleanupParts {
   /** Everything that is cached; in a fleet, also in the bucket. Afterward, `pins` and `lastUseOf` are up to date. */
-  readonly listStored: (signal: AbortSignal) => Promise<readonly CleanupCandidate[]>
+  readonly listStored: (signal: AbortSignal) => Promise<readonly UnpinnedItemCleanupCandidate[]>
   /** Takes a name as `ItemUsageTracker` has it. Returns zero if the item was never used. */
   readonly lastUseOf: (name: string) => number
   readonly activity: Pick<ActivityRecorder, 'read'>
@@ -69,7 +69,7 @@ export class UnpinnedItemCleanup {
     this.#assertSafeToRun(request, stored)
     const named = selectNamed(request, stored)
     const { lastActive, hasUses } = await this.#readActivity(stored)
-    const isOld = (item: CleanupCandidate) => lastActive(item) < usedBefore
+    const isOld = (item: UnpinnedItemCleanupCandidate) => lastActive(item) < usedBefore
     const chosen = named.filter((item) => !pins.isPinned(item.name) && isOld(item))
     const removed = dryRun ? chosen : await this.#remove(chosen, isOld, signal, onRemoved)
     const warnings = pins.list().flatMap(({ name, incomplete }) => {
@@ -79,7 +79,7 @@ export class UnpinnedItemCleanup {
       warnings.push(
         "the mirror has no record of any client's request, so only the times of imports and downloads count",
       )
-    const describe = (item: CleanupCandidate) => {
+    const describe = (item: UnpinnedItemCleanupCandidate) => {
       return { item: item.name, size: item.size, unusedSince: new Date(lastActive(item)).toISOString() }
     }
     return {
@@ -101,7 +101,7 @@ export class UnpinnedItemCleanup {
   }
 
   /** Exports carry no pins, so on a new sealed mirror everything is unpinned. */
-  #assertSafeToRun({ prefix, unusedFor }: PurgeUnpinnedRequest, stored: readonly CleanupCandidate[]): void {
+  #assertSafeToRun({ prefix, unusedFor }: PurgeUnpinnedRequest, stored: readonly UnpinnedItemCleanupCandidate[]): void {
     const { pins } = this.#parts
     const [unreadable] = pins.unreadable
     if (unreadable !== undefined)
@@ -113,7 +113,7 @@ export class UnpinnedItemCleanup {
   }
 
   /** The platforms of a version age together: a client with a cache of its own requests only the version's metadata. */
-  async #readActivity(stored: readonly CleanupCandidate[]) {
+  async #readActivity(stored: readonly UnpinnedItemCleanupCandidate[]) {
     const { activity, lastUseOf } = this.#parts
     const requestedAt = new Map<string, number>()
     for (const { item, lastAt } of (await activity.read()).fetches) {
@@ -123,7 +123,7 @@ export class UnpinnedItemCleanup {
     const versions = Map.groupBy(stored, ({ name }) => stripPlatformFromName(name))
     return {
       hasUses: requestedAt.size > 0 || stored.some(({ name }) => lastUseOf(name) > 0),
-      lastActive({ name }: CleanupCandidate): number {
+      lastActive({ name }: UnpinnedItemCleanupCandidate): number {
         const version = stripPlatformFromName(name)
         const times = (versions.get(version) ?? []).flatMap((each) => [each.cachedAt, lastUseOf(each.name)])
         return Math.max(...times, lastUseOf(toLastImportTimeKey(version)), requestedAt.get(version) ?? 0)
@@ -133,13 +133,13 @@ export class UnpinnedItemCleanup {
 
   /** Skips an item that was pinned or used after it was chosen. */
   async #remove(
-    chosen: readonly CleanupCandidate[],
-    isOld: (item: CleanupCandidate) => boolean,
+    chosen: readonly UnpinnedItemCleanupCandidate[],
+    isOld: (item: UnpinnedItemCleanupCandidate) => boolean,
     signal: AbortSignal,
     onRemoved: (name: string) => void,
   ) {
     const { inBatch, repositories, log } = this.#parts
-    const removed: CleanupCandidate[] = []
+    const removed: UnpinnedItemCleanupCandidate[] = []
     await inBatch(async (purge) => {
       for await (const item of withEventLoopYields(chosen)) {
         if (signal.aborted) return
@@ -160,7 +160,10 @@ export class UnpinnedItemCleanup {
   }
 }
 
-function selectNamed({ prefix, only }: PurgeUnpinnedRequest, stored: readonly CleanupCandidate[]): CleanupCandidate[] {
+function selectNamed(
+  { prefix, only }: PurgeUnpinnedRequest,
+  stored: readonly UnpinnedItemCleanupCandidate[],
+): UnpinnedItemCleanupCandidate[] {
   const names = stored.map(({ name }) => name)
   const found = prefix === '' ? { prefix } : expandItemNamePrefix(prefix, names)
   if ('problem' in found) {
@@ -172,7 +175,10 @@ function selectNamed({ prefix, only }: PurgeUnpinnedRequest, stored: readonly Cl
 }
 
 /** An archive counts once, and only if no remaining item needs it. */
-function measureFreed(removed: readonly CleanupCandidate[], stored: readonly CleanupCandidate[]): number {
+function measureFreed(
+  removed: readonly UnpinnedItemCleanupCandidate[],
+  stored: readonly UnpinnedItemCleanupCandidate[],
+): number {
   const gone = new Set(removed)
   const sizes = new Map(removed.map(({ name, digest = name, size }) => [digest, size]))
   for (const item of stored) if (!gone.has(item)) sizes.delete(item.digest ?? item.name)
@@ -181,7 +187,7 @@ function measureFreed(removed: readonly CleanupCandidate[], stored: readonly Cle
 
 /** The history has a program under its short name. */
 function fullAddress(address: string): string {
-  const program = findProgramByName(address)
+  const program = findMirroredProgramByName(address)
   return program === undefined ? address : formatProviderAddress(program.address)
 }
 

@@ -8,7 +8,7 @@ import { describeTimeAgo, errorToExplainFinding } from './explain-findings.ts'
 type Listing = 'listed' | 'notListed' | 'unknown'
 
 /** The findings from an origin's cached version list. */
-export interface VersionListExplanation {
+export interface CachedVersionListFindings {
   readonly listing: Listing
   /** The next request queries the origin for a new list. */
   readonly isStale: boolean
@@ -20,7 +20,7 @@ export function explainVersionList(
   { found, failure }: CachedVersionListState<OriginVersionList>,
   version: Version | undefined,
   { now, freshForMs }: { now: number; freshForMs: number },
-): VersionListExplanation {
+): CachedVersionListFindings {
   const failed = failure === undefined ? [] : [errorToExplainFinding({ about: 'origin' }, failure.error, failure.at)]
   if (found === undefined) {
     const text = 'No list of versions is cached: the next request fetches it from the origin.'

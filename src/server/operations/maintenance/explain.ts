@@ -9,20 +9,20 @@ import {
   parseItemAddress,
   parseItemVersionOrThrow,
 } from '../../../terraform/protocol/item-address.ts'
-import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
-import type { CallerView } from '../../mirror/view.ts'
-import type { OperationsByKind } from '../kinds/kind.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
+import type { OperationsByItemKind } from '../kinds/kind.ts'
 import { formatNewestVersions } from './explain-findings.ts'
-import { explainVersionList, type VersionListExplanation } from './explain-list.ts'
-import { summarizeVersionAvailability, summarizeVersionListAvailability } from './explanation-summary.ts'
+import { type CachedVersionListFindings, explainVersionList } from './explain-list.ts'
+import { describeListingAndCacheStatus, summarizeVersionAvailability } from './explanation-summary.ts'
 
 /**
  * A sealed origin's version list is never used. The text names only this origin, because in-house origins are not
  * sealed.
  */
-const SEALED: VersionListExplanation = {
+const SEALED: CachedVersionListFindings = {
   listing: 'unknown',
   isStale: false,
   findings: [
@@ -38,7 +38,7 @@ type OriginSettings = Partial<Record<'filesystem' | 'keys' | 'networkMirror', st
 
 export interface ItemExplainerParts {
   readonly settingsOf?: (hostname: Hostname) => OriginSettings | undefined
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   readonly sources: AllowedUpstreamSources
   readonly defaultHost: Hostname
   readonly now: () => number
@@ -58,13 +58,13 @@ export class ItemExplainer {
    * Explains a provider or module, or one version of it. The host of the address is optional.
    * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`, `STORAGE_FAILED`
    */
-  async explain(view: CallerView, addressText: string, versionText?: string): Promise<ExplainResult> {
+  async explain(view: CallerAccessView, addressText: string, versionText?: string): Promise<ExplainResult> {
     const item = parseItemAddress(addressText, this.#parts.defaultHost)
     const version = versionText === undefined ? undefined : parseItemVersionOrThrow(item.kind, versionText)
     const address = formatItemAddress(item)
     const subject = { address, version: version ?? null }
     const { hostname } = item.address
-    const isProgram = findProgramByAddress(address) !== undefined
+    const isProgram = findMirroredProgramByAddress(address) !== undefined
     if (isProgram ? !view.servesPrograms?.() : !view.allowsOrigin(hostname)) {
       const remedy = isProgram ? '`programs: {}` to the configuration' : 'the host to `origins`'
       const text = `${address} is hidden: this mirror does not serve ${hostname}; its operator can add ${remedy}.`
@@ -99,7 +99,7 @@ export class ItemExplainer {
     const general = (await operations.explainAddress?.()) ?? []
     if (version === undefined) {
       const cached = await operations.cachedVersions()
-      const summary = summarizeVersionListAvailability(list, cached.length, isSealed)
+      const summary = describeListingAndCacheStatus(list, cached.length, isSealed)
       return { summary, facts: [...list.findings, ...general, explainVersions(cached)] }
     }
     const explained = await operations.explainVersion(version)

@@ -1,11 +1,11 @@
 import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import { pluralize } from '../../../base/plural.ts'
 import { getDamagedCacheFileRemedy } from './explain-findings.ts'
-import type { VersionListExplanation } from './explain-list.ts'
+import type { CachedVersionListFindings } from './explain-list.ts'
 
 /** What the summary of one version is made from. */
 export interface VersionCacheExplanation {
-  readonly list: VersionListExplanation
+  readonly list: CachedVersionListFindings
   /** How many of its archives are cached. */
   readonly cached: number
   /** How many platforms have verified metadata. For a module, 1 if it is cached. */
@@ -14,8 +14,8 @@ export interface VersionCacheExplanation {
 }
 
 /** Summarizes a provider or module with `cached` cached versions. Continues a sentence that starts with its name. */
-export function summarizeVersionListAvailability(
-  { listing, isStale, findings }: VersionListExplanation,
+export function describeListingAndCacheStatus(
+  { listing, isStale, findings }: CachedVersionListFindings,
   cached: number,
   isSealed: boolean,
 ): string {

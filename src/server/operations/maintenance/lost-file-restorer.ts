@@ -4,10 +4,10 @@ import type { CachedFile } from '../../cache/inventory/item-records.ts'
 import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { OperationsByKind } from '../kinds/kind.ts'
+import type { OperationsByItemKind } from '../kinds/kind.ts'
 
 export interface LostFileRestorerParts {
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   readonly sources: AllowedUpstreamSources
   readonly blobs: Pick<BlobStore, 'stat'>
   readonly removal: Pick<ItemRemover, 'remove'>

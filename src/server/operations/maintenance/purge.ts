@@ -2,10 +2,10 @@ import type { PurgeResult } from '../../../admin-api/changes.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { dispatchByItemKind, formatItemName, type ItemSelector } from '../../../terraform/protocol/item-address.ts'
 import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
-import type { OperationsByKind } from '../kinds/kind.ts'
+import type { OperationsByItemKind } from '../kinds/kind.ts'
 
 export interface CachePurgerParts {
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   readonly removal: Pick<ItemRemover, 'removeVersion'>
 }
 

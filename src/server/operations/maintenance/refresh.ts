@@ -11,13 +11,13 @@ import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import { createInternalRequestContext } from '../../mirror/request-context.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import { getVersionsFromCachedList } from '../../mirror/version-list-cache.ts'
-import { assertItemOriginServed, type CallerView } from '../../mirror/view.ts'
-import type { OperationsByKind } from '../kinds/kind.ts'
+import { assertItemOriginServed, type CallerAccessView } from '../../mirror/view.ts'
+import type { OperationsByItemKind } from '../kinds/kind.ts'
 
 export interface CachedItemRefresherParts {
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   readonly sources: AllowedUpstreamSources
-  readonly view: CallerView
+  readonly view: CallerAccessView
   readonly defaultHost: Hostname
 }
 

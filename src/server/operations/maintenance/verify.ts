@@ -6,7 +6,7 @@ import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CachedFile, CachedFilesOfVersion } from '../../cache/inventory/item-records.ts'
-import type { ScrubObserver } from '../../cache/observer.ts'
+import type { CacheVerificationObserver } from '../../cache/observer.ts'
 import type { VerifyingBlobStore } from '../../store/verifying-blob-store.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
@@ -48,7 +48,7 @@ export interface VerifyJobHandlerParts extends VerifySweepParts {
   readonly fleet?: FleetBucketRepair | undefined
   /** Bytes per second. */
   readonly rate: Reloadable<number>
-  readonly observer?: ScrubObserver
+  readonly observer?: CacheVerificationObserver
 }
 
 interface Run {

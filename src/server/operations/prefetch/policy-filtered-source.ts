@@ -1,22 +1,22 @@
 import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import type { PolicyViolation } from '../../policy/policy.ts'
-import type { OperationsByKind } from '../kinds/kind.ts'
+import type { OperationsByItemKind } from '../kinds/kind.ts'
 import type { NewReleasePrefetchResult, NewReleasePrefetchSource } from './prefetch.ts'
-import type { PrefetchCandidate } from './watch-list.ts'
+import type { PrefetchCandidateVersion } from './watch-list.ts'
 
 /** No client waits, so a slow origin gets more time than clients give it. */
 const METADATA_TIMEOUT_MS = 120_000
 
-type PolicyView = CallerView & { readonly filter?: PolicyFilter }
+type PolicyView = CallerAccessView & { readonly filter?: PolicyFilter }
 
 export interface PolicyFilteredPrefetchSourceParts {
   /** The views that callers can have now. */
   readonly views: () => readonly PolicyView[]
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   /** Undefined without other replicas. */
   readonly fleet: { isPurged(id: ItemVersion): Promise<boolean> } | undefined
   readonly shutdown: AbortSignal
@@ -30,7 +30,7 @@ export class PolicyFilteredPrefetchSource implements NewReleasePrefetchSource {
     this.#parts = parts
   }
 
-  async versions(item: ItemAddress): Promise<readonly PrefetchCandidate[]> {
+  async versions(item: ItemAddress): Promise<readonly PrefetchCandidateVersion[]> {
     const { kinds, shutdown } = this.#parts
     if (this.#viewsOf(item).length === 0) return []
     const { versions } = await dispatchByItemKind(kinds, item).fetchList(
@@ -56,8 +56,8 @@ export class PolicyFilteredPrefetchSource implements NewReleasePrefetchSource {
 
   async #allowed(
     item: ItemAddress,
-    listed: readonly { version: Version; platforms?: PrefetchCandidate['platforms'] }[],
-  ): Promise<PrefetchCandidate[]> {
+    listed: readonly { version: Version; platforms?: PrefetchCandidateVersion['platforms'] }[],
+  ): Promise<PrefetchCandidateVersion[]> {
     const versions = listed.map(({ version }) => version)
     const violationsByView = await Promise.all(
       this.#viewsOf(item).map(({ filter }) => filter?.evaluateVersions(item, versions)),

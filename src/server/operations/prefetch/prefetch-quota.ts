@@ -8,7 +8,7 @@ import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { NewReleasePrefetchTracker } from './prefetch-tracker.ts'
 import { isNewerInSameSeries } from './watch-list.ts'
 
-export interface PrefetchQuotaParts {
+export interface PrefetchDiskQuotaParts {
   /** May be infinite. */
   readonly maxBytes: number
   readonly usedWithinMs: number
@@ -21,10 +21,10 @@ export interface PrefetchQuotaParts {
 }
 
 /** The space that unused prefetched items may take. Its methods throw MirrorError `STORAGE_*`. */
-export class PrefetchQuota {
-  readonly #parts: PrefetchQuotaParts
+export class PrefetchDiskQuota {
+  readonly #parts: PrefetchDiskQuotaParts
 
-  constructor(parts: PrefetchQuotaParts) {
+  constructor(parts: PrefetchDiskQuotaParts) {
     this.#parts = parts
   }
 

@@ -14,12 +14,12 @@ import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
-import type { PrefetchQuota } from './prefetch-quota.ts'
+import type { PrefetchDiskQuota } from './prefetch-quota.ts'
 import type { NewReleasePrefetchTracker } from './prefetch-tracker.ts'
 import {
   buildPrefetchWatchList,
   findUpgradesToPrefetch,
-  type PrefetchCandidate,
+  type PrefetchCandidateVersion,
   type PrefetchVersionInUse,
   type PrefetchWatchEntry,
 } from './watch-list.ts'
@@ -37,7 +37,7 @@ export type NewReleasePrefetchResult =
 /** The origins, as far as policies allow them. All methods throw what a client would get. */
 export interface NewReleasePrefetchSource {
   /** The allowed versions that the origin lists now. */
-  versions(item: ItemAddress): Promise<readonly PrefetchCandidate[]>
+  versions(item: ItemAddress): Promise<readonly PrefetchCandidateVersion[]>
   /** Verifies the release of an item. False if a policy forbids it after all, or if the fleet has purged it. */
   approve(id: ItemVersion): Promise<boolean>
   /** Verifies and caches an item. Aborts a package over `maxBytes`. A module's size is known only afterward. */
@@ -47,7 +47,7 @@ export interface NewReleasePrefetchSource {
 export interface NewReleasePrefetcherParts {
   readonly usedWithinMs: number
   readonly everyMs: number
-  readonly quota: PrefetchQuota
+  readonly quota: PrefetchDiskQuota
   readonly source: NewReleasePrefetchSource
   readonly prefetched: NewReleasePrefetchTracker
   readonly inventory: CacheInventory

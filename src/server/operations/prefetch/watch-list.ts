@@ -28,7 +28,7 @@ export interface PrefetchWatchEntry {
 }
 
 /** A version that an origin lists and a policy allows. */
-export interface PrefetchCandidate {
+export interface PrefetchCandidateVersion {
   readonly version: Version
   /** Empty for modules, and if the origin does not say. */
   readonly platforms: readonly Platform[]
@@ -56,7 +56,7 @@ export async function buildPrefetchWatchList(items: readonly CachedItem[]): Prom
  * Returns the newest release of the same major version, and the newest overall. Versions that can be installed today
  * come before those that wait for their minimum age. Pre-releases are excluded.
  */
-export function findUpgradesToPrefetch(used: ItemVersion, listed: readonly PrefetchCandidate[]): ItemVersion[] {
+export function findUpgradesToPrefetch(used: ItemVersion, listed: readonly PrefetchCandidateVersion[]): ItemVersion[] {
   const newer = listed.filter(
     (each) =>
       !isPrerelease(each.version) && compareVersions(each.version, used.version) > 0 && hasPlatformOf(used, each),
@@ -68,7 +68,7 @@ export function findUpgradesToPrefetch(used: ItemVersion, listed: readonly Prefe
   return [...new Set(upgrades)].flatMap((version) => (version === undefined ? [] : { ...used, version }))
 }
 
-function hasPlatformOf(id: ItemVersion, { platforms }: PrefetchCandidate): boolean {
+function hasPlatformOf(id: ItemVersion, { platforms }: PrefetchCandidateVersion): boolean {
   return (
     id.platform === undefined ||
     platforms.length === 0 ||

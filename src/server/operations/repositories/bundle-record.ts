@@ -28,7 +28,7 @@ const BundleRecord = z.object({
 })
 
 /** The record of a repository's bundle in an export. */
-export function createGitBundleRecord(
+export function createGitBundleExportRecord(
   { name, address }: NamedRepositoryCopy,
   { digest, head, seenAt, refDates }: TemporaryGitBundle,
 ): ItemToExport {

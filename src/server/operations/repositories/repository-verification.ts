@@ -1,6 +1,6 @@
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { isMirrorError } from '../../../base/errors.ts'
-import type { ScrubObserver } from '../../cache/observer.ts'
+import type { CacheVerificationObserver } from '../../cache/observer.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
 import type { RepositoryIntegrityCheckOptions } from '../../upstream/git-repository-store.ts'
@@ -12,7 +12,7 @@ const DAMAGED = 'its files were damaged'
 export interface VerifyRepositoryOptions extends RepositoryIntegrityCheckOptions {
   /** Clones a damaged repository again from the origin or bucket, if any, and uploads what the bucket lacks. */
   readonly repair: boolean
-  readonly observer?: ScrubObserver | undefined
+  readonly observer?: CacheVerificationObserver | undefined
 }
 
 /**

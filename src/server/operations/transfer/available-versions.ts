@@ -10,21 +10,21 @@ import {
   satisfiesConstraint,
   type VersionConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import { parseVersionConstraintToWarm } from '../warm/requested-version.ts'
 
 /** The versions that a sealed mirror would offer if it had certain items. Addresses are in full. */
-export class AvailableVersionIndex {
+export class SealedMirrorVersionIndex {
   /** The platforms of all provider packages. */
   readonly platforms = new Set<string>()
   /** The clients whose default registry has any item. */
   readonly clients = new Set<TerraformOrTofu>()
   readonly #addresses = new Map<string, Map<Version, string[]>>()
   readonly #allowed = new Map<string, Version[]>()
-  readonly #view: CallerView | undefined
+  readonly #view: CallerAccessView | undefined
 
   /** `names` are those of cached items. Versions that `view` bans do not count. */
-  constructor(names: Iterable<string>, view: CallerView | undefined) {
+  constructor(names: Iterable<string>, view: CallerAccessView | undefined) {
     this.#view = view
     for (const name of new Set(names)) {
       const [address = '', version, platform] = name.split(' ') as [string, Version?, string?]

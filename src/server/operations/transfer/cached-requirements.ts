@@ -4,7 +4,7 @@ import { forEachConcurrently } from '../../../base/concurrency/for-each-concurre
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import type { Log } from '../../../base/log.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
-import { startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
+import { createRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import { getSourceTreeParentPath, joinSourceTreePath } from '../../../terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
@@ -17,13 +17,13 @@ import {
 } from '../../../terraform/protocol/repository-address.ts'
 import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { ModuleVersionId } from '../../cache/item-name.ts'
-import type { ModuleConfigFiles } from '../../mirror/modules/module-calls-reader.ts'
+import type { CachedModuleHclFiles } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
 import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import { notCachedError } from '../../mirror/upstreams.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import { repositoryNotServedError } from '../../mirror/view.ts'
 import type { GitRefLookupResult } from '../../upstream/git-repository-store.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
@@ -35,7 +35,7 @@ import type { ModuleToWarm, RepositoryToWarm } from '../warm/parsed-warm-request
 import { intersectVersionConstraintsToWarm, type VersionConstraintToWarm } from '../warm/requested-version.ts'
 import type { WarmItemProcessor } from '../warm/warm-item-processor.ts'
 import { WarmedGitRefTracker } from '../warm/warmed-refs.ts'
-import type { AvailableVersionIndex } from './available-versions.ts'
+import type { SealedMirrorVersionIndex } from './available-versions.ts'
 
 /** How many modules and commits keep their parsed files in memory. */
 const MAX_OPEN = 50
@@ -71,20 +71,20 @@ export interface CachedRequirementsReaderParts extends Pick<ModuleCallWalkerPart
   /** Undefined if no git repositories are served. */
   readonly repositories?: RepositoryOperations | undefined
   readonly defaultOrigin: Hostname
-  readonly view: CallerView
+  readonly view: CallerAccessView
   readonly log: Log
 }
 
 /** Walks modules like `warm` on a sealed mirror: it picks among the available versions, and updates no repository. */
 export class CachedRequirementsReader {
   readonly #parts: CachedRequirementsReaderParts
-  readonly #available: AvailableVersionIndex
+  readonly #available: SealedMirrorVersionIndex
   readonly #signal: AbortSignal
-  readonly #modules = new LRUCache<string, Promise<ModuleConfigFiles | null | undefined>>({ max: MAX_OPEN })
+  readonly #modules = new LRUCache<string, Promise<CachedModuleHclFiles | null | undefined>>({ max: MAX_OPEN })
   readonly #commits = new LRUCache<string, Promise<CommitConfigFiles>>({ max: MAX_OPEN })
   readonly #refs = new Map<string, Promise<GitRefLookupResult | undefined>>()
 
-  constructor(parts: CachedRequirementsReaderParts, available: AvailableVersionIndex, signal: AbortSignal) {
+  constructor(parts: CachedRequirementsReaderParts, available: SealedMirrorVersionIndex, signal: AbortSignal) {
     this.#parts = parts
     this.#available = available
     this.#signal = signal
@@ -142,7 +142,7 @@ export class CachedRequirementsReader {
     }
     const parts = this.#walkParts(module, options, missing)
     const trees = await new ModuleCallWalker(parts, { work, follows: true, needsLfs: true }).walk([
-      { module, reading: startRequirementScan({ client, defaultOrigin, signal }) },
+      { module, reading: createRequirementScan({ client, defaultOrigin, signal }) },
     ])
     const required = trees.flatMap((tree) => tree.unlocked())
     return {
@@ -211,7 +211,7 @@ export class CachedRequirementsReader {
     return getOrCompute(this.#commits, `${formatRepositoryAddress(address)} ${commit}`, open)
   }
 
-  #open(record: ModuleRecord): Promise<ModuleConfigFiles | null | undefined> {
+  #open(record: ModuleRecord): Promise<CachedModuleHclFiles | null | undefined> {
     return getOrCompute(this.#modules, `${record.address} ${record.version} ${record.state.digest}`, () =>
       this.#parts.calls.open(record),
     )

@@ -5,7 +5,7 @@ import {
   parseVersionConstraintToWarm,
   type VersionConstraintToWarm,
 } from '../warm/requested-version.ts'
-import type { AvailableVersionIndex } from './available-versions.ts'
+import type { SealedMirrorVersionIndex } from './available-versions.ts'
 import type { MissingDependency, ModuleCallRequirements } from './cached-requirements.ts'
 
 /** What a change means for roots that worked before it. */
@@ -23,7 +23,7 @@ export interface ExportImpactFinding {
 export function findPlatformsSatisfyingModuleCall(
   { providers, missing, failures }: ModuleCallRequirements,
   platforms: readonly string[],
-  available: AvailableVersionIndex,
+  available: SealedMirrorVersionIndex,
 ): string[] {
   if (missing.length > 0 || [...failures.values()].some(({ outcome }) => outcome !== 'refused')) return []
   const ofProviders = Array.from(providers, ([address, { constraint }]) =>
@@ -36,7 +36,7 @@ export function findPlatformsSatisfyingModuleCall(
 export function* findModuleCallRegressions(
   { before, after }: { readonly before: ModuleCallRequirements; readonly after: ModuleCallRequirements },
   platforms: readonly string[],
-  available: AvailableVersionIndex,
+  available: SealedMirrorVersionIndex,
 ): Generator<ExportImpactFinding> {
   yield* compareCalls(before, after)
   for (const [address, wanted] of after.providers) {
@@ -66,7 +66,7 @@ export function* findModuleCallRegressions(
 function checkProvider(
   { address, wanted }: { address: string; wanted: VersionConstraintToWarm },
   platforms: readonly string[],
-  available: AvailableVersionIndex,
+  available: SealedMirrorVersionIndex,
 ): ExportImpactFinding[] {
   const chosen = available.versionsOf(address, wanted.constraint).slice(-1)
   const cached = available.platformsOf(address, chosen)

@@ -6,7 +6,7 @@ import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../../terra
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
 import { parseVersionConstraintToWarm } from '../warm/requested-version.ts'
-import type { AvailableVersionIndex } from './available-versions.ts'
+import type { SealedMirrorVersionIndex } from './available-versions.ts'
 import {
   CachedRequirementsReader,
   type CachedRequirementsReaderParts,
@@ -47,14 +47,14 @@ export function startExportGapCheckTimeout(signal: AbortSignal): AbortSignal {
  */
 export class ExportDependencyGapChecker {
   readonly #parts: CachedRequirementsReaderParts
-  readonly #available: AvailableVersionIndex
+  readonly #available: SealedMirrorVersionIndex
   readonly #requirements: CachedRequirementsReader
   readonly #signal: AbortSignal
   readonly #earlier: VersionsBeforeImport | undefined
 
   constructor(
     parts: CachedRequirementsReaderParts,
-    available: AvailableVersionIndex,
+    available: SealedMirrorVersionIndex,
     signal: AbortSignal,
     earlier?: VersionsBeforeImport,
   ) {

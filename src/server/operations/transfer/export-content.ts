@@ -1,15 +1,15 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { dispatchByItemKind, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { type BlobStore, readBlobChunks } from '../../store/blob-store.ts'
-import type { OperationsByKind } from '../kinds/kind.ts'
+import type { OperationsByItemKind } from '../kinds/kind.ts'
 import type { LostFileRestorer } from '../maintenance/lost-file-restorer.ts'
-import { createGitBundleRecord } from '../repositories/bundle-record.ts'
+import { createGitBundleExportRecord } from '../repositories/bundle-record.ts'
 import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
 import type { ExportImpactParts } from './export-impact.ts'
 import type { ExportedItem } from './exported-item.ts'
 
 export interface ExportContentParts extends Pick<ExportImpactParts, 'repositories'> {
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   readonly blobs: BlobStore
   readonly restorer: Pick<LostFileRestorer, 'fetch'>
   /** From when the age of an item counts, if that is known. */
@@ -36,7 +36,8 @@ export async function* streamItemsForExport(
   }
   for (const copy of copies) {
     await using bundle = await parts.repositories?.export(copy, signal)
-    if (bundle !== undefined) yield { ...createGitBundleRecord(copy, bundle), size: bundle.size, bytes: bundle.read() }
+    if (bundle !== undefined)
+      yield { ...createGitBundleExportRecord(copy, bundle), size: bundle.size, bytes: bundle.read() }
   }
 }
 

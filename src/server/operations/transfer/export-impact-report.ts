@@ -1,5 +1,5 @@
 import type { ExportDependencyGap } from '../../../admin-api/transfer.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import type { WantedListTracker } from '../wanted/wanted.ts'
 import type { CachedRequirementsReaderParts } from './cached-requirements.ts'
 import type { ExportImpactFinding } from './compare-requirements.ts'
@@ -14,7 +14,7 @@ export interface ExportImpactReport {
 export interface ExportImpactReportParts extends CachedRequirementsReaderParts {
   readonly wanted: Pick<WantedListTracker, 'add' | 'list'>
   /** What clients see under the current global policy. */
-  readonly clientView: () => CallerView | undefined
+  readonly clientView: () => CallerAccessView | undefined
 }
 
 /** Also adds the missing items to the wanted list, attributed to `caller`. */

@@ -5,7 +5,7 @@ import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { InHouseItem } from '../in-house-inventory.ts'
 import { shortRefName } from '../repositories/cached-refs.ts'
 import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
-import { AvailableVersionIndex } from './available-versions.ts'
+import { SealedMirrorVersionIndex } from './available-versions.ts'
 import type { ExportImpactFinding } from './compare-requirements.ts'
 import {
   abbreviateCommit,
@@ -45,7 +45,7 @@ export async function predictExportImpact(
   limit: AbortSignal,
 ): Promise<ExportImpactReport> {
   const index = (names: readonly string[]) =>
-    yieldToEventLoop().then(() => new AvailableVersionIndex(names, parts.clientView()))
+    yieldToEventLoop().then(() => new SealedMirrorVersionIndex(names, parts.clientView()))
   const checker = new ExportDependencyGapChecker(parts, await index(exported.available), limit)
   const findings: ExportImpactFinding[] = []
   for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, checker, parts, limit)))
@@ -66,8 +66,8 @@ function findBranchMove(item: CachedItem | InHouseItem): ResolvedVersionChange[]
 
 /** Most constraints choose the newest version, or the newest of a major version. */
 function* listChanges(
-  exported: AvailableVersionIndex,
-  earlier: AvailableVersionIndex,
+  exported: SealedMirrorVersionIndex,
+  earlier: SealedMirrorVersionIndex,
 ): Generator<ResolvedVersionChange> {
   for (const address of exported.addresses) {
     const newest = new Map(exported.versionsOf(address).map((version) => [getVersionNumbers(version)[0], version]))

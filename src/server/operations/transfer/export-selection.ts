@@ -1,5 +1,5 @@
 import { getCoveringPinKeys, toPinKey } from '../../cache/pins/pinned-item.ts'
-import type { PinnedSet } from '../../cache/pins/pinned-set.ts'
+import type { PinSetRecord } from '../../cache/pins/pinned-set.ts'
 
 const ENDS_WITH_VERSION_OR_PLATFORM = / \d+(?:\.\d+){2,}(?:[-+]\S+)?(?: \w+_\w+)?$/
 
@@ -32,7 +32,7 @@ export function matchesNamePrefix(name: string, prefix: string): boolean {
 
 /** A pin set can be incomplete, or name items that were never fetched, such as those of a lock file. */
 export function listUncachedPinWarnings(
-  { name: set, items, incomplete }: PinnedSet,
+  { name: set, items, incomplete }: PinSetRecord,
   prefix: string,
   cached: readonly { readonly name: string }[],
 ): string[] {

@@ -4,7 +4,7 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { packTar } from '../../../base/files/tar.ts'
 import { pluralize } from '../../../base/plural.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { findProgramByHost } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByHost } from '../../../terraform/protocol/programs.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import { parseItemName, toPackageId } from '../../cache/item-name.ts'
@@ -44,14 +44,14 @@ export interface PreparedExport {
 }
 
 /** What the bucket of a fleet has. */
-export interface FleetBucketContents {
+export interface ExportableBucketContents {
   readonly items: readonly CachedItem[]
   readonly copies: readonly NamedRepositoryCopy[]
 }
 
 export interface CacheExporterParts extends ExportImpactParts, ExportContentParts {
   /** Undefined without other replicas. */
-  readonly fleet?: { contents(signal: AbortSignal): Promise<FleetBucketContents> } | undefined
+  readonly fleet?: { contents(signal: AbortSignal): Promise<ExportableBucketContents> } | undefined
   readonly sharedPins?: { changedAll(): Promise<void> } | undefined
   readonly listPublished: ListInHouseItems
   readonly sources: { readonly providers: ProviderUpstreamByHost }
@@ -99,7 +99,7 @@ export class CacheExporter {
       cached.map(({ name }) => name),
     )
     const selection = 'prefix' in found ? { ...requested, prefix: found.prefix } : requested
-    const isProvider = ({ id }: SelectedItem) => toPackageId(id) && !findProgramByHost(id.address.hostname)
+    const isProvider = ({ id }: SelectedItem) => toPackageId(id) && !findMirroredProgramByHost(id.address.hostname)
     const selected = (await this.#select(selection, all)).filter((each) => !isMirror || isProvider(each))
     const items = await this.#fetchLost(selected, warnings, signal)
     const set = selection.pins === undefined ? undefined : this.#parts.pins.get(selection.pins)

@@ -6,7 +6,7 @@ import {
   type Version,
 } from '../../../terraform/protocol/versions/version.ts'
 import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
-import type { AvailableVersionIndex } from './available-versions.ts'
+import type { SealedMirrorVersionIndex } from './available-versions.ts'
 import type { ExportImpactFinding } from './compare-requirements.ts'
 import { abbreviateCommit, type ExportDependencyGapChecker } from './dependency-gap-checker.ts'
 
@@ -75,8 +75,8 @@ export async function assessImportedRefImpact(
  */
 export function explainNewerVersionLacksPlatform(
   name: string,
-  before: AvailableVersionIndex,
-  after: AvailableVersionIndex,
+  before: SealedMirrorVersionIndex,
+  after: SealedMirrorVersionIndex,
 ): string[] {
   const [address = '', version, platform] = name.split(' ') as [string, Version, string?]
   if (platform === undefined || before.platformsOf(address, [version]).has(platform)) return []

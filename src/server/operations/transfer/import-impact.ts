@@ -9,7 +9,7 @@ import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import { getAddressFromItemName } from '../activity/name-query.ts'
 import { isJobItemSuccessful } from '../jobs/job-items.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
-import { AvailableVersionIndex } from './available-versions.ts'
+import { SealedMirrorVersionIndex } from './available-versions.ts'
 import {
   ExportDependencyGapChecker,
   formatExportGapCheckFailure,
@@ -60,7 +60,7 @@ export class ImportImpactReporter {
   readonly #parts: ImportImpactReporterParts
   readonly #signal: AbortSignal
   readonly #reviews = new Map<string, Review>()
-  #before: Promise<{ names: string[]; available: AvailableVersionIndex }> | undefined
+  #before: Promise<{ names: string[]; available: SealedMirrorVersionIndex }> | undefined
 
   constructor(parts: ImportImpactReporterParts, signal: AbortSignal) {
     this.#parts = parts
@@ -97,7 +97,7 @@ export class ImportImpactReporter {
     try {
       const { names, available: before } = await this.#listBefore()
       const imported = items.filter(isJobItemSuccessful).map(({ item }) => item)
-      const available = new AvailableVersionIndex([...names, ...imported], this.#parts.clientView())
+      const available = new SealedMirrorVersionIndex([...names, ...imported], this.#parts.clientView())
       const changes = (
         await Array.fromAsync(withEventLoopYields(imported), (name) =>
           explainNewerVersionLacksPlatform(name, before, available),
@@ -113,7 +113,7 @@ export class ImportImpactReporter {
     }
   }
 
-  async #compareAll(available: AvailableVersionIndex, limit: AbortSignal): Promise<ExportImpactReport[]> {
+  async #compareAll(available: SealedMirrorVersionIndex, limit: AbortSignal): Promise<ExportImpactReport[]> {
     const { records, wanted } = this.#parts
     for (const name of await records.children([REVIEWS])) {
       const stored = Review.safeParse(await records.get([REVIEWS, name])).data
@@ -171,11 +171,11 @@ export class ImportImpactReporter {
     await saving.catch((err: unknown) => log.warn({ address, err }, 'could not record what an import changes'))
   }
 
-  #listBefore(): Promise<{ names: string[]; available: AvailableVersionIndex }> {
+  #listBefore(): Promise<{ names: string[]; available: SealedMirrorVersionIndex }> {
     const { listAvailable, clientView } = this.#parts
     this.#before ??= listAvailable(this.#signal).then((names) => ({
       names,
-      available: new AvailableVersionIndex(names, clientView()),
+      available: new SealedMirrorVersionIndex(names, clientView()),
     }))
     return this.#before
   }

@@ -2,16 +2,16 @@ import type { ImportItemResult } from '../../../admin-api/transfer.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import { type ItemVersion, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import { type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
-import type { OperationsByKind } from '../kinds/kind.ts'
+import type { OperationsByItemKind } from '../kinds/kind.ts'
 import { createGitBundleImportReader } from '../repositories/bundle-record.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
 import { parseExportEntries } from './exported-item.ts'
 
 export interface CacheImporterParts {
-  readonly kinds: OperationsByKind
+  readonly kinds: OperationsByItemKind
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'import'> | undefined
   /** Records the time from which a version's age counts. */
@@ -54,7 +54,7 @@ export class CacheImporter {
    *   `archive`, or the reason of `signal`
    */
   async importArchive(
-    view: CallerView,
+    view: CallerAccessView,
     archive: AsyncIterable<Uint8Array>,
     signal: AbortSignal,
   ): Promise<ImportItemResult[]> {

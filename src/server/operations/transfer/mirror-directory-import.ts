@@ -16,7 +16,7 @@ import type { ProviderArchiveCache } from '../../mirror/providers/archive-cache.
 import type { PackageHashCache } from '../../mirror/providers/package-hash-cache.ts'
 import type { ProviderReleaseCache } from '../../mirror/providers/release-cache.ts'
 import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
-import { assertOriginAllowed, type CallerView } from '../../mirror/view.ts'
+import { assertOriginAllowed, type CallerAccessView } from '../../mirror/view.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { type BlobStore, isBlobIntact } from '../../store/blob-store.ts'
 import { describeLockFileMismatch, findLockFileMismatch } from '../warm/lock-comparison.ts'
@@ -54,7 +54,7 @@ export class MirrorDirectoryImporter {
    * @throws MirrorError `CONFIGURATION_FILE_INVALID` for a lock file, any error from `files`, or the reason of `signal`
    */
   async importFiles(
-    view: CallerView,
+    view: CallerAccessView,
     files: AsyncIterable<TarEntry>,
     signal: AbortSignal,
   ): Promise<ImportItemResult[]> {
@@ -152,7 +152,7 @@ export class MirrorDirectoryImporter {
 }
 
 /** The error for a tar that cannot be read to its end. */
-export function damagedImportTarError(cause: unknown): MirrorError<'REQUEST_INVALID'> {
+export function damagedMirrorDirectoryTarError(cause: unknown): MirrorError<'REQUEST_INVALID'> {
   const problem = 'the tar of the directory is damaged or incomplete'
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
 }

@@ -26,13 +26,13 @@ import type { ProviderService } from '../../mirror/providers/provider-service.ts
 import type { GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import {
   addressOrVersionNotFoundError,
   formatAddressAndVersion,
   formatTooNewNotice,
   HiddenByPolicy,
-  isTooNewError,
+  isMinimumAgeError,
 } from '../../mirror/visibility/not-found-errors.ts'
 import { isViolationEnforced, type PolicyViolation } from '../../policy/policy.ts'
 import { cachedRefLacksDirectory, type GitModuleCall, type RepositoryFileReader } from './lacks-directory.ts'
@@ -75,7 +75,7 @@ export interface FailedInitDiagnosisParts {
  *   error as a nonexistent item, just as its version list does.
  */
 export async function diagnoseFailedInitRequirement(
-  view: CallerView,
+  view: CallerAccessView,
   requirement: FailedInitRequirement,
   context: RequestContext,
   parts: FailedInitDiagnosisParts,
@@ -86,7 +86,7 @@ export async function diagnoseFailedInitRequirement(
   const name = `${address} ${wanted}`
   const offered = await listVersions(view, item, context, parts).catch(async (error: unknown) => {
     // If all versions are too new, the error names the next one, which may not be the one that is needed.
-    if (isTooNewError(error)) return { value: [], reason: undefined }
+    if (isMinimumAgeError(error)) return { value: [], reason: undefined }
     if (!isMirrorError(error)) throw error
     throw withAdvice(
       error,
@@ -124,7 +124,7 @@ export async function diagnoseFailedInitRequirement(
  * @throws MirrorError `NOT_CACHED`, or the same errors as `GitRepositoryService.find`
  */
 export async function assertSealedMirrorHasRef(
-  view: CallerView,
+  view: CallerAccessView,
   call: GitModuleCall,
   signal: AbortSignal,
   { repositories, repositoryFiles, sources }: FailedInitDiagnosisParts,
@@ -146,7 +146,7 @@ export async function assertSealedMirrorHasRef(
 }
 
 /** Rewords a version list's error for developers. Uses only the code, so that hidden and missing items look alike. */
-function withAdvice(error: MirrorError, name: string, { filter }: CallerView, hint = ''): MirrorError {
+function withAdvice(error: MirrorError, name: string, { filter }: CallerAccessView, hint = ''): MirrorError {
   const { code, fields, cause } = error
   if (code === 'NOT_CACHED') {
     const message = `${name} is not on this sealed mirror${filter?.isEnforced ? ', or is not allowed for you' : ''}. Check its name, or ask the mirror's operator to import it.${hint}`
@@ -162,7 +162,7 @@ function withAdvice(error: MirrorError, name: string, { filter }: CallerView, hi
  * Otherwise returns an empty string.
  */
 async function suggestAlternativeAddress(
-  view: CallerView,
+  view: CallerAccessView,
   { item, constraint }: FailedInitRequirement,
   context: RequestContext,
   parts: FailedInitDiagnosisParts,
@@ -188,7 +188,7 @@ async function suggestAlternativeAddress(
 }
 
 function listVersions(
-  view: CallerView,
+  view: CallerAccessView,
   { kind, address }: ItemAddress,
   context: RequestContext,
   { providers, modules }: FailedInitDiagnosisParts,
@@ -200,7 +200,7 @@ function listVersions(
 
 /** The hidden version that explains best why nothing matches: one that only has to wait, or else the newest. */
 async function findDenial(
-  view: CallerView,
+  view: CallerAccessView,
   { item, constraint }: FailedInitRequirement,
   context: RequestContext,
   parts: FailedInitDiagnosisParts,
@@ -234,7 +234,7 @@ function denied({ item, violations }: Denial, name: string, nearest: string): Mi
 }
 
 async function checkPackage(
-  view: CallerView,
+  view: CallerAccessView,
   id: PackageId,
   locked: readonly string[],
   context: RequestContext,

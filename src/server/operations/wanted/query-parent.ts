@@ -4,7 +4,7 @@ import {
   EXPLAIN_MISSING_VERSION_PATH,
 } from '../../../terraform/protocol/missing-version.ts'
 import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import { assertItemOriginServed, type CallerView } from '../../mirror/view.ts'
+import { assertItemOriginServed, type CallerAccessView } from '../../mirror/view.ts'
 import type { ParentMirror } from '../../upstream/parent-upstream.ts'
 import type { FailedInitDiagnosisParts } from './check-requirement.ts'
 
@@ -24,7 +24,7 @@ interface ParentRequest {
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`; the parent's error
  */
 export async function assertParentMirrorHasItem(
-  view: CallerView,
+  view: CallerAccessView,
   item: ItemAddress,
   request: ParentRequest,
   parts: FailedInitDiagnosisParts,
@@ -37,7 +37,7 @@ export async function assertParentMirrorHasItem(
 
 /** Like `assertParentMirrorHasItem`, for a ref of a git repository. */
 export async function assertParentMirrorHasRef(
-  view: CallerView,
+  view: CallerAccessView,
   address: RepositoryAddress,
   request: ParentRequest,
   parts: FailedInitDiagnosisParts,
@@ -51,7 +51,7 @@ async function queryParent(
   parent: ParentMirror,
   path: string,
   { query, hops }: ParentRequest,
-  { filter }: CallerView,
+  { filter }: CallerAccessView,
 ): Promise<void> {
   await parent.assertHas(path + query, { signal: AbortSignal.timeout(LIMIT_MS), hops }).catch((error: unknown) => {
     // The parent's message would distinguish what is missing from what the sidecar's own policy hides.

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { detectItemKind } from '../../../terraform/protocol/item-address.ts'
-import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import { formatWarmListModuleLine } from '../../../terraform/protocol/warm-source.ts'
 
@@ -37,7 +37,7 @@ export type StoredWantedList = z.infer<typeof StoredWantedList>
 export function formatWantedListLine({ address, version, isVague, platform, directory }: WantedListEntry): string {
   if (hasGitSourcePrefix(address)) return formatWarmListModuleLine(address, directory, isVague ? undefined : version)
   if (detectItemKind(address) === 'module') return formatWarmListModuleLine(address, directory, version)
-  return [findProgramByAddress(address)?.name ?? address, version, platform].filter(Boolean).join(' ')
+  return [findMirroredProgramByAddress(address)?.name ?? address, version, platform].filter(Boolean).join(' ')
 }
 
 export function getWantedEntryKey({
@@ -56,7 +56,7 @@ export function getWantedEntryKey({
  * Removes duplicates and old entries, and applies the limits. Entries are taken newest first, round-robin by caller and
  * by project within a caller. So the caller with the most entries loses its oldest ones.
  */
-export function mergeWantedEntries(wants: readonly WantedListEntry[], now: number): WantedListEntry[] {
+export function dedupeAndTrimWantedEntries(wants: readonly WantedListEntry[], now: number): WantedListEntry[] {
   const newestFirst = wants.filter(({ lastAt }) => now - lastAt < RETENTION_MS).sort((a, b) => b.lastAt - a.lastAt)
   const distinct = [...Map.groupBy(newestFirst, getWantedEntryKey).values()].flatMap((same) => same.slice(0, 1))
   const ofCallers = [...Map.groupBy(distinct, ({ caller }) => caller).values()].map((ofCaller) =>

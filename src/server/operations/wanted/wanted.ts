@@ -11,14 +11,14 @@ import {
   satisfiesConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import { asWarmListSubdirectory, DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import { getAddressFromItemName } from '../activity/name-query.ts'
 import { LATEST_STABLE_VERSION, parseVersionConstraintToWarm } from '../warm/requested-version.ts'
 import {
+  dedupeAndTrimWantedEntries,
   formatWantedListLine,
   getWantedEntryKey,
   MAX_WANTED_LIST_ENTRIES,
-  mergeWantedEntries,
   type WantedListEntry,
 } from './wanted-entry.ts'
 
@@ -44,7 +44,7 @@ export interface WantedListTrackerParts {
   readonly hasCall: (repository: string, entry: WantedListEntry, signal: AbortSignal) => Promise<boolean>
   readonly isInHouse: (address: string) => boolean
   /** What the global policy allows now. */
-  readonly clientView: () => CallerView | undefined
+  readonly clientView: () => CallerAccessView | undefined
   readonly recordsCallers: boolean
   readonly now: () => number
   readonly log: Log
@@ -71,7 +71,7 @@ export class WantedListTracker {
    * `latest`.
    */
   add(
-    view: CallerView,
+    view: CallerAccessView,
     request: Omit<WantedListEntry, 'version' | 'isVague' | 'lastAt'> & { version: string | undefined },
   ): string | undefined {
     const { isInHouse, now } = this.#parts
@@ -85,7 +85,8 @@ export class WantedListTracker {
     const line = formatWantedListLine(entry)
     if (line.length > MAX_LINE_LENGTH) return undefined
     this.#pending.push(entry)
-    if (this.#pending.length > 2 * MAX_WANTED_LIST_ENTRIES) this.#pending = mergeWantedEntries(this.#pending, now())
+    if (this.#pending.length > 2 * MAX_WANTED_LIST_ENTRIES)
+      this.#pending = dedupeAndTrimWantedEntries(this.#pending, now())
     this.#saveSoon()
     return line
   }
@@ -98,7 +99,7 @@ export class WantedListTracker {
     const { clientView, now } = this.#parts
     const all = await this.#read()
     const view = clientView()
-    const valid = mergeWantedEntries(
+    const valid = dedupeAndTrimWantedEntries(
       all.map((entry) => this.#pseudonymize(entry)),
       now(),
     ).filter(({ address, version }) => findAllowedVersion(view, address, version) !== undefined)
@@ -182,7 +183,7 @@ export class WantedListTracker {
       const added = new Set(this.#pending)
       await store((stored) => {
         const all = [...stored, ...added].map((entry) => this.#pseudonymize(entry))
-        const merged = mergeWantedEntries(
+        const merged = dedupeAndTrimWantedEntries(
           all.filter((entry) => !shouldRemove(entry)),
           now(),
         )
@@ -208,7 +209,7 @@ function isName(text: string): boolean {
 }
 
 /** The part of a constraint that a view allows, in canonical form. Undefined if it is empty or invalid. */
-function findAllowedVersion(view: CallerView | undefined, address: string, version: string): string | undefined {
+function findAllowedVersion(view: CallerAccessView | undefined, address: string, version: string): string | undefined {
   if (hasGitSourcePrefix(address)) return version
   return parseOrUndefined(() => {
     const item = parseFullItemAddress(address)

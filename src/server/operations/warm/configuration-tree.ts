@@ -1,8 +1,8 @@
 import { posix } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { getTerraformFileKind, selectFilesForClient } from '../../../terraform/hcl/file-names.ts'
+import { getTerraformFileKind, selectTerraformOrTofuFiles } from '../../../terraform/hcl/file-names.ts'
 import { addLockedProvidersToScan } from '../../../terraform/hcl/module-requirements.ts'
-import { type RequirementScan, startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
+import { createRequirementScan, type RequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import { findTerragruntIncludeOnlyDirs, scanRootRequirements } from '../../../terraform/hcl/root-requirements.ts'
 import {
   createInMemorySourceFileSystem,
@@ -45,7 +45,7 @@ export async function scanRootModulesToWarm(
     isExtra = false,
   ): Promise<RequirementScan> => {
     const optional = isGuess || tree.files.isOptional?.(path) === true
-    const reading = startRequirementScan({ client, defaultOrigin, optional, isExtra, signal })
+    const reading = createRequirementScan({ client, defaultOrigin, optional, isExtra, signal })
     const { requirements } = reading
     if (roots.length === 1 || path === '') addLockedProvidersToScan(locked, tree, reading)
     if ((await tree.files.list(path)) !== undefined) await scanRootRequirements({ tree, path }, reading)
@@ -115,8 +115,8 @@ async function reportTofuOnly(
 ): Promise<void> {
   for (const directory of new Set([root, ...requirements.called])) {
     const names = (await tree.files.list(directory)) ?? []
-    const [name] = selectFilesForClient(names, 'module', 'tofu')
-    if (name === undefined || selectFilesForClient(names, 'module', 'terraform').length > 0) continue
+    const [name] = selectTerraformOrTofuFiles(names, 'module', 'tofu')
+    if (name === undefined || selectTerraformOrTofuFiles(names, 'module', 'terraform').length > 0) continue
     const reason = 'its directory has only .tofu files, which Terraform does not read; warm it with --for tofu'
     requirements.problems.push({
       file: joinSourceTreePath(directory, name),

@@ -4,7 +4,7 @@ import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
-import { CIRCULAR_CALL_PROBLEM, scanModuleRequirements } from '../../../terraform/hcl/module-requirements.ts'
+import { CIRCULAR_MODULE_CALL_PROBLEM, scanModuleRequirements } from '../../../terraform/hcl/module-requirements.ts'
 import {
   InitRequirements,
   type RemoteModuleCall,
@@ -19,7 +19,7 @@ import { formatRepositoryAddress } from '../../../terraform/protocol/repository-
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { formatModuleVersionId } from '../../cache/item-name.ts'
 import { redactModuleSource } from '../../mirror/modules/module-calls.ts'
-import type { ModuleCallsReader, ModuleConfigFiles } from '../../mirror/modules/module-calls-reader.ts'
+import type { CachedModuleHclFiles, ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
@@ -30,7 +30,7 @@ import type { ModuleToWarm, RepositoryToWarm, WarmCallTreeRoot } from './parsed-
 import { CallTreeProviders } from './tree-providers.ts'
 import type { WarmVersionResolver } from './version-resolver.ts'
 import { runWarmStepOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
-import { explainUnusableRef } from './warmed-refs.ts'
+import { explainWhyInitCannotInstallGitRef } from './warmed-refs.ts'
 
 /** Limit for nested remote calls; real configurations stay far below it. */
 const MAX_DEPTH = 10
@@ -74,7 +74,7 @@ export class ModuleCallWalker {
   readonly #fetched = new Map<string, Promise<ModuleRecord | undefined>>()
   readonly #cloned = new Map<string, Promise<boolean>>()
   readonly #found = new Map<string, ReturnType<RepositoryOperations['findCommit']>>()
-  readonly #modules = new LRUCache<string, Promise<ModuleConfigFiles | null | undefined>>({ max: MAX_OPEN })
+  readonly #modules = new LRUCache<string, Promise<CachedModuleHclFiles | null | undefined>>({ max: MAX_OPEN })
   readonly #commits = new LRUCache<string, Promise<CommitConfigFiles>>({ max: MAX_OPEN })
 
   /** `follows`: whether to fetch what modules call, too. */
@@ -136,7 +136,7 @@ export class ModuleCallWalker {
     await yieldToEventLoop(this.#work)
     if (chain.includes(keyOf(target))) {
       // Git submodules may contain each other, and have no arguments that could change what they need.
-      if (target.subfolder !== undefined) this.#work.coverage.addProblem({ ...origin, ...CIRCULAR_CALL_PROBLEM })
+      if (target.subfolder !== undefined) this.#work.coverage.addProblem({ ...origin, ...CIRCULAR_MODULE_CALL_PROBLEM })
       return []
     }
     if (chain.length >= MAX_DEPTH) return this.#fail(name, origin, tooDeep)
@@ -216,7 +216,7 @@ export class ModuleCallWalker {
     )
     const report = (reason: string, remedy: string) =>
       coverage.add({ file, ...(line > 0 && { line }), reason: `${nameOf(call)} ${reason}`, remedy, isExtra })
-    const unusable = explainUnusableRef(call, found, file)
+    const unusable = explainWhyInitCannotInstallGitRef(call, found, file)
     if (unusable) report(`cannot be installed by init: ${unusable.reason}`, unusable.remedy)
     const commit = unusable ? found.commit : refs.add(name, found)
     const files = await getOrCompute(this.#commits, key, () => repositories.openFiles(address, { ref, commit }, signal))

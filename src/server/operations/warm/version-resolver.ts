@@ -15,7 +15,7 @@ import { retryWhileOriginBusy } from '../../mirror/origin-wait.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import { createBackgroundRequestContext, type ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../../mirror/upstreams.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import type { ModuleToWarm } from './parsed-warm-request.ts'
 import { LATEST_STABLE_VERSION, type VersionConstraintToWarm } from './requested-version.ts'
 import type { WarmItemProcessor } from './warm-item-processor.ts'
@@ -31,15 +31,15 @@ type Listed = ValueWithCacheOutcome<readonly Version[]>
 export interface WarmVersionResolverParts {
   readonly providers: Pick<ProviderService, 'listVersions'>
   readonly modules: Pick<ModuleService, 'listVersions'>
-  readonly view: CallerView
+  readonly view: CallerAccessView
   /** What clients see under the current global policy. */
-  readonly clientView?: () => CallerView | undefined
+  readonly clientView?: () => CallerAccessView | undefined
   readonly sources: AllowedUpstreamSources
   readonly now: () => number
 }
 
 /** Lists the versions that a view shows. */
-type ListVersions = (view: CallerView, listedSince?: number) => Promise<Listed>
+type ListVersions = (view: CallerAccessView, listedSince?: number) => Promise<Listed>
 
 /**
  * Chooses the versions of one job as a client of this mirror would. A version that the global policy hides is chosen

@@ -9,7 +9,7 @@ import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import type { JobItemResult } from '../jobs/job.ts'
 import type { JobContext } from '../jobs/job-handler.ts'
 import { isJobItemSuccessful } from '../jobs/job-items.ts'
@@ -33,7 +33,7 @@ export interface WarmFetcherParts {
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'find' | 'warm'> | undefined
   readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
-  readonly view: CallerView
+  readonly view: CallerAccessView
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
   readonly log: Log

@@ -10,7 +10,7 @@ import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../../mirror/upstreams.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import type { ReadonlyWarmCoverage } from '../jobs/job.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import type { WarmCoverageTracker } from './coverage.ts'
@@ -30,12 +30,12 @@ export interface WarmDryRunResult {
   readonly coverage: ReadonlyWarmCoverage
 }
 
-export interface WarmPlannerParts {
+export interface WarmDryRunPlannerParts {
   readonly providers: Pick<ProviderService, 'findArchive' | 'getArchiveDigest' | 'hashArchive' | 'listPublishedFiles'>
   readonly modules: Pick<ModuleService, 'find'>
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'find'> | undefined
-  readonly view: CallerView
+  readonly view: CallerAccessView
   readonly sources: AllowedUpstreamSources
   /** Whether a job would also fetch what modules call. For modules that are not cached, that is not known yet. */
   readonly follows: boolean
@@ -45,17 +45,17 @@ export interface WarmPlannerParts {
 }
 
 /** Runs a dry run: looks up the requested items without downloading archives. */
-export class WarmPlanner implements WarmItemProcessor {
+export class WarmDryRunPlanner implements WarmItemProcessor {
   readonly signal: AbortSignal
   readonly log: Log
   readonly coverage: WarmCoverageTracker
   readonly refs = new WarmedGitRefTracker()
-  readonly #parts: WarmPlannerParts
+  readonly #parts: WarmDryRunPlannerParts
   readonly #failures = new Map<string, JobItemFailure>()
   readonly #endsAt: number
   readonly #items = new Map<string, WarmDryRunItem>()
 
-  constructor(parts: WarmPlannerParts, signal: AbortSignal, coverage: WarmCoverageTracker) {
+  constructor(parts: WarmDryRunPlannerParts, signal: AbortSignal, coverage: WarmCoverageTracker) {
     this.coverage = coverage
     this.#parts = parts
     this.signal = signal

@@ -2,9 +2,9 @@ import { withEventLoopYields, yieldToEventLoop } from '../../../base/concurrency
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import { LOCK_FILE_NAME, parseLockFile } from '../../../terraform/hcl/lock-file.ts'
-import { startRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
+import { createRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
-import { skipsLfsFiles } from '../../../terraform/protocol/git-lfs.ts'
+import { isGitLfsSkipSmudgeSet } from '../../../terraform/protocol/git-lfs.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { parseItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
@@ -63,7 +63,7 @@ export async function parseWarmRequest(
     const trees = await Array.fromAsync(withEventLoopYields(distinctModules(modules)), (module): WarmCallTreeRoot => {
       const host = 'wanted' in module ? module.address.hostname : registry
       const user = client ?? findClientByDefaultRegistry(host) ?? findClientByDefaultRegistry(registry) ?? 'terraform'
-      return { module, reading: startRequirementScan({ client: user, defaultOrigin, signal }) }
+      return { module, reading: createRequirementScan({ client: user, defaultOrigin, signal }) }
     })
     return { providers, trees }
   })
@@ -89,7 +89,7 @@ export async function parseWarmRequest(
     ],
     platforms: all,
     followModules: request.followModules,
-    needsLfs: !skipsLfsFiles(request.checkout?.environment ?? {}),
+    needsLfs: !isGitLfsSkipSmudgeSet(request.checkout?.environment ?? {}),
   }
 }
 

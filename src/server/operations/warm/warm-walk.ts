@@ -5,7 +5,7 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import { NO_WARM_REQUIREMENT_LOCATION, pickWarmItemLocationToReport } from './coverage.ts'
 import { ModuleCallWalker, type ModuleCallWalkerParts } from './module-walk.ts'
 import type { LockFileEntryWithLocation, ParsedWarmRequest, PlatformSelection } from './parsed-warm-request.ts'
@@ -17,7 +17,7 @@ import { runWarmStepOrRecordFailure, type WarmItemProcessor } from './warm-item-
 export interface WarmWalkParts extends ModuleCallWalkerParts {
   readonly versionResolver: WarmVersionResolver
   readonly providers: Pick<ProviderService, 'listPackages' | 'getDownload'>
-  readonly view: CallerView
+  readonly view: CallerAccessView
 }
 
 /** A provider whose version is to be chosen. */

@@ -7,7 +7,7 @@ import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
-import type { CallerView } from '../../mirror/view.ts'
+import type { CallerAccessView } from '../../mirror/view.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
 import type { PinSetOperations } from '../pins.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
@@ -18,7 +18,7 @@ import { ParsedHclMemoryBudget } from './syntax-budget.ts'
 import { WarmVersionResolver } from './version-resolver.ts'
 import { WarmFetcher } from './warm-fetcher.ts'
 import type { WarmItemProcessor } from './warm-item-processor.ts'
-import { type WarmDryRunResult, WarmPlanner } from './warm-planner.ts'
+import { WarmDryRunPlanner, type WarmDryRunResult } from './warm-planner.ts'
 import { WarmJobRequest } from './warm-request.ts'
 import { parseWarmRequest } from './warm-request-parser.ts'
 import { walkWarmRequest } from './warm-walk.ts'
@@ -41,9 +41,9 @@ export interface CacheWarmerParts {
   readonly isOwnHost?: (host: string) => boolean
   readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
   /** Items that it hides are not warmed. */
-  readonly view: CallerView
+  readonly view: CallerAccessView
   /** What clients see under the current global policy. */
-  readonly clientView?: () => CallerView | undefined
+  readonly clientView?: () => CallerAccessView | undefined
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
   /** As in `ServerOptions`. */
@@ -91,7 +91,7 @@ export class CacheWarmer {
 
   async #plan(parsed: ParsedWarmRequest, signal: AbortSignal): Promise<WarmDryRunResult> {
     const { planLimitMs: limitMs = PLAN_MS } = this.#parts
-    const planner = new WarmPlanner(
+    const planner = new WarmDryRunPlanner(
       { ...this.#parts, follows: parsed.followModules, limitMs },
       signal,
       new WarmCoverageTracker(parsed),

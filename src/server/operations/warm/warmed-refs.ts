@@ -23,7 +23,7 @@ export class WarmedGitRefTracker {
 }
 
 /** Why `init` cannot install a ref that exists, with or without the mirror. `file` has the call. */
-export function explainUnusableRef(
+export function explainWhyInitCannotInstallGitRef(
   { ref, subfolder, isShallow }: RepositoryToWarm,
   found: GitRefLookupResult,
   file: string,

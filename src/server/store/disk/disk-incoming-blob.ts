@@ -6,12 +6,12 @@ import type { DurableDirectoryTree } from './durable-directories.ts'
 import { GrowingFile } from './growing-file.ts'
 
 /** Moves a finished file to its place in the store. */
-export type BlobCommitCallback = (file: GrowingFile, digest: string, size: number) => Promise<BlobStat>
+export type MoveBlobIntoStoreCallback = (file: GrowingFile, digest: string, size: number) => Promise<BlobStat>
 
 /** A new blob of a `DiskBlobStore`, in a temporary file. */
 export class DiskIncomingBlob implements IncomingBlob {
   readonly #directories: DurableDirectoryTree
-  readonly #commitFile: BlobCommitCallback
+  readonly #commitFile: MoveBlobIntoStoreCallback
   #file: GrowingFile | undefined
   #hash = createHash('sha256')
   #size = 0
@@ -19,13 +19,16 @@ export class DiskIncomingBlob implements IncomingBlob {
   #committed: BlobStat | undefined
   #disposed = false
 
-  private constructor(directories: DurableDirectoryTree, file: GrowingFile, commitFile: BlobCommitCallback) {
+  private constructor(directories: DurableDirectoryTree, file: GrowingFile, commitFile: MoveBlobIntoStoreCallback) {
     this.#directories = directories
     this.#file = file
     this.#commitFile = commitFile
   }
 
-  static async create(directories: DurableDirectoryTree, commitFile: BlobCommitCallback): Promise<DiskIncomingBlob> {
+  static async create(
+    directories: DurableDirectoryTree,
+    commitFile: MoveBlobIntoStoreCallback,
+  ): Promise<DiskIncomingBlob> {
     return new DiskIncomingBlob(directories, await GrowingFile.open(directories), commitFile)
   }
 

@@ -4,7 +4,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Journal, JournalDurability } from '../journal.ts'
-import { assertJournalName, isJournalName } from '../state-store.ts'
+import { assertStateStoreJournalName, isStateStoreJournalName } from '../state-store.ts'
 import { DiskJournal } from './disk-journal.ts'
 import { type DurableDirectoryTree, fsyncDirectory } from './durable-directories.ts'
 
@@ -34,7 +34,7 @@ export class DiskJournalStore {
    * @throws MirrorError `STORAGE_FAILED`
    */
   async open(name: string): Promise<Journal> {
-    assertJournalName(name)
+    assertStateStoreJournalName(name)
     const opened = this.#open.get(name) ?? this.#begin(name)
     opened.shares += 1
     try {
@@ -56,7 +56,7 @@ export class DiskJournalStore {
     const names: string[] = []
     for (const entry of entries) {
       const name = entry.name.slice(0, -EXTENSION.length)
-      if (!entry.isFile() || !entry.name.endsWith(EXTENSION) || !isJournalName(name)) continue
+      if (!entry.isFile() || !entry.name.endsWith(EXTENSION) || !isStateStoreJournalName(name)) continue
       const stats = await withStorageErrors('read', this.#path(name), () =>
         fallbackIfFileMissing(stat(this.#path(name)), undefined),
       )
@@ -70,7 +70,7 @@ export class DiskJournalStore {
    * @throws MirrorError `STORAGE_FAILED`
    */
   async delete(name: string): Promise<void> {
-    assertJournalName(name)
+    assertStateStoreJournalName(name)
     if (this.#open.has(name)) throw new Error(`the journal ${name} is open`)
     await withStorageErrors('delete', this.#path(name), () =>
       fallbackIfFileMissing(this.#removeDurably(name), undefined),

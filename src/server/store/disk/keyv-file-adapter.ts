@@ -9,7 +9,7 @@ import {
   keyvStorageCapability,
 } from 'keyv'
 import { z } from 'zod'
-import { replaceFile } from '../../../base/files/replace-file.ts'
+import { renameWithWindowsRetries } from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing, getErrnoCode } from '../../../base/files/storage-error.ts'
 import type { MetadataStorageAdapter } from '../keyv-metadata-cache.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
@@ -50,7 +50,7 @@ export class KeyvFileAdapter extends EventEmitter implements MetadataStorageAdap
     const text = JSON.stringify({ key, value, expires })
     try {
       await this.#directories.within(this.#directories.tmp, () => writeFile(temp, text, { flag: 'wx', mode: 0o640 }))
-      await this.#directories.within(dirname(path), () => replaceFile(temp, path))
+      await this.#directories.within(dirname(path), () => renameWithWindowsRetries(temp, path))
     } catch (error) {
       await rm(temp, { force: true }).catch(() => undefined)
       throw error

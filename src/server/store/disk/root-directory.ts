@@ -6,7 +6,7 @@ import { getErrnoCode, toStorageError } from '../../../base/files/storage-error.
 import { fsyncDirectory } from './durable-directories.ts'
 
 /** The data directory or state directory of the configuration. */
-export interface StorageRootDirectory {
+export interface DataOrStateDirectorySetting {
   /** For messages. */
   readonly name: 'data directory' | 'state directory'
   readonly key: 'dataDir' | 'stateDir'
@@ -20,7 +20,10 @@ export interface StorageRootDirectory {
  * Creates the directory and its parents, unless they exist. Throws plain system errors. It avoids the recursive `mkdir`
  * of Node.js, which does not report a read-only file system, and hangs if a parent rejects new directories.
  */
-export async function createStorageRoot({ path, mode }: Pick<StorageRootDirectory, 'path' | 'mode'>): Promise<void> {
+export async function createStorageRoot({
+  path,
+  mode,
+}: Pick<DataOrStateDirectorySetting, 'path' | 'mode'>): Promise<void> {
   try {
     await mkdir(path, { mode })
   } catch (error) {
@@ -36,7 +39,7 @@ export async function createStorageRoot({ path, mode }: Pick<StorageRootDirector
 
 /** Explains why the directory cannot be used, and what to do. A `MirrorError` passes through. */
 export async function explainStorageRootError(
-  { name, key, path }: StorageRootDirectory,
+  { name, key, path }: DataOrStateDirectorySetting,
   cause: unknown,
 ): Promise<MirrorError> {
   const remedy = isMirrorError(cause) ? undefined : remedies[getErrnoCode(cause) ?? '']

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { open, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { replaceFile } from '../../../base/files/replace-file.ts'
+import { renameWithWindowsRetries } from '../../../base/files/replace-file.ts'
 import { ignoreUnsupportedChmod } from '../../../base/runtime/file-mode.ts'
 import { type DurableDirectoryTree, fsyncDirectory } from './durable-directories.ts'
 import { RefCountedFileHandle } from './ref-counted-file-handle.ts'
@@ -61,7 +61,7 @@ export class TempFile implements AsyncDisposable {
     const directory = dirname(destination)
     await handle.chmod(mode).catch(ignoreUnsupportedChmod)
     await handle.sync()
-    await this.#directories.within(directory, () => replaceFile(this.path, destination))
+    await this.#directories.within(directory, () => renameWithWindowsRetries(this.path, destination))
     await fsyncDirectory(directory)
     await this.#close()
   }

@@ -2,7 +2,7 @@ import { html } from 'hono/html'
 import { isMirrorError } from '../../../base/errors.ts'
 import { formatItemAddress, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { formatRepositoryAddress, parseRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { HtmlPage } from '../../http/routes/page-routes.ts'
+import type { HtmlPageResponse } from '../../http/routes/page-routes.ts'
 import type { CatalogKind } from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { renderErrorNotice, renderPageHeading } from '../elements.ts'
@@ -27,7 +27,7 @@ const ADDRESS_PAGES = {
 }
 
 /** Renders `/browse/KIND`, and `/browse/KIND/ADDRESS`. An error becomes a page too. */
-export async function renderCatalogPage(context: CatalogPageContext): Promise<HtmlPage> {
+export async function renderCatalogPage(context: CatalogPageContext): Promise<HtmlPageResponse> {
   const [name = 'providers', ...segments] = context.url.pathname.split('/').filter(Boolean).slice(1)
   const kind = CATALOG_KINDS.find((each) => CATALOG_SECTIONS[each].path === name)
   const { label, title } = CATALOG_SECTIONS[kind ?? 'provider']

@@ -17,7 +17,7 @@ import {
   renderPager,
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { describeSealedMirrorScope, formatSizeForPage } from '../status-line.ts'
+import { describeWhatSealedMirrorServes, formatSizeForPage } from '../status-line.ts'
 import { getNewestCatalogVersion, renderSigner } from './address-facts.ts'
 import {
   buildCatalogUrl,
@@ -64,7 +64,7 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
       cell: (row) =>
         html`<a href="${buildCatalogUrl(context, kind, row.address)}">${renderBreakableName(row.path)}</a> <small>${row.origin}</small>`,
     },
-    kind !== 'repository' && NEWEST_VERSION_COLUMN,
+    kind !== 'repository' && CATALOG_NEWEST_VERSION_COLUMN,
     hasPackages && { title: 'Platforms', cell: platforms },
     hasPackages && {
       title: 'Signed by',
@@ -78,7 +78,7 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
     page.total === undefined ? 'Last used first' : `${formatCountWithNoun(page.total, kind)}, last used first`
   const lead =
     context.site.mode === 'sealed'
-      ? `This mirror is sealed: it serves ${describeSealedMirrorScope(context.site)}.`
+      ? `This mirror is sealed: it serves ${describeWhatSealedMirrorServes(context.site)}.`
       : `These are cached${context.site.hasInHouse && context.listsAll ? ' or in-house' : ''}. Others are fetched on first use.`
   return html`${renderPageHeading(title, lead)}${page.isIncomplete && context.listsAll && CATALOG_INCOMPLETE_NOTICE}
 <form class="search" role="search">
@@ -91,7 +91,7 @@ ${!context.listsAll && kind !== 'program' && html`<p class="note">Only items fro
 }
 
 /** The newest cached version, and how many there are. */
-export const NEWEST_VERSION_COLUMN: HtmlTableColumn<CatalogEntry> = {
+export const CATALOG_NEWEST_VERSION_COLUMN: HtmlTableColumn<CatalogEntry> = {
   title: 'Newest',
   style: 'line',
   cell: (row) =>

@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import type { CatalogVersion } from '../../operations/catalog/catalog-details.ts'
 import {
   type CatalogEntry,
@@ -47,7 +47,7 @@ export async function renderCatalogProviderPage(
   }
 }
 `
-  const program = findProgramByAddress(cached.address)
+  const program = findMirroredProgramByAddress(cached.address)
   const snippet = program
     ? { caption: 'Shell', code: `terramirror install ${program.name}@${version}\n` }
     : { caption: 'versions.tf', code }

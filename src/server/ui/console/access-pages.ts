@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatVersionConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { RedactedAccessRules } from '../../operations/access-rules/access-rules.ts'
 import type { HtmlMarkup } from '../code-block.ts'
@@ -14,7 +14,7 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatCountWithNoun, formatDate, formatDuration, formatTimeOfDay } from '../format.ts'
-import type { ConsolePage, ConsolePageContext } from './console-page.ts'
+import type { ConsolePageContext, RenderedConsolePage } from './console-page.ts'
 
 const PAGES = { Policies: 'policies', Identities: 'identities', Tokens: 'tokens' }
 const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: 60_000, second: 1_000 }
@@ -23,7 +23,7 @@ const EXPIRES_SOON_MS = 30 * UNITS_MS.day
 type Policy = NonNullable<RedactedAccessRules['global']>
 
 /** The rules of the global policy and of each named one, and whom they apply to. */
-export async function renderPoliciesPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderPoliciesPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { global, named, auth } = context.operations.accessRules.read()
   const sections = [...named].map(([name, policy], index) => {
     const id = policyId(name)
@@ -41,7 +41,7 @@ export async function renderPoliciesPage(context: ConsolePageContext): Promise<C
 }
 
 /** The OIDC tokens that the mirror accepts. */
-export async function renderOidcIdentitiesPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderOidcIdentitiesPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const identities = context.operations.accessRules.read().auth?.identities ?? []
   const list = renderHtmlTable('Identities, in the order in which they are tried', identities, [
     {
@@ -70,7 +70,7 @@ export async function renderOidcIdentitiesPage(context: ConsolePageContext): Pro
 }
 
 /** The static tokens of clients and operators, with their expiry. */
-export async function renderTokensPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderTokensPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { auth } = context.operations.accessRules.read()
   const clients = auth?.tokens ?? []
   const clientList = renderHtmlTable('Tokens of clients', clients, [
@@ -107,7 +107,7 @@ function accessPage(
   title: keyof typeof PAGES,
   lead: string,
   content: HtmlContent,
-): ConsolePage {
+): RenderedConsolePage {
   const where = operations.replica === undefined ? '' : ' at this replica'
   const main = html`${renderPageHeading(title, `${lead} These settings are in effect${where} now. To change them, edit the configuration file.`)}
 <nav class="filter" aria-label="Access">${Object.entries(PAGES).map(([label, href]) => html`<a href="${href}"${label === title && html` aria-current="true"`}>${label}</a>`)}</nav>
@@ -203,7 +203,7 @@ function policyId(name: string): string {
 
 /** A pattern as it is written in the configuration. */
 function code(pattern: string): HtmlMarkup {
-  return html`<code>${renderBreakableName(findProgramByAddress(pattern)?.name ?? pattern)}</code>`
+  return html`<code>${renderBreakableName(findMirroredProgramByAddress(pattern)?.name ?? pattern)}</code>`
 }
 
 /** False if there are none. */

@@ -2,20 +2,20 @@ import { html } from 'hono/html'
 import type { AuditedChange } from '../../admin/admin-env.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import type { HtmlContent } from '../elements.ts'
-import { type ConsolePage, type ConsolePageContext, renderPostForm } from './console-page.ts'
+import { type ConsolePageContext, type RenderedConsolePage, renderPostForm } from './console-page.ts'
 
 /** Something that an operator with write access does. */
 export interface ConsoleAction {
   /** The action in the audit log. */
   readonly auditName: string
   /** Shows what `run` would do. */
-  readonly preview?: (context: ConsolePageContext, form: URLSearchParams) => Promise<ConsolePage>
+  readonly preview?: (context: ConsolePageContext, form: URLSearchParams) => Promise<RenderedConsolePage>
   /** Sets `change.target` for the audit log, then acts. Returns the result, or the URL of the page that shows it. */
   readonly run: (
     context: ConsolePageContext,
     form: URLSearchParams,
     change: AuditedChange,
-  ) => Promise<ConsolePage | string>
+  ) => Promise<RenderedConsolePage | string>
 }
 
 export interface ConfirmationPageOptions {
@@ -37,7 +37,7 @@ export interface ConfirmationPageOptions {
 export function renderConfirmationPage(
   context: ConsolePageContext,
   { title, effects, options, action, fields, button, isDangerous, back }: ConfirmationPageOptions,
-): ConsolePage {
+): RenderedConsolePage {
   const content = html`${[...fields].map(([name, value]) => html`<input type="hidden" name="${name}" value="${value}">`)}
 <h1>${title}</h1>${bullets(effects)}${options}
 <p class="row">${button && html`<button class="${isDangerous ? 'danger' : 'primary'}">${button}</button>`} <a href="${back}">Cancel</a></p>
@@ -46,7 +46,11 @@ ${button && html`<p><small>This is recorded in the audit log.</small></p>`}`
 }
 
 /** The page that says what an action did. */
-export function renderActionResultPage(title: string, effects: readonly HtmlContent[], back: string): ConsolePage {
+export function renderActionResultPage(
+  title: string,
+  effects: readonly HtmlContent[],
+  back: string,
+): RenderedConsolePage {
   return {
     title,
     main: html`<div class="confirm"><h1>${title}</h1>${bullets(effects)}<p><a class="button" href="${back}">Back to the item</a></p></div>`,

@@ -20,7 +20,7 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDate, formatTimeOfDay } from '../format.ts'
-import { type ConsolePage, type ConsolePageContext, renderOrErrorNotice } from './console-page.ts'
+import { type ConsolePageContext, type RenderedConsolePage, renderOrErrorNotice } from './console-page.ts'
 
 const Filters = AuditQuery.omit({ cursor: true, limit: true })
 const RESULTS = {
@@ -30,7 +30,7 @@ const RESULTS = {
 } as const
 
 /** Who changed or exported what. */
-export async function renderAuditPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderAuditPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { url, audit, operations } = context
   const getParam = (name: string) => url.searchParams.get(name)?.trim() || undefined
   const list = await renderOrErrorNotice(context, async () => {

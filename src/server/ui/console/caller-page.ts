@@ -1,14 +1,14 @@
 import { html } from 'hono/html'
 import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
-import type { ActivityHistory, CallerRequestSummary } from '../../operations/activity/activity-history.ts'
+import type { ActivityHistory, CallerItemUsageSummary } from '../../operations/activity/activity-history.ts'
 import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import { toCallerAndItemKey } from '../../operations/activity/fetch-query.ts'
 import { type HtmlContent, renderEmptyState, renderHtmlTable, renderPageHeading, renderSection } from '../elements.ts'
 import { formatDayAndTime } from '../format.ts'
 import {
   buildConsoleUrl,
-  type ConsolePage,
   type ConsolePageContext,
+  type RenderedConsolePage,
   renderCallerLink,
   renderItemLink,
 } from './console-page.ts'
@@ -20,7 +20,7 @@ const MAX_ROWS = 50
 const PRECISION_MS = 60_000
 
 /** The recent requests of one project, person, token, identity or IP address. */
-export async function renderCallerPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderCallerPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { activity } = context.operations
   const name = context.url.searchParams.get('name') ?? ''
   const history = await activity.read()
@@ -41,7 +41,7 @@ export function renderRecentRequests(context: ConsolePageContext, history: Activ
   const rows = sortActivityByLatestRequest([...fetches, ...lists])
   if (rows.length === 0) return false
   const fetchesOf = Map.groupBy(fetches, toCallerAndItemKey)
-  const isUnused = (row: CallerRequestSummary) =>
+  const isUnused = (row: CallerItemUsageSummary) =>
     lists.has(row) && !fetchesOf.get(toCallerAndItemKey(row))?.some(({ lastAt }) => lastAt >= row.lastAt - PRECISION_MS)
   const shown = rows.slice(0, MAX_ROWS)
   const list = renderHtmlTable('Served requests, the most recent first', shown, [
@@ -62,6 +62,6 @@ ${rows.length > shown.length && html`<div class="pager"><a href="${buildConsoleU
   return renderSection('Served requests', name, content)
 }
 
-function isBy(name: string): (requests: CallerRequestSummary) => boolean {
+function isBy(name: string): (requests: CallerItemUsageSummary) => boolean {
   return ({ caller, project }) => name !== '' && (caller === name || project === name)
 }

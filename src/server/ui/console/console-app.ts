@@ -11,7 +11,7 @@ import { createInvalidRequestError } from '../../admin/request-problems.ts'
 import { getRequestLogContext, recordMatchedRoute } from '../../http/requests/request-log-context.ts'
 import { equalsInConstantTime } from '../../http/requests/sessions.ts'
 import { parseReturnToPath, sendNoStoreRedirect } from '../../http/requests/single-sign-on.ts'
-import { type HtmlPage, recordPageError, sendHtml, sendNoStoreBody } from '../../http/routes/page-routes.ts'
+import { type HtmlPageResponse, recordPageError, sendHtml, sendNoStoreBody } from '../../http/routes/page-routes.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import { renderErrorNotice, renderPageHeading } from '../elements.ts'
 import { renderOidcIdentitiesPage, renderPoliciesPage, renderTokensPage } from './access-pages.ts'
@@ -19,9 +19,9 @@ import type { ConsoleAction } from './action.ts'
 import { renderAuditPage } from './audit-page.ts'
 import { renderCallerPage } from './caller-page.ts'
 import {
-  type ConsolePage,
   type ConsolePageContext,
   hasWriteRole,
+  type RenderedConsolePage,
   renderConsolePage,
   renderConsoleSignIn,
 } from './console-page.ts'
@@ -38,7 +38,7 @@ import { dismissWantedEntryConsoleAction, renderWantedListPage } from './wanted-
 import { warmCacheConsoleAction } from './warm-form.ts'
 
 const MAX_SIGN_IN_BYTES = 8_192
-const PAGES: Readonly<Record<string, (context: ConsolePageContext) => Promise<ConsolePage>>> = {
+const PAGES: Readonly<Record<string, (context: ConsolePageContext) => Promise<RenderedConsolePage>>> = {
   '': renderOverviewPage,
   items: renderItemListPage,
   item: renderItemPage,
@@ -203,11 +203,11 @@ function getPageContext(context: Context<ConsoleEnv>): ConsolePageContext {
   return pageContext
 }
 
-function show(context: Context<ConsoleEnv>, page: ConsolePage): Response {
+function show(context: Context<ConsoleEnv>, page: RenderedConsolePage): Response {
   return send(context, renderConsolePage(getPageContext(context), page))
 }
 
-function send(context: Context<ConsoleEnv>, page: HtmlPage): Response {
+function send(context: Context<ConsoleEnv>, page: HtmlPageResponse): Response {
   // With `no-referrer`, browsers would send forms with `Origin: null`.
   const challenge = page.status === 401 ? { 'WWW-Authenticate': 'Bearer realm="Terramirror"' } : {}
   return sendHtml(context, page, { 'Referrer-Policy': 'same-origin', ...challenge })

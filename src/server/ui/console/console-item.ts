@@ -5,7 +5,7 @@ import {
   parseItemAddress,
   parseItemVersionOrThrow,
 } from '../../../terraform/protocol/item-address.ts'
-import { findProgramByAddress } from '../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import {
   formatRepositoryAddress,
   hasGitSourcePrefix,
@@ -74,7 +74,7 @@ function parse(text: string, defaultOrigin: Hostname): ConsoleItemId {
   const item = parseItemAddress(name, defaultOrigin)
   const address = formatItemAddress(item)
   return {
-    kind: findProgramByAddress(address) ? 'program' : item.kind,
+    kind: findMirroredProgramByAddress(address) ? 'program' : item.kind,
     address,
     version: version ? parseItemVersionOrThrow(item.kind, version) : undefined,
   }

@@ -2,7 +2,7 @@ import { html } from 'hono/html'
 import type { AuditLog } from '../../admin/audit-log.ts'
 import type { AdminOperations } from '../../admin/operations.ts'
 import type { AdminOperator, OperatorAuthenticator } from '../../admin/operators.ts'
-import type { CatalogOrManualPageRequest, HtmlPage } from '../../http/routes/page-routes.ts'
+import type { CatalogOrManualPageRequest, HtmlPageResponse } from '../../http/routes/page-routes.ts'
 import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import type { HtmlMarkup } from '../code-block.ts'
@@ -31,7 +31,7 @@ export interface ConsolePageContext extends Pick<CatalogOrManualPageRequest, 'ur
   readonly signal: AbortSignal
 }
 
-export interface ConsolePage {
+export interface RenderedConsolePage {
   readonly title: string
   /** The link of the navigation to mark. */
   readonly tab?: keyof typeof TABS
@@ -53,7 +53,10 @@ const NO_HISTORY: ActivityHistory = { hours: [], rejections: [], fetches: [], li
 const STYLE = `${CONTENT_PAGE_CSS}:root{--width:80rem}
 @supports selector(:has(*)){body:has(#range-day:checked) [data-range=month],body:has(#range-month:checked) [data-range=day]{display:none}}`
 
-export function renderConsolePage(context: ConsolePageContext, { title, tab, main }: ConsolePage): HtmlPage {
+export function renderConsolePage(
+  context: ConsolePageContext,
+  { title, tab, main }: RenderedConsolePage,
+): HtmlPageResponse {
   const { operator, operations, version } = context
   const replica = operations.replica && html` This is the replica <strong>${operations.replica}</strong>.`
   return renderPageLayout({
@@ -73,7 +76,7 @@ ${renderPostForm(context, 'sign-out', html`<button>Sign out</button>`)}`,
 export function renderConsoleSignIn(
   { next, hasSso }: { next: string; hasSso: boolean },
   problem?: Parameters<typeof renderErrorNotice>[0],
-): HtmlPage {
+): HtmlPageResponse {
   const main = html`<form class="confirm" method="post" action="sign-in">
 <h1>Sign in to the console</h1>
 ${problem && renderErrorNotice(problem)}
@@ -143,7 +146,7 @@ export async function renderOrErrorNotice(
 }
 
 /** The history, or an empty one with a notice, so that items can be explained while the bucket is down. */
-export async function readActivityHistory({
+export async function readConsoleActivityOrEmpty({
   operations,
   report,
 }: ConsolePageContext): Promise<{ history: ActivityHistory; failure?: HtmlMarkup }> {

@@ -14,7 +14,12 @@ import {
   renderConfirmationPage,
 } from './action.ts'
 import { type ConsoleItem, readConsoleItemFromForm } from './console-item.ts'
-import { buildConsoleUrl, type ConsolePage, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
+import {
+  buildConsoleUrl,
+  type ConsolePageContext,
+  type RenderedConsolePage,
+  stripDefaultOrigin,
+} from './console-page.ts'
 
 const MAX_PIN_SETS = 500
 
@@ -27,7 +32,7 @@ interface ItemAction {
     context: ConsolePageContext,
     subject: ConsoleItem,
     form: URLSearchParams,
-  ) => Promise<ConsolePage | string>
+  ) => Promise<RenderedConsolePage | string>
 }
 
 const verify: ItemAction = {

@@ -25,10 +25,10 @@ import { formatSizeForPage } from '../status-line.ts'
 import { type ConsoleItem, readConsoleItemFromForm } from './console-item.ts'
 import {
   buildConsoleUrl,
-  type ConsolePage,
   type ConsolePageContext,
   hasWriteRole,
-  readActivityHistory,
+  type RenderedConsolePage,
+  readConsoleActivityOrEmpty,
   renderOrErrorNotice,
   stripDefaultOrigin,
 } from './console-page.ts'
@@ -41,12 +41,12 @@ import { CALLERS_NOT_RECORDED_NOTICE, renderUsageCaveats, renderUsageHistoryTabl
 const MAX_CALLERS = 20
 
 /** Shows whether and why clients can use an item, who requested it, and what operators can do with it. */
-export async function renderItemPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderItemPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url } = context
   const subject = await readConsoleItemFromForm(context, url.searchParams)
   const { address, version, name, cached } = subject
   const explanation = await operations.explain.explain(address, version, url.searchParams.get('policy') || undefined)
-  const { history, failure } = await readActivityHistory(context)
+  const { history, failure } = await readConsoleActivityOrEmpty(context)
   const { summary, findings } = addRecordedVerificationFailure(explanation, subject, history)
   const state = ({ bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const)[
     getWorstExplainFindingSeverity(findings)

@@ -4,7 +4,7 @@ import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-page-context
 import {
   CACHE_LOADING_NOTICE,
   CATALOG_INCOMPLETE_NOTICE,
-  NEWEST_VERSION_COLUMN,
+  CATALOG_NEWEST_VERSION_COLUMN,
   readCatalogQuery,
   renderOriginSelect,
 } from '../catalog/list-page.ts'
@@ -18,7 +18,7 @@ import {
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
 import { formatSizeForPage } from '../status-line.ts'
-import { buildConsoleUrl, type ConsolePage, type ConsolePageContext } from './console-page.ts'
+import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage } from './console-page.ts'
 
 const ORDERS: Record<CatalogQuery['order'], string> = {
   size: 'Largest first',
@@ -27,7 +27,7 @@ const ORDERS: Record<CatalogQuery['order'], string> = {
 }
 
 /** Everything that is cached or in-house, by size or last use. */
-export async function renderItemListPage({ catalog, url, now }: ConsolePageContext): Promise<ConsolePage> {
+export async function renderItemListPage({ catalog, url, now }: ConsolePageContext): Promise<RenderedConsolePage> {
   const kind = CATALOG_KINDS.find((each) => each === url.searchParams.get('kind')) ?? 'provider'
   const order = (['used', 'unused'] as const).find((each) => each === url.searchParams.get('order')) ?? 'size'
   const query = readCatalogQuery(url)
@@ -40,7 +40,7 @@ export async function renderItemListPage({ catalog, url, now }: ConsolePageConte
       cell: ({ address, path, origin }) =>
         html`<a href="${buildConsoleUrl('item', { q: address })}">${renderBreakableName(path)}</a> <small>${origin}</small>`,
     },
-    kind !== 'repository' && NEWEST_VERSION_COLUMN,
+    kind !== 'repository' && CATALOG_NEWEST_VERSION_COLUMN,
     { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
     { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
     { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },

@@ -18,9 +18,9 @@ import { formatSizeForPage } from '../status-line.ts'
 import type { ConsoleAction } from './action.ts'
 import {
   buildConsoleUrl,
-  type ConsolePage,
   type ConsolePageContext,
   hasWriteRole,
+  type RenderedConsolePage,
   renderItemLink,
   renderPostForm,
 } from './console-page.ts'
@@ -31,7 +31,7 @@ const NAMES = { warm: 'Warm the cache', verify: 'Verify the cache' }
 const JOBS_PER_PAGE = 20
 
 /** Running and finished jobs, and the form that starts one. */
-export async function renderJobListPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderJobListPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url, now } = context
   const { items, next } = await operations.jobs.list({ ...readPageCursor(url), limit: JOBS_PER_PAGE })
   const link = ({ id, kind }: DeepReadonly<Job>) => html`<a href="${buildConsoleUrl('job', { id })}">${NAMES[kind]}</a>`
@@ -57,7 +57,7 @@ ${hasWriteRole(context) && renderSection('Warm the cache', 'Fetches packages bef
 }
 
 /** One job: its progress, what it did not cover, and its items. */
-export async function renderJobPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderJobPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url, now } = context
   const job = await operations.jobs.get(jobIdIn(url.searchParams))
   const outcome = JobItemOutcome.safeParse(url.searchParams.get('outcome')).data

@@ -8,7 +8,7 @@ import { formatCountWithNoun, formatDayAndTime, formatRelativeTime } from '../fo
 import { renderRadioGroup } from '../radio-group.ts'
 import { formatSizeForPage } from '../status-line.ts'
 import { type ConsoleAlert, findConsoleAlerts, type OverviewPageData } from './alerts.ts'
-import type { ConsolePage, ConsolePageContext } from './console-page.ts'
+import type { ConsolePageContext, RenderedConsolePage } from './console-page.ts'
 import { renderStatusIcon } from './icon.ts'
 import { renderLogMessageAsHtml } from './message.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
@@ -20,7 +20,7 @@ const MAX_ALERTS = 8
 const BUCKET_WAIT_MS = 5_000
 
 /** What needs attention, then why requests were rejected, then traffic, disk and origins. */
-export async function renderOverviewPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderOverviewPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, now, report } = context
   const failures = new Map<string, HtmlMarkup>()
   const attempt = async <T>(part: string, work: () => T | Promise<T>): Promise<T | undefined> => {

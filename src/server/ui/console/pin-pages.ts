@@ -14,10 +14,10 @@ import {
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDayAndTime } from '../format.ts'
 import { formatSizeForPage } from '../status-line.ts'
-import { buildConsoleUrl, type ConsolePage, type ConsolePageContext, renderItemLink } from './console-page.ts'
+import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage, renderItemLink } from './console-page.ts'
 
 /** All pin sets, by name. */
-export async function renderPinSetListPage({ operations, url, now }: ConsolePageContext): Promise<ConsolePage> {
+export async function renderPinSetListPage({ operations, url, now }: ConsolePageContext): Promise<RenderedConsolePage> {
   const { items, next } = await operations.pins.list({ ...readPageCursor(url), limit: CATALOG_PAGE_SIZE })
   const list = renderHtmlTable('Pin sets', items, [
     {
@@ -41,7 +41,7 @@ ${items.length === 0 ? empty : list}${renderForwardOnlyPager(url, next)}`
 }
 
 /** The entries of one pin set. */
-export async function renderPinSetPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderPinSetPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url, now } = context
   const set = await operations.pins.get(url.searchParams.get('name')?.slice(0, 100) ?? '')
   const { name, items, refs = [], incomplete, held, bytes, updatedAt } = set

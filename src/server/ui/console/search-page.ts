@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { ActivityHistory, CallerRequestSummary } from '../../operations/activity/activity-history.ts'
+import type { ActivityHistory, CallerItemUsageSummary } from '../../operations/activity/activity-history.ts'
 import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import {
   getAddressFromItemName,
@@ -21,9 +21,9 @@ import { renderRecentRequests } from './caller-page.ts'
 import { type ConsoleItemId, parseConsoleItemId } from './console-item.ts'
 import {
   buildConsoleUrl,
-  type ConsolePage,
   type ConsolePageContext,
-  readActivityHistory,
+  type RenderedConsolePage,
+  readConsoleActivityOrEmpty,
   renderCallerLink,
 } from './console-page.ts'
 import { renderItemPage } from './item-page.ts'
@@ -35,10 +35,13 @@ const MAX_TEXT_LENGTH = 1_000
 const MAX_ROWS = 20
 
 /** Searches for a request ID, caller or item. Reads only the history and the cache, and queries no origin. */
-export async function renderConsoleSearchPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderConsoleSearchPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const text = (context.url.searchParams.get('q') ?? '').trim().slice(0, MAX_TEXT_LENGTH)
   const lowercase = text.toLowerCase()
-  const [{ history, failure }, cached] = await Promise.all([readActivityHistory(context), context.catalog.addresses()])
+  const [{ history, failure }, cached] = await Promise.all([
+    readConsoleActivityOrEmpty(context),
+    context.catalog.addresses(),
+  ])
   const requests = sortActivityByLatestRequest([...history.rejections, ...history.fetches, ...history.lists])
   const id = REQUEST_ID.exec(lowercase)?.[0]
   const failed = history.rejections.filter(
@@ -87,7 +90,7 @@ interface FoundCaller {
 }
 
 /** The projects, people, tokens and addresses whose names contain a lowercase text, in the order of `requests`. */
-function findCallers(requests: readonly CallerRequestSummary[], text: string): FoundCaller[] {
+function findCallers(requests: readonly CallerItemUsageSummary[], text: string): FoundCaller[] {
   // People paste the URL of a project too.
   const parts = [text, stripAddressHost(normalizeAddressForSearch(text))].filter(Boolean)
   const found = new Map<string, FoundCaller>()
@@ -118,7 +121,11 @@ function isUnambiguous(
   return isKnown && callers.length === 0 && !others.some(alsoMatches)
 }
 
-function requestPage(context: ConsolePageContext, id: string, failed: ActivityHistory['rejections']): ConsolePage {
+function requestPage(
+  context: ConsolePageContext,
+  id: string,
+  failed: ActivityHistory['rejections'],
+): RenderedConsolePage {
   const isLatest = failed.every(({ requestId }) => requestId === id)
   const lead = html`<code>${id}</code> ${!isLatest && 'The same request failed again with the same code. Its latest time and message are shown.'}`
   const main = html`${renderPageHeading('A rejected request', lead)}${renderRejectedRequestsTable(context, failed, { isDetailed: true })}`

@@ -19,8 +19,8 @@ import {
 import { formatAsSentence, formatCountWithNoun, formatDate, formatDayAndTime, formatTimeOfDay } from '../format.ts'
 import {
   buildConsoleUrl,
-  type ConsolePage,
   type ConsolePageContext,
+  type RenderedConsolePage,
   renderCallerLink,
   renderCallerLinks,
   renderItemLink,
@@ -32,7 +32,7 @@ const ALL = { limit: Number.POSITIVE_INFINITY }
 const GROUPINGS = { '': 'By caller', version: 'By version' }
 
 /** Which callers fetched which versions. */
-export async function renderUsagePage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderUsagePage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { url, operations } = context
   const filters = readFilters(url)
   const group = url.searchParams.get('group') === 'version' ? 'version' : ''

@@ -11,9 +11,9 @@ import {
 import { formatCountWithNoun, formatDayAndTime } from '../format.ts'
 import type { ConsoleAction } from './action.ts'
 import {
-  type ConsolePage,
   type ConsolePageContext,
   hasWriteRole,
+  type RenderedConsolePage,
   renderCallerLinks,
   renderOrErrorNotice,
   renderPostForm,
@@ -26,7 +26,7 @@ terramirror export wanted.tar --pins wanted           # there too
 terramirror import wanted.tar                         # at this mirror`
 
 /** What callers needed and the mirror does not have. */
-export async function renderWantedListPage(context: ConsolePageContext): Promise<ConsolePage> {
+export async function renderWantedListPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url, signal, now } = context
   const list = await renderOrErrorNotice(context, async () => {
     const items = await operations.wanted.list(signal)

@@ -1,5 +1,9 @@
 import type { Log } from '../../../base/log.ts'
-import type { ModuleFile, ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import type {
+  ModuleFileTree,
+  ModuleFileTreeEntry,
+  ModuleSizeLimits,
+} from '../../../terraform/module-archive/module-tree.ts'
 import { type LinkFreeModuleTree, resolveModuleTreeLinks } from '../../../terraform/module-archive/tree-links.ts'
 import { type GitModuleSource, rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
@@ -152,7 +156,7 @@ export class GitFetcher {
 
 class GitTree implements ModuleFileTree {
   readonly revision: ModuleFileTree['revision']
-  readonly files: ReadonlyMap<string, ModuleFile>
+  readonly files: ReadonlyMap<string, ModuleFileTreeEntry>
   readonly notes: readonly string[]
   readonly #resources: AsyncDisposableStack
 

@@ -15,7 +15,7 @@ export interface GitBlobLocation {
 }
 
 /** A submodule: a directory that stands for a commit of another repository. */
-export interface GitSubmoduleEntry {
+export interface GitSubmoduleTreeEntry {
   readonly path: string
   readonly commit: string
 }
@@ -42,10 +42,10 @@ export class GitObjectReader implements AsyncDisposable {
   async list(
     commit: string,
     maxFiles: number,
-  ): Promise<{ entries: FileOrLinkEntry<GitBlobLocation>[]; gitlinks: GitSubmoduleEntry[] }> {
+  ): Promise<{ entries: FileOrLinkEntry<GitBlobLocation>[]; gitlinks: GitSubmoduleTreeEntry[] }> {
     const output = await runGit(['ls-tree', '-r', '-l', '-z', '--full-tree', commit], this.#options)
     const entries: FileOrLinkEntry<GitBlobLocation>[] = []
-    const gitlinks: GitSubmoduleEntry[] = []
+    const gitlinks: GitSubmoduleTreeEntry[] = []
     for (const line of decode(output).split('\0')) {
       const [, mode, type, id = '', size, path = ''] = ENTRY.exec(line) ?? []
       if (type === undefined) continue

@@ -1,6 +1,6 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { type GitModuleSource, resolveRemoteTrackingRef } from '../../../terraform/protocol/module-source.ts'
+import { type GitModuleSource, remoteTrackingRefToBranchRef } from '../../../terraform/protocol/module-source.ts'
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
 import { type GitEnvironment, runGit } from './git-command.ts'
 
@@ -65,7 +65,7 @@ export function unknownGitRefError(url: URL, ref: string | undefined): MirrorErr
 }
 
 function candidates(ref: string): string[] {
-  const remote = resolveRemoteTrackingRef(ref)
+  const remote = remoteTrackingRefToBranchRef(ref)
   if (ref.startsWith('refs/')) return [remote ?? ref]
   const tags = [`refs/${ref}`, `refs/tags/${ref}`].filter(isTagOrBranch)
   return [...tags, ...(remote === undefined ? [] : [remote]), `refs/heads/${ref}`]

@@ -33,7 +33,7 @@ const MAX_CHECKSUM_FILE_BYTES = 1_000_000
  * disposes of the tree.
  * @throws MirrorError `UPSTREAM_*`, `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function downloadAndUnpackModule(
+export async function fetchUpstreamHttpModuleArchive(
   source: HttpArchiveSource,
   { client, workspaces, limits }: HttpModuleArchiveParts,
   request: UpstreamRequestContext & { readonly trusted: boolean },

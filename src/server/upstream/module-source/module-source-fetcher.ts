@@ -4,7 +4,7 @@ import type { RemoteModuleSource } from '../../../terraform/protocol/module-sour
 import type { GitFetcher } from '../git/git-fetcher.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
-import { downloadAndUnpackModule } from './http-archive.ts'
+import { fetchUpstreamHttpModuleArchive } from './http-archive.ts'
 import { followTerraformGetRedirects } from './terraform-get-redirects.ts'
 import type { TempWorkspaceFactory } from './workspace.ts'
 
@@ -35,7 +35,7 @@ export class ModuleSourceFetcher {
   /** Implements `ModuleUpstream.open`. */
   open({ source, withOriginToken }: ModuleDownloadLocation, request: UpstreamRequestContext): Promise<ModuleFileTree> {
     if (source.kind === 'git') return this.#parts.git.open(source, request.signal)
-    return downloadAndUnpackModule(source, this.#parts, { ...request, trusted: withOriginToken })
+    return fetchUpstreamHttpModuleArchive(source, this.#parts, { ...request, trusted: withOriginToken })
   }
 
   /** Implements `ModuleUpstream.currentCommit`. */

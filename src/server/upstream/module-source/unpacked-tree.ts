@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import type {
   ModuleCommitOrDigest,
-  ModuleFile,
   ModuleFileTree,
+  ModuleFileTreeEntry,
   ModuleSizeLimits,
 } from '../../../terraform/module-archive/module-tree.ts'
 import type { UnpackSpoolFileOffset } from '../../../terraform/module-archive/spool.ts'
@@ -58,7 +58,7 @@ interface UnpackedTreeParts {
 
 class UnpackedTree implements ModuleFileTree {
   readonly revision: ModuleCommitOrDigest
-  readonly files: ReadonlyMap<string, ModuleFile>
+  readonly files: ReadonlyMap<string, ModuleFileTreeEntry>
   readonly notes: readonly string[]
   readonly #parts: UnpackedTreeParts
 

@@ -28,7 +28,7 @@ const ComputedHashes = z.object({
 })
 type ComputedHashes = z.infer<typeof ComputedHashes>
 
-export interface ArchiveDigestResolverParts {
+export interface NetworkMirrorDigestResolverParts {
   readonly openArchive: (url: URL, request: UpstreamRequestContext) => Promise<ArchiveDownloadStream>
   /** The `h1:` hashes of the zip at a path. */
   readonly hashPackage: (path: string) => Promise<readonly string[]>
@@ -42,15 +42,15 @@ export interface ArchiveDigestResolverParts {
  * The cache must know an archive's SHA-256 before it serves a version, but `providers mirror` writes only `h1:`. This
  * class downloads such an archive once to compute both. A download outlives the request that started it.
  */
-export class ArchiveDigestResolver {
-  readonly #parts: ArchiveDigestResolverParts
+export class NetworkMirrorDigestResolver {
+  readonly #parts: NetworkMirrorDigestResolverParts
   readonly #running = new Map<string, Promise<ComputedHashes>>()
   /** When each running download started or last received bytes. */
   readonly #progress = new Map<string, number>()
   readonly #limit = new ConcurrencyLimit(MAX_CONCURRENT_DOWNLOADS)
   readonly #recentlyHashed: RecentlyHashedArchiveCache
 
-  constructor(parts: ArchiveDigestResolverParts) {
+  constructor(parts: NetworkMirrorDigestResolverParts) {
     this.#parts = parts
     this.#recentlyHashed = new RecentlyHashedArchiveCache(parts.maxKeptBytes)
   }

@@ -28,15 +28,15 @@ import type {
   UpstreamProviderReleaseQuery,
   UpstreamRequestContext,
 } from '../provider-upstream.ts'
-import { parseJsonResponse, unexpectedStatusError } from '../registry/origin-response.ts'
+import { parseRegistryJsonResponse, unexpectedStatusError } from '../registry/origin-response.ts'
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
-import { ArchiveDigestResolver, type ArchiveDigestResolverParts } from './archive-digest-resolver.ts'
+import { NetworkMirrorDigestResolver, type NetworkMirrorDigestResolverParts } from './archive-digest-resolver.ts'
 
 const MAX_METADATA_BYTES = 5_000_000
 /** Each platform may cost a download. */
 const MAX_PLATFORMS = 64
 
-export interface NetworkMirrorUpstreamParts extends Omit<ArchiveDigestResolverParts, 'openArchive'> {
+export interface NetworkMirrorUpstreamParts extends Omit<NetworkMirrorDigestResolverParts, 'openArchive'> {
   /** Ends with a slash. */
   readonly baseUrl: URL
   /** Belongs to the caller, who closes it. */
@@ -56,11 +56,14 @@ interface ListedArchive {
 /** An origin that speaks the provider network mirror protocol, which has hashes but no signatures. */
 export class NetworkMirrorUpstream implements ProviderUpstream {
   readonly #parts: NetworkMirrorUpstreamParts
-  readonly #digests: ArchiveDigestResolver
+  readonly #digests: NetworkMirrorDigestResolver
 
   constructor(parts: NetworkMirrorUpstreamParts) {
     this.#parts = parts
-    this.#digests = new ArchiveDigestResolver({ ...parts, openArchive: (url, request) => this.#open(url, request) })
+    this.#digests = new NetworkMirrorDigestResolver({
+      ...parts,
+      openArchive: (url, request) => this.#open(url, request),
+    })
   }
 
   async versions(address: ProviderAddress, request: UpstreamRequestContext): Promise<ProviderVersionList> {
@@ -212,7 +215,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     })
     if (response.status === 404) return { url: response.url }
     if (response.status !== 200) throw unexpectedStatusError(response, 'the network mirror returned status')
-    const document = parseJsonResponse(response)
+    const document = parseRegistryJsonResponse(response)
     const members = isJsonObject(document) ? getFieldIgnoringCase(document, key) : undefined
     if (!isJsonObject(members))
       throw invalidUpstreamResponseError(response.url, `it is not from a network mirror: it has no object "${key}"`)

@@ -14,7 +14,7 @@ const MAX_VALUES = 1_000_000
  * Parses a registry's response. Like the clients, it accepts any media type, and reads only the first object or array.
  * @throws MirrorError `UPSTREAM_INVALID`, which names the URL and the media type
  */
-export function parseJsonResponse(response: UpstreamMetadataResponse): JsonValue {
+export function parseRegistryJsonResponse(response: UpstreamMetadataResponse): JsonValue {
   const text = response.body.toString('utf8')
   const { end, depth, values } = measureJsonComplexity(text)
   if (depth > MAX_NESTING)

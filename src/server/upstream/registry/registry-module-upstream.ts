@@ -10,7 +10,7 @@ import type { OriginClient, UpstreamMetadataRequest, UpstreamMetadataResponse } 
 import type { ModuleSourceFetcher } from '../module-source/module-source-fetcher.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../module-upstream.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
-import { invalidRegistryResponseError, parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
+import { invalidRegistryResponseError, parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
 /** Some registries list the inputs and outputs of every version. The fields of a version are at the fifth level. */
 const VERSIONS_LIMITS = { maxBytes: 64_000_000, outlineDepth: 5 }
@@ -38,7 +38,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     if (response.status === 404) throw notFound(address, response)
     if (response.status !== 200)
       throw unexpectedStatusError(response, `the list of versions of ${name} returned status`)
-    return parseModuleVersions(parseJsonResponse(response), {
+    return parseModuleVersions(parseRegistryJsonResponse(response), {
       host: response.url.host,
       upstreamUrl: redactUrl(response.url),
     })
@@ -53,7 +53,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     if (response.status === 404) throw versionNotFound(name, spelling, response)
     if (response.status !== 200)
       throw unexpectedStatusError(response, `the details of ${name} ${spelling} returned status`)
-    const details = parseJsonResponse(response)
+    const details = parseRegistryJsonResponse(response)
     if (!isJsonObject(details)) throw invalidRegistryResponseError(response, 'no object')
     return details
   }

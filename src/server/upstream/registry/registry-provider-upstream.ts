@@ -15,7 +15,7 @@ import type {
 } from '../provider-upstream.ts'
 import { ChecksumsUrlPredictor } from './checksums-url-predictor.ts'
 import { withProviderServiceUrl } from './early-request.ts'
-import { invalidRegistryResponseError, parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
+import { invalidRegistryResponseError, parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
 import { fetchRegistryReleaseMetadata } from './release-metadata-fetch.ts'
 
 export interface RegistryProviderUpstreamOptions {
@@ -45,7 +45,7 @@ export class RegistryProviderUpstream implements ProviderUpstream {
     if (response.status === 404) throw this.#notFound(address, upstreamUrl)
     if (response.status !== 200)
       throw unexpectedStatusError(response, `the list of versions of ${formatProviderAddress(address)} returned status`)
-    return parseProviderVersions(parseJsonResponse(response), { host: response.url.host, upstreamUrl })
+    return parseProviderVersions(parseRegistryJsonResponse(response), { host: response.url.host, upstreamUrl })
   }
 
   async details(address: ProviderAddress, spelling: string, request: UpstreamRequestContext): Promise<JsonObject> {
@@ -59,7 +59,7 @@ export class RegistryProviderUpstream implements ProviderUpstream {
     }
     if (response.status !== 200)
       throw unexpectedStatusError(response, `the details of ${name} ${spelling} returned status`)
-    const details = parseJsonResponse(response)
+    const details = parseRegistryJsonResponse(response)
     if (!isJsonObject(details)) throw invalidRegistryResponseError(response, 'no object')
     return details
   }

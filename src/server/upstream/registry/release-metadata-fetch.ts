@@ -11,7 +11,7 @@ import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
 import { extractOriginErrorMessage } from '../origin-error-message.ts'
 import type { UpstreamProviderReleaseQuery, UpstreamRequestContext } from '../provider-upstream.ts'
 import type { ChecksumsUrlPredictor, ChecksumsUrls } from './checksums-url-predictor.ts'
-import { parseJsonResponse, unexpectedStatusError } from './origin-response.ts'
+import { parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
 const MAX_METADATA_BYTES = 4_000_000
 const MAX_SUMS_BYTES = 4_000_000
@@ -157,7 +157,7 @@ class ReleaseFetch implements Disposable {
       if (response.status === 404) return absent(platform, response)
       if (response.status !== 200)
         throw unexpectedStatusError(response, `the download metadata of ${formatPlatform(platform)} returned status`)
-      return parseDownloadMetadata(parseJsonResponse(response), { documentUrl: response.url.href, platform })
+      return parseDownloadMetadata(parseRegistryJsonResponse(response), { documentUrl: response.url.href, platform })
     } catch (error) {
       return { kind: 'failed', platform, error: this.#toMirrorError(error, url) }
     }

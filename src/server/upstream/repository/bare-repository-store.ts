@@ -34,7 +34,7 @@ import {
   runGitShowRef,
 } from './local-git.ts'
 import { fetchOffBranchCommits, type OffBranchFetchOptions } from './off-branch-commits.ts'
-import { guessUpstreamGitSource, listOriginRefs, rethrow404AsModuleNotFound } from './origin-refs.ts'
+import { guessGitSourceForRepository, listOriginRefs, rethrow404AsModuleNotFound } from './origin-refs.ts'
 import {
   mapRefsToObjectIds,
   parseBranchesAndTags,
@@ -135,7 +135,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
     const lost = this.#lost.get(copy) ?? new Set()
     this.#lost.set(copy, lost, { noUpdateTTL: true })
     return await getGitFetcher(address.host)
-      .connect(guessUpstreamGitSource(address, base), signal, async (git) => {
+      .connect(guessGitSourceForRepository(address, base), signal, async (git) => {
         const seenAt = Date.now()
         const { url, listing } = await listOriginRefs(git, address, { ...options, base, mayFollowRename })
         // Git takes some error pages with status 200 for an empty repository.

@@ -24,7 +24,7 @@ interface Listed {
 }
 
 /** Where a repository most likely is. Azure DevOps rejects `.git` after a name, and has no `_git/` in its ssh paths. */
-export function guessUpstreamGitSource({ path }: RepositoryAddress, base: string): GitModuleSource {
+export function guessGitSourceForRepository({ path }: RepositoryAddress, base: string): GitModuleSource {
   const name = /^ssh:\/\/[^/]+\/v3\//.test(base) ? path.replace('_git/', '') : path
   const url = new URL(base + name + (/(?:^|\/)_git\//.test(path) ? '' : '.git'))
   return { kind: 'git', url, ref: undefined, subfolder: '', login: undefined }
@@ -39,7 +39,7 @@ export async function listOriginRefs(
   address: RepositoryAddress,
   { base, mayFollowRename, onListed }: ListOriginRefsOptions,
 ): Promise<Listed> {
-  const { url } = guessUpstreamGitSource(address, base)
+  const { url } = guessGitSourceForRepository(address, base)
   const listed = await listRemote(git, url).catch(async (error: unknown) => {
     if (isPublicGitHost(address.host) || !isGitNotFoundError(error)) throw error
     // Plain servers know a repository only with `.git`, or only without.

@@ -1,4 +1,4 @@
-import { resolveRemoteTrackingRef } from '../../../terraform/protocol/module-source.ts'
+import { remoteTrackingRefToBranchRef } from '../../../terraform/protocol/module-source.ts'
 import type { GitRefLookupResult } from '../git-repository-store.ts'
 import { createLocalGitRunner, readDefaultBranch, runGitShowRef } from './local-git.ts'
 import { GIT_BUNDLE_REF_ARGS, mapRefsToObjectIds, parseBranchesAndTags, parseNonBranchNonTagRefs } from './refs.ts'
@@ -22,7 +22,7 @@ export async function resolveLocalGitRef(
     ...mapRefsToObjectIds(parseBranchesAndTags(listing), 'commit'),
     ...parseNonBranchNonTagRefs(listing),
   ])
-  const remote = resolveRemoteTrackingRef(ref)
+  const remote = remoteTrackingRefToBranchRef(ref)
   const full = [ref, `refs/${ref}`]
   // A clone has all tags under their own names, but of the branches only the default one.
   const inClone = [

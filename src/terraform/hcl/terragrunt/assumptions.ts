@@ -1,10 +1,10 @@
 import {
-  type EvaluationScope,
   evaluateExpression,
   findDefiningExpression,
-  type ScopedExpression,
+  type HclEvaluationScope,
+  type ScopedHclExpression,
 } from '../evaluation.ts'
-import { withEvaluationBudget } from '../evaluation-budget.ts'
+import { withHclEvaluationBudget } from '../evaluation-budget.ts'
 import { type HclExpression, isExpressionKind } from '../hcl-body.ts'
 import { asHclBoolean, HclNotConstantError, type HclValue, tryEvaluateHcl } from '../value.ts'
 
@@ -17,7 +17,7 @@ export class TerragruntConditionAssumptions {
   readonly #choices: boolean[]
   #chosen = 0
   /** For each unknown expression, whether it equals the values that it was compared with. */
-  readonly #facts = new Map<EvaluationScope, Map<string, Map<HclValue, boolean>>>()
+  readonly #facts = new Map<HclEvaluationScope, Map<string, Map<HclValue, boolean>>>()
   /** Why the first assumption was necessary. */
   cause: HclNotConstantError | undefined
 
@@ -35,14 +35,14 @@ export class TerragruntConditionAssumptions {
    * The value of a condition, or else an assumption about it.
    * @throws HclNotConstantError if the evaluation takes too long
    */
-  holds(condition: ScopedExpression): boolean {
+  holds(condition: ScopedHclExpression): boolean {
     const known = tryEvaluateHcl(() => asHclBoolean(evaluateExpression(condition.expression, condition.scope)))
     if (!(known instanceof HclNotConstantError)) return known
     this.cause ??= known
-    return withEvaluationBudget(() => this.#assume(findDefiningExpression(condition)))
+    return withHclEvaluationBudget(() => this.#assume(findDefiningExpression(condition)))
   }
 
-  #assume({ expression, scope }: ScopedExpression): boolean {
+  #assume({ expression, scope }: ScopedHclExpression): boolean {
     const holds = (part: HclExpression) => this.holds({ expression: part, scope })
     if (isExpressionKind(expression, 'condition')) return holds(holds(expression.test) ? expression.yes : expression.no)
     if (isExpressionKind(expression, 'operation')) {
@@ -55,8 +55,8 @@ export class TerragruntConditionAssumptions {
     return this.#equals({ expression, scope }, true)
   }
 
-  #equals({ expression, scope }: ScopedExpression, value: HclValue): boolean {
-    const key = withEvaluationBudget(() =>
+  #equals({ expression, scope }: ScopedHclExpression, value: HclValue): boolean {
+    const key = withHclEvaluationBudget(() =>
       JSON.stringify(expression, (name, part) => (name === 'line' ? undefined : part)),
     )
     const inScope = this.#facts.get(scope) ?? new Map<string, Map<HclValue, boolean>>()

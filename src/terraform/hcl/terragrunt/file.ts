@@ -1,4 +1,4 @@
-import { createLazyHclObject, type EvaluationScope } from '../evaluation.ts'
+import { createLazyHclObject, type HclEvaluationScope } from '../evaluation.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
 import { HclFileError } from '../hcl-file-error.ts'
 import type { HclJsonBlockSchema } from '../json-syntax.ts'
@@ -21,7 +21,7 @@ import {
   TERRAGRUNT_MISSING_FILE_REMEDY,
   type TerragruntContext,
   throwCatchableHclError,
-  throwFileNotSentToMirror,
+  throwTerragruntFileNotSent,
 } from './functions.ts'
 import {
   evaluateTerragruntArgument,
@@ -73,7 +73,7 @@ const OTHER_SETTINGS = [
 export class TerragruntFile implements TerragruntConfigLayer {
   readonly path: string
   readonly body: HclBody
-  readonly scope: EvaluationScope
+  readonly scope: HclEvaluationScope
   readonly #context: TerragruntContext
   readonly #tree: SourceTree
   readonly #included = new Map<HclBlock, TerragruntFile>()
@@ -234,7 +234,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
     }
     const inside = joinSourceTreePath(named, 'terragrunt.hcl')
     const path = !tree.files.read(named) && visible.files.exists?.(inside) ? inside : named
-    if (visible.files.read(path) === undefined) throwFileNotSentToMirror()
+    if (visible.files.read(path) === undefined) throwTerragruntFileNotSent()
     const file = this.#open(path, {
       ...this.#context,
       directory: { tree, path: getSourceTreeParentPath(path) },

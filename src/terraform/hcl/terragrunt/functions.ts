@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { type EvaluationScope, evaluateExpression, type ScopedExpression } from '../evaluation.ts'
+import { evaluateExpression, type HclEvaluationScope, type ScopedHclExpression } from '../evaluation.ts'
 import { parseHclTemplate } from '../expression-syntax.ts'
 import { type HclFunctionTable, PURE_HCL_FUNCTIONS } from '../functions.ts'
 import { HclFileError, parseHclWithinLimits } from '../hcl-file-error.ts'
@@ -32,7 +32,7 @@ export interface TerragruntContext {
 
 /** What functions need of the file that calls them. */
 interface CallingFile {
-  readonly scope: () => EvaluationScope
+  readonly scope: () => HclEvaluationScope
   readonly parentDirectory: (include: HclValue | undefined) => string
   readonly readConfig: (path: string, fallback: HclValue | undefined) => HclValue
 }
@@ -108,12 +108,12 @@ function findInParentDirectories(
     if (found) return candidate
     isCertain &&= found === false
   }
-  return isCertain ? undefined : throwFileNotSentToMirror()
+  return isCertain ? undefined : throwTerragruntFileNotSent()
 }
 
 /** @throws HclNotConstantError if the file may exist without having been sent */
 export function fileExistsForTerragrunt({ visible }: TerragruntContext, path: string): boolean {
-  return visible.files.exists?.(path) ?? throwFileNotSentToMirror()
+  return visible.files.exists?.(path) ?? throwTerragruntFileNotSent()
 }
 
 /**
@@ -121,10 +121,10 @@ export function fileExistsForTerragrunt({ visible }: TerragruntContext, path: st
  * @throws HclNotConstantError
  */
 export function loadTemplateFile(
-  { functions = {} }: EvaluationScope,
+  { functions = {} }: HclEvaluationScope,
   path: HclValue,
   variables: HclValue,
-): ScopedExpression {
+): ScopedHclExpression {
   const text = asHclString(functions.file?.(path))
   try {
     return {
@@ -138,7 +138,7 @@ export function loadTemplateFile(
   }
 }
 
-export function throwFileNotSentToMirror(): never {
+export function throwTerragruntFileNotSent(): never {
   throw new HclNotConstantError('it needs a file that was not sent to the mirror')
 }
 

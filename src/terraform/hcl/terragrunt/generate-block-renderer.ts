@@ -2,15 +2,15 @@ import {
   createForLoopScopes,
   evaluateExpression,
   findDefiningExpression,
-  type ScopedExpression,
+  type ScopedHclExpression,
 } from '../evaluation.ts'
-import { withEvaluationBudget } from '../evaluation-budget.ts'
+import { withHclEvaluationBudget } from '../evaluation-budget.ts'
 import { joinHclStringsWithinLimit, sortedHclObjectMembers } from '../functions.ts'
 import { type HclExpression, isExpressionKind } from '../hcl-body.ts'
 import { asHclString, HclNotConstantError, type HclValue, isHclObject, tryEvaluateHcl } from '../value.ts'
 import type { TerragruntConditionAssumptions } from './assumptions.ts'
 import { loadTemplateFile } from './functions.ts'
-import { GeneratedHclFilter, type InterpolationInitRelevance } from './generated-hcl-filter.ts'
+import { type InterpolationInitRelevance, TerragruntGeneratedHclPruner } from './generated-hcl-filter.ts'
 
 /** Stands for an unknown value. No scope has this name, so whatever refers to the value is unknown too. */
 const UNKNOWN = 'generated_value'
@@ -27,7 +27,7 @@ const JSON_SETTING =
  */
 export class GenerateBlockRenderer {
   /** Undefined in the JSON syntax, which has `json` instead. */
-  readonly hclFilter: GeneratedHclFilter | undefined
+  readonly hclFilter: TerragruntGeneratedHclPruner | undefined
   json = ''
   length = 0
   /** Why a part that may declare a provider or call a module is missing. */
@@ -40,14 +40,14 @@ export class GenerateBlockRenderer {
   #isAfterColon = false
 
   /** @throws HclNotConstantError if the evaluation takes too long */
-  constructor(contents: ScopedExpression, syntax: 'hcl' | 'json', assumptions: TerragruntConditionAssumptions) {
-    this.hclFilter = syntax === 'hcl' ? new GeneratedHclFilter() : undefined
+  constructor(contents: ScopedHclExpression, syntax: 'hcl' | 'json', assumptions: TerragruntConditionAssumptions) {
+    this.hclFilter = syntax === 'hcl' ? new TerragruntGeneratedHclPruner() : undefined
     this.#assumptions = assumptions
     this.#write(contents)
   }
 
-  #write(part: ScopedExpression): void {
-    withEvaluationBudget(() => {
+  #write(part: ScopedHclExpression): void {
+    withHclEvaluationBudget(() => {
       const { expression, scope } = part
       if (typeof expression === 'string') return this.#append(expression)
       if (isExpressionKind(expression, 'template')) {
@@ -59,7 +59,7 @@ export class GenerateBlockRenderer {
       else if (relevance === 'value') this.hclFilter?.defer(() => this.#evaluateLater(part))
       else if (
         relevance === 'needed' ||
-        MAY_AFFECT_INIT.test(withEvaluationBudget(() => collectLiteralText(expression)))
+        MAY_AFFECT_INIT.test(withHclEvaluationBudget(() => collectLiteralText(expression)))
       ) {
         const parts = tryEvaluateHcl(() => this.#splitIntoParts(findDefiningExpression(part)))
         if (!(parts instanceof HclNotConstantError)) for (const each of parts) this.#write(each)
@@ -75,7 +75,7 @@ export class GenerateBlockRenderer {
     const hasStatements =
       relevance === 'value' &&
       endsWithLine &&
-      /\n[ \t]*\S/.test(withEvaluationBudget(() => collectLiteralText(expression)))
+      /\n[ \t]*\S/.test(withHclEvaluationBudget(() => collectLiteralText(expression)))
     return hasStatements ? 'needed' : relevance
   }
 
@@ -83,7 +83,7 @@ export class GenerateBlockRenderer {
    * Splits a text into parts, so that an unknown part does not affect the others.
    * @throws HclNotConstantError
    */
-  #splitIntoParts({ expression, scope }: ScopedExpression): ScopedExpression[] {
+  #splitIntoParts({ expression, scope }: ScopedHclExpression): ScopedHclExpression[] {
     const only = (part: HclExpression) => [{ expression: part, scope }]
     if (isExpressionKind(expression, 'template')) return only(expression)
     if (isExpressionKind(expression, 'condition'))
@@ -108,7 +108,7 @@ export class GenerateBlockRenderer {
   }
 
   /** The items of a list, if its expression shows them. */
-  #listItems(list: ScopedExpression): ScopedExpression[] | undefined {
+  #listItems(list: ScopedHclExpression): ScopedHclExpression[] | undefined {
     const { expression, scope } = findDefiningExpression(list)
     if (isExpressionKind(expression, 'list')) return expression.items.map(({ value }) => ({ expression: value, scope }))
     if (!isExpressionKind(expression, 'for') || expression.key !== undefined) return undefined
@@ -133,7 +133,7 @@ export class GenerateBlockRenderer {
       return JSON.stringify(UNKNOWN_IN_STRING)
     }
     const encode = (inner: () => HclValue, below: string) =>
-      withEvaluationBudget(() => this.#encode(inner, path + below))
+      withHclEvaluationBudget(() => this.#encode(inner, path + below))
     if (Array.isArray(value))
       return `[${joinHclStringsWithinLimit(
         value.map((item) => encode(() => item, '')),
@@ -146,7 +146,7 @@ export class GenerateBlockRenderer {
     return `{${joinHclStringsWithinLimit(members, ',')}}`
   }
 
-  #evaluateLater({ expression, scope }: ScopedExpression): string {
+  #evaluateLater({ expression, scope }: ScopedHclExpression): string {
     const text = tryEvaluateHcl(() => asHclString(evaluateExpression(expression, scope)))
     if (!(text instanceof HclNotConstantError)) return text
     this.unknown ??= text
@@ -154,7 +154,7 @@ export class GenerateBlockRenderer {
   }
 
   #append(text: string): void {
-    this.length += withEvaluationBudget(() => text).length
+    this.length += withHclEvaluationBudget(() => text).length
     this.hclFilter?.append(text)
     if (this.hclFilter !== undefined) return
     this.json += text

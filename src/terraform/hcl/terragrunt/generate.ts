@@ -1,11 +1,11 @@
 import { posix } from 'node:path'
 import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
-import { findDefiningExpression, type ScopedExpression } from '../evaluation.ts'
+import { findDefiningExpression, type ScopedHclExpression } from '../evaluation.ts'
 import { getTerraformFileKind } from '../file-names.ts'
 import { type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.ts'
 import {
   createRequirementLocation,
-  createUnknownValueProblem,
+  createUnevaluableHclProblem,
   evaluateHclOrReportProblem,
   type RequirementLocation,
   type RequirementScan,
@@ -95,7 +95,8 @@ export async function generateTerragruntFiles(
         length += file?.length ?? 0
         if (path !== undefined && file !== undefined) files.set(path, file)
       })
-      if (assumed.cause !== undefined) uncertain ??= createUnknownValueProblem(block.what, block.origin, assumed.cause)
+      if (assumed.cause !== undefined)
+        uncertain ??= createUnevaluableHclProblem(block.what, block.origin, assumed.cause)
       await yieldToEventLoop(scan)
     }
     outcomes.push(files)
@@ -124,7 +125,7 @@ function generateFile(
   { requirements }: RequirementScan,
 ): [string, TerragruntGeneratedFile] | undefined {
   const names = asHclObject(settings())
-  const setting = (name: string): ScopedExpression => ({ expression: { kind: 'name', name }, scope: { names } })
+  const setting = (name: string): ScopedHclExpression => ({ expression: { kind: 'name', name }, scope: { names } })
   const text = (name: string) => asHclString(getHclMemberOrNull(names, name))
   const written = tryEvaluateHcl(() => text('path'))
   if (written instanceof HclNotConstantError) {
@@ -158,9 +159,9 @@ function generateFile(
   if (kind === 'lock' || kind === 'test') text('contents')
   if (kind !== 'module') return [path, { label, action, read: () => text('contents') }]
   const contents = new GenerateBlockRenderer(setting('contents'), syntax, assumptions)
-  if (contents.gap !== undefined) requirements.problems.push(createUnknownValueProblem(what, origin, contents.gap))
+  if (contents.gap !== undefined) requirements.problems.push(createUnevaluableHclProblem(what, origin, contents.gap))
   const unknownValueProblem = () =>
-    contents.unknown && createUnknownValueProblem(what, origin, contents.gap ?? contents.unknown)
+    contents.unknown && createUnevaluableHclProblem(what, origin, contents.gap ?? contents.unknown)
   return [
     path,
     {

@@ -50,7 +50,7 @@ type Chunk = string | (() => string)
  * Receives a generated file in chunks, and keeps only the statements that can affect `init`. Line numbers are
  * preserved.
  */
-export class GeneratedHclFilter {
+export class TerragruntGeneratedHclPruner {
   #text = ''
   /** The types of the open blocks. */
   readonly #blocks: string[] = []

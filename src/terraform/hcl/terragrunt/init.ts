@@ -5,7 +5,7 @@ import type { InputVariableLookup, TypedVariableLookup } from '../module-scope.t
 import { forkRequirementScan, InitRequirements, type RequirementScan } from '../requirement-scan.ts'
 import { createInMemorySourceFileSystem, joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
 import { HclNotConstantError, tryEvaluateHcl } from '../value.ts'
-import { findVarInCliArgs } from '../variable-arguments.ts'
+import { findVarInTfCliArgsEnv } from '../variable-arguments.ts'
 import { AutoLoadedTfvars } from '../variable-files.ts'
 import { TerragruntInitArguments } from './arguments.ts'
 import { createExcludeFromCopyMatcher, overlayTerragruntUnitOnModule } from './copy.ts'
@@ -115,13 +115,13 @@ export class TerragruntInitScanner {
     const { environment } = unit.tree.files
     const forced: TypedVariableLookup = (name, type) => {
       const lowerPrecedence = () => {
-        const argument = findVarInCliArgs(name, this.#arguments.environment())
+        const argument = findVarInTfCliArgsEnv(name, this.#arguments.environment())
         return argument === undefined ? inFiles(name) : type.read(argument)
       }
       const value = tryEvaluateHcl(() => this.#arguments.variable(name, type) ?? lowerPrecedence())
       if (!(value instanceof HclNotConstantError)) return value
       // Not `TF_VAR_…`: arguments and variable files override that.
-      const declared = findVarInCliArgs(name, environment)
+      const declared = findVarInTfCliArgsEnv(name, environment)
       const remedy = `Pass --env 'TF_CLI_ARGS=-var ${name}=VALUE' with the value that init gets.`
       if (declared === undefined) throw new HclNotConstantError(value.message, value.remedy ?? remedy)
       return type.read(declared)

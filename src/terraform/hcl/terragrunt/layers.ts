@@ -1,4 +1,4 @@
-import { createLazyHclObject, type EvaluationScope, evaluateExpression } from '../evaluation.ts'
+import { createLazyHclObject, evaluateExpression, type HclEvaluationScope } from '../evaluation.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
 import { asHclObject, getHclMemberOrNull, type HclObjectValue, type HclValue, isHclObject } from '../value.ts'
 
@@ -6,7 +6,7 @@ import { asHclObject, getHclMemberOrNull, type HclObjectValue, type HclValue, is
 export interface TerragruntConfigLayer {
   readonly path: string
   readonly body: HclBody
-  readonly scope: EvaluationScope
+  readonly scope: HclEvaluationScope
   /** It is included with `merge_strategy = "deep"`. */
   readonly isDeep?: boolean
 }

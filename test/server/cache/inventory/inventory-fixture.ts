@@ -3,10 +3,10 @@ import type { CachedItem } from '../../../../src/server/cache/inventory/cached-i
 import { CacheInventory } from '../../../../src/server/cache/inventory/inventory.ts'
 import type { ItemRecordStore } from '../../../../src/server/cache/inventory/item-records.ts'
 import type { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
-import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-item-records.ts'
-import type { CachedModuleContent, ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
+import { ModuleItemRecordStore } from '../../../../src/server/mirror/modules/module-item-records.ts'
+import type { CachedModuleSnapshot, ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
 import { ModuleStore } from '../../../../src/server/mirror/modules/module-store.ts'
-import { ProviderItemRecords } from '../../../../src/server/mirror/providers/provider-item-records.ts'
+import { ProviderItemRecordStore } from '../../../../src/server/mirror/providers/provider-item-records.ts'
 import { ProviderStore } from '../../../../src/server/mirror/providers/provider-store.ts'
 import type {
   ProviderArchiveRecord,
@@ -115,7 +115,7 @@ export function parseTestModuleId(text: string) {
 /** The record of a module's version whose blob is `content`, and whose blobs before were `earlier`. */
 export function createModuleRecord(text: string, content = text, earlier: readonly string[] = []): ModuleRecord {
   const { version } = parseTestModuleId(text)
-  const state = (bytes: string): CachedModuleContent => ({
+  const state = (bytes: string): CachedModuleSnapshot => ({
     digest: sha256OfText(bytes),
     size: bytes.length,
     tarDigest: sha256OfText(`tar ${bytes}`),
@@ -158,7 +158,10 @@ export function createInventoryFixture({
   const blobs = new MemoryBlobStore()
   const holds = createBlobHolds(inventory, blobs)
   const modules = new ModuleStore({ records, inventory, holds, log })
-  const itemRecords: ItemRecordStore[] = [new ProviderItemRecords(providerStore), new ModuleItemRecords(modules)]
+  const itemRecords: ItemRecordStore[] = [
+    new ProviderItemRecordStore(providerStore),
+    new ModuleItemRecordStore(modules),
+  ]
   const save = (text: string, content?: string): Promise<void> => {
     return createLockingWriter(providerStore).saveArchive(parseTestPackageId(text), createArchiveRecord(text, content))
   }

@@ -5,7 +5,7 @@ import { CacheInventory } from '../../../../src/server/cache/inventory/inventory
 import type {
   CachedFilesOfVersion,
   ItemRecordStore,
-  RecordedVersionContents,
+  VersionInventoryContents,
 } from '../../../../src/server/cache/inventory/item-records.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
 import type { ItemVersion } from '../../../../src/terraform/protocol/item-address.ts'
@@ -51,7 +51,7 @@ class BlockedRecords implements ItemRecordStore {
     this.kind = inner.kind
   }
 
-  async *recorded(): AsyncIterable<RecordedVersionContents> {
+  async *recorded(): AsyncIterable<VersionInventoryContents> {
     await this.go.promise
     yield* this.#inner.recorded()
   }

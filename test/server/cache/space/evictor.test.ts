@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ItemRemover } from '../../../../src/server/cache/inventory/item-remover.ts'
-import type { DiskSpaceObserver } from '../../../../src/server/cache/observer.ts'
+import type { CacheEvictionObserver } from '../../../../src/server/cache/observer.ts'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { CacheEvictor } from '../../../../src/server/cache/space/evictor.ts'
 import { OrphanBlobSweeper } from '../../../../src/server/cache/space/orphan-sweep.ts'
@@ -31,7 +31,7 @@ let pins: PinSetStore
 let removal: ItemRemover
 let times: Map<string, number>
 let usageLoaded: boolean
-type Eviction = Parameters<DiskSpaceObserver['evicted']>[0]
+type Eviction = Parameters<CacheEvictionObserver['evicted']>[0]
 
 let evicted: string[]
 let evictor: CacheEvictor

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { findMaliciousUrlReason } from '../../../../src/server/http/requests/malicious-url.ts'
+import { findMaliciousRequestTargetReason } from '../../../../src/server/http/requests/malicious-url.ts'
 import { measureCpuMs } from '../../../terraform/protocol/parser-assertions.ts'
 
 const chunk = fc.oneof(
@@ -12,7 +12,7 @@ const target = fc.array(chunk, { maxLength: 12 }).map((pieces) => `/${pieces.joi
 it('the URL check never throws, and accepted paths decode to safe segments', () => {
   fc.assert(
     fc.property(fc.oneof(fc.string({ unit: 'binary' }), target), (text) => {
-      const reason = findMaliciousUrlReason(text)
+      const reason = findMaliciousRequestTargetReason(text)
       if (reason !== undefined) return
       const [path = ''] = text.split('?', 1)
       expect(path.startsWith('/')).toBe(true)
@@ -27,14 +27,16 @@ it('the URL check never throws, and accepted paths decode to safe segments', () 
 
 it('a 1 MB URL is checked quickly', () => {
   for (const text of ['/', '%', '/..', '%2e', '?', 'a']) {
-    expect(measureCpuMs(() => findMaliciousUrlReason(`/${text.repeat(1e6 / text.length)}`))).toBeLessThan(2_000)
+    expect(measureCpuMs(() => findMaliciousRequestTargetReason(`/${text.repeat(1e6 / text.length)}`))).toBeLessThan(
+      2_000,
+    )
   }
 })
 
 it('the reason for rejecting a URL never echoes the URL', () => {
   fc.assert(
     fc.property(fc.string({ minLength: 8, unit: 'grapheme-ascii' }), (secret) => {
-      const reason = findMaliciousUrlReason(`/../${secret}`) ?? ''
+      const reason = findMaliciousRequestTargetReason(`/../${secret}`) ?? ''
       expect(reason).not.toBe('')
       expect(reason).not.toContain(secret)
     }),
@@ -61,7 +63,7 @@ describe('malicious request targets', () => {
     ['no characters', ''],
     ['overlong text', `/${'a'.repeat(2_048)}`],
   ])('a request target with %s is rejected', (_, text) => {
-    expect(findMaliciousUrlReason(text)).toBeTypeOf('string')
+    expect(findMaliciousRequestTargetReason(text)).toBeTypeOf('string')
   })
 })
 
@@ -78,6 +80,6 @@ describe('safe request targets', () => {
     '/v1/providers/hashicorp/aws/versions?q=../%00',
     `/${'a'.repeat(2_047)}`,
   ])('the request target %s is accepted', (text) => {
-    expect(findMaliciousUrlReason(text)).toBeUndefined()
+    expect(findMaliciousRequestTargetReason(text)).toBeUndefined()
   })
 })

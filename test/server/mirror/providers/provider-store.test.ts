@@ -6,8 +6,8 @@ import { ProviderStore } from '../../../../src/server/mirror/providers/provider-
 import type {
   ProviderArchiveRecord,
   ProviderReleaseRecord,
+  ProviderVersionFrozenMarker,
   SignedOnlyTrustRecord,
-  VersionFreezeRecord,
 } from '../../../../src/server/mirror/providers/release-record.ts'
 import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import type { RecordKey, RecordStore } from '../../../../src/server/store/record-store.ts'
@@ -57,7 +57,7 @@ const release: ProviderReleaseRecord = {
     },
   },
 }
-const frozen: VersionFreezeRecord = { format: 1, generation: 1, pinnedAt: at }
+const frozen: ProviderVersionFrozenMarker = { format: 1, generation: 1, pinnedAt: at }
 const trust: SignedOnlyTrustRecord = {
   format: 1,
   signedSince: at,

@@ -5,8 +5,8 @@ import type { ProviderVersionRecords } from '../../../../src/server/mirror/provi
 import {
   buildReleaseRecord,
   findChangedReleaseFiles,
+  isPackageMetadataAlreadyRecorded,
   isSameReleaseRecord,
-  matchesRecordedPackage,
   type ReleaseRecordCandidate,
   releaseChangedError,
 } from '../../../../src/server/mirror/providers/release-merge.ts'
@@ -266,17 +266,23 @@ describe('later responses for a release', () => {
       published: { ...same.published, ...published },
     })
     const document = same.published.document
-    expect(matchesRecordedPackage(record, same)).toBe(true)
-    expect(matchesRecordedPackage(record, change({ archiveUrl: 'https://files.example.test/?signed=2' }))).toBe(true)
+    expect(isPackageMetadataAlreadyRecorded(record, same)).toBe(true)
+    expect(
+      isPackageMetadataAlreadyRecorded(record, change({ archiveUrl: 'https://files.example.test/?signed=2' })),
+    ).toBe(true)
     const [unsigned = same] = authenticated({ linux_amd64: 'a' }).packages
-    expect(matchesRecordedPackage(record, unsigned)).toBe(true)
+    expect(isPackageMetadataAlreadyRecorded(record, unsigned)).toBe(true)
     const keys = { gpg_public_keys: [{ ascii_armor: 'new' }] }
-    expect(matchesRecordedPackage(record, change({ document: { ...document, signing_keys: keys } }))).toBe(false)
-    expect(matchesRecordedPackage(record, change({ document: { ...document, packages: { big: false } } }))).toBe(false)
-    expect(matchesRecordedPackage(record, change({ protocols: ['6.0'] }))).toBe(false)
+    expect(isPackageMetadataAlreadyRecorded(record, change({ document: { ...document, signing_keys: keys } }))).toBe(
+      false,
+    )
+    expect(
+      isPackageMetadataAlreadyRecorded(record, change({ document: { ...document, packages: { big: false } } })),
+    ).toBe(false)
+    expect(isPackageMetadataAlreadyRecorded(record, change({ protocols: ['6.0'] }))).toBe(false)
     const [renewed = same] = withSignature(authenticated({ linux_amd64: 'a' }), 'T').packages
-    expect(matchesRecordedPackage(record, renewed)).toBe(false)
-    expect(matchesRecordedPackage(undefined, same)).toBe(false)
+    expect(isPackageMetadataAlreadyRecorded(record, renewed)).toBe(false)
+    expect(isPackageMetadataAlreadyRecorded(undefined, same)).toBe(false)
   })
 
   it('a digest that contradicts a cached archive counts as a change, even without the release record', () => {

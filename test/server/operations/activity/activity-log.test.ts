@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { describe, expect, test } from 'vitest'
 import {
   anonymizeActivity,
-  type CallerRequestSummary,
+  type CallerItemUsageSummary,
   type RejectedRequestSummary,
   upgradeStoredActivity,
 } from '../../../../src/server/operations/activity/activity-history.ts'
@@ -10,7 +10,7 @@ import { ActivityLog } from '../../../../src/server/operations/activity/activity
 
 const DAY_MS = 86_400_000
 
-function fetchOf(version: string, at: number, caller = 'ci', project = ''): CallerRequestSummary {
+function fetchOf(version: string, at: number, caller = 'ci', project = ''): CallerItemUsageSummary {
   return { item: `a.example/acme/widget ${version}`, caller, project, firstAt: at, lastAt: at, count: 1 }
 }
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import {
-  type CallerRequestSummary,
+  type CallerItemUsageSummary,
   upgradeStoredActivity,
 } from '../../../../src/server/operations/activity/activity-history.ts'
 import { queryUsageHistory, type UsageHistoryQuery } from '../../../../src/server/operations/activity/fetch-query.ts'
@@ -12,14 +12,14 @@ const MODULE = 'a.example/Team/Network/azurerm 1.0.0'
 const TOFU = 'get.opentofu.org/opentofu/tofu 1.10.3'
 const REPOSITORY = 'git::https://github.com/acme/net'
 
-function requestOf(item: string, at = 1, caller = 'ci'): CallerRequestSummary {
+function requestOf(item: string, at = 1, caller = 'ci'): CallerItemUsageSummary {
   return { item, caller, project: '', firstAt: at, lastAt: at, count: 1 }
 }
 
 function select(
-  fetches: CallerRequestSummary[],
+  fetches: CallerItemUsageSummary[],
   query: Partial<UsageHistoryQuery>,
-  lists: CallerRequestSummary[] = [],
+  lists: CallerItemUsageSummary[] = [],
 ) {
   return queryUsageHistory(upgradeStoredActivity({ hours: [], rejections: [], fetches, lists }), { limit: 9, ...query })
 }

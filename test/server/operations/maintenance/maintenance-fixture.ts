@@ -1,9 +1,9 @@
 import { ItemRemover } from '../../../../src/server/cache/inventory/item-remover.ts'
 import type { ProviderReleaseId } from '../../../../src/server/cache/item-name.ts'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
-import { ModuleItemRecords } from '../../../../src/server/mirror/modules/module-item-records.ts'
-import { ProviderItemRecords } from '../../../../src/server/mirror/providers/provider-item-records.ts'
-import type { OperationsByKind } from '../../../../src/server/operations/kinds/kind.ts'
+import { ModuleItemRecordStore } from '../../../../src/server/mirror/modules/module-item-records.ts'
+import { ProviderItemRecordStore } from '../../../../src/server/mirror/providers/provider-item-records.ts'
+import type { OperationsByItemKind } from '../../../../src/server/operations/kinds/kind.ts'
 import { createModuleOperations } from '../../../../src/server/operations/kinds/module/module-operations.ts'
 import { createProviderOperations } from '../../../../src/server/operations/kinds/provider/provider-operations.ts'
 import { CachePurger } from '../../../../src/server/operations/maintenance/purge.ts'
@@ -26,14 +26,14 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
   const { records, blobs, inventory, providerStore, holds, shutdown, log, clock } = parts
   const module = createModuleTestParts({ records, blobs, inventory, holds, isSealed })
   const { moduleStore, lists: moduleLists, archives: moduleArchives } = module
-  const itemRecords = [new ProviderItemRecords(providerStore), new ModuleItemRecords(moduleStore)]
+  const itemRecords = [new ProviderItemRecordStore(providerStore), new ModuleItemRecordStore(moduleStore)]
   await inventory.start(itemRecords, shutdown.signal)
   const pins = await PinSetStore.open({ records: new MemoryRecordStore(), now: clock.now, log })
   const removal = new ItemRemover({ itemRecords, holds, pins })
   const sources = { isSealed: () => isSealed, canFetch: () => !isSealed }
   const checked = { checkedAt: () => clock.nowMs - 60_000 }
   const common = { sources, blobs, checked, removal, upstreamFor: () => undefined, now: clock.now }
-  const kinds: OperationsByKind = {
+  const kinds: OperationsByItemKind = {
     provider: createProviderOperations({ ...parts, ...common, maxArchiveBytes: () => 1e9 }),
     module: createModuleOperations({
       ...common,

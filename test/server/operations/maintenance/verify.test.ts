@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import type { ScrubObserver } from '../../../../src/server/cache/observer.ts'
+import type { CacheVerificationObserver } from '../../../../src/server/cache/observer.ts'
 import { ForegroundOriginFetchCounter } from '../../../../src/server/mirror/client-fetch-tracker.ts'
 import { BackgroundJobService } from '../../../../src/server/operations/jobs/background-job-service.ts'
 import { LostFileRestorer } from '../../../../src/server/operations/maintenance/lost-file-restorer.ts'
@@ -67,7 +67,7 @@ async function createFilledCache({ isSealed = false } = {}) {
   const maintenance = isSealed ? await createMaintenanceFixture(stores, { isSealed }) : online
   const { inventory, records, blobs, log } = maintenance
   const observed: string[] = []
-  const observer: ScrubObserver = {
+  const observer: CacheVerificationObserver = {
     scrubbed: ({ result }) => void observed.push(result),
     scrubEnded: ({ orphans, dangling }) => void observed.push(`ended ${orphans} ${dangling}`),
   }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import {
+  dedupeAndTrimWantedEntries,
   MAX_WANTED_LIST_ENTRIES,
-  mergeWantedEntries,
   type WantedListEntry,
 } from '../../../../src/server/operations/wanted/wanted-entry.ts'
 
@@ -25,7 +25,7 @@ test('a noisy project or caller does not push the entries of others off the want
     ...createEntries(3, 'gitlab', () => 'acme/shop', NOW - 1),
   ]
   const noisy = [...createEntries(5_000, 'gitlab', () => 'acme/loop'), ...createEntries(5_000, 'github', String)]
-  const merged = mergeWantedEntries([...quiet, ...noisy], NOW)
+  const merged = dedupeAndTrimWantedEntries([...quiet, ...noisy], NOW)
   expect(merged).toEqual(expect.arrayContaining(quiet))
   expect(merged).toHaveLength(MAX_WANTED_LIST_ENTRIES)
   expect(merged.filter(({ project }) => project === 'acme/loop')).toHaveLength(200)
@@ -34,5 +34,7 @@ test('a noisy project or caller does not push the entries of others off the want
 test('a repeated request renews its wanted list entry, and other entries expire after 90 days', () => {
   const old = createEntries(2, 'ci', () => '', NOW - 90 * 86_400_000)
   const renewed = createEntries(1, 'ci', () => '')
-  expect(mergeWantedEntries([...old, ...renewed, ...createEntries(1, 'ci', () => '', NOW - 1)], NOW)).toEqual(renewed)
+  expect(dedupeAndTrimWantedEntries([...old, ...renewed, ...createEntries(1, 'ci', () => '', NOW - 1)], NOW)).toEqual(
+    renewed,
+  )
 })

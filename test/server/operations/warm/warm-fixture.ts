@@ -9,7 +9,7 @@ import { ModuleService } from '../../../../src/server/mirror/modules/module-serv
 import { ModuleStore } from '../../../../src/server/mirror/modules/module-store.ts'
 import { ModuleVersionLister } from '../../../../src/server/mirror/modules/module-version-lister.ts'
 import { NO_OP_FLEET } from '../../../../src/server/mirror/no-op-fleet.ts'
-import type { CallerView } from '../../../../src/server/mirror/view.ts'
+import type { CallerAccessView } from '../../../../src/server/mirror/view.ts'
 import { BackgroundJobService } from '../../../../src/server/operations/jobs/background-job-service.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from '../../../../src/server/operations/jobs/job.ts'
 import { CacheWarmer } from '../../../../src/server/operations/warm/warm.ts'
@@ -155,7 +155,7 @@ function moduleFile(text: string) {
 export interface WarmFixtureOptions extends Pick<ProviderTestOptions, 'hasher' | 'records' | 'blobs'> {
   readonly sealed?: boolean
   readonly planLimitMs?: number
-  readonly view?: CallerView
+  readonly view?: CallerAccessView
   readonly isOwnHost?: (host: string) => boolean
   /** Simulates the eviction of an item after it was fetched. */
   readonly isGone?: (name: string) => boolean

@@ -1,7 +1,7 @@
 import { MirrorError } from '../../../../src/base/errors.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
 import type { RecordStore } from '../../../../src/server/store/record-store.ts'
-import { assertJournalName, type InstanceStateStore } from '../../../../src/server/store/state-store.ts'
+import { assertStateStoreJournalName, type InstanceStateStore } from '../../../../src/server/store/state-store.ts'
 import { MemoryRecordStore } from './memory-record-store.ts'
 
 /** State in memory, for tests. Entries are copied, as if they went through a file. */
@@ -10,7 +10,7 @@ export class MemoryStateStore implements InstanceStateStore {
   readonly #lines = new Map<string, string[]>()
 
   async journal(name: string): Promise<Journal> {
-    assertJournalName(name)
+    assertStateStoreJournalName(name)
     return new MemoryJournal({
       get: () => this.#lines.get(name) ?? [],
       set: (lines) => this.#lines.set(name, lines),
@@ -25,7 +25,7 @@ export class MemoryStateStore implements InstanceStateStore {
   }
 
   async deleteJournal(name: string): Promise<void> {
-    assertJournalName(name)
+    assertStateStoreJournalName(name)
     this.#lines.delete(name)
   }
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
 import type { OriginClient } from '../../../../src/server/upstream/http-client.ts'
-import { downloadAndUnpackModule } from '../../../../src/server/upstream/module-source/http-archive.ts'
+import { fetchUpstreamHttpModuleArchive } from '../../../../src/server/upstream/module-source/http-archive.ts'
 import type { ModuleFileTree } from '../../../../src/server/upstream/module-upstream.ts'
 import type { ArchiveDownloadChunk } from '../../../../src/server/upstream/provider-upstream.ts'
 import { parseRemoteModuleSource } from '../../../../src/terraform/protocol/module-source.ts'
@@ -44,7 +44,7 @@ function open(location: string, client: OriginClient, trusted = false): Promise<
   if (source.kind !== 'http-archive') throw new Error('not an archive')
   const workspaces = new DiskTempWorkspaceFactory(join(work.path, 'tmp'))
   const request = { signal: AbortSignal.timeout(30_000), hops: [], trusted }
-  return downloadAndUnpackModule(source, { client, workspaces, limits: LIMITS }, request)
+  return fetchUpstreamHttpModuleArchive(source, { client, workspaces, limits: LIMITS }, request)
 }
 
 async function contents(tree: ModuleFileTree): Promise<Record<string, string>> {
@@ -64,7 +64,7 @@ async function createArchive(files: FileTree): Promise<Buffer> {
   return directory.run('tar', '-cz', 'top')
 }
 
-describe('downloadAndUnpackModule', () => {
+describe('fetchUpstreamHttpModuleArchive', () => {
   it("returns the archive's files and digest, and deletes its temporary files on disposal", async () => {
     const archive = await createArchive(FILES)
     const requests: unknown[] = []

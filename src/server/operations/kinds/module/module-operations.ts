@@ -1,7 +1,7 @@
 import type { ModuleAddress } from '../../../../terraform/protocol/module-address.ts'
 import type { ModuleArchiveCache } from '../../../mirror/modules/module-archive-cache.ts'
 import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
-import { listCachedModuleContents } from '../../../mirror/modules/module-record.ts'
+import { listCachedModuleSnapshots } from '../../../mirror/modules/module-record.ts'
 import type { ModuleVersionLister } from '../../../mirror/modules/module-version-lister.ts'
 import { createBackgroundRequestContext, createInternalRequestContext } from '../../../mirror/request-context.ts'
 import type { ModuleUpstreamByHost } from '../../../mirror/upstreams.ts'
@@ -52,7 +52,9 @@ function createAddressOperations(address: ModuleAddress, parts: ModuleOperations
       const found = []
       for (const variant of await moduleStore.listCaseVariants(address)) {
         const id = { kind: 'module', address: variant, version } as const
-        const digests = listCachedModuleContents(await moduleStore.findIncludingRemoved(id)).map(({ digest }) => digest)
+        const digests = listCachedModuleSnapshots(await moduleStore.findIncludingRemoved(id)).map(
+          ({ digest }) => digest,
+        )
         if (digests.length > 0) found.push({ id, digests })
       }
       return found

@@ -5,13 +5,13 @@ import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../.
 import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
 import type { ModuleStore } from '../../../mirror/modules/module-store.ts'
-import type { ItemUsageLookup } from '../kind.ts'
+import type { ItemHitsAndPinsLookup } from '../kind.ts'
 
 /** Implements `ItemKindOperations.describe`. */
 export async function readModuleListingRows(
   parts: { moduleStore: ModuleStore; calls: Pick<ModuleCallsReader, 'read'> },
   items: readonly CachedItem[],
-  usageOf: ItemUsageLookup,
+  usageOf: ItemHitsAndPinsLookup,
 ): Promise<CachedModule[]> {
   const rows = mapInBatches(items, async ({ name }): Promise<CachedModule | undefined> => {
     const id = parseItemName(name)

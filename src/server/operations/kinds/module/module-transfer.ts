@@ -3,13 +3,13 @@ import { parseModuleAddressText } from '../../../../terraform/protocol/module-ad
 import type { ModuleVersionId } from '../../../cache/item-name.ts'
 import { assertModuleUnchanged, type FetchedModuleDigests } from '../../../mirror/modules/module-change.ts'
 import {
-  type CachedModuleContent,
-  listCachedModuleContents,
+  type CachedModuleSnapshot,
+  listCachedModuleSnapshots,
   ModuleRecord,
 } from '../../../mirror/modules/module-record.ts'
 import type { ModuleRecorder } from '../../../mirror/modules/module-recorder.ts'
 import { getModuleRecordKey, type ModuleStore } from '../../../mirror/modules/module-store.ts'
-import { assertOriginAllowed, type CallerView } from '../../../mirror/view.ts'
+import { assertOriginAllowed, type CallerAccessView } from '../../../mirror/view.ts'
 import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
 import type { ModuleCommitOrDigest, ModuleFileTree } from '../../../upstream/module-upstream.ts'
 import type { BackgroundJobItemOutcome } from '../../jobs/job.ts'
@@ -25,7 +25,7 @@ import {
  * Opens a module that another mirror packed. The caller disposes of the tree.
  * @throws MirrorError `MODULE_INVALID`, `STORAGE_*`
  */
-export type OpenPackedModule = (
+export type PackedModuleOpener = (
   packed: { readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>; readonly revision: ModuleCommitOrDigest },
   signal: AbortSignal,
 ) => Promise<ModuleFileTree>
@@ -34,7 +34,7 @@ export interface ModuleTransferParts {
   readonly moduleStore: ModuleStore
   readonly moduleRecorder: ModuleRecorder
   readonly blobs: Pick<BlobStore, 'open'>
-  readonly openPackedModule: OpenPackedModule
+  readonly openPackedModule: PackedModuleOpener
 }
 
 /** Implements `ProviderOrModuleOperations.export`. Earlier states of a branch are left out. */
@@ -47,7 +47,7 @@ export async function exportModule(
 }
 
 export function createModuleImportReader(
-  run: { view: CallerView; signal: AbortSignal },
+  run: { view: CallerAccessView; signal: AbortSignal },
   parts: ModuleTransferParts,
 ): ImportRecordReader {
   return (entry) => {
@@ -65,7 +65,7 @@ export function createModuleImportReader(
 
 async function importModule(
   record: ModuleRecord,
-  { view, signal, bytes }: { view: CallerView; signal: AbortSignal; bytes: ExportBlobEntry['bytes'] },
+  { view, signal, bytes }: { view: CallerAccessView; signal: AbortSignal; bytes: ExportBlobEntry['bytes'] },
   { moduleStore, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
 ): Promise<BackgroundJobItemOutcome> {
   const { version, spelling, tieOrder, state: exported } = record
@@ -85,7 +85,7 @@ async function importModule(
   const open = (): Promise<ModuleFileTree> => openPackedModule({ bytes, revision }, signal)
   await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { checkContent: verify, signal })
   const state = { ...packed.state, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
-  const change = { spelling, tieOrder, before, earlier: listCachedModuleContents(before) }
+  const change = { spelling, tieOrder, before, earlier: listCachedModuleSnapshots(before) }
   const recorded = await moduleRecorder.record(id, { ...packed, state }, change)
   // Another replica may have been first.
   assertModuleUnchanged(id, recorded.state, state)
@@ -94,7 +94,7 @@ async function importModule(
 
 /** True for an earlier state of a branch. An old export must not replace a newer state. */
 function isOutdated(
-  { revision, cachedAt, fetchedAt = cachedAt }: CachedModuleContent,
+  { revision, cachedAt, fetchedAt = cachedAt }: CachedModuleSnapshot,
   { state, earlier }: ModuleRecord,
 ): boolean {
   const isBranch = state.revision.kind === 'commit' && state.revision.moving

@@ -14,13 +14,13 @@ import type { PackageHashCache } from '../../../mirror/providers/package-hash-ca
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
 import type { ProviderArchiveRecord, ProviderReleaseRecord } from '../../../mirror/providers/release-record.ts'
 import { summarizePackageVerification } from '../../../mirror/providers/verification-summary.ts'
-import type { ItemUsageLookup } from '../kind.ts'
+import type { ItemHitsAndPinsLookup } from '../kind.ts'
 
 /** Implements `ItemKindOperations.describe`. Reads the record of each release once. */
 export async function readPackageListingRows(
   { providerStore, hashes }: { providerStore: ProviderStore; hashes: Pick<PackageHashCache, 'find'> },
   items: readonly CachedItem[],
-  usageOf: ItemUsageLookup,
+  usageOf: ItemHitsAndPinsLookup,
 ): Promise<CachedPackage[]> {
   const releases = new Map<string, Promise<ProviderReleaseRecord | undefined>>()
   const rows = mapInBatches(items, async ({ name }): Promise<CachedPackage | undefined> => {

@@ -3,7 +3,7 @@ import { redactUrl } from '../../../../base/redaction.ts'
 import type { Reloadable } from '../../../../base/runtime/reloadable.ts'
 import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../terraform/protocol/platform.ts'
-import { findProgramByAddress } from '../../../../terraform/protocol/programs.ts'
+import { findMirroredProgramByAddress } from '../../../../terraform/protocol/programs.ts'
 import { parseProviderAddressText } from '../../../../terraform/protocol/provider-address.ts'
 import { formatPackageId, type PackageId } from '../../../cache/item-name.ts'
 import type { ProviderArchiveCache } from '../../../mirror/providers/archive-cache.ts'
@@ -12,7 +12,7 @@ import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
 import type { ProviderReleaseCache } from '../../../mirror/providers/release-cache.ts'
 import type { ReleaseWithPlatformStatus } from '../../../mirror/providers/release-platform-status.ts'
 import { ProviderArchiveRecord, ProviderReleaseRecord } from '../../../mirror/providers/release-record.ts'
-import { assertOriginAllowed, type CallerView } from '../../../mirror/view.ts'
+import { assertOriginAllowed, type CallerAccessView } from '../../../mirror/view.ts'
 import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
 import { sha256Hex } from '../../../store/digest.ts'
 import { type ExportEntry, invalidExportError } from '../../../store/export-entry.ts'
@@ -76,7 +76,7 @@ export async function exportPackage(
 }
 
 /** Keeps one release and its verification files in memory, and verifies it when its first package arrives. */
-export function createPackageImportReader(view: CallerView, parts: PackageTransferParts): ImportRecordReader {
+export function createPackageImportReader(view: CallerAccessView, parts: PackageTransferParts): ImportRecordReader {
   let last: CollectedRelease | undefined
   return (entry) => {
     if (entry.key[0] !== 'providers') return undefined
@@ -99,7 +99,9 @@ export function createPackageImportReader(view: CallerView, parts: PackageTransf
       const problem = (await exported.problems).get(platform)
       if (problem !== undefined) throw problem
       const outcome = await importPackage(record, blob, parts)
-      return findProgramByAddress(address) && !view.servesPrograms?.() ? { outcome, reason: NOT_SERVED } : outcome
+      return findMirroredProgramByAddress(address) && !view.servesPrograms?.()
+        ? { outcome, reason: NOT_SERVED }
+        : outcome
     }
     return { address, version, platform, digest, importArchive }
   }
@@ -128,7 +130,7 @@ async function collectVerificationFile(
  * @throws MirrorError if the whole release is rejected
  */
 async function importRelease(
-  view: CallerView,
+  view: CallerAccessView,
   exported: ExportedRelease,
   parts: PackageTransferParts,
 ): Promise<Problems> {
@@ -136,7 +138,7 @@ async function importRelease(
   const { address: name, version, spelling } = exported.release
   const address = parseProviderAddressText(name)
   // `warm --local` adds the programs in version files by itself, so they must not fail an import.
-  if (findProgramByAddress(name) === undefined) assertOriginAllowed(view, address.hostname)
+  if (findMirroredProgramByAddress(name) === undefined) assertOriginAllowed(view, address.hostname)
   const { release: cached, frozen } = await providerStore.find({ address, version })
   if (cached !== undefined) await restoreVerificationFiles(cached, exported, parts)
   // A release that is not frozen may be replaced as a whole.
