@@ -41,7 +41,7 @@ export const AdminApiErrorBody = z.object({
 export type AdminApiErrorBody = z.infer<typeof AdminApiErrorBody>
 
 /** How a cached item was authenticated. */
-export const itemVerificationMethodSchema = z.discriminatedUnion('rule', [
+export const packageVerificationMethodSchema = z.discriminatedUnion('rule', [
   z.object({
     rule: z.literal('signed-checksums'),
     signer: z.object({
@@ -61,4 +61,4 @@ export const itemVerificationMethodSchema = z.discriminatedUnion('rule', [
 /** Use cases return API types in this immutable form. */
 export type DeepReadonly<T> = T extends object ? { readonly [K in keyof T]: DeepReadonly<T[K]> } : T
 
-export type ItemVerificationMethod = z.infer<typeof itemVerificationMethodSchema>
+export type PackageVerificationMethod = z.infer<typeof packageVerificationMethodSchema>

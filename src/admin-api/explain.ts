@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { itemVerificationMethodSchema } from './common.ts'
+import { packageVerificationMethodSchema } from './common.ts'
 
 /** `GET /explain?address=&version=`; the address is a provider's or a module's. */
 export const ExplainQuery = z.strictObject({
@@ -23,7 +23,7 @@ export const ExplainFinding = z.object({
   code: z.string().optional(),
   upstreamUrl: z.string().optional(),
   at: z.string().optional(),
-  authentication: itemVerificationMethodSchema.optional(),
+  authentication: packageVerificationMethodSchema.optional(),
 })
 export type ExplainFinding = z.infer<typeof ExplainFinding>
 

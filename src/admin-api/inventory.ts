@@ -5,7 +5,7 @@ import {
   adminApiSha256Schema,
   adminApiTimestampSchema,
   createPaginatedSchema,
-  itemVerificationMethodSchema,
+  packageVerificationMethodSchema,
   paginationQuerySchema,
 } from './common.ts'
 
@@ -52,7 +52,7 @@ export const CachedPackage = z.object({
   digest: adminApiSha256Schema,
   /** `zh:` first, then `h1:` where it is computed. */
   hashes: z.array(z.string()),
-  authentication: itemVerificationMethodSchema,
+  authentication: packageVerificationMethodSchema,
   /** The download URL, without its query string. */
   archiveUrl: z.string(),
   ...usage,

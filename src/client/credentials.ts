@@ -1,5 +1,5 @@
 import { MirrorError } from '../base/errors.ts'
-import { tryReadTextFile } from '../base/files/text-file.ts'
+import { readTextFileOrProblem } from '../base/files/text-file.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import { isBearerToken, TOKEN_ENV_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import { fetchJsonForCli } from './http-request.ts'
@@ -80,7 +80,7 @@ export function findGitHubOidcCredentials(audience: string): MirrorCredentials |
 }
 
 async function readTokenFile(file: string): Promise<string> {
-  const read = await tryReadTextFile(file)
+  const read = await readTextFileOrProblem(file)
   if ('problem' in read) throw new MirrorError('CONFIGURATION', `the token file ${file} ${read.problem}`, {})
   return checkToken(read.text.trim(), file)
 }

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { buffer } from 'node:stream/consumers'
-import { tryDecodeTextFile } from '../base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../base/files/text-file.ts'
 import { CommandError, cliUsageError } from './command-error.ts'
 
 export function collectRepeatedOption(value: string, previous: readonly string[]): readonly string[] {
@@ -22,7 +22,7 @@ export async function readTextFileOrStdin(file: string): Promise<string> {
 
 /** @throws CommandError (usage) if the file is not plain text, such as a web page, UTF-16 or an archive */
 export function decodeTextFile(bytes: Uint8Array, file: string): string {
-  const decoded = tryDecodeTextFile(bytes)
+  const decoded = decodeTextFileOrProblem(bytes)
   if ('problem' in decoded) throw cliUsageError(`${file} ${decoded.problem}`)
   return decoded.text
 }

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { getErrnoCodeOrUnknown } from '../base/files/storage-error.ts'
-import { tryDecodeTextFile } from '../base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../base/files/text-file.ts'
 import type { SettingPath } from './schema-path.ts'
 
 /** `$NAME` at the start of a value, or of a part of it: `$HOME/x`, `user:$PASSWORD`. */
@@ -81,7 +81,7 @@ async function readPlaceholderFile(
   const file = resolve(context.directory, name)
   try {
     const bytes = await readFile(file)
-    const decoded = tryDecodeTextFile(bytes)
+    const decoded = decodeTextFileOrProblem(bytes)
     if (bytes.length > MAX_FILE_BYTES) context.report(path, `file ${file} is too large for a value`)
     else if ('problem' in decoded) context.report(path, `file ${file} ${decoded.problem}`)
     else return decoded.text.replace(/\r?\n$/, '')

@@ -4,7 +4,7 @@ import { dirname, relative, resolve } from 'node:path'
 import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
 import { getErrnoCode, getErrnoCodeOrUnknown } from '../base/files/storage-error.ts'
-import { tryDecodeTextFile } from '../base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../base/files/text-file.ts'
 import { isProxyUrl } from './address-schemas.ts'
 import { reportAuthWarnings } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
@@ -161,7 +161,9 @@ async function openDocument({
     const bytes = await readFile(path)
     if (onFile !== undefined && (await stat(path)).isFile()) onFile({ path, text: bytes.toString() })
     // In YAML a lone CR ends a line, but the parser would read a whole such file as its first comment.
-    const decoded = tryDecodeTextFile(bytes.map((byte, index) => (byte === CR && bytes[index + 1] !== LF ? LF : byte)))
+    const decoded = decodeTextFileOrProblem(
+      bytes.map((byte, index) => (byte === CR && bytes[index + 1] !== LF ? LF : byte)),
+    )
     if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${name} ${decoded.problem}`, {})
     return { document: parseConfigDocument(decoded.text, name), directory: dirname(path) }
   } catch (error) {

@@ -2,7 +2,7 @@ import type { Log } from '../base/log.ts'
 import { DiskRecordStore } from '../server/store/disk/disk-record-store.ts'
 import { DurableDirectoryTree } from '../server/store/disk/durable-directories.ts'
 import { findMirroredProgramByHost } from '../terraform/protocol/programs.ts'
-import { asCanonicalProviderAddress, type ProviderAddress } from '../terraform/protocol/provider-address.ts'
+import { type ProviderAddress, parseProviderAddressIfCanonical } from '../terraform/protocol/provider-address.ts'
 
 export interface DoctorSampleProviderPackage {
   readonly address: ProviderAddress
@@ -34,7 +34,7 @@ export async function* sampleCachedPackagesForDoctor(
   for (const hostname of host === undefined ? await listChildren() : [host]) {
     for (const namespace of await listChildren(hostname)) {
       for (const type of await listChildren(hostname, namespace)) {
-        const address = asCanonicalProviderAddress({ hostname, namespace, type })
+        const address = parseProviderAddressIfCanonical({ hostname, namespace, type })
         if (address === undefined || findMirroredProgramByHost(hostname) || ++providerCount > MAX_PROVIDERS) continue
         for (const version of await listChildren(hostname, namespace, type, 'versions')) {
           const [platform] = await listChildren(hostname, namespace, type, 'versions', version, 'archives')

@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { basename, resolve } from 'node:path'
 import { getErrnoCode } from '../base/files/storage-error.ts'
-import { tryDecodeTextFile } from '../base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../base/files/text-file.ts'
 import { parseCliConfig } from '../terraform/hcl/cli-config.ts'
 import { HclFileError } from '../terraform/hcl/hcl-file-error.ts'
 import { TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
@@ -66,7 +66,7 @@ export async function loadCliConfigForDoctor(
   if (user !== undefined) return report.inaccessible(path, user)
   const ignored = 'Clients report an error, ignore the whole file and contact the registries directly.'
   try {
-    const decoded = tryDecodeTextFile(await readFile(file))
+    const decoded = decodeTextFileOrProblem(await readFile(file))
     if ('problem' in decoded) return report.problem(`${path} ${decoded.problem}`, ignored)
     if (decoded.hasByteOrderMark) {
       const text = `${formatLocation(1)}: the file begins with a byte order mark (BOM), which clients reject`

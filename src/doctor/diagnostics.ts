@@ -8,7 +8,7 @@ import { CommandError } from '../command-line/command-error.ts'
 import { listDefaultMirrorConfigFiles } from '../config/config-file.ts'
 import type { LoadConfigOptions } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
-import { asCanonicalProviderAddress } from '../terraform/protocol/provider-address.ts'
+import { parseProviderAddressIfCanonical } from '../terraform/protocol/provider-address.ts'
 import { createDoctorAuthChecks } from './access/auth-checks.ts'
 import { findMirrorRoutesInCliConfig } from './access/client-credentials.ts'
 import { readDoctorClientToken } from './access/client-token.ts'
@@ -195,5 +195,5 @@ function createBucketChecks(context: DoctorContext): DoctorCheck[] {
 /** True for `HOST/NAMESPACE/TYPE`, the form that `--provider` accepts. */
 export function isFullProviderAddress(text: string): boolean {
   const [hostname = '', namespace = '', type = '', ...rest] = text.split('/')
-  return rest.length === 0 && asCanonicalProviderAddress({ hostname, namespace, type }) !== undefined
+  return rest.length === 0 && parseProviderAddressIfCanonical({ hostname, namespace, type }) !== undefined
 }

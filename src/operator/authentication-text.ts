@@ -1,8 +1,8 @@
 import type { z } from 'zod'
-import type { itemVerificationMethodSchema } from '../admin-api/common.ts'
+import type { packageVerificationMethodSchema } from '../admin-api/common.ts'
 
 /** Describes how a cached item was authenticated: who signed it, when, and any weakness of the key. */
-export function describeVerificationMethod(authentication: z.infer<typeof itemVerificationMethodSchema>): string {
+export function describeVerificationMethod(authentication: z.infer<typeof packageVerificationMethodSchema>): string {
   if (authentication.rule === 'unsigned-checksums') return 'by unsigned checksums'
   if (authentication.rule === 'stated-checksum') {
     return authentication.lockFile ? 'by a lock file' : 'by the checksum from the registry'

@@ -9,10 +9,10 @@ import {
 import { measureCpuMs } from '../terraform/protocol/parser-assertions.ts'
 
 const READERS = {
-  readHost: parseHostOrIp,
-  readHostPattern: parseHostOrIpPattern,
-  readRegistryHost: parseRegistryHost,
-  readRegistryHostPattern: parseRegistryHostPattern,
+  parseHostOrIp,
+  parseHostOrIpPattern,
+  parseRegistryHost,
+  parseRegistryHostPattern,
 }
 
 const text = fc.oneof(

@@ -1,16 +1,19 @@
 import { describe, expect, it } from 'vitest'
-import { tryDecodeTextFile } from '../../src/base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../../src/base/files/text-file.ts'
 
 const utf8 = (text: string) => new TextEncoder().encode(text)
 
 describe('a text file', () => {
   it('a text file is decoded as UTF-8, without its byte order mark', () => {
-    expect(tryDecodeTextFile(utf8('listen: { port: 1 } # Größe\n'))).toEqual({
+    expect(decodeTextFileOrProblem(utf8('listen: { port: 1 } # Größe\n'))).toEqual({
       text: 'listen: { port: 1 } # Größe\n',
       hasByteOrderMark: false,
     })
-    expect(tryDecodeTextFile(utf8('\ufeffmode: sealed'))).toEqual({ text: 'mode: sealed', hasByteOrderMark: true })
-    expect(tryDecodeTextFile(utf8(''))).toEqual({ text: '', hasByteOrderMark: false })
+    expect(decodeTextFileOrProblem(utf8('\ufeffmode: sealed'))).toEqual({
+      text: 'mode: sealed',
+      hasByteOrderMark: true,
+    })
+    expect(decodeTextFileOrProblem(utf8(''))).toEqual({ text: '', hasByteOrderMark: false })
   })
 
   const utf16 = Buffer.from('mode: sealed\n', 'utf16le')
@@ -23,6 +26,6 @@ describe('a text file', () => {
     ['a zip archive', Buffer.from('PK\u0003\u0004\u0014'), /zip archive/],
     ['a binary file', Uint8Array.of(0x7f, 0x45, 0x4c, 0x46, 0, 1), /binary file/],
   ])('a file that is %s is rejected, and the problem names its format', (_kind, bytes, problem) => {
-    expect(tryDecodeTextFile(bytes)).toMatchObject({ problem: expect.stringMatching(problem) })
+    expect(decodeTextFileOrProblem(bytes)).toMatchObject({ problem: expect.stringMatching(problem) })
   })
 })

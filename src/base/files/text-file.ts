@@ -17,7 +17,7 @@ const BINARY_SIGNATURES: readonly { readonly start: readonly number[]; readonly 
  * Decodes a user's text file, such as a configuration, lock file, list or token, as UTF-8. Strips the byte order mark,
  * and replaces invalid bytes with U+FFFD. Reports UTF-16, web pages and binary files as a `problem`.
  */
-export function tryDecodeTextFile(bytes: Uint8Array): TextDecodeResult {
+export function decodeTextFileOrProblem(bytes: Uint8Array): TextDecodeResult {
   const other = BINARY_SIGNATURES.find(({ start }) => start.every((byte, index) => bytes[index] === byte))
   if (other !== undefined) return { problem: `is ${other.name}, not a text file` }
   if (isUtf16(bytes)) return { problem: 'is saved as UTF-16; save it as UTF-8' }
@@ -32,8 +32,8 @@ export function tryDecodeTextFile(bytes: Uint8Array): TextDecodeResult {
 }
 
 /** Reads and decodes a text file. `errno` is set if it cannot be read. */
-export function tryReadTextFile(path: string): Promise<TextDecodeResult & { readonly errno?: string }> {
-  return readFile(path).then(tryDecodeTextFile, (error: unknown) => {
+export function readTextFileOrProblem(path: string): Promise<TextDecodeResult & { readonly errno?: string }> {
+  return readFile(path).then(decodeTextFileOrProblem, (error: unknown) => {
     const errno = getErrnoCodeOrUnknown(error)
     return { problem: `cannot be read (${errno})`, errno }
   })

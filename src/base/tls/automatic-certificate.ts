@@ -7,7 +7,7 @@ import {
   type CertificateNameGroup,
   chooseCertificateByAddress,
   groupNamesByCaCertificate,
-  listCertificateWarnings,
+  listCaExpiryAndIpWarnings,
   ServedCertificate,
 } from './certificate-choice.ts'
 import { isNamePermittedByCa } from './certificate-names.ts'
@@ -149,7 +149,7 @@ export class AutomaticCertificate implements AsyncDisposable {
     const groups = groupNamesByCaCertificate(all, this.#listNames(current))
     const served: ServedCertificate[] = []
     for (const group of groups) served.push(await this.#ensureCertificate(current, group, served.length, now))
-    for (const warning of listCertificateWarnings(all, groups, now)) this.#options.log.warn(warning)
+    for (const warning of listCaExpiryAndIpWarnings(all, groups, now)) this.#options.log.warn(warning)
     this.#caPem = current.certificate.toString()
     if (served.map(({ options }) => options.cert).join() !== this.#served.map(({ options }) => options.cert).join()) {
       this.#served = served

@@ -37,7 +37,7 @@ export function groupNamesByCaCertificate(
 }
 
 /** Warnings for the operator about clients that will not be able to connect. */
-export function listCertificateWarnings(
+export function listCaExpiryAndIpWarnings(
   editions: readonly CertificateAuthority[],
   groups: readonly CertificateNameGroup[],
   now: Date,

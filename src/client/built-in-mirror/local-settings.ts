@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto'
 import { readFile, readlink, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import { tryDecodeTextFile } from '../../base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
 import { getKernelBootId } from '../directory-lock.ts'
 import { findClientCacheDirectory, findClientCacheSizeLimit, findUserConfigDirectory } from '../user-directories.ts'
 import { getBuiltInMirrorConfigPath } from './local-files.ts'
@@ -26,7 +26,7 @@ export async function readBuiltInMirrorSettings(
   registryTokens: NodeJS.ProcessEnv = {},
 ): Promise<BuiltInMirrorSettings> {
   const file = getBuiltInMirrorConfigPath()
-  const decoded = tryDecodeTextFile(await readFile(file).catch(() => Buffer.alloc(0)))
+  const decoded = decodeTextFileOrProblem(await readFile(file).catch(() => Buffer.alloc(0)))
   const text = 'text' in decoded ? decoded.text : decoded.problem
   const listPlaceholders = (kind: string): string[] =>
     [...text.matchAll(new RegExp(`\\$\\{${kind}:([^}]+)\\}`, 'g'))].map(([, name = '']) => name)

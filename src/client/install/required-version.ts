@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
-import { tryReadTextFile } from '../../base/files/text-file.ts'
+import { readTextFileOrProblem } from '../../base/files/text-file.ts'
 import { EMPTY_EVALUATION_SCOPE } from '../../terraform/hcl/evaluation.ts'
 import { isOverrideFile, selectTerraformOrTofuFiles } from '../../terraform/hcl/file-names.ts'
 import { getBlocksOfType } from '../../terraform/hcl/hcl-body.ts'
@@ -29,7 +29,7 @@ export async function readRequiredVersion(
   if (name === 'terragrunt') return undefined
   const found = []
   for (const file of selectTerraformOrTofuFiles(tryOrUndefined(() => readdirSync(directory)) ?? [], 'module', name)) {
-    const loaded = await tryReadTextFile(join(directory, file))
+    const loaded = await readTextFileOrProblem(join(directory, file))
     if ('problem' in loaded || !loaded.text.includes('required_version')) continue
     const texts = tryOrUndefined(() => parseSettings(file, loaded.text))
     if (texts === undefined) return { source: `required_version in ${file}`, text: '', constraint: undefined }

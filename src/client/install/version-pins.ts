@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
-import { tryReadTextFile } from '../../base/files/text-file.ts'
+import { readTextFileOrProblem } from '../../base/files/text-file.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import type { MirroredProgram, ProgramName } from '../../terraform/protocol/programs.ts'
 import { readTomlValues } from '../../terraform/protocol/toml-values.ts'
@@ -77,7 +77,7 @@ export async function findProgramVersionPins(start: string): Promise<ProgramVers
       for (const pin of parseVersionPinFile(name, await readIfPresent(file))) pins.push({ ...pin, source: file })
       // The lock file of mise never decides, but a range that selects another version gets a warning.
       const lock = file.replace(/\.toml$/, '.lock')
-      const loaded = lock !== file && existsSync(lock) ? await tryReadTextFile(lock) : { text: '' }
+      const loaded = lock !== file && existsSync(lock) ? await readTextFileOrProblem(lock) : { text: '' }
       for (const pin of parseVersionPinFile('mise.toml', 'text' in loaded ? loaded.text : ''))
         if (pins.some(({ program }) => program === pin.program)) pins.push({ ...pin, source: lock })
     }
@@ -116,7 +116,7 @@ async function readIfPresent(file: string): Promise<string> {
 }
 
 async function readText(file: string): Promise<string> {
-  const loaded = await tryReadTextFile(file)
+  const loaded = await readTextFileOrProblem(file)
   if ('problem' in loaded) throw new CommandError(`${file} ${loaded.problem}`)
   return loaded.text
 }

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { tryReadTextFile } from '../../base/files/text-file.ts'
+import { readTextFileOrProblem } from '../../base/files/text-file.ts'
 import { isBearerToken, TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from '../finding.ts'
 
@@ -22,7 +22,8 @@ export async function readDoctorClientToken(
   env: NodeJS.ProcessEnv,
 ): Promise<DoctorClientToken | DoctorFinding | undefined> {
   const source = file ?? TOKEN_ENV_VARIABLE
-  const read = file === undefined ? { text: env[TOKEN_ENV_VARIABLE] ?? '' } : await tryReadTextFile(resolve(cwd, file))
+  const read =
+    file === undefined ? { text: env[TOKEN_ENV_VARIABLE] ?? '' } : await readTextFileOrProblem(resolve(cwd, file))
   const report = createDoctorFindingFactory('token')
   // The message omits the file name, because people pass the token itself by mistake.
   if ('problem' in read)

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { tryReadTextFile } from '../../base/files/text-file.ts'
+import { readTextFileOrProblem } from '../../base/files/text-file.ts'
 import type { MirrorCredentials } from '../../client/credentials.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
@@ -49,7 +49,7 @@ async function readToken(
   file: string,
   { source, isGenerated }: { source: string; isGenerated: boolean },
 ): Promise<MirrorCredentials> {
-  const read = await tryReadTextFile(file)
+  const read = await readTextFileOrProblem(file)
   if ('text' in read) return toCredentials(read.text.trim(), source)
   if (read.errno === undefined) throw cliUsageError(`${source} ${read.problem}`)
   throw new CommandError(isGenerated ? explain(read.errno, file) : `no token: ${source} ${read.problem}`)

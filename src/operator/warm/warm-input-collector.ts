@@ -1,7 +1,7 @@
 import { readFileSync, statSync } from 'node:fs'
 import { join, posix, sep } from 'node:path'
 import type { UncoveredDependency } from '../../admin-api/jobs.ts'
-import { tryDecodeTextFile } from '../../base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import type { ConfinedLocalDirectory, ConfinedLocalDirectoryEntry } from '../../command-line/local-directory.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
@@ -107,7 +107,7 @@ export class WarmInputCollector {
         'Correct its permissions.',
       )
     }
-    const decoded = tryDecodeTextFile(bytes)
+    const decoded = decodeTextFileOrProblem(bytes)
     if ('problem' in decoded) {
       const isOwn = getSourceTreeParentPath(path) === '' && !entry.isLink && (kind === 'module' || kind === 'lock')
       if (isOwn) throw cliUsageError(`${file} ${decoded.problem}`)

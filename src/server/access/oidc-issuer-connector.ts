@@ -2,7 +2,7 @@ import { hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { MirrorError } from '../../base/errors.ts'
 import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
-import { tryDecodeTextFile } from '../../base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
 import type { Log } from '../../base/log.ts'
 import { getIdentityKeySource } from '../../config/auth-rules.ts'
 import type { AuthConfig, OidcIdentityConfig } from '../../config/auth-schema.ts'
@@ -199,7 +199,7 @@ async function readKeyFile(file: string, key: string): Promise<JsonWebKeySet> {
 }
 
 async function readText(file: string, key: string): Promise<string> {
-  const decoded = await readFile(file).then(tryDecodeTextFile, (error) => ({
+  const decoded = await readFile(file).then(decodeTextFileOrProblem, (error) => ({
     problem: `cannot be read (${getErrnoCodeOrUnknown(error)})`,
   }))
   if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${key}: ${file} ${decoded.problem}`, { key })

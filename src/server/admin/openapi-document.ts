@@ -8,7 +8,7 @@ import {
   RefreshResult,
   VerifyCacheRequest,
 } from '../../admin-api/changes.ts'
-import { AdminApiErrorBody, itemVerificationMethodSchema } from '../../admin-api/common.ts'
+import { AdminApiErrorBody, packageVerificationMethodSchema } from '../../admin-api/common.ts'
 import { ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
 import { CachedModule, CachedPackage, MirrorStatistics, OriginState } from '../../admin-api/inventory.ts'
 import { Job, JobEvent, JobItem } from '../../admin-api/jobs.ts'
@@ -25,7 +25,7 @@ import {
 /** The schemas under `components`. Generated clients use these names, so they must not change. */
 const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
   Problem: AdminApiErrorBody,
-  Authentication: itemVerificationMethodSchema,
+  Authentication: packageVerificationMethodSchema,
   Job,
   JobItem,
   JobEvent,

@@ -2,7 +2,7 @@ import type { HonoRequest } from 'hono'
 import type { z } from 'zod'
 import { WarmQuery, WarmRequest } from '../../admin-api/warm.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
-import { tryDecodeTextFile } from '../../base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import { parseWarmRequestItem } from '../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from './request-problems.ts'
@@ -63,7 +63,7 @@ async function readBody(http: HonoRequest): Promise<unknown> {
 
 function readPostedLockFile(text: string): string {
   // The byte order mark of UTF-16 is not valid UTF-8, so it arrives as replacement characters.
-  const decoded = tryDecodeTextFile(Buffer.from(text.replace(/^\ufffd+/, '')))
+  const decoded = decodeTextFileOrProblem(Buffer.from(text.replace(/^\ufffd+/, '')))
   if ('problem' in decoded) throw createInvalidRequestError([`body: the lock file ${decoded.problem}`])
   // Lock files begin with a comment, so without line breaks they are valid and lock nothing.
   if (!text.includes('\n') && /^\s*(?:#|\/\/)/.test(text)) {

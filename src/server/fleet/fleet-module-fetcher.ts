@@ -4,11 +4,7 @@ import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../cache/item-name.ts'
 import { chooseOriginOrBucketError } from '../mirror/fleet-failure.ts'
-import type {
-  FleetModuleSync,
-  ModuleOriginFetchCallbacks,
-  ProposedModuleRecord,
-} from '../mirror/modules/module-fleet.ts'
+import type { FleetModuleSync, ModuleOriginFetchSteps, ProposedModuleRecord } from '../mirror/modules/module-fleet.ts'
 import type { ModuleRecord } from '../mirror/modules/module-record.ts'
 import type { FleetParts } from './fleet-parts.ts'
 import type { ModuleBucketSync } from './module-sync.ts'
@@ -33,7 +29,7 @@ export class FleetModuleFetcher implements FleetModuleSync {
     })
   }
 
-  async fetch(id: ModuleVersionId, origin: ModuleOriginFetchCallbacks): Promise<ModuleRecord> {
+  async fetch(id: ModuleVersionId, origin: ModuleOriginFetchSteps): Promise<ModuleRecord> {
     const { locate, abandoned, onLocated, onDelayed, requestedAt } = origin
     const { store, shutdown } = this.#parts
     const signal = AbortSignal.any([shutdown, abandoned])
@@ -92,8 +88,8 @@ export class FleetModuleFetcher implements FleetModuleSync {
 
   async #fetchOnce(
     id: ModuleVersionId,
-    fetchFiles: Awaited<ReturnType<ModuleOriginFetchCallbacks['locate']>>,
-    { signal, requestedAt }: Pick<ModuleOriginFetchCallbacks, 'requestedAt'> & { signal: AbortSignal },
+    fetchFiles: Awaited<ReturnType<ModuleOriginFetchSteps['locate']>>,
+    { signal, requestedAt }: Pick<ModuleOriginFetchSteps, 'requestedAt'> & { signal: AbortSignal },
   ): Promise<ModuleRecord> {
     const { bucket, retryPolicy, leases } = this.#parts.store
     let pulled: ModuleRecord | undefined

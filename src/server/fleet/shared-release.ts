@@ -15,7 +15,7 @@ import {
   ProviderReleaseRecord,
   type ReleasePackage,
 } from '../mirror/providers/release-record.ts'
-import type { ReleaseToRecord } from '../mirror/providers/release-recorder.ts'
+import type { VerifiedReleaseToStore } from '../mirror/providers/release-recorder.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import { PurgedAtSchema } from './purged-at.ts'
 
@@ -128,7 +128,7 @@ export function mergeSharedRelease(
 export function planFleetReleaseAdoption(
   cached: ProviderVersionRecords,
   shared: SharedReleaseRecord,
-): ReleaseToRecord | undefined {
+): VerifiedReleaseToStore | undefined {
   if (shared.release === null) return undefined
   const overruled = isReleaseReplacedOrForgotten(cached, shared)
   const replaces = overruled || findDigestConflictWithFleet(cached, shared) !== undefined

@@ -4,7 +4,7 @@ import { LabelCardinalityLimiter } from './label-cardinality-limiter.ts'
 import { sumMetricSeries } from './sum.ts'
 
 /** Equal responses, counted together. */
-export interface ResponseMetricSample {
+export interface ResponseMetricBatch {
   /** Template of the route, never the path itself. */
   readonly route: string
   readonly status: number
@@ -76,7 +76,7 @@ export class ServedRequestMetrics {
     return { answers, sentBytes: sumMetricSeries(await this.#bytes.get()), hitBytes: this.#hitBytes }
   }
 
-  count(response: ResponseMetricSample): void {
+  count(response: ResponseMetricBatch): void {
     const { route, status, bytes, seconds, provider, staleForMs, times } = response
     const outcome = response.outcome ?? 'none'
     this.#requests.inc({ route, status: String(status), outcome }, times)

@@ -14,7 +14,7 @@ import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { normalizePinnedItemName } from '../cache/pins/pinned-item.ts'
-import { type PinSetRecord, type PinSetUpdateFunction, sortPinnedGitRefsOldestFirst } from '../cache/pins/pinned-set.ts'
+import { type PinSetRecord, type PinSetUpdateFunction, sortWarmedGitRefsOldestFirst } from '../cache/pins/pinned-set.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from './jobs/job.ts'
 import type { JobContext } from './jobs/job-handler.ts'
 import { isJobItemSuccessful } from './jobs/job-items.ts'
@@ -108,7 +108,7 @@ export class PinSetOperations {
   ): Promise<DeepReadonly<PinSet>> {
     const cached = results.flatMap((result) => result.cached)
     const items = [...named, ...cached.map(({ item }) => item)]
-    const refs = sortPinnedGitRefsOldestFirst(cached.flatMap((item) => item.refs ?? []))
+    const refs = sortWarmedGitRefsOldestFirst(cached.flatMap((item) => item.refs ?? []))
     const incomplete = results.find((result) => result.incomplete !== undefined)?.incomplete
     if (items.length === 0) {
       const effect = (await this.#markIncomplete(name, incomplete))
@@ -120,7 +120,7 @@ export class PinSetOperations {
       if (before === undefined) return { items, refs, incomplete }
       const earlier = before.refs ?? []
       if (requestedAt !== undefined && before.updatedAt > requestedAt) {
-        const all = { items: [...before.items, ...items], refs: sortPinnedGitRefsOldestFirst([...earlier, ...refs]) }
+        const all = { items: [...before.items, ...items], refs: sortWarmedGitRefsOldestFirst([...earlier, ...refs]) }
         return { ...all, incomplete: incomplete ?? before.incomplete }
       }
       if (incomplete === undefined) return { items, refs }

@@ -1,4 +1,9 @@
-import { CI_POD_TOKEN_ENV_YAML, CI_TOKEN_STORAGE_HINTS, type CiSystem, GITHUB_SECRET_EXPRESSION } from './ci-system.ts'
+import {
+  CI_POD_TOKEN_ENV_YAML,
+  CI_TOKEN_STORAGE_HINTS,
+  type CiSystem,
+  GITHUB_TOKEN_SECRET_REFERENCE,
+} from './ci-system.ts'
 import {
   CA_PATH_PLACEHOLDER,
   type ClientConfigurationOptions,
@@ -81,7 +86,7 @@ function formatGitHubJob(options: CiJobYamlOptions): string[] {
     // GitHub sets pipefail only for an explicit shell.
     '        shell: bash',
     ...(credentials?.kind === 'token'
-      ? ['        env:', `          ${TOKEN_ENV_VARIABLE}: ${GITHUB_SECRET_EXPRESSION}`]
+      ? ['        env:', `          ${TOKEN_ENV_VARIABLE}: ${GITHUB_TOKEN_SECRET_REFERENCE}`]
       : []),
     '        run: |',
     ...indent(script, 10),

@@ -5,7 +5,7 @@ export const CI_SYSTEMS = ['github', 'gitlab', 'pod'] as const
 export type CiSystem = (typeof CI_SYSTEMS)[number]
 
 /** The expression by which a GitHub workflow reads its static token. */
-export const GITHUB_SECRET_EXPRESSION = `\${{ secrets.${TOKEN_ENV_VARIABLE} }}`
+export const GITHUB_TOKEN_SECRET_REFERENCE = `\${{ secrets.${TOKEN_ENV_VARIABLE} }}`
 
 /** The entry of `env` by which a container reads its static token. */
 export const CI_POD_TOKEN_ENV_YAML = `{ name: ${TOKEN_ENV_VARIABLE}, valueFrom: { secretKeyRef: { name: terramirror-client, key: token } } }`

@@ -1,4 +1,9 @@
-import { CI_POD_TOKEN_ENV_YAML, CI_SYSTEMS, CI_TOKEN_STORAGE_HINTS, GITHUB_SECRET_EXPRESSION } from './ci-system.ts'
+import {
+  CI_POD_TOKEN_ENV_YAML,
+  CI_SYSTEMS,
+  CI_TOKEN_STORAGE_HINTS,
+  GITHUB_TOKEN_SECRET_REFERENCE,
+} from './ci-system.ts'
 import { CA_PATH_PLACEHOLDER, type TerraformOrTofu, TOKEN_ENV_VARIABLE } from './client-configuration.ts'
 import { type GitConfigEntry, listInsteadOfRules, type MirroredGitHosts } from './git-rules.ts'
 
@@ -50,7 +55,7 @@ function formatGitHubStep(options: GitSettings, client: TerraformOrTofu): string
     '# Keep these variables on the step. On the job, they would also redirect actions/checkout.',
     `- run: ${client} init`,
     '  env:',
-    ...listVariables(options, GITHUB_SECRET_EXPRESSION).map(([name, value]) => `    ${name}: "${value}"`),
+    ...listVariables(options, GITHUB_TOKEN_SECRET_REFERENCE).map(([name, value]) => `    ${name}: "${value}"`),
   ]
 }
 

@@ -1,5 +1,5 @@
 import { formatPlatform, type Platform, tryParsePlatform } from './platform.ts'
-import { asCanonicalProviderAddress, formatProviderAddress, type ProviderAddress } from './provider-address.ts'
+import { formatProviderAddress, type ProviderAddress, parseProviderAddressIfCanonical } from './provider-address.ts'
 import { parseVersion, type Version } from './versions/version.ts'
 
 /**
@@ -29,7 +29,7 @@ export function parseMirrorDirectoryPath(path: string): MirrorDirectoryArchive |
   const [filename = '', type = '', namespace = '', hostname = '', ...rest] = path.split('/').reverse()
   const [prefix, versionName = '', os, arch, ...more] = filename.replace(/\.zip$/, '').split('_')
   if (rest.length > 0 || more.length > 0 || prefix !== `terraform-provider-${type}`) return undefined
-  const address = asCanonicalProviderAddress({ hostname, namespace, type })
+  const address = parseProviderAddressIfCanonical({ hostname, namespace, type })
   const version = parseVersion(versionName)
   const platform = tryParsePlatform(`${os}_${arch}`)
   if (address === undefined || version === undefined || platform === undefined) return undefined

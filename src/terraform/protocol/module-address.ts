@@ -48,7 +48,7 @@ export function parseModuleAddressText(text: string): ModuleAddress {
 }
 
 /** The address with exactly these parts, as in records. Undefined if they are not a valid address in canonical form. */
-export function asCanonicalModuleAddress(parts: ModuleAddressSegments): ModuleAddress | undefined {
+export function parseModuleAddressIfCanonical(parts: ModuleAddressSegments): ModuleAddress | undefined {
   return parseOrUndefined(() => {
     const address = parseModuleAddress(parts)
     return address.hostname === parts.hostname ? address : undefined

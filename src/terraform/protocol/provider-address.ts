@@ -43,7 +43,7 @@ export function parseProviderAddressText(text: string): ProviderAddress {
 }
 
 /** The address with exactly these parts, as in records. Undefined if they are invalid or not canonical. */
-export function asCanonicalProviderAddress(parts: AddressParts): ProviderAddress | undefined {
+export function parseProviderAddressIfCanonical(parts: AddressParts): ProviderAddress | undefined {
   return parseOrUndefined(() => {
     const address = parseProviderAddress(parts)
     const same = address.hostname === parts.hostname && address.namespace === parts.namespace

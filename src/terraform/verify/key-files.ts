@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import type { Key } from 'openpgp'
 import { MirrorError } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
-import { tryDecodeTextFile } from '../../base/files/text-file.ts'
+import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
 import type { PublicSigningKey } from '../protocol/unverified-release.ts'
 import { parseOpenPgpSigningKeys } from './signing-keys.ts'
 
@@ -43,7 +43,7 @@ export async function readOpenPgpKeyFile(file: string, key: string): Promise<str
   const bytes = await readFile(file).catch((error: unknown) => {
     throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${getErrnoCode(error)})`, { key }, error)
   })
-  const decoded = tryDecodeTextFile(bytes)
+  const decoded = decodeTextFileOrProblem(bytes)
   if ('text' in decoded && decoded.text.includes('-----BEGIN PGP')) return decoded.text
   if ('problem' in decoded && !decoded.isBinary) {
     throw new MirrorError('CONFIGURATION', `${key}: ${file} ${decoded.problem}`, { key })

@@ -1,5 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
-import { tryReadTextFile } from '../../base/files/text-file.ts'
+import { readTextFileOrProblem } from '../../base/files/text-file.ts'
 import { type MirroredProgram, programArchiveName } from '../protocol/programs.ts'
 import type { PublicSigningKey, UnverifiedRelease } from '../protocol/unverified-release.ts'
 import { parseOpenPgpSigningKeys } from './signing-keys.ts'
@@ -18,7 +18,7 @@ export async function readProgramSigningKeys(
   if (file === undefined) return { asciiArmor: VENDOR_SIGNING_KEYS[program.name], document: {} }
   const invalid = (problem: string) =>
     new MirrorError('CONFIGURATION', `${setting}: ${file} ${problem}`, { key: setting })
-  const loaded = await tryReadTextFile(file)
+  const loaded = await readTextFileOrProblem(file)
   if ('problem' in loaded) throw invalid(loaded.problem)
   const { readable, unreadable } = await parseOpenPgpSigningKeys([{ asciiArmor: loaded.text, document: {} }])
   if (unreadable.length > 0) throw invalid(`is not the output of "gpg --export --armor" (${unreadable[0]})`)

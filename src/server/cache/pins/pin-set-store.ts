@@ -5,10 +5,10 @@ import type { RecordStore } from '../../store/record-store.ts'
 import { getCoveringPinKeys, toPinKey } from './pinned-item.ts'
 import {
   createPinSetRecord,
-  type PinnedGitRef,
   PinSetRecord,
   type PinSetUpdateFunction,
-  sortPinnedGitRefsOldestFirst,
+  type StoredWarmedGitRef,
+  sortWarmedGitRefsOldestFirst,
 } from './pinned-set.ts'
 
 const pinSetRecordSchema = PinSetRecord.omit({ name: true })
@@ -118,9 +118,9 @@ export class PinSetStore {
   }
 
   /** The refs of a repository that some sets record, oldest first. By default, all sets count. */
-  refsOf(repository: string, sets: readonly string[] = this.setsOf(repository)): PinnedGitRef[] {
+  refsOf(repository: string, sets: readonly string[] = this.setsOf(repository)): StoredWarmedGitRef[] {
     const refs = sets.flatMap((name) => this.get(name)?.refs ?? [])
-    return sortPinnedGitRefsOldestFirst(refs.filter((each) => each.repository === repository))
+    return sortWarmedGitRefsOldestFirst(refs.filter((each) => each.repository === repository))
   }
 
   async #write(set: PinSetRecord): Promise<PinSetRecord> {

@@ -4,14 +4,14 @@ import { normalizePinnedItemName, toPinKey } from './pinned-item.ts'
 /**
  * The commit that a git ref had when it was warmed, as stored in pin sets and jobs. See the admin API's `WarmedGitRef`.
  */
-export const PinnedGitRef = z.object({
+export const StoredWarmedGitRef = z.object({
   repository: z.string(),
   ref: z.string().regex(/^[^\p{Cc} ]+$/u),
   commit: z.string().regex(/^[0-9a-f]{40,64}$/),
   seenAt: z.iso.datetime().optional(),
   isDefault: z.boolean().optional(),
 })
-export type PinnedGitRef = z.infer<typeof PinnedGitRef>
+export type StoredWarmedGitRef = z.infer<typeof StoredWarmedGitRef>
 
 /** A named set of items that eviction and purge leave alone. */
 export const PinSetRecord = z.object({
@@ -20,7 +20,7 @@ export const PinSetRecord = z.object({
   updatedAt: z.string(),
   /** Normalized by `normalizePinnedItemName`, without duplicates. A missing platform or version matches all of them. */
   items: z.array(z.string()),
-  refs: z.array(PinnedGitRef).optional(),
+  refs: z.array(StoredWarmedGitRef).optional(),
   /** Why the last job that was pinned did not provide all that was requested. */
   incomplete: z.string().optional(),
 })
@@ -47,6 +47,6 @@ export function createPinSetRecord(
   return { name, updatedAt, items, ...(refs.length > 0 && { refs }), ...(incomplete !== undefined && { incomplete }) }
 }
 
-export function sortPinnedGitRefsOldestFirst(refs: readonly PinnedGitRef[]): PinnedGitRef[] {
+export function sortWarmedGitRefsOldestFirst(refs: readonly StoredWarmedGitRef[]): StoredWarmedGitRef[] {
   return refs.toSorted((a, b) => (a.seenAt ?? '').localeCompare(b.seenAt ?? '', 'en'))
 }

@@ -11,7 +11,7 @@ import type { BlobStore, OpenBlobHandle } from '../../store/blob-store.ts'
 import type { CacheOutcome, RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { notCachedError } from '../upstreams.ts'
 import type { ModuleFetchRequest } from './module-fetcher.ts'
-import type { FleetModuleSync, ModuleOriginFetchCallbacks } from './module-fleet.ts'
+import type { FleetModuleSync, ModuleOriginFetchSteps } from './module-fleet.ts'
 import { type CachedModuleSnapshot, listCachedModuleSnapshots, type ModuleRecord } from './module-record.ts'
 import { ModuleRefChecker, type ModuleRefCheckerParts } from './module-ref-checker.ts'
 import type { ModuleStore } from './module-store.ts'
@@ -38,7 +38,7 @@ export interface ServedModuleArchiveLocation {
 /** What is known of a module while it is being fetched. */
 interface FetchProgress {
   subfolder?: string
-  /** See `ModuleOriginFetchCallbacks.requestedAt`. */
+  /** See `ModuleOriginFetchSteps.requestedAt`. */
   requestedAt: number
   /** Resolves if the fetch has to wait for the bucket of a fleet. */
   readonly delayed: PromiseWithResolvers<void>
@@ -267,7 +267,7 @@ export class ModuleArchiveCache {
 
   async #fetch(
     id: ModuleVersionId,
-    request: ModuleFetchRequest & Pick<ModuleOriginFetchCallbacks, 'requestedAt'>,
+    request: ModuleFetchRequest & Pick<ModuleOriginFetchSteps, 'requestedAt'>,
   ): Promise<ModuleRecord> {
     const { fetcher, now, log } = this.#parts
     const name = formatModuleVersionId(id)

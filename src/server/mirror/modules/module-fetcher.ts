@@ -21,7 +21,7 @@ import {
   type ModuleContentCheck,
   moduleChangeNotAcceptedError,
 } from './module-change.ts'
-import type { FleetModuleSync, ModuleOriginFetchCallbacks } from './module-fleet.ts'
+import type { FleetModuleSync, ModuleOriginFetchSteps } from './module-fleet.ts'
 import { listCachedModuleSnapshots, type ModuleRecord } from './module-record.ts'
 import type { ModuleRecorder, ModuleRecordUpdate, PackedModuleArchive } from './module-recorder.ts'
 import type { ModuleStore } from './module-store.ts'
@@ -75,7 +75,7 @@ export class ModuleFetcher {
    */
   async fetch(
     id: ModuleVersionId,
-    request: ModuleFetchRequest & Pick<ModuleOriginFetchCallbacks, 'requestedAt'>,
+    request: ModuleFetchRequest & Pick<ModuleOriginFetchSteps, 'requestedAt'>,
   ): Promise<ModuleRecord> {
     const { fleet } = this.#parts
     const locate = () => this.#prepare(id, request)
@@ -86,8 +86,8 @@ export class ModuleFetcher {
     )
   }
 
-  /** See `ModuleOriginFetchCallbacks.locate`. */
-  async #prepare(id: ModuleVersionId, request: ModuleFetchRequest): ReturnType<ModuleOriginFetchCallbacks['locate']> {
+  /** See `ModuleOriginFetchSteps.locate`. */
+  async #prepare(id: ModuleVersionId, request: ModuleFetchRequest): ReturnType<ModuleOriginFetchSteps['locate']> {
     const { moduleStore, lists, sources } = this.#parts
     if (sources.isSealed(id.address.hostname)) throw notCachedError(formatModuleVersionId(id))
     const { hops, abandoned: cancelSignal } = request

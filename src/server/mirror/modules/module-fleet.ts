@@ -3,7 +3,7 @@ import type { ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleRecord } from './module-record.ts'
 
 /** The steps of fetching a module from its origin, and who waits for it. */
-export interface ModuleOriginFetchCallbacks {
+export interface ModuleOriginFetchSteps {
   readonly abandoned: AbortSignal
   /** When the last caller requested the module, as `performance.now()`. */
   readonly requestedAt: () => number
@@ -31,7 +31,7 @@ export interface FleetModuleSync {
    * Caches a version from the bucket. If it is not there, one replica fetches it from the origin, and errors from that
    * fetch are thrown too.
    */
-  fetch(id: ModuleVersionId, origin: ModuleOriginFetchCallbacks): Promise<ModuleRecord>
+  fetch(id: ModuleVersionId, origin: ModuleOriginFetchSteps): Promise<ModuleRecord>
   /** Records a version in the bucket and here, and returns the record that was first. Undefined without a bucket. */
   record(id: ModuleVersionId, offer: ProposedModuleRecord): Promise<ModuleRecord | undefined>
   /** The record in the bucket. */

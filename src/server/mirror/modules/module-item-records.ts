@@ -1,6 +1,6 @@
 import { mapInBatches } from '../../../base/concurrency/map-in-batches.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { asCanonicalModuleAddress, formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { formatModuleAddress, parseModuleAddressIfCanonical } from '../../../terraform/protocol/module-address.ts'
 import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type {
@@ -27,7 +27,7 @@ export class ModuleItemRecordStore implements ItemRecordStore, ItemRecordSchemas
   }
 
   ownerOf([, hostname = '', namespace = '', name = '', targetSystem = '', versionName = '']: RecordKey) {
-    const address = asCanonicalModuleAddress({ hostname, namespace, name, targetSystem })
+    const address = parseModuleAddressIfCanonical({ hostname, namespace, name, targetSystem })
     const version = parseModuleVersion(versionName)
     return address && version && ({ kind: this.kind, address, version } as const)
   }

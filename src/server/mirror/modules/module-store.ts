@@ -2,8 +2,8 @@ import { LRUCache } from 'lru-cache'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import type { Log } from '../../../base/log.ts'
 import {
-  asCanonicalModuleAddress,
   type ModuleAddress,
+  parseModuleAddressIfCanonical,
   parseModuleAddressText,
 } from '../../../terraform/protocol/module-address.ts'
 import { parseModuleVersion, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
@@ -128,7 +128,7 @@ export class ModuleStore {
       for (const namespace of await this.#records.children(['modules', hostname])) {
         for (const name of await this.#records.children(['modules', hostname, namespace])) {
           for (const targetSystem of await this.#records.children(['modules', hostname, namespace, name])) {
-            const address = asCanonicalModuleAddress({ hostname, namespace, name, targetSystem })
+            const address = parseModuleAddressIfCanonical({ hostname, namespace, name, targetSystem })
             if (address !== undefined) yield address
           }
         }

@@ -1,7 +1,7 @@
 import { mapInBatches } from '../../../base/concurrency/map-in-batches.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { tryParsePlatform } from '../../../terraform/protocol/platform.ts'
-import { asCanonicalProviderAddress, formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { formatProviderAddress, parseProviderAddressIfCanonical } from '../../../terraform/protocol/provider-address.ts'
 import { parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type {
@@ -48,7 +48,7 @@ export class ProviderItemRecordStore implements ItemRecordStore, ItemRecordSchem
   }
 
   ownerOf([, hostname = '', namespace = '', type = '', , versionName = '', , platform = '']: RecordKey) {
-    const address = asCanonicalProviderAddress({ hostname, namespace, type })
+    const address = parseProviderAddressIfCanonical({ hostname, namespace, type })
     const version = parseVersion(versionName)
     return address && version && ({ kind: this.kind, address, version, platform: tryParsePlatform(platform) } as const)
   }

@@ -1,7 +1,7 @@
 import type { z } from 'zod'
 import type { Log } from '../../../base/log.ts'
 import { formatPlatform, type Platform, tryParsePlatform } from '../../../terraform/protocol/platform.ts'
-import { asCanonicalProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { type ProviderAddress, parseProviderAddressIfCanonical } from '../../../terraform/protocol/provider-address.ts'
 import { parseVersion, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { PackageId, ProviderReleaseId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
@@ -48,7 +48,7 @@ export class ProviderRecordReader {
     for (const hostname of await this.#records.children(['providers'])) {
       for (const namespace of await this.#records.children(['providers', hostname])) {
         for (const type of await this.#records.children(['providers', hostname, namespace])) {
-          const address = asCanonicalProviderAddress({ hostname, namespace, type })
+          const address = parseProviderAddressIfCanonical({ hostname, namespace, type })
           if (address !== undefined) yield address
         }
       }

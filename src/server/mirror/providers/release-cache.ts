@@ -29,7 +29,7 @@ import {
   ReleaseRecorder,
   type ReleaseRecorderParts,
   type ReleaseRecordingResult,
-  type ReleaseToRecord,
+  type VerifiedReleaseToStore,
 } from './release-recorder.ts'
 import {
   type LastReleaseRevalidation,
@@ -212,7 +212,7 @@ export class ProviderReleaseCache {
    * Takes a release from another replica.
    * @throws the same errors as `ReleaseRecorder.adopt`
    */
-  async adopt(version: ProviderVersionWriteLock, next: ReleaseToRecord): Promise<void> {
+  async adopt(version: ProviderVersionWriteLock, next: VerifiedReleaseToStore): Promise<void> {
     await this.#recorder.adopt(version, next)
     if (next.replaces) this.#revalidator.forget(version.id)
   }

@@ -52,7 +52,7 @@ export interface ReleaseRecordingResult {
 }
 
 /** A release that this mirror or another replica has authenticated. */
-export interface ReleaseToRecord extends ReleaseWithVerificationFiles {
+export interface VerifiedReleaseToStore extends ReleaseWithVerificationFiles {
   /** True if it is a new generation, which takes the place of the recorded one. */
   readonly replaces: boolean
 }
@@ -122,7 +122,7 @@ export class ReleaseRecorder {
    * Records and freezes a release.
    * @throws MirrorError `STORAGE_*`
    */
-  async adopt(version: ProviderVersionWriteLock, next: ReleaseToRecord): Promise<void> {
+  async adopt(version: ProviderVersionWriteLock, next: VerifiedReleaseToStore): Promise<void> {
     const { replacement, now } = this.#parts
     const { cached } = version
     const { release, verificationFiles, replaces } = next
@@ -134,7 +134,7 @@ export class ReleaseRecorder {
 
   async #record(
     version: ProviderVersionWriteLock,
-    next: ReleaseToRecord,
+    next: VerifiedReleaseToStore,
     offered: AuthenticatedRelease,
   ): Promise<ProviderReleaseCacheWriteFailure | undefined> {
     const { replacement, log } = this.#parts

@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import type { PinnedGitRef } from '../../cache/pins/pinned-set.ts'
+import type { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
 import type { JobItemResult, JobKindName, ReadonlyJob, ReadonlyJobItem, ReadonlyWarmCoverage } from './job.ts'
 
 /** Implements one kind of job. After a restart, `run` is called again with the outcomes so far. */
@@ -36,7 +36,7 @@ export interface JobContext {
   /** Changes a successful item to `failed`, because it was deleted since. Other items stay as they are. */
   markLost(item: string, reason: string): void
   /** Records the commits that the refs of a repository had. */
-  recordRefs(item: string, refs: readonly PinnedGitRef[]): void
+  recordRefs(item: string, refs: readonly StoredWarmedGitRef[]): void
   /** Sets the coverage report of the job. It becomes durable when the job ends. */
   report(coverage: ReadonlyWarmCoverage): void
   /** The job and all its items, as they are now. */

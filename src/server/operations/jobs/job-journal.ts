@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import type { Log } from '../../../base/log.ts'
-import { PinnedGitRef } from '../../cache/pins/pinned-set.ts'
+import { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { InstanceStateStore } from '../../store/state-store.ts'
 import { isFinalJobState, type ReadonlyJob, type ReadonlyJobItem } from './job.ts'
@@ -21,7 +21,7 @@ const jobItem: z.ZodType<ReadonlyJobItem> = z.object({
   code: z.string().exactOptional(),
   bytes: count,
   totalBytes: count.exactOptional(),
-  refs: z.array(PinnedGitRef).exactOptional(),
+  refs: z.array(StoredWarmedGitRef).exactOptional(),
 })
 /** An entry of a coverage report, as it is stored. */
 export const storedWarmCoverageGapSchema = z.object({

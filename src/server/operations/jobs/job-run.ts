@@ -1,6 +1,6 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
-import type { PinnedGitRef } from '../../cache/pins/pinned-set.ts'
+import type { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
 import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { JobItemResult, ReadonlyJobItem, ReadonlyWarmCoverage } from './job.ts'
@@ -60,7 +60,7 @@ export class JobRun implements JobContext {
     if (lost !== undefined) this.write({ item: lost })
   }
 
-  recordRefs(name: string, refs: readonly PinnedGitRef[]): void {
+  recordRefs(name: string, refs: readonly StoredWarmedGitRef[]): void {
     const item = this.#live.item(name)
     if (item === undefined) return
     this.#live.items.restore({ ...item, refs })

@@ -33,7 +33,7 @@ export const VerifyJobRequest = z.object({
 export type VerifyJobRequest = z.infer<typeof VerifyJobRequest>
 
 /** What a verification repairs in the bucket of a fleet. Both methods throw MirrorError `BUCKET_*`. */
-export interface FleetBucketRepair {
+export interface FleetBucketMaintenance {
   /** Makes sure that the bucket has a cached item. */
   publish(id: ItemVersion): Promise<void>
   /** Signs all records with the first key if there are several, deletes unneeded archives, and applies the limits. */
@@ -45,7 +45,7 @@ export interface VerifyJobHandlerParts extends VerifySweepParts {
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'verify'> | undefined
   /** Undefined without other replicas. */
-  readonly fleet?: FleetBucketRepair | undefined
+  readonly fleet?: FleetBucketMaintenance | undefined
   /** Bytes per second. */
   readonly rate: Reloadable<number>
   readonly observer?: CacheVerificationObserver

@@ -1,4 +1,4 @@
-import type { PinnedGitRef } from '../../cache/pins/pinned-set.ts'
+import type { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
 import type { GitRefLookupResult } from '../../upstream/git-repository-store.ts'
 import type { ReadonlyUncoveredDependency } from '../jobs/job.ts'
 import { shortRefName } from '../repositories/cached-refs.ts'
@@ -6,17 +6,17 @@ import type { RepositoryToWarm } from './parsed-warm-request.ts'
 
 /** The git refs that one walk has used. Each has one commit, even if it moves during the walk. */
 export class WarmedGitRefTracker {
-  readonly #refs = new Map<string, { readonly item: string; readonly ref: PinnedGitRef }>()
+  readonly #refs = new Map<string, { readonly item: string; readonly ref: StoredWarmedGitRef }>()
 
   /** Returns the commit that counts. `item` is the repository as the job names it. */
-  add(item: string, { isInClone: _, ...found }: GitRefLookupResult & PinnedGitRef): string {
+  add(item: string, { isInClone: _, ...found }: GitRefLookupResult & StoredWarmedGitRef): string {
     const key = `${found.repository} ${found.ref}`
     const ref = { ...found, ...this.#refs.get(key)?.ref }
     this.#refs.set(key, { item, ref })
     return ref.commit
   }
 
-  byItem(): [string, PinnedGitRef[]][] {
+  byItem(): [string, StoredWarmedGitRef[]][] {
     const groups = Map.groupBy(this.#refs.values(), ({ item }) => item)
     return Array.from(groups, ([item, entries]) => [item, entries.map(({ ref }) => ref)])
   }

@@ -35,7 +35,7 @@ export interface AwsSdkError {
   readonly $response?: { readonly headers?: Readonly<Record<string, string>> }
 }
 
-export interface FailedS3Request {
+export interface S3ErrorContext {
   readonly bucket: string
   readonly operation: S3Operation
   /** False if it failed while the SDK was getting credentials. */
@@ -65,7 +65,7 @@ export function isS3ChecksumRequiredError({ $metadata, name, message }: AwsSdkEr
 }
 
 /** Explains an SDK error, with the server's own text. The error is not attached, because it can quote credentials. */
-export function explainS3Error(error: AwsSdkError, request: FailedS3Request): MirrorError {
+export function explainS3Error(error: AwsSdkError, request: S3ErrorContext): MirrorError {
   const { bucket, operation, hasCredentials } = request
   const cause = `${hasCredentials ? operation : 'getting credentials'}: ${describe(error)}`
   const remedy = findRemedy(error, request)
@@ -101,7 +101,7 @@ function describe({ name = 'Error', code, message = '', $metadata }: AwsSdkError
 }
 
 /** Undefined if waiting may help. */
-function findRemedy(error: AwsSdkError, { operation, hasCredentials }: FailedS3Request): string | undefined {
+function findRemedy(error: AwsSdkError, { operation, hasCredentials }: S3ErrorContext): string | undefined {
   const { name = '', code = '', message = '' } = error
   const status = error.$metadata?.httpStatusCode ?? 0
   if (name === 'CredentialsProviderError')

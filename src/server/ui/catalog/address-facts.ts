@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { ItemVerificationMethod } from '../../../admin-api/common.ts'
+import type { PackageVerificationMethod } from '../../../admin-api/common.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { isPrerelease, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CatalogVersion } from '../../operations/catalog/catalog-details.ts'
@@ -58,7 +58,7 @@ export function toTerraformIdentifier(name: string): string {
 
 /** Who signed a package, without the email address. */
 export function renderSigner(
-  authentication: ItemVerificationMethod | undefined,
+  authentication: PackageVerificationMethod | undefined,
   { withKey }: { withKey: boolean },
 ): HtmlContent {
   if (authentication === undefined) return undefined

@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { ItemVerificationMethod } from '../../../admin-api/common.ts'
+import type { PackageVerificationMethod } from '../../../admin-api/common.ts'
 import type { CatalogQuery, CatalogSearchResults } from '../../operations/catalog/catalog.ts'
 import {
   type CatalogEntry,
@@ -51,7 +51,7 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
   const query = readCatalogQuery(url)
   const page = await catalog.list(viewer, { ...query, kind, order: 'used' })
   if (page === 'counting') return html`${renderPageHeading(title)}${CACHE_LOADING_NOTICE}`
-  const signers = new Map<CatalogEntry, ItemVerificationMethod | undefined>()
+  const signers = new Map<CatalogEntry, PackageVerificationMethod | undefined>()
   const findSigner = async (row: CatalogEntry) =>
     signers.set(
       row,
