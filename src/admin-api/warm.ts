@@ -104,7 +104,7 @@ export const WarmQuery = z.strictObject({
   client: z.union([client, z.array(client).max(2)], { error: 'expected terraform or tofu' }).optional(),
 })
 
-/** Warns if there was nothing to warm. */
+/** Says that there was nothing to warm, or names cached items that a policy hides. */
 const warnings = z.array(z.string()).optional()
 
 /** The result of a dry run for one item. */

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isMirrorError } from '../base/errors.ts'
+import { getErrorMessage, isMirrorError } from '../base/errors.ts'
 import { parseJson } from '../base/json.ts'
 import { pluralize } from '../base/plural.ts'
 import { suggestOriginAndGitSettings } from '../config/unlisted-sources.ts'
@@ -85,6 +85,11 @@ async function inspect(seed: string, record: SeedImportRecord, { config, now }: 
     else if (isMirrorError(error)) findings.push(report.problem(`${path}: ${error.message}`, RETRY))
     else throw error
   }
+  const prepareVerification = async (path: string) => {
+    const signature =
+      config.trustedExportKeys && (await readDetachedExportSignatures(await findDetachedExportSignatureFiles(path)))
+    return await prepareExportVerification(config, { layout: 'export', signature }, now())
+  }
   const { paths = [] } = (await listSeedFiles(seed).catch((error) => addError(seed, error))) ?? {}
   const newPaths: string[] = []
   const addresses = new Set<string>()
@@ -92,11 +97,15 @@ async function inspect(seed: string, record: SeedImportRecord, { config, now }: 
     try {
       const file = await statSeedFile(path)
       const read = () => readSeedFile(file, signal)
-      if (await findImportedSeedFile(record, file, read)) continue
+      if (await findImportedSeedFile(record, file, read)) {
+        await prepareVerification(path).catch((error: unknown) => {
+          const text = `a mirror with an empty cache would reject ${path}: ${getErrorMessage(error)}`
+          findings.push(report.warning(text, 'Sign it with a trusted key.'))
+        })
+        continue
+      }
       newPaths.push(path)
-      const signature =
-        config.trustedExportKeys && (await readDetachedExportSignatures(await findDetachedExportSignatureFiles(path)))
-      const verify = await prepareExportVerification(config, { layout: 'export', signature }, now())
+      const verify = await prepareVerification(path)
       await verify?.(read)
       for await (const address of readAddresses(read())) addresses.add(address)
     } catch (error) {

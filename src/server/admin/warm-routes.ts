@@ -29,7 +29,7 @@ import { readWarmHttpRequest } from './warm-http-request.ts'
 
 /** A job can wait an hour for each rate limit. */
 const MAX_WAIT_MS = 12 * 3_600_000
-const MAX_FAILED_ITEMS = 500
+const MAX_LISTED_ITEMS = 500
 const NOTHING_TO_WARM = 'nothing to warm: the request names no provider, module or program'
 
 const warm = defineAdminRoute({
@@ -114,12 +114,13 @@ async function respondWhenJobEnds(
     const message = `stopped waiting for job ${id}, which continues, also after a restart; repeat the request to wait again`
     throw new MirrorError('JOB_UNFINISHED', message, { job: id })
   }
-  const hasPinned = job.state === 'done' && job.outcomes.done + job.outcomes.held > 0
+  const hasCached = job.state === 'done' && job.outcomes.done + job.outcomes.held > 0
   const result = {
     ...job,
-    ...toPaginatedResponse<JobItem>(await jobs.items(id, { outcome: 'failed', limit: MAX_FAILED_ITEMS })),
-    ...(hasPinned && pin !== undefined && { pin: await pins.get(pin) }),
+    ...toPaginatedResponse<JobItem>(await jobs.items(id, { outcome: 'failed', limit: MAX_LISTED_ITEMS })),
+    ...(hasCached && pin !== undefined && { pin: await pins.get(pin) }),
     ...(job.state === 'done' && warnIfEmpty(job.progress.total)),
+    ...(hasCached && warnOfNotes((await jobs.items(id, { limit: job.progress.total })).items)),
   }
   const reason = findJobFailure(job, { strict })
   if (reason !== undefined) return fail(context, result, `job ${id} failed: ${reason}`)
@@ -130,6 +131,13 @@ function fail(context: Context<AdminHonoEnv>, result: object, message: string): 
   const logContext = getRequestLogContext(context.env.incoming)
   logContext.error = new MirrorError('WARM_FAILED', message, {})
   return context.json({ ...toErrorResponseBody(logContext.error, logContext.id), ...result }, 422)
+}
+
+/** An item can succeed with a reason, such as that a policy hides it from clients. */
+function warnOfNotes(items: readonly DeepReadonly<JobItem>[]): { warnings?: string[] } {
+  const noted = items.filter(({ outcome, reason }) => reason && (outcome === 'done' || outcome === 'held'))
+  const warnings = noted.slice(0, MAX_LISTED_ITEMS).map(({ item, reason }) => `${item}: ${reason}`)
+  return warnings.length === 0 ? {} : { warnings }
 }
 
 function warnIfEmpty(items: number): { warnings?: string[] } {

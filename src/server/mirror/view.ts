@@ -43,6 +43,8 @@ export interface CallerPolicyFilter {
     work: () => Promise<ValueWithCacheOutcome<T>>,
   ): Promise<ValueWithCacheOutcome<T>>
   allowsRepository(address: RepositoryAddress): boolean
+  /** The policy violations of a repository. Unlike `allowsRepository`, it reports nothing. */
+  evaluateRepository(address: RepositoryAddress): PolicyViolation[]
   /** False if a provider, module or program is hidden as a whole. Reports nothing. */
   allowsAddress(item: ItemAddress): boolean
   /** The part of a constraint that the name and version rules allow, or undefined if none. Reports nothing. */

@@ -29,6 +29,9 @@ import type { AssembledMirror } from './assemble-mirror.ts'
 const PROGRESS_MS = 5_000
 /** How many different reasons are reported for one file. */
 const MAX_REASONS = 5
+/** A purge cannot help a mirror that does not start, or the next pod with an empty cache. */
+const REPLACE_SEED =
+  'if an older export in the seed has the replaced files, replace the whole seed with one new full export, and start with an empty cache'
 const LATER_FAILURE = 'could not import the seed; the mirror serves what it has, and tries again at the next reload'
 
 /** Imports the exports of the setting `seed`. */
@@ -104,6 +107,7 @@ export class SeedImporter {
     for (const path of paths) {
       const rejected = (await this.#importFile(path, record, signal).catch(report(path))) ?? []
       problems.push(...summarize(rejected).map((text) => `${path}: rejected ${text}`))
+      if (rejected.some(({ code }) => code === 'RELEASE_CHANGED')) problems.push(`${path}: ${REPLACE_SEED}`)
       for (const { item, code } of rejected)
         if (code === 'ORIGIN_NOT_ALLOWED') unlisted.add(getAddressFromItemName(item))
     }

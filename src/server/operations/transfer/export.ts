@@ -120,7 +120,7 @@ export class CacheExporter {
       ...report.changes,
     )
     if (gaps > 0) log.warn({ warnings }, 'an export lacks items')
-    else if (warnings.length > 0) log.info({ warnings }, 'an export changes git refs')
+    else if (warnings.length > 0) log.info({ warnings }, 'an export changes what clients get')
     if (items.length + copies.length === 0)
       warnings.push(`the export is empty: ${'problem' in found ? found.problem : 'no item matches all filters'}`)
     return {

@@ -146,6 +146,22 @@ describe('the first start with a seed', () => {
     await expect(sidecar.start()).rejects.toThrow(message)
   })
 
+  test('a seed with two different copies of a version says to replace the seed, and that works', async () => {
+    const exportNewCopy = async (archiveBytes: number): Promise<Buffer> => {
+      await testbed.origin.publish({ provider: 'acme/again', version: '1.0.0', archiveBytes })
+      await using online = await testbed.start()
+      await online.archive('acme/again', '1.0.0', 'linux_amd64')
+      const file = testbed.newPath()
+      await runAdminCommand(online, 'export', file)
+      return await readFile(file)
+    }
+    const [older, newer] = [await exportNewCopy(10_000), await exportNewCopy(20_000)]
+    const both = await createSidecar({ '1.tar': older, '2.tar': newer })
+    await expect(both.start()).rejects.toThrow('replace the whole seed with one new full export')
+    await using mirror = await (await createSidecar({ '2.tar': newer })).start()
+    expect((await mirror.archive('acme/again', '1.0.0', 'linux_amd64')).status).toBe(200)
+  })
+
   test("a seed cannot be combined with a fleet's shared bucket", async () => {
     const shared = {
       bucket: 's3://mirror',

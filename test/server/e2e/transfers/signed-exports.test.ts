@@ -412,6 +412,26 @@ describe.runIf(hasGpg)('signed exports', () => {
     expect(mirror.logLines).toContainEqual(expect.objectContaining({ signer: `${rsa} (${fingerprintOf(rsa)})` }))
     expect(mirror.logText).not.toContain('ignoring entries')
   })
+
+  test('doctor warns if an imported seed is signed only by a key that is no longer trusted', async () => {
+    const directory = testbed.newPath()
+    const trusting = (user: string) => ({
+      ...testbed.options({ seed: './seed', trustedExportKeys: [gpg.exportKey(user)] }),
+      directory,
+    })
+    const diagnose = async () => {
+      const findings = await runDiagnostics({ set: [], cwd: directory, env: {}, isOffline: true, providers: [] })
+      return findings.find(({ check }) => check === 'seed')
+    }
+    await writeFiles(signed(tar, armored([rsa])), join(directory, 'seed'))
+    await using _mirror = await startMirror(trusting(rsa))
+    expect(await diagnose()).toMatchObject({ verdict: 'ok' })
+    await prepareMirrorDirectory(trusting(ed25519))
+    expect(await diagnose()).toMatchObject({
+      verdict: 'warning',
+      text: expect.stringContaining('empty cache would reject'),
+    })
+  })
 })
 
 let revokedSignature: Buffer
