@@ -42,8 +42,8 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
 }
 
 /**
- * Whether the seed is imported. New files are checked for their own signature, damage and unlisted hosts. Items are not
- * verified.
+ * Whether the seed is imported. Each file's signature is verified. New files are also checked for damage and unlisted
+ * hosts. Items are not verified.
  */
 async function checkSeedFiles(context: DoctorContext, signal: AbortSignal): Promise<DoctorFinding[]> {
   const { config, isRunning, otherUser } = context
@@ -85,10 +85,11 @@ async function inspect(seed: string, record: SeedImportRecord, { config, now }: 
     else if (isMirrorError(error)) findings.push(report.problem(`${path}: ${error.message}`, RETRY))
     else throw error
   }
-  const prepareVerification = async (path: string) => {
+  const verifySignature = async (path: string, read: () => AsyncIterable<Uint8Array>) => {
     const signature =
       config.trustedExportKeys && (await readDetachedExportSignatures(await findDetachedExportSignatureFiles(path)))
-    return await prepareExportVerification(config, { layout: 'export', signature }, now())
+    const verify = await prepareExportVerification(config, { layout: 'export', signature }, now())
+    await verify?.(read)
   }
   const { paths = [] } = (await listSeedFiles(seed).catch((error) => addError(seed, error))) ?? {}
   const newPaths: string[] = []
@@ -98,15 +99,15 @@ async function inspect(seed: string, record: SeedImportRecord, { config, now }: 
       const file = await statSeedFile(path)
       const read = () => readSeedFile(file, signal)
       if (await findImportedSeedFile(record, file, read)) {
-        await prepareVerification(path).catch((error: unknown) => {
+        await verifySignature(path, read).catch((error: unknown) => {
+          signal.throwIfAborted()
           const text = `a mirror with an empty cache would reject ${path}: ${getErrorMessage(error)}`
           findings.push(report.warning(text, 'Sign it with a trusted key.'))
         })
         continue
       }
       newPaths.push(path)
-      const verify = await prepareVerification(path)
-      await verify?.(read)
+      await verifySignature(path, read)
       for await (const address of readAddresses(read())) addresses.add(address)
     } catch (error) {
       addError(path, error)

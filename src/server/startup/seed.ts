@@ -31,7 +31,7 @@ const PROGRESS_MS = 5_000
 const MAX_REASONS = 5
 /** A purge cannot help a mirror that does not start, or the next pod with an empty cache. */
 const REPLACE_SEED =
-  'if an older export in the seed has the replaced files, replace the whole seed with one new full export, and start with an empty cache'
+  'a purge does not help if an older export in the seed has the first copy. In that case, replace the whole seed with one new full export, and start with an empty cache'
 const LATER_FAILURE = 'could not import the seed; the mirror serves what it has, and tries again at the next reload'
 
 /** Imports the exports of the setting `seed`. */

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises'
 import { LRUCache } from 'lru-cache'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
@@ -20,6 +21,8 @@ import type { ModuleStore } from './module-store.ts'
 const FAILURE_TTL_MS = 10_000
 /** The maximum number of attempts to open an archive, which is fetched again if it was evicted in between. */
 const MAX_OPEN_ATTEMPTS = 3
+/** How long another mirror waits for an archive's digest. Its own client's deadline ends before ours does. */
+const MIRROR_DIGEST_WAIT_MS = 3_000
 
 export interface ModuleArchiveCacheParts extends ModuleRefCheckerParts {
   readonly moduleStore: ModuleStore
@@ -42,6 +45,8 @@ interface FetchProgress {
   requestedAt: number
   /** Resolves if the fetch has to wait for the bucket of a fleet. */
   readonly delayed: PromiseWithResolvers<void>
+  /** Resolves when `subfolder` is set. */
+  readonly located: PromiseWithResolvers<void>
 }
 
 /** A fetch that takes longer than the caller can wait. */
@@ -78,7 +83,7 @@ export class ModuleArchiveCache {
   constructor(parts: ModuleArchiveCacheParts) {
     this.#parts = parts
     this.#fetches = new SingleFlight({
-      createProgress: () => ({ delayed: Promise.withResolvers(), requestedAt: 0 }),
+      createProgress: () => ({ delayed: Promise.withResolvers(), located: Promise.withResolvers(), requestedAt: 0 }),
       clientWork: parts.clientWork,
     })
     this.#refChecker = new ModuleRefChecker(parts)
@@ -223,7 +228,10 @@ export class ModuleArchiveCache {
     const { done, joined, progress } = this.#fetches.run(
       name,
       (fetchProgress, abandoned) => {
-        const onLocated = (subfolder: string): void => void Object.assign(fetchProgress, { subfolder })
+        const onLocated = (subfolder: string): void => {
+          fetchProgress.subfolder = subfolder
+          fetchProgress.located.resolve()
+        }
         const requestedAt = (): number => fetchProgress.requestedAt
         return this.#fetch(id, {
           hops: context.hops,
@@ -238,7 +246,7 @@ export class ModuleArchiveCache {
     progress().requestedAt = performance.now()
     const outcome = joined ? 'coalesced' : 'miss'
     const isSettled = settledWithin(awaitUnlessAborted(done, context.cancelSignal), context.deadline.remainingMs())
-    if (!(await (untilDelayed ? Promise.race([isSettled, progress().delayed.promise]) : isSettled))) {
+    if (!(await (untilDelayed ? Promise.race([isSettled, whenLocationIsEnough(progress(), context)]) : isSettled))) {
       done.catch((error: unknown) => {
         // A purge stops only the requests that came before it.
         if (!isMirrorError(error) || !error.is('ITEM_PURGED'))
@@ -283,6 +291,13 @@ export class ModuleArchiveCache {
       throw error
     }
   }
+}
+
+/** Resolves when a caller should get a location without a digest, although its deadline has not passed. */
+async function whenLocationIsEnough({ delayed, located }: FetchProgress, { hops }: RequestContext): Promise<void> {
+  if (hops.length === 0) return await delayed.promise
+  const waited = delay(MIRROR_DIGEST_WAIT_MS, undefined, { ref: false })
+  await Promise.race([delayed.promise, Promise.all([located.promise, waited])])
 }
 
 function hasArchive(record: ModuleRecord, digest: Sha256): boolean {

@@ -49,12 +49,6 @@ export class SealedMirrorVersionIndex {
     return allowed.filter((version) => satisfiesConstraint(version, constraint))
   }
 
-  /** The versions that `view` bans, each as `ADDRESS VERSION`. */
-  listBanned(address: string): string[] {
-    const versions = [...(this.#addresses.get(address)?.keys() ?? [])]
-    return versions.filter((version) => this.#isBanned(address, version)).map((version) => `${address} ${version}`)
-  }
-
   /** The union of these versions' platforms. */
   platformsOf(address: string, versions: readonly Version[]): Set<string> {
     return new Set(versions.flatMap((version) => this.#addresses.get(address)?.get(version) ?? []))

@@ -2,7 +2,6 @@ import { withEventLoopYields, yieldToEventLoop } from '../../../base/concurrency
 import { compareVersions, getVersionNumbers } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
-import { isViolationEnforced } from '../../policy/policy.ts'
 import type { InHouseItem } from '../in-house-inventory.ts'
 import { shortRefName } from '../repositories/cached-refs.ts'
 import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
@@ -21,8 +20,7 @@ import {
   type ExportImpactReportParts,
   mergeExportImpactReports,
 } from './export-impact-report.ts'
-
-const MAX_BANNED_NAMES = 5
+import { warnOfHiddenExportItems } from './hidden-items.ts'
 
 export interface ExportImpactParts extends ExportImpactReportParts {
   readonly pins: Pick<PinSetStore, 'refsOf' | 'setsOf'>
@@ -50,35 +48,17 @@ export async function predictExportImpact(
   const index = (names: readonly string[]) =>
     yieldToEventLoop().then(() => new SealedMirrorVersionIndex(names, parts.clientView()))
   const checker = new ExportDependencyGapChecker(parts, await index(exported.available), limit)
-  const versions = await index(exported.items.map(({ name }) => name))
-  const findings = await findBannedItems(versions, exported.copies, parts)
+  const findings: ExportImpactFinding[] = []
   for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, checker, parts, limit)))
-  const changes = listChanges(versions, await index(exported.earlier))
+  const changes = listChanges(await index(exported.items.map(({ name }) => name)), await index(exported.earlier))
   const newest = await Array.fromAsync(withEventLoopYields(changes))
   for (const change of [...exported.items.flatMap(findBranchMove), ...newest]) {
     // Every export repeats these findings, so it has only those that the operator can fix.
     findings.push(...(await checker.check(change)).filter(({ kind, missing }) => missing || kind === 'unchecked'))
   }
+  // Checked last, so that it takes no time from the search for gaps.
+  findings.unshift(...(await warnOfHiddenExportItems(exported, parts.clientView()?.filter, limit)))
   return mergeExportImpactReports([buildExportImpactReport(findings, 'export', parts)])
-}
-
-/** Policies are not exported. This is only a notice, because the other mirror may have the same policy. */
-async function findBannedItems(
-  versions: SealedMirrorVersionIndex,
-  copies: readonly RepositoryToExport[],
-  { clientView }: ExportImpactParts,
-): Promise<ExportImpactFinding[]> {
-  const filter = clientView()?.filter
-  if (filter === undefined) return []
-  const banned = copies
-    .filter(({ address }) => filter.evaluateRepository(address).some(isViolationEnforced))
-    .map(({ name }) => name)
-  for await (const address of withEventLoopYields(versions.addresses)) banned.push(...versions.listBanned(address))
-  if (banned.length === 0) return []
-  const more = banned.length > MAX_BANNED_NAMES ? ` and ${banned.length - MAX_BANNED_NAMES} more` : ''
-  const names = banned.slice(0, MAX_BANNED_NAMES).join(', ') + more
-  const remedy = 'policies are not exported, so purge such items first, or give the other mirror the same policy'
-  return [{ kind: 'notice', reason: `the export includes ${names}, which this mirror's policy bans; ${remedy}` }]
 }
 
 /** A module version that follows a branch is always exported in its newest state. */

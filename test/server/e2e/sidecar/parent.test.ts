@@ -3,6 +3,7 @@ import { rm, writeFile } from 'node:fs/promises'
 import type { ServerResponse } from 'node:http'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { gunzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { CURRENT_PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
 import { runDiagnostics } from '../../../../src/doctor/diagnostics.ts'
@@ -12,6 +13,7 @@ import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/g
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { createZipArchive } from '../../../fixtures/origin/provider-archive.ts'
 import { fileReply } from '../../../fixtures/origin/reply.ts'
+import { publishModuleFiles } from '../../../fixtures/origin/sample-modules.ts'
 import { RELEASE_SITE_PATHS, startReleaseSite, type TestReleaseSite } from '../../../fixtures/release-site.ts'
 import { startReverseProxy } from '../../../fixtures/reverse-proxy.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
@@ -283,6 +285,20 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
       expect(stderr).toContain('remote: terramirror: ')
       expect(stderr).not.toContain('bypass')
     }
+  })
+
+  test('locates a module that its parent is still downloading, and serves it afterward', async () => {
+    const { sidecar } = await startPair()
+    publishModuleFiles(testbed.origin, 'acme/slow/aws', '1.0.0', { 'main.tf': '# slow' })
+    const download = Promise.withResolvers<void>()
+    onTestFinished(() => download.resolve())
+    testbed.origin.fault({ when: ({ url }) => url.includes('acme-slow-aws') }, { until: download.promise })
+    const base = `/v1/modules/${SHARED_REGISTRY_HOST}/acme/slow/aws/1.0.0/`
+    const { status, headers } = await sidecar.request(`${base}download`)
+    expect(status).toBe(204)
+    download.resolve()
+    const archive = await sidecar.request(base + String(headers['x-terraform-get']).replace('./', ''))
+    expect(gunzipSync(archive.body).toString()).toContain('# slow')
   })
 
   test('tracks new commits on a pull request ref through its parent', async () => {

@@ -32,9 +32,11 @@ describe.runIf(findGitHttpBackend())('cached items that a policy bans later', ()
 
   test.each([
     [`${PROVIDER} 1.0.0`, VERSION_BAN],
+    [`${PROVIDER} 1.0.0`, { signers: { [PROVIDER]: ['34365D9472D7468F'] } }],
+    [`${PROVIDER} 1.0.0`, { minimumAgeFor: { [PROVIDER]: '365d' } }],
     [`${MODULE} 1.0.0`, { modules: { exclude: [MODULE] } }],
     [getGitItemName('dns'), { git: { exclude: [`${REGISTRY_HOST}/git/acme/dns`] } }],
-  ])('export warns that it includes the banned %s, unless the policy only reports', async (item, policy) => {
+  ])('export warns that it includes %s despite %j, unless the policy only reports', async (item, policy) => {
     await setPolicy(policy)
     expect(await exportAll()).toMatchObject({ code: 0, stderr: expect.stringContaining(`includes ${item}, which`) })
     await setPolicy({ ...policy, enforce: false })

@@ -413,7 +413,7 @@ describe.runIf(hasGpg)('signed exports', () => {
     expect(mirror.logText).not.toContain('ignoring entries')
   })
 
-  test('doctor warns if an imported seed is signed only by a key that is no longer trusted', async () => {
+  test('doctor warns if an imported seed is no longer validly signed by a trusted key', async () => {
     const directory = testbed.newPath()
     const trusting = (user: string) => ({
       ...testbed.options({ seed: './seed', trustedExportKeys: [gpg.exportKey(user)] }),
@@ -431,6 +431,8 @@ describe.runIf(hasGpg)('signed exports', () => {
       verdict: 'warning',
       text: expect.stringContaining('empty cache would reject'),
     })
+    await writeFiles({ 'a.tar.sig': gpg.sign(otherTar, [ed25519]) }, join(directory, 'seed'))
+    expect(await diagnose()).toMatchObject({ verdict: 'warning', text: expect.stringContaining('does not match') })
   })
 })
 
