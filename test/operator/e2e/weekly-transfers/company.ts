@@ -22,7 +22,7 @@ import {
 } from './teams.ts'
 
 export interface SimulationEnvironment {
-  readonly stage: GitTestbed
+  readonly testbed: GitTestbed
   readonly online: TestMirror
   readonly internet: SimulatedOrigins
   readonly random: SeededRandom
@@ -93,8 +93,8 @@ export class SimulatedCompany {
 
   /** True if the set `wanted` now has the whole list. */
   async pinWanted(list: string): Promise<boolean> {
-    const { stage, online, journal } = this.#world
-    const file = stage.newPath()
+    const { testbed, online, journal } = this.#world
+    const file = testbed.newPath()
     await writeFile(file, list)
     const { code, stdout, stderr } = await runAdminCommand(
       online,
@@ -111,8 +111,8 @@ export class SimulatedCompany {
 
   /** Exports a pin set, or the whole cache. Only a set that is missing or empty may fail. */
   async export(set?: string, promised: readonly RootOnPlatform[] = []): Promise<ExportTransfer | undefined> {
-    const { stage, online, journal } = this.#world
-    const [name, file] = [`#${++this.#exports} of ${set ?? 'the whole cache'}`, stage.newPath()]
+    const { testbed, online, journal } = this.#world
+    const [name, file] = [`#${++this.#exports} of ${set ?? 'the whole cache'}`, testbed.newPath()]
     const { code, stderr } = await runAdminCommand(online, 'export', file, '--quiet', ...(set ? ['--pins', set] : []))
     journal.record(set ? 'pins are exported' : 'cache is exported', name, stderr)
     if (code === 0) return { name, file, promised }
@@ -126,7 +126,7 @@ export class SimulatedCompany {
     roots: readonly SimulatedRootModule[],
     ...flags: string[]
   ): Promise<CommandResult> {
-    const checkout = this.#world.stage.newPath()
+    const checkout = this.#world.testbed.newPath()
     for (const { name, files } of roots) await writeFileTree(join(checkout, name), files)
     const target = [`--for=${getClientCommandName(client)}`, ...platforms.map((platform) => `--platform=${platform}`)]
     return await runAdminCommand(this.#world.online, 'warm', checkout, '--strict', ...target, ...flags)

@@ -62,17 +62,17 @@ export class WeeklyTransferSimulation {
   }
 
   async #transfer(team: SimulatedTeam): Promise<void> {
-    const { stage, online, internet, random, journal } = this.#world
+    const { testbed, online, internet, random, journal } = this.#world
     const week = this.#drawWeek()
     if (team.failedWarms > 0) await this.#company.repair(team)
     if (week === 'outage') {
       journal.record('provider appears', await internet.releaseProvider('cloud'))
       const kind = ['archive', random.pick(['git', 'module-download', 'versions'] as const)] as const
-      stage.origin.fault({ kind }, { status: 500 })
+      testbed.origin.fault({ kind }, { status: 500 })
       journal.record('origin fails', String(kind))
     }
     const promised = await this.#company.pin(team)
-    stage.origin.reset()
+    testbed.origin.reset()
 
     // Online clients bring the changes into the cache before the export.
     await this.#passDays(2)

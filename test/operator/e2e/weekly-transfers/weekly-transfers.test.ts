@@ -38,12 +38,12 @@ test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(SEEDS)(
       // Vitest shows this only after a failure.
       console.log([`SEED=${seed}`, ...journal.lines].join('\n'), journal.counts)
     })
-    await using stage = await GitTestbed.open()
-    await using online = await stage.start()
-    await using sealed = await stage.start({ mode: 'sealed' })
-    const world = { stage, online, random, journal, internet: new SimulatedOrigins(stage, random) }
+    await using testbed = await GitTestbed.open()
+    await using online = await testbed.start()
+    await using sealed = await testbed.start({ mode: 'sealed' })
+    const world = { testbed, online, random, journal, internet: new SimulatedOrigins(testbed, random) }
 
-    await new WeeklyTransferSimulation(world, new AirGappedSite(sealed, stage, journal)).run(WEEKS)
+    await new WeeklyTransferSimulation(world, new AirGappedSite(sealed, testbed, journal)).run(WEEKS)
 
     expect(journal.violations).toEqual([])
     expect(EXPECTED.filter((event) => !journal.counts[event])).toEqual([])
