@@ -5,11 +5,12 @@ import { parseInitCommand } from '../../src/client/prepare/init-command.ts'
 import { readFailedInitRequirements } from '../../src/client/prepare/init-requirements.ts'
 import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
 import type { TerraformOrTofu } from '../../src/terraform/protocol/client-configuration.ts'
+import { stubOf } from '../fixtures/stub.ts'
 import { type FileContentsByPath, tempDirectoryWithFiles } from '../server/in-house/in-house-fixture.ts'
 
 const MAIN = { 'main.tf': 'terraform {\n  required_providers {\n    aws = { version = "~> 5.0" }\n  }\n}\n' }
 
-const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'] } as unknown as ExecSessionSettings
+const settings = stubOf<ExecSessionSettings>({ url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'] })
 const session = { settings, loadResult: async () => undefined }
 
 async function listRequirements(

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { AuditLog } from '../../../src/server/admin/audit-log.ts'
+import { stubOf } from '../../fixtures/stub.ts'
 import { MemoryStateStore } from '../store/memory/memory-state-store.ts'
 import { startAdminTestServer } from './admin-test-server.ts'
 
@@ -60,10 +61,10 @@ test('still logs unauthenticated attempts after the clock is set back', async ()
 })
 
 test('a change that cannot be audited gets an error response, and is counted in a metric', async () => {
-  const audit = {
+  const audit = stubOf<AuditLog>({
     record: () => Promise.reject(new MirrorError('STORAGE_FULL', 'no room for the audit', { operation: 'append' })),
-  }
-  await using server = await startAdminTestServer({}, audit as unknown as AuditLog)
+  })
+  await using server = await startAdminTestServer({}, audit)
   const done = await server.request('/pins/release', { method: 'DELETE' })
   expect([done.status, done.json.code]).toEqual([507, 'STORAGE_FULL'])
   const rejected = await server.request('/verify', { method: 'POST', body: { rate: 0 } })

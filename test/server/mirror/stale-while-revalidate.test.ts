@@ -2,9 +2,14 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { silentLog } from '../../../src/base/log.ts'
 import { GitRepositoryService } from '../../../src/server/mirror/repositories/git-repository-service.ts'
-import { RepositoryUpdater } from '../../../src/server/mirror/repositories/repository-updater.ts'
+import type { RepositoryParts } from '../../../src/server/mirror/repositories/repository-parts.ts'
+import {
+  RepositoryUpdater,
+  type RepositoryUpdaterParts,
+} from '../../../src/server/mirror/repositories/repository-updater.ts'
 import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
 import { parseRepositoryAddress } from '../../../src/terraform/protocol/repository-address.ts'
+import { stubOf } from '../../fixtures/stub.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryOriginClient } from '../upstream/memory-origin-client.ts'
 import {
@@ -97,8 +102,8 @@ const SUBJECTS: Record<string, Subject> = {
     laterGraceMs: 1_500,
     async open(query) {
       const clock = new ManualClock()
-      const parts = {
-        copies: { has: async () => true, runMaintenance() {} },
+      const parts = stubOf<RepositoryParts & RepositoryUpdaterParts>({
+        gitStore: { has: async () => true, runMaintenance() {} },
         space: { use: (_: unknown, work: () => unknown) => work(), touch() {}, measure() {} },
         source: { fetch: () => query().then(() => ({ moved: [], overruled: [], followed: [] })) },
         sources: { canFetch: () => true },
@@ -107,11 +112,8 @@ const SUBJECTS: Record<string, Subject> = {
         shutdown: new AbortController().signal,
         now: clock.now,
         log: silentLog(),
-      }
-      const repositories = new GitRepositoryService({
-        ...parts,
-        updates: new RepositoryUpdater(parts as never),
-      } as never)
+      })
+      const repositories = new GitRepositoryService({ ...parts, updates: new RepositoryUpdater(parts) })
       return { clock, get: () => repositories.refresh(parseRepositoryAddress('git.example.test', 'acme/net')) }
     },
   },

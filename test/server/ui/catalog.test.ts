@@ -107,7 +107,7 @@ describe('the catalog', () => {
 describe('the manual', () => {
   test('the manual has no broken links to pages or headings', async () => {
     const pages = new Map<string, string>()
-    const links = new Set(['/docs/'])
+    const links = new Set(['/docs/', '/README.md'])
     for (const link of links) {
       const [path = '', id] = link.split('#')
       if (!pages.has(path)) {
@@ -120,7 +120,7 @@ describe('the manual', () => {
       if (id !== undefined) expect.soft(pages.get(path)?.includes(`id="${id}"`), link).toBe(true)
     }
     expect([...pages.keys()]).toEqual(
-      expect.arrayContaining(['/README.md', '/docs/high-availability.md', '/docs/images/page-desktop.png']),
+      expect.arrayContaining(['/CONTRIBUTING.md', '/docs/high-availability.md', '/docs/images/page-desktop.png']),
     )
   }, 120_000)
 

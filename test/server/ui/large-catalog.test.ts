@@ -6,6 +6,7 @@ import {
   type CatalogSearchResults,
   OPERATOR_CATALOG_PERMISSIONS,
 } from '../../../src/server/operations/catalog/catalog.ts'
+import { stubOf } from '../../fixtures/stub.ts'
 
 /** 100,000 packages of 5,000 providers. Many were last used at the same time. */
 function createLargeCatalog(now = Date.now): Catalog {
@@ -15,12 +16,14 @@ function createLargeCatalog(now = Date.now): Catalog {
   )
   const items = names.sort().map((name) => ({ name, kind: 'provider', size: 1, cachedAt: 1 }))
   const uses = new Map(names.map((name, n) => [name, { lastUsedAt: Math.floor(n / 700), hits: 1 }]))
-  return new Catalog({
-    contents: async () => ({ items, copies: [] }),
-    listPublished: async () => ({ items: [], warnings: [] }),
-    now,
-    useOf: (name: string) => uses.get(name),
-  } as unknown as CatalogParts)
+  return new Catalog(
+    stubOf<CatalogParts>({
+      contents: async () => ({ items, copies: [] }),
+      listPublished: async () => ({ items: [], warnings: [] }),
+      now,
+      useOf: (name: string) => uses.get(name),
+    }),
+  )
 }
 
 const catalog = createLargeCatalog()
@@ -55,10 +58,10 @@ test('the catalog caches policy results per address until a version reaches its 
     evaluations += 1
     return new Map(versions.map((version) => [version, now < 1_000 ? [{ enforced: true, until: 1_000 }] : []]))
   }
-  const viewer = {
+  const viewer: CatalogPermissions = {
     ...OPERATOR_CATALOG_PERMISSIONS,
-    filter: { isEnforced: true, allowsAddress: () => true, evaluateVersions },
-  } as unknown as CatalogPermissions
+    filter: stubOf({ isEnforced: true, allowsAddress: () => true, evaluateVersions }),
+  }
   const timed = createLargeCatalog(() => now)
   const rows = async () =>
     (

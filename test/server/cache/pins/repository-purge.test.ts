@@ -3,6 +3,7 @@ import { expect, test } from 'vitest'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { createRepositoryOperations } from '../../../../src/server/operations/repositories/repository-operations.ts'
 import { parseRepositoryFromGitSource } from '../../../../src/terraform/protocol/repository-address.ts'
+import { stubOf } from '../../../fixtures/stub.ts'
 import { createRecordingLog } from '../../mirror/parts-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
@@ -20,8 +21,10 @@ test('pinning a git repository waits for a purge that is already removing it', a
     return removal.promise
   }
   const caseResolver = { resolve: async (address: unknown) => address }
-  const parts = { pins, caseResolver, source: {}, space: { find: async () => ({}) }, updates: { purge } }
-  const purging = createRepositoryOperations(parts as never).purge(parseRepositoryFromGitSource(NAME), {
+  const space = { find: async () => ({}) }
+  const purging = createRepositoryOperations(
+    stubOf({ pins, caseResolver, source: {}, space, updates: { purge } }),
+  ).purge(parseRepositoryFromGitSource(NAME), {
     forget: false,
   })
   await started.promise

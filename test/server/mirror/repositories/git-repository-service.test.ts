@@ -2,6 +2,7 @@ import { expect, it, onTestFinished, vi } from 'vitest'
 import { GitRepositoryService } from '../../../../src/server/mirror/repositories/git-repository-service.ts'
 import type { RepositoryParts } from '../../../../src/server/mirror/repositories/repository-parts.ts'
 import { parseRepositoryAddress } from '../../../../src/terraform/protocol/repository-address.ts'
+import { stubOf } from '../../../fixtures/stub.ts'
 import { unrestrictedView } from '../parts-fixture.ts'
 
 const address = parseRepositoryAddress('git.example.test', 'acme/net')
@@ -9,13 +10,13 @@ const request = { body: Buffer.from('want 1234'), protocol: 'version=2', signal:
 
 /** A service with one cached repository, whose responses come from `respond`. */
 function createRepositories(respond: () => AsyncIterable<Uint8Array>): GitRepositoryService {
-  const parts = {
-    copies: { has: async () => true, serveUploadPack: async () => respond() },
+  const parts = stubOf<RepositoryParts>({
+    gitStore: { has: async () => true, serveUploadPack: async () => respond() },
     space: { use: (_: unknown, work: () => unknown) => work() },
     source: { isLive: false },
     isAllowed: () => true,
-  }
-  return new GitRepositoryService(parts as unknown as RepositoryParts)
+  })
+  return new GitRepositoryService(parts)
 }
 
 it('git clients that stop reading their packs do not block other clients', async () => {
