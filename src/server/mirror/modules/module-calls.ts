@@ -57,8 +57,10 @@ export function summarizeModuleDependencies(entries: readonly InitRequirements[]
 /** Removes the parts of any source that may be secret. */
 export function redactModuleSource(text: string): string {
   const [, getter = '', written = ''] = /^((?:[a-z0-9]+::)?)(.*)$/s.exec(text.slice(0, 1_000)) ?? []
-  // The URL parser does not recognize a password with an unescaped slash, or one in a source without a scheme.
-  const rest = URL.parse(written)?.host ? written : written.replace(/^([\w+]+:\/\/)?[^/@:]*:(?!\/)[^?]*@/, '$1…@')
+  const [location = ''] = written.split(/\?[\w-]+=/, 1)
+  const hasPort = /^[\w+]+:\/\/[\w-]+\.[\w.-]+:\d+\//.test(location)
+  // The URL parser does not recognize a password with an unescaped / ? or #, or one in a source without a scheme.
+  const rest = hasPort ? location : location.replace(/^([\w+]+:\/\/|(?![\w+]+:\/\/))[^/@:]*:.*@/s, '$1…@')
   if (URL.canParse(rest)) return getter + redactUrl(rest)
   return getter + (rest.split(/[?#]/, 1)[0] ?? '')
 }
