@@ -43,7 +43,7 @@ export const AuditLogLine = z.object({
 })
 export type AuditLogLine = z.infer<typeof AuditLogLine>
 
-/** What the audit log covers, whatever the filters. */
+/** What a search of the audit log covers. */
 export const AuditCoverage = z.object({
   /** The time of its first entry. Null if it is empty. */
   since: adminApiTimestampSchema.nullable(),
@@ -51,6 +51,8 @@ export const AuditCoverage = z.object({
   mayHaveDropped: z.boolean(),
   /** True if lines were skipped because they cannot be read. */
   hasDamagedLines: z.boolean(),
+  /** True if the filter `target` left out an entry that names only some of its versions. */
+  hasUnsearchedVersions: z.boolean().optional(),
   /** In a fleet, the replica whose log this is. */
   replica: z.string().optional(),
 })
@@ -69,11 +71,13 @@ export function truncateAuditVersions({ versions = [], versionCount = 0 }: Audit
  * the console.
  */
 export function listAuditLogCaveats(coverage: AuditCoverage, formatTime: (time: string) => string): string[] {
-  const { since, mayHaveDropped, hasDamagedLines, replica } = coverage
+  const { since, mayHaveDropped, hasDamagedLines, hasUnsearchedVersions, replica } = coverage
   const dropped = mayHaveDropped ? '; older entries may have been dropped to limit its size' : ''
   return [
     since === null ? 'the audit log is empty' : `the audit log reaches back to ${formatTime(since)}${dropped}`,
     hasDamagedLines && 'damaged lines were skipped; check journals/audit.ndjson in the state directory',
+    hasUnsearchedVersions &&
+      'a large import or cleanup names only some of its versions, and may include this target; search without it',
     replica !== undefined &&
       `this log covers only the replica ${replica}; the entries of all replicas are in the bucket, under audit/`,
   ].filter((line) => typeof line === 'string')

@@ -20,10 +20,12 @@ export async function searchAuditLog(
   { after, limit, ...filters }: AuditFilters & PaginationOptions,
 ): Promise<CursorPage<AuditLogLine> & { readonly coverage: AuditCoverage }> {
   const matches = createFilter(filters)
+  const matchesButForTarget = createFilter({ ...filters, target: undefined })
   const found: AuditLogLine[] = []
   let since: string | null = null
   let count = 0
   let hasDamagedLines = false
+  let hasUnsearchedVersions = false
   let hasReachedCursor = false
   const onDamage = () => {
     hasDamagedLines = true
@@ -40,6 +42,8 @@ export async function searchAuditLog(
     since ??= line.at
     hasReachedCursor ||= toCursorKey(line) === after
     if (!hasReachedCursor && matches(line)) found.push(line)
+    const isTruncated = (line.versionCount ?? 0) > (line.versions?.length ?? 0)
+    hasUnsearchedVersions ||= isTruncated && matchesButForTarget(line) && !matches(line)
   }
   if (after !== undefined && !hasReachedCursor) {
     const cause = replica === undefined ? '' : `, or belongs to another replica than ${replica}`
@@ -56,6 +60,7 @@ export async function searchAuditLog(
       since,
       mayHaveDropped: count >= AUDIT_LINES_KEPT_AFTER_TRIM,
       hasDamagedLines,
+      ...(hasUnsearchedVersions && { hasUnsearchedVersions }),
       ...(replica && { replica }),
     },
   }

@@ -115,6 +115,13 @@ test('the audit command prints all pages, the signer, and how far back the log r
   expect((await runAdminCommand(mirror, 'audit', '--since', 'March')).stderr).toContain('Expected a date')
 })
 
+test('a search by target warns of entries that name only some of their versions', async () => {
+  const search = async (...filters: string[]) => (await runAdminCommand(mirror, 'audit', ...filters)).stderr
+  expect(await search('--target', 'z 1')).toContain('names only some of its versions')
+  expect(await search('--target', 'b 1')).not.toContain('names only some')
+  expect(await search('--target', 'z 1', '--action', 'pin')).not.toContain('names only some')
+})
+
 test('the audit page escapes every field, and keeps its filters on the next page', async () => {
   const { open } = await signInToConsole(mirror, getTestToken('auditor'))
   const { html, text } = await open('audit?until=2026-03-31&who=&result=')

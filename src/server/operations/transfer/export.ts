@@ -81,9 +81,12 @@ export class CacheExporter {
     const { inventory, fleet, listPublished, pack, hashes, log } = this.#parts
     const limit = startExportGapCheckTimeout(signal)
     const isMirror = requested.layout === 'mirror'
+    const warnings: string[] = []
     // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
     if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
-      log.warn('an export may lack items, because the inventory is still being checked; export again later')
+      warnings.push(
+        'the export may lack items, because the mirror is still checking what it has cached; try again later',
+      )
     }
     await inventory.whenComplete(signal)
     const shared = requested.scope === 'replica' ? undefined : await fleet?.contents(signal)
@@ -92,7 +95,7 @@ export class CacheExporter {
     const isReplicaOnly = fleet !== undefined && shared === undefined
     const published = isReplicaOnly ? undefined : await listPublished({ waitMs: ORIGIN_WAIT_MS, isCurrent: true })
     const all = mergeInHouseItems(mergeByName(inventory.all(), shared?.items ?? []), published?.items ?? [])
-    const warnings = [...(published?.warnings ?? [])]
+    warnings.push(...(published?.warnings ?? []))
     const cached = [...all, ...(shared?.copies ?? []), ...((await this.#parts.repositories?.all()) ?? [])]
     const found = expandItemNamePrefixLiteralFirst(
       requested.prefix,
