@@ -88,6 +88,7 @@ function describeManual(): string {
 }
 
 function addServerCommands(program: Command, serve: ProgramParts['serve']): void {
+  const rejectUnknown = (word: string) => program.error(`error: ${explainUnknown(program, word)}`, { exitCode: 2 })
   addConfigCliOptions(program.command('serve', { isDefault: true }))
     .description('run the mirror (the default command)')
     // Unknown commands end up here, because `serve` is the default.
@@ -96,10 +97,16 @@ function addServerCommands(program: Command, serve: ProgramParts['serve']): void
     .addHelpText('after', SERVE_HELP)
     .showHelpAfterError(`(${HOW_TO_SET})`)
     .action(async ([unknown]: string[], options: ConfigCliOptions) => {
-      if (unknown !== undefined) program.error(`error: ${explainUnknown(program, unknown)}`, { exitCode: 2 })
+      if (unknown !== undefined) rejectUnknown(unknown)
       if (program.args[0] !== 'serve') process.stdout.write(NO_COMMAND)
       await serve(options)
     })
+
+  // With --help, an unknown command never reaches `serve`.
+  program.on('beforeHelp', () => {
+    const [word = 'help'] = program.args
+    if (word !== 'help' && !word.startsWith('-')) rejectUnknown(word)
+  })
 
   addConfigCliOptions(program.command('healthcheck'))
     .description('exit with 0 if the mirror on this machine is healthy, else 1')

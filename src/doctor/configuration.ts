@@ -19,7 +19,9 @@ export async function loadConfigWithDoctorFindings(
   const report = createDoctorFindingFactory('configuration')
   const name = options.file ?? findMirrorConfigFile(options.cwd)
   const exists = options.file !== undefined || existsSync(resolve(options.cwd, name))
-  const found = exists ? `${name} is valid` : 'there is no config.yaml here, so the defaults apply'
+  const found = exists
+    ? `${name} is valid`
+    : 'there is no config.yaml here, so only --set and environment variables override the defaults'
   const user = await findOwnerIfUnreadable(resolve(options.cwd, name))
   if (user !== undefined) {
     const fault = `${name} cannot be read by this user, so nothing can be examined`

@@ -8,6 +8,8 @@ export interface PrintListOptions<Item> {
   readonly json: boolean
   /** Every page, not only the first. */
   readonly all: boolean
+  /** Whether the command has the option `--cursor`. */
+  readonly hasCursor?: boolean
   readonly columns: readonly TextTableColumn<Item>[]
   /** The message on standard error if the list is empty. */
   readonly empty: string
@@ -25,7 +27,7 @@ export async function printPaginatedList<Item>(
   pages: AsyncIterable<AdminListPage<Item>>,
   options: PrintListOptions<Item>,
 ): Promise<void> {
-  const { json, all, columns, empty, extra, toJson = (item) => item } = options
+  const { json, all, hasCursor, columns, empty, extra, toJson = (item) => item } = options
   const table = new TextTable(columns)
   let count = 0
   let next: string | null = null
@@ -40,8 +42,10 @@ export async function printPaginatedList<Item>(
   }
   if (json) await printRaw(`${count === 0 ? START : ''}\n],${JSON.stringify({ next, ...extra }).slice(1)}\n`)
   else if (count === 0) printNotice(empty)
-  else if (next !== null)
-    printNotice(`there are more; use --all to list everything, or --cursor '${next}' for the next page`)
+  else if (next !== null) {
+    const orCursor = hasCursor ? `, or --cursor '${next}' for the next page` : ''
+    printNotice(`there are more; use --all to list everything${orCursor}`)
+  }
 }
 
 const START = '{"items":['

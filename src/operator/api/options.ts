@@ -19,7 +19,6 @@ import { loadAdminTlsTrust } from './trust.ts'
 const PROBE_TIMEOUT_MS = 5_000
 
 export interface AdminCommandOptions extends ConfigCliOptions, AdminTokenOptions {
-  readonly server?: string
   readonly local?: boolean
   readonly caFile?: string
   /** Print JSON to standard output. */

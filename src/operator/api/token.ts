@@ -9,8 +9,10 @@ import type { AdminCliSignInOptions } from './sign-in.ts'
 
 const SIGN_IN =
   'If your identity has an admin role, run "terramirror login URL", and add --mirror URL if the admin API has another host name or shares it with another mirror. On GitHub Actions, give the job the permission "id-token: write".'
+const HOW_TO_PASS = `${ADMIN_TOKEN_VARIABLE}, or give --token-file FILE (on the mirror's machine it is in admin-token in its stateDir)\n${SIGN_IN}`
 
 export interface AdminTokenOptions extends AdminCliSignInOptions {
+  readonly server?: string
   readonly token?: string
   readonly tokenFile?: string
 }
@@ -22,37 +24,41 @@ export interface AdminTokenOptions extends AdminCliSignInOptions {
  * @throws CommandError that says where it looked, and never contains a token
  */
 export async function findAdminToken(
-  { token, tokenFile, mirror }: AdminTokenOptions,
+  { server, token, tokenFile, mirror }: AdminTokenOptions,
   config: Pick<Config, 'admin' | 'stateDir'>,
   address: AdminServerAddress,
   signedIn: MirrorCredentials | undefined,
 ): Promise<MirrorCredentials> {
   if (token !== undefined) return toCredentials(token, '--token')
-  if (tokenFile !== undefined) return readToken(tokenFile, { source: `--token-file ${tokenFile}`, isGenerated: false })
+  if (tokenFile !== undefined) return readToken(tokenFile, `--token-file ${tokenFile}`)
   const fromEnvironment = process.env[ADMIN_TOKEN_VARIABLE]
   if (fromEnvironment !== undefined && fromEnvironment !== '')
     return toCredentials(fromEnvironment, ADMIN_TOKEN_VARIABLE)
   const file = join(config.stateDir, 'admin-token')
   if (!address.isOurs || mirror !== undefined) {
     if (signedIn !== undefined) return signedIn
-    throw new CommandError(
-      `no token for ${address.name}: set ${ADMIN_TOKEN_VARIABLE}, or give --token-file FILE (on the mirror's machine it is in admin-token in its stateDir)\n${SIGN_IN}`,
-    )
+    throw new CommandError(`no token for ${address.name}: set ${HOW_TO_PASS}`)
   }
   const configured = config.admin === 'off' ? undefined : config.admin.token
   if (configured !== undefined) return toCredentials(configured, 'admin.token of the configuration')
-  return await readToken(file, { source: file, isGenerated: true }).catch((error) => signedIn ?? Promise.reject(error))
+  // The mirror that --server names may run in another directory, or in a container.
+  const describe = (errno: string): string =>
+    errno === 'ENOENT' && server !== undefined
+      ? `no token for ${address.name}: ${file} does not exist. Set ${HOW_TO_PASS}`
+      : explain(errno, file)
+  return await readToken(file, file, describe).catch((error) => signedIn ?? Promise.reject(error))
 }
 
-/** `isGenerated` is true for the file that the mirror creates itself. */
+/** `describe` words the error if the file cannot be opened. */
 async function readToken(
   file: string,
-  { source, isGenerated }: { source: string; isGenerated: boolean },
+  source: string,
+  describe?: (errno: string) => string,
 ): Promise<MirrorCredentials> {
   const read = await readTextFileOrProblem(file)
   if ('text' in read) return toCredentials(read.text.trim(), source)
   if (read.errno === undefined) throw cliUsageError(`${source} ${read.problem}`)
-  throw new CommandError(isGenerated ? explain(read.errno, file) : `no token: ${source} ${read.problem}`)
+  throw new CommandError(describe?.(read.errno) ?? `no token: ${source} ${read.problem}`)
 }
 
 function explain(errno: string, file: string): string {

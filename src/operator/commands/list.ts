@@ -119,14 +119,14 @@ async function list(command: Command, text: string | undefined, options: Options
     ...(json && !options.repositories && { details: 'true' }),
     limit: all ? MAX_LIMIT : limit,
   }
+  const paging = { json, all, hasCursor: true }
   if (options.repositories) {
     const pages = client.pages({ path: ['repositories'], query, schema: CachedRepositoryPage })
-    await printPaginatedList(pages, { json, all, columns: repositoryColumns, empty: 'no such repository is cached' })
+    await printPaginatedList(pages, { ...paging, columns: repositoryColumns, empty: 'no such repository is cached' })
   } else if (modules) {
     const pages = pageCachedAndInHouseItems(client, { path: ['modules'], query, schema: CachedModulePage })
     await printPaginatedList(pages, {
-      json,
-      all,
+      ...paging,
       columns: moduleColumns,
       toJson: toItemJsonRow,
       empty: 'no such module is cached',
@@ -134,8 +134,7 @@ async function list(command: Command, text: string | undefined, options: Options
   } else {
     const pages = pageCachedAndInHouseItems(client, { path: ['packages'], query, schema: CachedPackagePage })
     await printPaginatedList(pages, {
-      json,
-      all,
+      ...paging,
       columns: packageColumns,
       toJson: toItemJsonRow,
       empty: 'no such package is cached',

@@ -41,7 +41,7 @@ What to warm:
   A version is exact, a constraint such as '~> 5.0', or latest, the default.
   An argument that begins with ./, ../ or / is a directory. Its root modules, Terraform Stacks, Terragrunt units and
   stacks, and version files are read. What cannot be fetched or resolved is listed as "not covered".
-  --from-file needs the word "module" before a module; # begins a comment.
+  --from-file takes one item on each line; # begins a comment.
 
 Ctrl-C cancels the job, and finished downloads stay cached. Closing the terminal leaves the job running.`
 

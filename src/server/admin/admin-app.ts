@@ -122,7 +122,12 @@ const enforceRole: MiddlewareHandler<AdminHonoEnv> = async (context, next) => {
   const { name, role } = operator
   const needed = context.req.path === PUBLISH_PATH ? 'publish' : context.var.change.isChange ? 'write' : 'read'
   if (role !== needed && role !== 'write') {
-    const message = `${name} has the role ${role}, and this request needs the role ${needed} (${describeOperatorRoleSource(operator)})`
+    // A command may read before it changes something, so the role read alone would be poor advice for a publisher.
+    const problem =
+      role === 'publish'
+        ? 'which allows only publishing; reading needs the role read, and other changes need the role write'
+        : `and this request needs the role ${needed}`
+    const message = `${name} has the role ${role}, ${problem} (${describeOperatorRoleSource(operator)})`
     throw new MirrorError('ROLE_INSUFFICIENT', message, {})
   }
   await next()

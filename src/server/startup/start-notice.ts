@@ -35,7 +35,7 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
   const lines = [
     `Terramirror serves ${origins.join(', ')}${config.mode === 'sealed' ? sealed : ''}`,
     `at ${networkMirrorUrl(server.url)}`,
-    file === undefined ? 'No config.yaml or config.yml was found, so the defaults apply.' : `Configuration: ${file}`,
+    file === undefined ? 'No config.yaml or config.yml was found.' : `Configuration: ${file}`,
     '',
     ...authLines(config),
   ]

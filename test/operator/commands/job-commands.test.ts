@@ -39,6 +39,11 @@ function stubJob(end: Job, failedItems: ReturnType<typeof sampleFailedJobItem>[]
   api.respondWith('GET jobs/job-1', JobWithItems, { ...end, items: failedItems, next: null })
 }
 
+test('a cut-off list of jobs suggests only options that the command has', async () => {
+  api.respondWith('GET jobs', JobListResponse, { items: [sampleRunningJob()], next: 'c1' })
+  expect((await run('jobs')).stderr).toMatch(/there are more; use --all to list everything\n$/)
+})
+
 describe('terramirror warm', () => {
   test('sends the requested items, reports failures as they occur, and prints a summary', async () => {
     stubJob(sampleFinishedJob({ done: 1, held: 1, refused: 1 }), [sampleFailedJobItem()])

@@ -133,7 +133,9 @@ test("a client's credentials go only to the admin API of its own mirror", async 
   const { mirror, run } = await openMirror()
   const TERRAMIRROR_TOKEN = key.jwt(ADA)
   expect(await run(['stats'], { TERRAMIRROR_TOKEN, TERRAMIRROR_URL: mirror.url })).toMatch(/^0 /)
-  expect(await run(['stats'], { TERRAMIRROR_TOKEN, TERRAMIRROR_URL: TEST_JWT_AUDIENCE })).toMatch(/^1 no mirror found/)
+  expect(await run(['stats'], { TERRAMIRROR_TOKEN, TERRAMIRROR_URL: TEST_JWT_AUDIENCE })).toMatch(
+    /^1 no token for .*TERRAMIRROR_ADMIN_TOKEN/,
+  )
   expect(await run(['stats', '--mirror', TEST_JWT_AUDIENCE], { TERRAMIRROR_TOKEN })).toMatch(/^0 /)
   const { env, audiences } = await startJob('acme/network')
   expect(await run(['stats'], { ...env, TERRAMIRROR_URL: TEST_JWT_AUDIENCE })).toMatch(

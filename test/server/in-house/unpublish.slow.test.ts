@@ -84,6 +84,8 @@ test('unpublish deletes every copy of a module, and reserves its version number 
     })
     expect(status).toBe(403)
   }
+  const denied = await requestAdmin(mirror, `/unpublish?address=${IN_HOUSE_MODULE}&version=1.1.0`, { token: 'ci' })
+  expect(denied.json.error).toContain('the role write')
   const preview = await captureCommandOutput(mirror, 'unpublish', IN_HOUSE_MODULE, 'v1.1.0', '--dry-run')
   expect(preview).toMatch(/^0 .*v1\.1\.0\.zip.*pinned by +production.*fetched by +(127\.0\.0\.1|::1)/s)
   expect(await largeFilesIn(root, mirror.dataDir)).toHaveLength(4)

@@ -93,10 +93,10 @@ describe('the startup notice', () => {
     expect(await notice([])).not.toContain('publicUrl')
   })
 
-  it('the notice names the configuration file, or says that the defaults apply', async () => {
+  it('the notice names the configuration file, or says that there is none', async () => {
     const config = await loadConfig({ set: [], cwd: import.meta.dirname, env: {} })
     expect(formatStartNotice(config, server, '/etc/config.yml')).toContain('Configuration: /etc/config.yml')
-    expect(formatStartNotice(config, server)).toContain('the defaults apply')
+    expect(formatStartNotice(config, server)).toContain('No config.yaml or config.yml was found')
   })
 
   it('the notice omits SSL_CERT_FILE if the operator provides a certificate', async () => {

@@ -115,7 +115,7 @@ export async function diagnoseFailedInitRequirement(
     const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}${await suggestAlternativeAddress(view, requirement, context, parts)}`
     throw new MirrorError('NOT_CACHED', message, { item: name })
   }
-  const message = `${name} is not listed by its registry; this mirror offers ${nearest}. Check the version, or try again later if it was just released.`
+  const message = `${name} is not listed by its registry; this mirror offers ${nearest}. Check the version, and whether it was withdrawn. A new release can take a few minutes to appear.`
   throw new MirrorError('VERSION_NOT_FOUND', message, { address, version: wanted })
 }
 

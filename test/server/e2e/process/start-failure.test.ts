@@ -227,6 +227,7 @@ describe('command-line usage', () => {
     [['serve', '--config'], /--config/],
     [['bogus'], /^error: unknown command 'bogus'; the commands are (?=.*serve)(?=.*exec)(?=.*warm)[a-z, -]+\n$/],
     [['purg'], /^error: unknown command 'purg'; did you mean purge\?\n$/],
+    [['purg', '--help'], /^error: unknown command 'purg'; did you mean purge\?\n$/],
     [['serve', 'extra'], /^error: serve does not accept 'extra'; .* --set listen\.port=9000\n$/],
     [['mode=sealed'], /^error: 'mode=sealed' must follow --set; with npm: npm start -- --set mode=sealed\n$/],
   ])('the arguments %j print a usage error and exit with 2', async (args, expected) => {
@@ -236,7 +237,7 @@ describe('command-line usage', () => {
     expect(code).toBe(2)
   })
 
-  test.each([['--help'], ['--version'], ['version'], ['serve', '--help']])(
+  test.each([['--help'], ['help'], ['--version'], ['version'], ['serve', '--help'], ['--set=mode=sealed', '--help']])(
     'the arguments %s %s print to stdout and exit with 0',
     async (...args) => {
       const { code, stdout, stderr } = await run(args.filter((arg) => arg !== undefined))
