@@ -15,8 +15,7 @@ const INTRODUCTION = `# Configuration
 <!-- Written by \`npm run docs\` from src/config/schema.ts: change that, not this page. -->
 
 The configuration file is optional. The mirror reads the file that you pass with \`--config\`. Without that option, it looks for \`config.yaml\` or
-\`config.yml\` in the current directory. The server ignores a \`config.yml\` only if none of its top-level keys resembles a setting. Commands that
-do not start a server ignore it unless most of those keys are settings, except for \`terramirror config\`.
+\`config.yml\` in the current directory. A \`config.yml\` that belongs to another program is ignored.
 \`--set KEY=VALUE\` overrides individual settings.
 [\`terramirror config\`](commands.md#terramirror-config) validates the configuration and prints the result.
 [config.example.yaml](../config.example.yaml) shows every setting, ready to be copied.

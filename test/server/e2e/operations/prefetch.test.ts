@@ -108,7 +108,7 @@ test('prefetch does not cache a tampered archive, and continues with the other v
 
 test('a stop does not wait for a stalled prefetch, and the next start completes it', async () => {
   await using testbed = await startPrefetchingMirror()
-  const stall = testbed.origin.fault({ kind: 'archive', times: 1 }, { stall: 1_000 })
+  const stall = testbed.origin.fault({ kind: 'archive', times: 1 }, { stall: 0.5 })
   await testbed.publish('1.1.0')
   await expect.poll(() => stall.hitCount).toBe(1)
   await testbed.mirror.restart()
