@@ -54,13 +54,18 @@ export function summarizeModuleDependencies(entries: readonly InitRequirements[]
   return { modules: distinct(modules), otherSources: [...otherSources].sort(), providers: distinct(providers) }
 }
 
+/**
+ * The credentials of a URL that does not begin with a domain name, up to the `@` before one. They may have unescaped
+ * characters, at which the URL parser would end them.
+ */
+const CREDENTIALS = /^([\w+:]+:\/\/)(?![\w-]+\.[\w.-]+(?::\d+)?\/).*?@(?=[\w.-]+\.[a-z]{2,}(?::\d+)?\/[^/])/is
+
 /** Removes the parts of any source that may be secret. */
 export function redactModuleSource(text: string): string {
-  const [, getter = '', written = ''] = /^((?:[a-z0-9]+::)?)(.*)$/s.exec(text.slice(0, 1_000)) ?? []
-  const [location = ''] = written.split(/\?[\w-]+=/, 1)
-  const hasPort = /^[\w+]+:\/\/[\w-]+\.[\w.-]+:\d+\//.test(location)
-  // The URL parser does not recognize a password with an unescaped / ? or #, or one in a source without a scheme.
-  const rest = hasPort ? location : location.replace(/^([\w+]+:\/\/|(?![\w+]+:\/\/))[^/@:]*:.*@/s, '$1…@')
+  const source = text.replace(CREDENTIALS, '$1').slice(0, 1_000)
+  const [, getter = '', written = ''] = /^((?:[a-z0-9]+::)?)(.*)$/s.exec(source) ?? []
+  // A password may remain before another kind of host, or in a source without a scheme.
+  const rest = URL.parse(written)?.host ? written : written.replace(/^([\w+]+:\/\/)?[^/@:]*:(?!\/)[^?]*@/, '$1…@')
   if (URL.canParse(rest)) return getter + redactUrl(rest)
   return getter + (rest.split(/[?#]/, 1)[0] ?? '')
 }

@@ -2,22 +2,31 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { redactModuleSource } from '../../../../src/server/mirror/modules/module-calls.ts'
 
-test('a redacted module source has no part of a password, even if that is not escaped', () => {
-  const password = fc.string({ unit: fc.constantFrom('Z', '7', '/', '?', '#', '@', ':', '%', '+'), minLength: 1 })
-  const start = fc.constantFrom('https://', 'git::https://', 'git::ssh://', 's3::https://')
+test('a redacted module source has no part of its credentials, even if they are not escaped', () => {
+  const unit = fc.constantFrom('Z', '7', '/', '\\', '?', '=', '#', '@', ':', '%', '+', 'Z'.repeat(1_000))
+  const source = fc.record({
+    start: fc.constantFrom('https://', 'git::https://', 'git::ssh://', 's3::https://'),
+    user: fc.constantFrom('', 'ci:', 'me@corp.example:Z'),
+    secret: fc.string({ unit, minLength: 1 }),
+    query: fc.constantFrom('', '?ref=v1', '?token=Z@7'),
+  })
   fc.assert(
-    fc.property(start, password, fc.constantFrom('', '?ref=v1', '?token=Z@7'), (start, password, query) => {
-      expect(redactModuleSource(`${start}ci:${password}@git.example/net.git${query}`)).toBe(
-        `${start}git.example/net.git`,
-      )
+    fc.property(source, ({ start, user, secret, query }) => {
+      const shown = redactModuleSource(`${start}${user}${secret}@git.example/net.git${query}`)
+      expect(shown).toBe(`${start}git.example/net.git`)
     }),
     { numRuns: 1_000 },
   )
 })
 
 test.each([
-  ['https://files.example:8443/@acme/net.zip', 'https://files.example:8443/@acme/net.zip'],
+  ['https://nexus:8081/repo/@acme/net.zip', 'https://nexus:8081/repo/@acme/net.zip'],
+  ['https://nexus:8081/vpc@1.0.0.zip//sub', 'https://nexus:8081/vpc@1.0.0.zip//sub'],
+  ['https://ci:pw@files.example/vpc@6.0.zip', 'https://files.example/vpc@6.0.zip'],
+  ['https://files:8443/net.zip?a.b=one@two', 'https://files:8443/net.zip'],
+  ['https://files.example/net.zip?as=me@corp.example/x', 'https://files.example/net.zip'],
   ['git::https://gitlab:8443/acme/net.git?ref=vpc@1.0', 'git::https://gitlab:8443/acme/net.git'],
+  ['git::https://ci:pass/word@gitlab/acme/net.git', 'git::https://gitlab/acme/net.git'],
   ['git::ssh://git@git.example:2222/acme/net.git', 'git::ssh://git.example:2222/acme/net.git'],
   ['git@git.example:acme/net.git?ref=vpc@1.0', 'git@git.example:acme/net.git'],
   ['ci:pass/word@git.example/net.git', '…@git.example/net.git'],
