@@ -124,6 +124,7 @@ function explainUnknown(program: Command, word: string): string {
   if (word.includes('=')) return `'${word}' must follow --set; with npm: npm start -- --set ${word}`
   if (program.args[0] === 'serve') return `serve does not accept '${word}'; ${HOW_TO_SET}`
   const names = program.commands.map((command) => command.name())
+  if (names.includes(word)) return `the command '${word}' must come before its options`
   const nearest = findNearestWord(word, names)
   return `unknown command '${word}'; ${nearest === undefined ? `the commands are ${names.join(', ')}` : `did you mean ${nearest}?`}`
 }

@@ -77,7 +77,7 @@ export function listAuditLogCaveats(coverage: AuditCoverage, formatTime: (time: 
     since === null ? 'the audit log is empty' : `the audit log reaches back to ${formatTime(since)}${dropped}`,
     hasDamagedLines && 'damaged lines were skipped; check journals/audit.ndjson in the state directory',
     hasUnsearchedVersions &&
-      'a large import or cleanup names only some of its versions, and may include this target; search without it',
+      'a large import or cleanup names only some of its versions, and may have included this target',
     replica !== undefined &&
       `this log covers only the replica ${replica}; the entries of all replicas are in the bucket, under audit/`,
   ].filter((line) => typeof line === 'string')
