@@ -56,9 +56,10 @@ export function summarizeModuleDependencies(entries: readonly InitRequirements[]
 
 /**
  * The credentials of a URL that does not begin with a domain name, up to the `@` before one. They may have unescaped
- * characters, at which the URL parser would end them.
+ * characters, at which the URL parser would end them. An `@` after a path and a `?` belongs to the query.
  */
-const CREDENTIALS = /^([\w+:]+:\/\/)(?![\w-]+\.[\w.-]+(?::\d+)?\/).*?@(?=[\w.-]+\.[a-z]{2,}(?::\d+)?\/[^/])/is
+const CREDENTIALS =
+  /^([\w+:]+:\/\/)(?![\w-]+\.[\w.-]+(?::\d+)?\/)[^/]*?(?:\/[^?]*?)?@(?=[\w.-]+\.[a-z]{2,}(?::\d+)?\/[^/])/i
 
 /** Removes the parts of any source that may be secret. */
 export function redactModuleSource(text: string): string {
