@@ -8,7 +8,7 @@ import { ZipFile } from 'yazl'
 import { spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { createMirrorWorkspace, parseLockHashes } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
-import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { CLIENT_UNDER_TEST, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { requires } from '../../../prerequisites.ts'
 import { hasSharedData, sharedData } from '../../../shared-data.ts'
 
@@ -42,20 +42,21 @@ test.skipIf(!HEAVY || terraformAvailable() === undefined || !filesAvailable())(
       (await mirror.version('hashicorp/aws', '5.100.0')).json().archives.linux_amd64.hashes as string[]
     expect(await hashes()).toEqual([zh])
 
-    const providers = { aws: { source: 'hashicorp/aws', version: '~> 5.0' } }
+    const providers = { aws: { source: 'registry.terraform.io/hashicorp/aws', version: '~> 5.0' } }
     await using terraform = await createMirrorWorkspace(mirror, { providers })
     const lock = async () => {
       const run = await terraform.run(['init'], { timeoutMs: TIMEOUT_MS })
       expect(run.code, run.output).toBe(0)
       return parseLockHashes(await terraform.lockFile())
     }
-    expect(await lock()).toEqual([h1])
+    const locked = CLIENT_UNDER_TEST?.product === 'OpenTofu' ? [h1, zh] : [h1]
+    expect(await lock()).toEqual(locked)
     await expect.poll(hashes, { timeout: 120_000, interval: 250 }).toEqual([zh, h1])
 
     // Again from the cache, now with both hashes listed and the origin stopped.
     await origin.stop()
     await terraform.reset()
-    expect(await lock()).toEqual([h1])
+    expect(await lock()).toEqual(locked)
     expect(origin.count('archive')).toBe(1)
   },
 )
