@@ -96,7 +96,7 @@ describe('the startup notice', () => {
   it('the notice names the configuration file, or says that there is none', async () => {
     const config = await loadConfig({ set: [], cwd: import.meta.dirname, env: {} })
     expect(formatStartNotice(config, server, '/etc/config.yml')).toContain('Configuration: /etc/config.yml')
-    expect(formatStartNotice(config, server)).toContain('No config.yaml or config.yml was found')
+    expect(formatStartNotice(config, server)).toContain('No config.yaml or config.yml was found.\n')
   })
 
   it('the notice omits SSL_CERT_FILE if the operator provides a certificate', async () => {

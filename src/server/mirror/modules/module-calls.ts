@@ -59,7 +59,7 @@ export function summarizeModuleDependencies(entries: readonly InitRequirements[]
  * characters, at which the URL parser would end them. An `@` after a path and a `?` belongs to the query.
  */
 const CREDENTIALS =
-  /^([\w+:]+:\/\/)(?![\w-]+\.[\w.-]+(?::\d+)?\/)[^/]*?(?:\/[^?]*?)?@(?=[\w.-]+\.[a-z]{2,}(?::\d+)?\/[^/])/i
+  /^([\w+:]+:\/\/)(?![\w-]+\.[\w.-]+(?::\d+)?[/?#])[^/]*?(?:\/[^?]*?)?@(?=[\w.-]+\.[a-z]{2,}(?::\d+)?\/[^/])/i
 
 /** Removes the parts of any source that may be secret. */
 export function redactModuleSource(text: string): string {

@@ -2,12 +2,11 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { redactModuleSource } from '../../../../src/server/mirror/modules/module-calls.ts'
 
-test('a redacted module source has no part of its credentials, even if they are not escaped', () => {
+test('unescaped credentials before a domain name are removed, unless they look like a path and a query', () => {
   const unit = fc.constantFrom('Z', '7', '/', '\\', '?', '=', '#', '@', ':', '%', '+', 'Z'.repeat(1_000))
   const source = fc.record({
     start: fc.constantFrom('https://', 'git::https://', 'git::ssh://', 's3::https://'),
     user: fc.constantFrom('', 'ci:', 'me@corp.example:Z'),
-    // A slash and then a question mark look like a path and a query.
     secret: fc.string({ unit, minLength: 1 }).filter((secret) => !/\/.*\?/.test(secret)),
     query: fc.constantFrom('', '?ref=v1', '?token=Z@7'),
   })
@@ -26,6 +25,7 @@ test.each([
   ['https://ci:pw@files.example/vpc@6.0.zip', 'https://files.example/vpc@6.0.zip'],
   ['https://files:8443/net.zip?a.b=one@two', 'https://files:8443/net.zip'],
   ['https://minio:9000/net.zip?as=me@corp.example/x&signature=secret', 'https://minio:9000/net.zip'],
+  ['https://files.example?as=me@corp.example/x&signature=secret', 'https://files.example/'],
   ['git::https://gitlab:8443/acme/net.git?ref=vpc@1.0', 'git::https://gitlab:8443/acme/net.git'],
   ['git::https://ci:pass/word@gitlab/acme/net.git', 'git::https://gitlab/acme/net.git'],
   ['git::ssh://git@git.example:2222/acme/net.git', 'git::ssh://git.example:2222/acme/net.git'],
