@@ -62,18 +62,26 @@ export async function runDiagnostics(options: DiagnosticsOptions): Promise<reado
   const isExecOnly = exec?.isRequested || (await isOnlyExecHere(options))
   const choice = isExecOnly || (await hasForeignConfig(options)) ? await exec?.choose().catch(toFinding) : undefined
   if (choice === undefined) return await diagnoseMirror(options)
-  if ('verdict' in choice) return [...(isExecOnly ? [] : await diagnoseMirror(options)), choice]
+  if ('verdict' in choice) return [...(await (isExecOnly ? diagnoseMachine : diagnoseMirror)(options)), choice]
   const check: DoctorCheck = { name: 'mirror', run: (signal) => diagnoseMirrorUsedByExec(choice, providers, signal) }
   const findings = await runDoctorChecks([check], options.timeoutMs ?? CHECK_TIMEOUT_MS)
   // If no team mirror is configured, this may be a server before its first start.
   if (!isExecOnly || (choice.kind === 'builtIn' && choice.isImplied))
     return [...(await diagnoseMirror(options)), ...findings]
-  return [
-    createDoctorFindingFactory('configuration').skipped(
-      'only what exec would use is checked; to check a server, pass only --config FILE',
-    ),
-    ...findings,
-  ]
+  const machine = await diagnoseMachine(options)
+  const text = 'only what exec would use is checked; to check a server, pass only --config FILE'
+  return [...(machine.length > 0 ? machine : [createDoctorFindingFactory('configuration').skipped(text)]), ...findings]
+}
+
+/**
+ * With `--offline`, checks whether a server could start on a machine that also uses another mirror. Problems are only
+ * warnings, because the machine may be just a client. The token and providers are meant for that other mirror.
+ */
+async function diagnoseMachine(options: DiagnosticsOptions): Promise<readonly DoctorFinding[]> {
+  if (!options.isOffline || options.exec?.isRequested) return []
+  const env = { ...options.env, TERRAMIRROR_TOKEN: undefined }
+  const findings = await diagnoseMirror({ ...options, env, tokenFile: undefined, providers: [] })
+  return findings.map((each) => (each.verdict === 'problem' ? { ...each, verdict: 'warning' } : each))
 }
 
 /** An invalid URL becomes a finding, so that `--json` still prints a result. */

@@ -43,7 +43,7 @@ afterEach(() => rm(laptop, { recursive: true }))
 async function doctor(env: Record<string, string | undefined>, ...args: string[]) {
   vi.spyOn(process, 'cwd').mockReturnValue(laptop)
   const home = { HOME: laptop, XDG_CACHE_HOME: laptop, ACTIONS_ID_TOKEN_REQUEST_URL: undefined }
-  const { code, stdout } = await runCommand(['doctor', '--offline', '--json', ...args], { ...home, ...env })
+  const { code, stdout } = await runCommand(['doctor', '--json', ...args], { ...home, ...env })
   const { well, findings } = JSON.parse(stdout)
   expect(code).toBe(well ? 0 : 1)
   expect(stdout).not.toContain(TOKEN)
@@ -59,6 +59,18 @@ test('on a client machine, doctor reports the mirror, the CA, the credentials an
     expect.stringContaining(`ok caller: the token red, which may use ${REGISTRY_HOST}`),
     `ok provider ${REGISTRY_HOST}/acme/widget: the mirror lists its versions for this caller`,
   ])
+})
+
+test('with --offline, doctor also checks the machine, but only the mirror of exec can make it fail', async () => {
+  await mkdir(join(laptop, 'data'))
+  await writeFile(join(laptop, 'data', 'state'), 'not a directory')
+  expect((await doctor({}, '--offline')).linesStartingWith('problem')).toContain('problem state folder')
+  const findings = await doctor(working, '--offline')
+  expect(findings.linesStartingWith('problem')).toBe('')
+  for (const start of ['warning state folder', 'ok data folder', 'ok caller'])
+    expect(findings.linesStartingWith(start)).toContain(start)
+  const denied = await doctor({ ...working, TERRAMIRROR_TOKEN: 'wrong' }, '--offline')
+  expect(denied.linesStartingWith('problem')).toContain('does not know the token')
 })
 
 test('doctor accepts the flags of exec, which override the environment variables', async () => {
@@ -85,7 +97,7 @@ test('doctor reports the cause of each failure that would stop exec, without pri
   ]
   for (const [env, cause] of cases)
     expect((await doctor({ ...working, ...env })).warningsAndProblems).toEqual([expect.stringContaining(cause)])
-  expect((await doctor({}, '--base-url', mirror.adminUrl)).linesStartingWith('problem')).toContain(
+  expect((await doctor({}, '--offline', '--base-url', mirror.adminUrl)).linesStartingWith('problem')).toContain(
     "the mirror's admin port",
   )
 })
@@ -112,10 +124,12 @@ test('doctor warns about a token that the mirror ignores', async () => {
 })
 
 test('doctor reports the built-in mirror without starting it, and still checks the server defaults', async () => {
-  const findings = await doctor({})
+  const findings = await doctor({}, '--offline')
   expect(findings.linesStartingWith('skipped mirror')).toContain('exec would use the built-in mirror')
   expect(findings.linesStartingWith('ok data folder')).toContain('does not exist yet')
-  expect((await doctor(working, '--local')).lines.slice(1)).toEqual([expect.stringContaining('the built-in mirror')])
+  expect((await doctor(working, '--offline', '--local')).lines.slice(1)).toEqual([
+    expect.stringContaining('the built-in mirror'),
+  ])
   expect(await readdir(laptop)).toEqual([])
 })
 
@@ -125,8 +139,8 @@ test.each(['config.yaml', 'data/format'])(
     await mkdir(join(laptop, 'data'))
     await writeFile(join(laptop, name), name === 'config.yaml' ? 'admin: off\n' : '1\n')
     const checksOf = ({ all }: DoctorReport) => all.map(({ check, verdict }) => `${verdict} ${check}`)
-    const checks = checksOf(await doctor({ TERRAMIRROR_URL: 'no URL', TERRAMIRROR_TOKEN_FILE: 'missing' }))
-    expect(checks).toEqual(checksOf(await doctor({})))
+    const checks = checksOf(await doctor({ TERRAMIRROR_URL: 'no URL', TERRAMIRROR_TOKEN_FILE: 'missing' }, '--offline'))
+    expect(checks).toEqual(checksOf(await doctor({}, '--offline')))
     expect(checks).toContain('ok data folder')
   },
 )
