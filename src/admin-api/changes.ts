@@ -88,6 +88,8 @@ export const PinRequest = z.strictObject({
   items: z.array(z.string().max(600)).max(10_000).prefault([]),
   /** IDs of jobs whose fetched or found items to pin. If a job is incomplete, nothing is removed from the set. */
   jobs: z.array(z.string().max(64)).max(1_000).prefault([]),
+  /** An incomplete job replaces the set too, if it succeeded without `strict` and no item got an upstream error. */
+  allowUncovered: z.boolean().optional(),
 })
 export type PinRequest = z.infer<typeof PinRequest>
 
@@ -99,8 +101,10 @@ export const PinSet = z.object({
   items: z.array(z.string()),
   /** The commits that its jobs found for git refs. `export` delivers these. */
   refs: z.array(WarmedGitRef).optional(),
-  /** Why the last pinned job did not provide everything requested. Such a job only adds to the set. */
+  /** Why the last pinned job did not provide everything requested. */
   incomplete: z.string().optional(),
+  /** The items and git refs that this incomplete job removed from the set. Missing if it could only add. */
+  dropped: z.array(z.string()).optional(),
   /** How many cached packages and modules it covers now, and their size. */
   held: z.int(),
   bytes: adminApiByteCountSchema,

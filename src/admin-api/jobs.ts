@@ -62,6 +62,10 @@ export const WarmCoverage = z.object({
   notCoveredCount: z.int(),
   /** How many failed items are needed only by optional roots and files. The command still exits with 0. */
   optionalFailures: z.int(),
+  /** How many of the other failed items are sources that are not mirrored. Missing if there are none. */
+  notMirrored: z.int().optional(),
+  /** How many items come from the cache because their origin failed. Missing if there are none. */
+  outdated: z.int().optional(),
   /** Like `notCovered`, for dependencies that are probably not needed. They do not fail `--strict`. */
   warnings: z.array(UncoveredDependency).optional(),
 })

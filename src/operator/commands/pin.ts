@@ -85,6 +85,7 @@ function defineShow(command: Command): void {
       ['updated', `${set.updatedAt} (${formatTimeAgo(set.updatedAt)})`],
       ['includes', describe(set)],
       ['incomplete', set.incomplete],
+      ['dropped', set.dropped],
       ['items', set.items],
       ['git refs', set.refs?.map(({ repository, ref, commit }) => `${repository} ${ref} ${commit}`)],
     ])
@@ -115,13 +116,15 @@ function defineDelete(command: Command): void {
   })
 }
 
-/** An incomplete set had items added, but none removed. */
-export function warnIfPinSetIncomplete({ name, incomplete, refs }: PinSet): void {
+/** Says what an incomplete job did to a set. `whyOnlyAdded` is for a job that has succeeded. */
+export function warnIfPinSetIncomplete({ name, incomplete, dropped, refs }: PinSet, whyOnlyAdded?: string): void {
   if (incomplete === undefined) return
-  const branches = refs === undefined ? '' : ' If an item failed, its git refs keep their earlier commits.'
-  printNotice(
-    `the pin set ${name} is incomplete, because ${incomplete}. Items were only added, and nothing was removed.${branches}`,
-  )
+  const notice = `the pin set ${name} is incomplete, because ${incomplete}.`
+  if (dropped === undefined) {
+    const note = whyOnlyAdded ?? (refs && 'If a required item failed, all git refs keep their earlier commits.')
+    printNotice(`${notice} Items were only added, and nothing was removed.${note ? ` ${note}` : ''}`)
+  } else printNotice(notice)
+  for (const item of dropped ?? []) printNotice(`dropped from ${name}: ${item}`)
 }
 
 function describe({ held, bytes, items }: PinSet): string {

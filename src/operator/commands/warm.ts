@@ -9,6 +9,7 @@ import { print, printJson, printNotice } from '../../command-line/terminal/outpu
 import { TextTable, type TextTableColumn } from '../../command-line/terminal/table.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import type { AdminClient } from '../api/client.ts'
+import { MirrorTooOldError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatWarmCoverage } from '../job/coverage-text.ts'
 import { formatJobItemResult } from '../job/progress-text.ts'
@@ -24,6 +25,11 @@ const PLAN_TIMEOUT_MS = 1_200_000
 const MAX_SHOWN = 30
 
 const CLIENT_NAMES = ['terraform', 'tofu']
+
+const ORIGIN_FAILED =
+  'An origin failed, so the old items may still be needed. If that lasts, fix the root that needs it, or skip that root with --exclude.'
+const MIRROR_TOO_OLD =
+  'Upgrade the mirror: if any item gets an upstream error, this version also keeps all git refs at their earlier commits.'
 
 const EXAMPLES = [
   "terramirror warm hashicorp/aws 'hashicorp/google@~> 6.0' hashicorp/random@3.7.2",
@@ -130,12 +136,22 @@ async function warm(command: Command, args: readonly string[], options: Options)
   const details = options.json ? '' : await formatCached(client, finished.job)
   const exitCode = await printJobResult(finished, { ...options, details })
   process.exitCode = exitCode || (findJobFailure(finished.job, options) === undefined ? 0 : 1)
-  if (pin === undefined) return
-  if (finished.job.state !== 'done')
-    return printNotice(`the pin set ${pin} was not changed, because the job is ${finished.job.state}`)
-  const set = await client.request({ method: 'PUT', path: ['pins', pin], body: { jobs: [job.id] }, schema: PinSet })
+  if (pin !== undefined) await pinJob(client, pin, finished.job, process.exitCode === 0)
+}
+
+async function pinJob(client: AdminClient, name: string, job: Job, hasSucceeded: boolean): Promise<void> {
+  if (job.state !== 'done') return printNotice(`the pin set ${name} was not changed, because the job is ${job.state}`)
+  const put = (options = {}) =>
+    client.request({ method: 'PUT', path: ['pins', name], body: { jobs: [job.id], ...options }, schema: PinSet })
+  const allowUncovered = hasSucceeded && Boolean(job.coverage?.notCoveredCount)
+  let whyOnlyAdded = allowUncovered ? ORIGIN_FAILED : undefined
+  const set = await put(allowUncovered ? { allowUncovered } : {}).catch((error: unknown) => {
+    if (!(error instanceof MirrorTooOldError)) throw error
+    whyOnlyAdded = MIRROR_TOO_OLD
+    return put()
+  })
   printNotice(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
-  warnIfPinSetIncomplete(set)
+  warnIfPinSetIncomplete(set, whyOnlyAdded)
 }
 
 /** Lists what is cached now, with full addresses: they show which registry it came from. */

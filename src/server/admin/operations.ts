@@ -70,7 +70,7 @@ export interface AdminOperations {
   readonly jobs: JobOperations
   readonly warm: {
     plan(request: WarmRequest, signal: AbortSignal): Promise<DeepReadonly<WarmDryRunResponse>>
-    start(request: WarmRequest): Promise<DeepReadonly<Job>>
+    start(request: WarmRequest & Pick<PinRequest, 'allowUncovered'>): Promise<DeepReadonly<Job>>
   }
   readonly verify: { start(request: VerifyCacheRequest): Promise<DeepReadonly<Job>> }
   /** The bucket's contents. Undefined outside a fleet. Every method throws MirrorError `BUCKET_*`. */

@@ -84,7 +84,7 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEn
       const result = { ...plan, ...warnIfEmpty(plan.items.length) }
       return reason === undefined ? context.json(result, 200) : fail(context, result, `the dry run failed: ${reason}`)
     }
-    const job = await parts.warm.start(request)
+    const job = await parts.warm.start({ ...request, ...(pin !== undefined && { allowUncovered: !strict }) })
     change.target += `: job ${job.id}`
     if (pin !== undefined) await auditPin(context, parts.audit, `${pin}: at the end of job ${job.id}`)
     if (wait) context.set('finish', respondWhenJobEnds.bind(undefined, context, parts, { id: job.id, pin, strict }))

@@ -13,8 +13,13 @@ import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
-import { normalizePinnedItemName } from '../cache/pins/pinned-item.ts'
-import { type PinSetRecord, type PinSetUpdateFunction, sortWarmedGitRefsOldestFirst } from '../cache/pins/pinned-set.ts'
+import { getCoveringPinKeys, normalizePinnedItemName, toPinKey } from '../cache/pins/pinned-item.ts'
+import {
+  type PinSetRecord,
+  type PinSetUpdateFunction,
+  type StoredWarmedGitRef,
+  sortWarmedGitRefsOldestFirst,
+} from '../cache/pins/pinned-set.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from './jobs/job.ts'
 import type { JobContext } from './jobs/job-handler.ts'
 import { isJobItemSuccessful } from './jobs/job-items.ts'
@@ -76,8 +81,8 @@ export class PinSetOperations {
   }
 
   /**
-   * Creates or replaces a set. If a job is incomplete, this only adds to the set, and marks the set as incomplete. The
-   * mark is set even if there is nothing to add, although that is an error.
+   * Creates or replaces a set. An incomplete job marks the set as incomplete, and usually only adds to it. The mark is
+   * set even if there is nothing to add, although that is an error.
    * @throws MirrorError `REQUEST_INVALID` with every invalid name, and for an empty set;
    *   `CONFIGURATION_FILE_INVALID`, `ITEM_NOT_FOUND` for a job, `STORAGE_*`
    */
@@ -85,14 +90,18 @@ export class PinSetOperations {
     const { jobs, defaultHost } = this.#parts
     const named = [...readItems(request.items, defaultHost), ...(await this.#lockedItems(request.lockFiles))]
     const results: JobSummary[] = []
-    for (const id of request.jobs) results.push(summarize(await jobs.get(id), await jobs.itemsOf(id)))
+    for (const id of request.jobs) results.push(summarize(await jobs.get(id), await jobs.itemsOf(id), request))
     return await this.#put(name, named, results)
   }
 
   /** As `put`, for a running job that has handled all its items. */
-  async putResult(name: string, { job, items }: ReturnType<JobContext['snapshot']>): Promise<void> {
+  async putResult(
+    name: string,
+    { job, items }: ReturnType<JobContext['snapshot']>,
+    options: PinOptions,
+  ): Promise<void> {
     const ended = { ...job, state: 'done' } as const
-    const summary = summarize(ended, items)
+    const summary = summarize(ended, items, options)
     // An error about the pin would hide why the job has failed.
     if (!items.some(isJobItemSuccessful) && findJobFailure(ended) !== undefined)
       await this.#markIncomplete(name, summary.incomplete)
@@ -116,14 +125,15 @@ export class PinSetOperations {
         : ''
       throw invalid([`the lock files, items and jobs of this request name nothing to pin${effect}`])
     }
-    return await this.#change(name, (before) => {
-      if (before === undefined) return { items, refs, incomplete }
+    return await this.#change(name, (before = { name, updatedAt: '', items: [] }) => {
       const earlier = before.refs ?? []
       if (requestedAt !== undefined && before.updatedAt > requestedAt) {
         const all = { items: [...before.items, ...items], refs: sortWarmedGitRefsOldestFirst([...earlier, ...refs]) }
         return { ...all, incomplete: incomplete ?? before.incomplete }
       }
       if (incomplete === undefined) return { items, refs }
+      if (results.every(({ replaces }) => replaces))
+        return { items, refs, incomplete, dropped: listDropped(before, items, refs) }
       // What failed may be just what the new commit of a branch needs, so the earlier commit stays.
       const merged = results.some(({ hasFailed }) => hasFailed) ? [...refs, ...earlier] : [...earlier, ...refs]
       return { items: [...before.items, ...items], refs: merged, incomplete }
@@ -134,7 +144,7 @@ export class PinSetOperations {
   async #markIncomplete(name: string, incomplete: string | undefined): Promise<boolean> {
     await this.#parts.fleet?.catchUp()
     if (incomplete === undefined || this.#parts.sets.get(name) === undefined) return false
-    await this.#change(name, (before) => ({ items: [], ...before, incomplete }))
+    await this.#change(name, (before) => ({ items: [], ...before, incomplete, dropped: undefined }))
     return true
   }
 
@@ -143,7 +153,7 @@ export class PinSetOperations {
    * @throws MirrorError `INVALID_ADDRESS`, `STORAGE_*`
    */
   async edit(name: string, change: (items: readonly string[]) => string[]): Promise<void> {
-    await this.#change(name, (before) => ({ ...before, items: change(before?.items ?? []) }))
+    await this.#change(name, (before) => ({ ...before, items: change(before?.items ?? []), dropped: undefined }))
   }
 
   /**
@@ -191,25 +201,43 @@ export class PinSetOperations {
   }
 }
 
+type PinOptions = Pick<PinRequest, 'allowUncovered'>
+
 interface JobSummary {
   readonly cached: readonly ReadonlyJobItem[]
   /** Why the job did not provide all that was requested. */
   readonly incomplete?: string
-  /** False for gaps that a site can live with, such as a source that is not mirrored. Its branches must still move. */
+  /** False for gaps that a site can live with: optional items, and sources that are not mirrored. */
   readonly hasFailed: boolean
+  /** False if the job may only add to a set. */
+  readonly replaces: boolean
 }
 
-function summarize(job: ReadonlyJob, items: readonly ReadonlyJobItem[]): JobSummary {
+function summarize(job: ReadonlyJob, items: readonly ReadonlyJobItem[], { allowUncovered }: PinOptions): JobSummary {
   const { id, state, coverage } = job
   const cached = items.filter(isJobItemSuccessful)
-  if (state !== 'done') return { cached, incomplete: `job ${id} did not finish`, hasFailed: true }
-  if (findJobFailure(job, { strict: true }) === undefined) return { cached, hasFailed: false }
-  const { optionalFailures = 0 } = coverage ?? {}
-  const failed = items.filter((item) => !isJobItemSuccessful(item))
-  const hasFailed =
-    failed.filter(({ code }) => code !== 'MODULE_SOURCE_REFUSED').length > optionalFailures ||
-    failed.some(({ code }) => code?.startsWith('UPSTREAM_'))
-  return { cached, incomplete: `job ${id} did not cover everything`, hasFailed }
+  if (state !== 'done') return { cached, incomplete: `job ${id} did not finish`, hasFailed: true, replaces: false }
+  if (findJobFailure(job, { strict: true }) === undefined) return { cached, hasFailed: false, replaces: true }
+  const { optionalFailures = 0, notMirrored = 0, outdated = 0 } = coverage ?? {}
+  // An optional item can belong to a Terragrunt unit in production, which must not lose its pins in an outage.
+  const hasUpstreamError = outdated > 0 || items.some(({ code }) => code?.startsWith('UPSTREAM_'))
+  return {
+    cached,
+    incomplete: `job ${id} did not cover everything`,
+    hasFailed: items.length - cached.length > optionalFailures + notMirrored,
+    replaces: allowUncovered === true && findJobFailure(job) === undefined && !hasUpstreamError,
+  }
+}
+
+/** The items that a set loses, and the git refs that it loses of the repositories that stay. */
+function listDropped(before: PinSetRecord, items: readonly string[], refs: readonly StoredWarmedGitRef[]): string[] {
+  const keys = new Set(items.map(toPinKey))
+  const stays = (item: string) => getCoveringPinKeys(item).some((key) => keys.has(key))
+  const lostRefs = (before.refs ?? []).filter(
+    ({ repository, ref }) =>
+      stays(repository) && !refs.some((each) => each.repository === repository && each.ref === ref),
+  )
+  return [...before.items.filter((item) => !stays(item)), ...lostRefs.map((each) => `${each.repository} ${each.ref}`)]
 }
 
 /** @throws MirrorError `REQUEST_INVALID` with every invalid name */

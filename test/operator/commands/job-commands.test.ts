@@ -167,6 +167,18 @@ describe('terramirror warm', () => {
     expect(api.requests.at(-1)?.method).toBe('GET')
   })
 
+  test('--pin still adds an incomplete job to the set of an older mirror, and warns about its branches', async () => {
+    const coverage = { roots: [], rootCount: 1, notCovered: [], notCoveredCount: 1, optionalFailures: 0 }
+    stubJob(sampleFinishedJob({ done: 1 }, { coverage }))
+    const set = { name: 'prod', updatedAt: new Date().toISOString(), items: [], held: 1, bytes: 1, incomplete: 'x' }
+    const rejection = { ...Object(adminErrorBody('REQUEST_INVALID', '')), problems: ['body.allowUncovered: unknown'] }
+    api.route('PUT pins/prod', ({ body }) =>
+      'allowUncovered' in Object(body) ? { status: 400, body: rejection } : { body: set },
+    )
+    const { code, stderr } = await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
+    expect([code, stderr]).toEqual([0, expect.stringMatching(/only added.*Upgrade the mirror/)])
+  })
+
   test('exits with 2 if the admin API rejects the arguments', async () => {
     api.route('POST warm', () => ({
       status: 400,

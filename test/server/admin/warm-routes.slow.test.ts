@@ -110,6 +110,17 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     })
   })
 
+  test('a warm with something that is not covered replaces the pin set, unless it is strict', async () => {
+    await warm('pin=uncovered', lockOf('alpha'))
+    const pin = async (query: string) => (await warm(`pin=uncovered&client=tofu&${query}`, lockOf('alphabet'))).pin
+    expect(await pin('strict=true')).toMatchObject({ items: [itemOf('alpha'), itemOf('alphabet')] })
+    expect(await pin('strict=false')).toMatchObject({
+      items: [itemOf('alphabet')],
+      dropped: [itemOf('alpha')],
+      incomplete: expect.any(String),
+    })
+  })
+
   test('reports the failed items instead of a pin error if nothing could be fetched', async () => {
     const { error, pin } = await warm('pin=unwritten', lockOf('none'))
     expect([error, pin]).toEqual([expect.stringContaining('could not be fetched'), undefined])

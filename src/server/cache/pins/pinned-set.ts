@@ -23,6 +23,8 @@ export const PinSetRecord = z.object({
   refs: z.array(StoredWarmedGitRef).optional(),
   /** Why the last job that was pinned did not provide all that was requested. */
   incomplete: z.string().optional(),
+  /** What that job removed, if it replaced the set and nothing has changed the set since. */
+  dropped: z.array(z.string()).optional(),
 })
 export type PinSetRecord = z.infer<typeof PinSetRecord>
 
@@ -38,13 +40,20 @@ export function createPinSetRecord(
   contents: ReturnType<PinSetUpdateFunction>,
   now: number,
 ): PinSetRecord {
-  const { incomplete } = contents
+  const { incomplete, dropped } = contents
   const items = [...new Set(contents.items.map(normalizePinnedItemName))].sort()
   const keys = new Set(items.map(toPinKey))
   const byRef = new Map(contents.refs?.map((each) => [`${each.repository} ${each.ref}`, each]))
   const refs = [...byRef.values()].filter(({ repository }) => keys.has(toPinKey(repository)))
   const updatedAt = new Date(now).toISOString()
-  return { name, updatedAt, items, ...(refs.length > 0 && { refs }), ...(incomplete !== undefined && { incomplete }) }
+  return {
+    name,
+    updatedAt,
+    items,
+    ...(refs.length > 0 && { refs }),
+    ...(incomplete !== undefined && { incomplete }),
+    ...(dropped && { dropped }),
+  }
 }
 
 export function sortWarmedGitRefsOldestFirst(refs: readonly StoredWarmedGitRef[]): StoredWarmedGitRef[] {

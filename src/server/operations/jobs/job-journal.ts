@@ -37,6 +37,8 @@ const coverage = z.object({
   notCovered: z.array(storedWarmCoverageGapSchema),
   notCoveredCount: count,
   optionalFailures: count,
+  notMirrored: count.exactOptional(),
+  outdated: count.exactOptional(),
   warnings: z.array(storedWarmCoverageGapSchema).exactOptional(),
 })
 /** A job, as it is stored. */

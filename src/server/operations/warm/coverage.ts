@@ -53,6 +53,7 @@ export class WarmCoverageTracker {
   readonly #origins = new Map<string, RequirementLocation>()
   readonly #gaps = new Map<string, ReadonlyUncoveredDependency>()
   readonly #warnings = new Map<string, ReadonlyUncoveredDependency>()
+  readonly #outdated = new Set<string>()
 
   constructor({ trees, notCovered }: Pick<ParsedWarmRequest, 'trees' | 'notCovered'>) {
     for (const tree of trees) {
@@ -96,6 +97,7 @@ export class WarmCoverageTracker {
   /** Reports that the origin could not be checked for something newer than what is cached. */
   addOutdated(item: string, { code, message }: MirrorError): void {
     const { file, line, isExtra } = this.#origins.get(item) ?? NO_WARM_REQUIREMENT_LOCATION
+    this.#outdated.add(item)
     const reason = `${item}: the cached state may be outdated: ${message} (${code})`
     this.add({ file, ...(line > 0 && { line }), reason, remedy: RETRY, isExtra })
   }
@@ -114,12 +116,14 @@ export class WarmCoverageTracker {
   /** The final report. `failures` has the results of all items that are not cached. */
   report(failures: ReadonlyMap<string, JobItemResult>): ReadonlyWarmCoverage {
     let optionalFailures = 0
+    let notMirrored = 0
     for (const [item, result] of failures) {
       const origin = this.#origins.get(item) ?? NO_WARM_REQUIREMENT_LOCATION
       const isHarmless = origin.isUnused && result.outcome === 'notPublished'
       // An outage says nothing about whether the item is needed.
       const isExtra = origin.isExtra === true && (origin.optional || !result.code?.startsWith('UPSTREAM_'))
       if (origin.optional || isHarmless || isExtra) optionalFailures += 1
+      else if (result.code === 'MODULE_SOURCE_REFUSED') notMirrored += 1
       if (origin.file !== NO_WARM_REQUIREMENT_LOCATION.file && !isHarmless)
         this.#addFailure(item, { ...origin, isExtra }, result)
     }
@@ -133,6 +137,8 @@ export class WarmCoverageTracker {
       notCovered: gaps.slice(0, MAX_LISTED),
       notCoveredCount: gaps.length,
       optionalFailures,
+      ...(notMirrored > 0 && { notMirrored }),
+      ...(this.#outdated.size > 0 && { outdated: this.#outdated.size }),
       ...(warnings.length > 0 && { warnings: warnings.slice(0, MAX_LISTED) }),
     }
   }

@@ -26,6 +26,8 @@ export const WarmJobRequest = z.object({
   platforms,
   followModules: z.boolean(),
   pin: z.string().optional(),
+  /** As in `PinRequest`. */
+  allowUncovered: z.boolean().optional(),
 })
 export type WarmJobRequest = z.infer<typeof WarmJobRequest>
 

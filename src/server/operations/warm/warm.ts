@@ -127,7 +127,7 @@ export class CacheWarmer {
     if (request.pin === undefined) return
     // As part of the job, the pin survives a restart, and exists as soon as the job is done.
     job.signal.throwIfAborted()
-    await this.#parts.pinSets?.putResult(request.pin, job.snapshot())
+    await this.#parts.pinSets?.putResult(request.pin, job.snapshot(), request)
     // A purge may have removed an item just before it was pinned.
     await fetcher.failEvictedItems()
     job.report(fetcher.coverage.report(fetcher.failures))

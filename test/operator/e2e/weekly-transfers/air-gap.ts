@@ -5,13 +5,13 @@ import { CURRENT_PLATFORM } from '../../../fixtures/terraform-cli.ts'
 import { type InitAttempt, initRootModules, runInitUnderExec } from './clients.ts'
 import { parseMissingItems, someLineHasAllWords } from './missing-items.ts'
 import type { SimulationLog } from './simulation-log.ts'
-import type { RootOnPlatform } from './teams.ts'
+import type { PromisedRoot, RootOnPlatform } from './teams.ts'
 
 export interface ExportTransfer {
   readonly name: string
   readonly file: string
-  /** What a successful `warm --strict --pin` covered, if this is the export of that set. */
-  readonly promised: readonly RootOnPlatform[]
+  /** Empty unless this is the export of a pin set. */
+  readonly promised: readonly PromisedRoot[]
 }
 
 /** What an import reported, besides its list of items. */
@@ -56,6 +56,15 @@ export class AirGappedSite {
         await this.#checkPromise(transfer, attempt, notices)
     }
     this.#attempts = new Map(attempts.map((attempt) => [attempt.use.name, attempt]))
+  }
+
+  /** After the newest transfer, each of its roots installs the commit that `warm` read. */
+  checkCommits({ promised }: ExportTransfer): void {
+    for (const { name, serial } of promised.filter((each) => each.serial !== undefined)) {
+      const installed = this.#attempts.get(name)?.serial
+      if (installed === serial) this.#journal.count('warmed commit is installed')
+      else this.#journal.violate(`${name} installs commit ${installed}, but warm read ${serial}`)
+    }
   }
 
   /** Takes the wanted list, with the failures that it must cover: those that `exec` or an import has reported. */

@@ -1,5 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { Job } from '../../../../src/admin-api/jobs.ts'
 import { getClientCommandName } from '../../../client/laptop.ts'
 import { describeClient, findPrograms } from '../../../clients.ts'
 import { type GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
@@ -12,10 +13,12 @@ import { createShuffledDeck } from './deck.ts'
 import { SIMULATED_PLATFORMS, type SimulatedOrigins, summarizeDependencies } from './simulated-origins.ts'
 import type { SimulationLog } from './simulation-log.ts'
 import {
+  BROKEN_EXAMPLES,
   generateRootModule,
   listRootsOnPlatforms,
   MODULE_SOURCE_STYLES,
   type ModuleSourceStyle,
+  type PromisedRoot,
   type RootOnPlatform,
   type SimulatedRootModule,
   type SimulatedTeam,
@@ -73,22 +76,43 @@ export class SimulatedCompany {
 
   /** Replaces the roots that can no longer be warmed, such as one whose branch is gone. */
   async repair(team: SimulatedTeam): Promise<void> {
-    for (const root of team.roots) if ((await this.#warm(team, [root])).code !== 0) this.replaceRoot(team, root)
+    for (const root of team.roots)
+      if ((await this.#warm(team, [root], '--strict')).code !== 0) this.replaceRoot(team, root)
   }
 
-  /** Returns what `warm --strict --pin` promised. */
-  async pin(team: SimulatedTeam): Promise<RootOnPlatform[]> {
+  /** Returns what `warm --pin` promised. A week is successful if nothing but a broken example is not covered. */
+  async pin(team: SimulatedTeam): Promise<PromisedRoot[]> {
+    const { testbed, internet, journal } = this.#world
+    const { name, roots, brokenExample } = team
+    testbed.origin.fault({ repository: 'acme/private' }, { status: 401 })
+    // With a file at the top, every root below it is optional.
+    const examples = brokenExample
+      ? [{ name: '.', files: { 'main.tf': '', 'examples/old/main.tf': BROKEN_EXAMPLES[brokenExample] } }]
+      : []
+    const flags = ['--pin', name, '--json', '--quiet', ...(brokenExample ? [] : ['--strict'])]
+    const result = await this.#warm(team, [...roots, ...examples], ...flags)
+    const job = Job.parse(JSON.parse(result.stdout))
+    const isSuccess = result.code === 0 && job.coverage?.notCoveredCount === examples.length
+    if (isSuccess) journal.record(`warm succeeds${brokenExample ? ` despite ${brokenExample}` : ''}`, name)
+    else journal.record('warm fails', name, result.stdout, result.stderr)
+    await this.#checkPinSet(team, job, result)
+    team.failedWarms = isSuccess ? 0 : team.failedWarms + 1
+    const uses = isSuccess ? listRootsOnPlatforms(team) : []
+    return uses.map((use) => ({ ...use, serial: use.root.follows && internet.serialOf(use.root.follows) }))
+  }
+
+  async #checkPinSet(team: SimulatedTeam, job: Job, { code, stdout, stderr }: CommandResult): Promise<void> {
     const { online, journal } = this.#world
-    const { code, stdout, stderr } = await this.#warm(team, team.roots, '--pin', team.name)
-    if (code === 0) journal.record('warm succeeds', team.name)
-    else journal.record('warm fails', team.name, stdout, stderr)
     const shown = await runAdminCommand(online, 'pin', 'show', team.name, '--json')
     const pinned: string[] = shown.code === 0 ? JSON.parse(shown.stdout).items : []
     const removed = team.pinned.filter((item) => !pinned.includes(item))
-    if (code !== 0 && removed.length > 0) journal.violate(`a failed warm removed pins of ${team.name}`, ...removed)
     team.pinned = pinned
-    team.failedWarms = code === 0 ? 0 : team.failedWarms + 1
-    return code === 0 ? listRootsOnPlatforms(team) : []
+    if (code !== 0 || stdout.includes('UPSTREAM_')) {
+      if (removed.length > 0) journal.violate(`a warm with a failure removed pins of ${team.name}`, ...removed)
+    } else if (pinned.length !== job.outcomes.done + job.outcomes.held)
+      journal.violate(`a successful warm did not replace the set ${team.name}`, ...pinned)
+    else if (team.brokenExample && !removed.every((item) => stderr.includes(item)))
+      journal.violate(`an incomplete warm removed pins of ${team.name} without notice`, ...removed)
   }
 
   /** True if the set `wanted` now has the whole list. */
@@ -110,7 +134,7 @@ export class SimulatedCompany {
   }
 
   /** Exports a pin set, or the whole cache. Only a set that is missing or empty may fail. */
-  async export(set?: string, promised: readonly RootOnPlatform[] = []): Promise<ExportTransfer | undefined> {
+  async export(set?: string, promised: readonly PromisedRoot[] = []): Promise<ExportTransfer | undefined> {
     const { testbed, online, journal } = this.#world
     const [name, file] = [`#${++this.#exports} of ${set ?? 'the whole cache'}`, testbed.newPath()]
     const { code, stderr } = await runAdminCommand(online, 'export', file, '--quiet', ...(set ? ['--pins', set] : []))
@@ -123,13 +147,13 @@ export class SimulatedCompany {
 
   async #warm(
     { client, platforms }: SimulatedTeam,
-    roots: readonly SimulatedRootModule[],
+    roots: readonly Pick<SimulatedRootModule, 'name' | 'files'>[],
     ...flags: string[]
   ): Promise<CommandResult> {
     const checkout = this.#world.testbed.newPath()
     for (const { name, files } of roots) await writeFileTree(join(checkout, name), files)
     const target = [`--for=${getClientCommandName(client)}`, ...platforms.map((platform) => `--platform=${platform}`)]
-    return await runAdminCommand(this.#world.online, 'warm', checkout, '--strict', ...target, ...flags)
+    return await runAdminCommand(this.#world.online, 'warm', checkout, ...target, ...flags)
   }
 
   #writeRoot({ name }: SimulatedTeam): SimulatedRootModule {

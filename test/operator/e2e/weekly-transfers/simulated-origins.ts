@@ -54,6 +54,11 @@ export class SimulatedOrigins {
     return this.#repository('stack').git('rev-parse', this.feature)
   }
 
+  /** The contents of the file that differs in each commit of `stack`. */
+  serialOf(ref: string): string {
+    return this.#repository('stack').git('show', `${ref}:serial`)
+  }
+
   newest(name: string): string {
     return this.#listed.get(name)?.at(-1) ?? ''
   }

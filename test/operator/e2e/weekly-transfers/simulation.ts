@@ -53,11 +53,22 @@ export class WeeklyTransferSimulation {
     }
     for (journal.week = 1; journal.week <= weeks; journal.week++) {
       await this.#passDays(5)
+      if (journal.week % 13 === 1) this.#breakExamples()
       if ([4, 30].includes(journal.week)) company.addPlatform()
       const team = [2, 20].includes(journal.week) ? company.addTeam(2) : random.pick(company.teams)
       if (journal.week % 7 === 0) company.replaceRoot(team, random.pick(team.roots))
       await this.#transfer(team)
       if (journal.week % 3 === 0 && this.#airGap.failures.length > 0) await this.#bringWanted()
+    }
+  }
+
+  /** For a quarter, each team has one kind of broken example, or none. */
+  #breakExamples(): void {
+    const { journal } = this.#world
+    const kinds = ['a denied repository', 'a missing version', undefined] as const
+    for (const [index, team] of this.#company.teams.entries()) {
+      team.brokenExample = kinds[(index + Math.floor(journal.week / 13)) % kinds.length]
+      if (team.brokenExample) journal.record('example breaks', `${team.name} has ${team.brokenExample}`)
     }
   }
 
@@ -83,6 +94,7 @@ export class WeeklyTransferSimulation {
     if (week === 'late' || week === 'lost') return journal.record(`transfer is ${week}`, transfer.name)
 
     await this.#import(transfer)
+    this.#airGap.checkCommits(transfer)
     for (const late of this.#delayed.splice(0)) await this.#importOld('late file arrives', late)
     if (week === 'repeated') await this.#importOld('import is repeated', random.pickLate(this.#imported))
   }

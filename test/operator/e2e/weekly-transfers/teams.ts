@@ -15,6 +15,8 @@ export interface SimulatedTeam {
   failedWarms: number
   /** The items of its pin set. */
   pinned: readonly string[]
+  /** While it has such an example, the team warms without `--strict`. */
+  brokenExample?: keyof typeof BROKEN_EXAMPLES | undefined
 }
 
 /** A root module. It never changes: a team replaces it instead. */
@@ -34,8 +36,19 @@ export interface RootOnPlatform {
   readonly platform: string
 }
 
+/** A root that a successful `warm --pin` covered. */
+export interface PromisedRoot extends RootOnPlatform {
+  /** Identifies the commit that the ref which it follows had at the origin during that warm. */
+  readonly serial: string | undefined
+}
+
 const NET = `${REGISTRY_HOST}/acme/net/aws`
 const STACK = `${getGitItemName('stack')}.git`
+
+export const BROKEN_EXAMPLES = {
+  'a denied repository': formatModuleCalls({ old: { source: `${getGitItemName('private')}.git?ref=main` } }),
+  'a missing version': formatRequiredProviders({ cloud: '0.0.9' }),
+}
 
 const CALLS = {
   'version range': () => ({ source: NET, version: '~> 1.0' }),

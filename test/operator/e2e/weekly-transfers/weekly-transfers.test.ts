@@ -6,7 +6,7 @@ import { AirGappedSite } from './air-gap.ts'
 import { SimulatedOrigins } from './simulated-origins.ts'
 import { ORIGIN_CHANGE_EVENTS, WeeklyTransferSimulation } from './simulation.ts'
 import { SimulationLog } from './simulation-log.ts'
-import { MODULE_SOURCE_STYLES } from './teams.ts'
+import { BROKEN_EXAMPLES, MODULE_SOURCE_STYLES } from './teams.ts'
 
 const { HEAVY, SEED } = process.env
 const WEEKS = HEAVY ? 52 : 6
@@ -19,6 +19,8 @@ const EXPECTED = [
   'branch is deleted',
   'platform is added',
   'warm fails',
+  ...Object.keys(BROKEN_EXAMPLES).map((fault) => `warm succeeds despite ${fault}`),
+  'warmed commit is installed',
   'cache is exported',
   'transfer is lost',
   'late file arrives',
