@@ -7,7 +7,9 @@ import { writeAtomically } from '../base/files/replace-file.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../base/files/tar.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { CommandError } from '../command-line/command-error.ts'
-import { parseMirrorDirectoryPath } from '../terraform/protocol/mirror-directory.ts'
+import { parseMirrorDirectoryPath, parseUnpackedProviderPath } from '../terraform/protocol/mirror-directory.ts'
+import { formatPlatform } from '../terraform/protocol/platform.ts'
+import { formatProviderAddress } from '../terraform/protocol/provider-address.ts'
 
 const LOCK_FILE = '.terraform.lock.hcl'
 /** `index.json` or `VERSION.json` of a provider. */
@@ -20,24 +22,36 @@ export interface ProviderMirrorDirectory {
   readonly archives: readonly string[]
   /** The total size of the archives. */
   readonly bytes: number
+  /** The packages that clients find here but that are not in `archives`, as lines for `warm --from-file`. */
+  readonly skipped: readonly string[]
 }
 
-/** @throws CommandError if the directory has no provider archives */
+/** @throws CommandError if the directory has no providers */
 export async function scanProviderMirrorDirectory(path: string): Promise<ProviderMirrorDirectory> {
-  const entries = await readdir(path, { recursive: true, withFileTypes: true })
-  const archives = entries
-    .filter((entry) => entry.isFile())
-    .map((entry) => relative(path, join(entry.parentPath, entry.name)).replaceAll(sep, '/'))
-    .filter((name) => parseMirrorDirectoryPath(name) !== undefined)
-    .sort()
-  if (archives.length === 0) {
+  const archives: string[] = []
+  const [found, packed] = [new Set<string>(), new Set<string>()]
+  for (const entry of await readdir(path, { recursive: true, withFileTypes: true })) {
+    const name = relative(path, join(entry.parentPath, entry.name)).replaceAll(sep, '/')
+    const exact = parseMirrorDirectoryPath(name)
+    // Clients also install from links, and ignore the case of names.
+    const unpacked = entry.isFile() ? undefined : parseUnpackedProviderPath(name)
+    const id = exact ?? unpacked ?? parseMirrorDirectoryPath(name.toLowerCase())
+    if (id === undefined) continue
+    const line = `${formatProviderAddress(id.address)} ${id.version} ${formatPlatform(id.platform)}`
+    found.add(line)
+    if (exact === undefined || !entry.isFile()) continue
+    archives.push(name)
+    packed.add(line)
+  }
+  if (found.size === 0) {
     const expected = 'HOST/NAMESPACE/TYPE/terraform-provider-TYPE_VERSION_OS_ARCH.zip'
     throw new CommandError(
       `${path} is not a directory that "terraform providers mirror" wrote: it has no ${expected}; to import an export, name its file`,
     )
   }
   const sizes = await Promise.all(archives.map(async (name) => (await stat(join(path, name))).size))
-  return { path, archives, bytes: sizes.reduce((sum, size) => sum + size, 0) }
+  const skipped = [...found].filter((line) => !packed.has(line)).sort()
+  return { path, archives: archives.sort(), skipped, bytes: sizes.reduce((sum, size) => sum + size, 0) }
 }
 
 /**

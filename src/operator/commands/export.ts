@@ -27,7 +27,8 @@ const STANDARD_OUTPUT = ['-', '/dev/stdout', '/dev/fd/1']
 
 const NOTES = `
 A name with a host is a prefix, so registry.terraform.io/hashicorp/aws also selects awscc.
-If no item matches all filters, the command writes nothing and exits with 1.`
+If no item matches all filters, the command writes nothing and exits with 1.
+--layout mirror leaves out modules, git repositories and programs. That is only a warning, even with --strict.`
 
 const EXAMPLES = [
   'terramirror export mirror.tar                                          everything cached or published',
@@ -169,8 +170,9 @@ function assertNoGaps(gaps: unknown, client: AdminClient): void {
   throw new CommandError(`no file was written, because ${reason}, or leave out --strict`)
 }
 
-function noMatchError({ prefix = '', pins, since }: AdminQueryParams): CommandError {
+function noMatchError({ prefix = '', pins, since, layout }: AdminQueryParams): CommandError {
   const conditions = [
+    ...(layout === undefined ? [] : ['is a provider']),
     ...(prefix === '' ? [] : [`begins with ${JSON.stringify(redactInput(String(prefix), 600))}`]),
     ...(pins === undefined ? [] : [`is in the pin set ${pins}`]),
     ...(since === undefined ? [] : [`was added since ${since}`]),

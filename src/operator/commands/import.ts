@@ -12,6 +12,7 @@ import {
   SIGNED_IMPORT_TIMEOUT_MS,
 } from '../../admin-api/transfer.ts'
 import { WantedList } from '../../admin-api/wanted.ts'
+import { pluralize } from '../../base/plural.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { collectRepeatedOption, readTextFileOrStdin } from '../../command-line/text-files.ts'
@@ -20,7 +21,11 @@ import type { AdminClient } from '../api/client.ts'
 import { AdminApiError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatJobItemResult, formatOutcomeCounts, isFailedJobItemOutcome } from '../job/progress-text.ts'
-import { packProviderMirrorDirectory, scanProviderMirrorDirectory } from '../mirror-directory.ts'
+import {
+  type ProviderMirrorDirectory,
+  packProviderMirrorDirectory,
+  scanProviderMirrorDirectory,
+} from '../mirror-directory.ts'
 import { loadImportSignatures } from '../transfer/import-signatures.ts'
 
 const EXAMPLES = [
@@ -34,6 +39,7 @@ const NOTES = `
 An export may be compressed with gzip or zstd.
 A directory must be the output of "terraform providers mirror" or "tofu providers mirror". Its archives are verified against
 the checksums from their origins or from an earlier import. If neither is available, they must match a lock file.
+Unpacked providers, as in a plugin cache, are skipped, and printed as lines for "terramirror warm --from-file".
 A mirror with trustedExportKeys accepts only signed exports, and no directories.
 To resume an interrupted import, run it again.`
 
@@ -59,7 +65,7 @@ export function defineImportCommand(command: Command): void {
         '--signature <file>',
         'a detached OpenPGP signature that the mirror must verify; default: FILE.asc or FILE.sig',
       )
-      .option('--strict', 'exit with 1 if a root that worked may now lack something', false)
+      .option('--strict', 'exit with 1 if a provider is skipped, or a root that worked may now lack something', false)
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
     NOTES,
@@ -73,6 +79,13 @@ async function importAll(command: Command, files: readonly string[], options: Op
     )
   const lockFiles = await Promise.all(options.lockFile.map(readTextFileOrStdin))
   const uploads = await Promise.all(files.map((file) => openUpload(file, lockFiles)))
+  const skipped = [...new Set(uploads.flatMap(({ directory }) => directory?.skipped ?? []))]
+  if (skipped.length > 0) await reportSkipped(skipped, options)
+  const empty = uploads.find(({ directory }) => directory?.archives.length === 0)
+  if (empty !== undefined) {
+    if (options.json) await printJson({ items: [], next: null, changes: [], gaps: [], skipped })
+    throw new CommandError(`nothing was imported, because every provider in ${empty.file} was skipped`)
+  }
   const client = await createAdminClient(command, options)
   const signatures = await loadImportSignatures(client, files, options.signature)
   const results: ImportResult[] = []
@@ -89,15 +102,24 @@ async function importAll(command: Command, files: readonly string[], options: Op
   }
   const items = results.flatMap((result) => result.items)
   const report = { changes: results.flatMap(({ changes = [] }) => changes), gaps: await findOpenGaps(client, results) }
+  const optional = { ...(skipped.length > 0 && { skipped }), ...(signers.length > 0 && { signers }) }
   await (options.json
-    ? printJson({ items, next: null, ...report, ...(signers.length > 0 && { signers }) })
+    ? printJson({ items, next: null, ...report, ...optional })
     : print(formatResult(items, [...signers.map(describeSigner), ...describeChanges(report)])))
   if (options.strict && results.some(({ gaps }) => gaps === undefined))
     throw new CommandError(
       `the mirror at ${client.name} is too old to look for gaps; upgrade it, or leave out --strict`,
     )
-  if (items.some(({ outcome }) => isFailedJobItemOutcome(outcome)) || (options.strict && report.gaps.length > 0))
+  const isIncomplete = report.gaps.length + skipped.length > 0
+  if (items.some(({ outcome }) => isFailedJobItemOutcome(outcome)) || (options.strict && isIncomplete))
     process.exitCode = 1
+}
+
+async function reportSkipped(lines: readonly string[], { json }: Options): Promise<void> {
+  printNotice(
+    `skipping ${pluralize(lines.length, 'provider package')}: import reads only zips with lowercase paths, not unpacked providers or links\npass these lines to "terramirror warm --from-file" at an online mirror, or publish providers that have no registry`,
+  )
+  if (!json) await print(`${lines.join('\n')}\n`)
 }
 
 /** Omits the gaps of an earlier file that a later file has filled. */
@@ -125,6 +147,7 @@ function describeChanges({ changes = [], gaps = [] }: Pick<ImportResult, 'change
 interface Upload {
   readonly file: string
   readonly layout: 'export' | 'mirror'
+  readonly directory?: ProviderMirrorDirectory
   readonly open: () => Readable
   /** In bytes, if known. */
   readonly size: number | undefined
@@ -140,7 +163,7 @@ async function openUpload(file: string, lockFiles: readonly string[]): Promise<U
   if (stats.isDirectory()) {
     const directory = await scanProviderMirrorDirectory(file)
     const open = () => packProviderMirrorDirectory(directory, lockFiles)
-    return { file, layout: 'mirror', open, size: directory.bytes, length: undefined }
+    return { file, layout: 'mirror', directory, open, size: directory.bytes, length: undefined }
   }
   const size = stats.isFile() ? stats.size : undefined
   return { file, layout: 'export', open: () => createReadStream(file), size, length: size }

@@ -35,3 +35,12 @@ export function parseMirrorDirectoryPath(path: string): MirrorDirectoryArchive |
   if (address === undefined || version === undefined || platform === undefined) return undefined
   return formatMirrorDirectoryPath({ address, version, platform }) === path ? { address, version, platform } : undefined
 }
+
+/** Parses `HOST/NAMESPACE/TYPE/VERSION/OS_ARCH`, the directory of an unpacked provider, as in a plugin cache. */
+export function parseUnpackedProviderPath(path: string): MirrorDirectoryArchive | undefined {
+  const [hostname = '', namespace = '', type = '', , platformName = '', ...rest] = path.toLowerCase().split('/')
+  const address = parseProviderAddressIfCanonical({ hostname, namespace, type })
+  const version = parseVersion(path.split('/')[3] ?? '')
+  const platform = tryParsePlatform(platformName)
+  return address && version && platform && rest.length === 0 ? { address, version, platform } : undefined
+}

@@ -21,7 +21,7 @@ import { type ExportContentParts, streamItemsForExport } from './export-content.
 import { type ExportImpactInput, type ExportImpactParts, predictExportImpact } from './export-impact.ts'
 import { type ExportSelection, listUncachedPinWarnings, matchesNamePrefix } from './export-selection.ts'
 import { toExportEntries } from './exported-item.ts'
-import { toMirrorDirectoryFiles } from './mirror-directory-export.ts'
+import { toMirrorDirectoryFiles, warnOfNonProviders } from './mirror-directory-export.ts'
 import { warnOfUnimportableItems } from './unimportable-items.ts'
 
 /** An unreadable record must not prevent the export of all others. */
@@ -104,13 +104,15 @@ export class CacheExporter {
     )
     const selection = 'prefix' in found ? { ...requested, prefix: found.prefix } : requested
     const isProvider = ({ id }: SelectedItem) => toPackageId(id) && !findMirroredProgramByHost(id.address.hostname)
-    const selected = (await this.#select(selection, all)).filter((each) => !isMirror || isProvider(each))
+    const matching = await this.#select(selection, all)
+    const selected = matching.filter((each) => !isMirror || isProvider(each))
     const items = await this.#fetchLost(selected, warnings, signal)
     const set = selection.pins === undefined ? undefined : this.#parts.pins.get(selection.pins)
     if (set !== undefined) warnings.push(...listUncachedPinWarnings(set, selection.prefix, cached))
     warnings.push(...(await this.#explainEarlierPins(selection, all, shared?.copies)))
     const copies: RepositoryToExport[] = []
-    for (const copy of isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)) {
+    const repositories = await this.#selectRepositories(selection, shared?.copies)
+    for (const copy of isMirror ? [] : repositories) {
       copies.push(set === undefined ? copy : await this.#withPinnedRefs(copy, set.name, { signal, limit }))
     }
     const report = await predictExportImpact(
@@ -121,6 +123,7 @@ export class CacheExporter {
     const gaps = warnings.length + report.gaps.length
     warnings.push(
       ...report.gaps.map(({ reason, wanted }) => `gap: ${reason}${wanted ? ` (wanted: ${wanted})` : ''}`),
+      ...(isMirror ? warnOfNonProviders([...matching.filter((each) => !isProvider(each)), ...repositories]) : []),
       ...(await warnOfUnimportableItems(items, this.#parts.kinds)),
       ...report.changes,
     )

@@ -10,6 +10,7 @@ import type { PackageHashCache } from '../../mirror/providers/package-hash-cache
 import type { ExportedItem } from './exported-item.ts'
 
 const MODE = 0o644
+const MAX_NAMED = 10
 
 type Archive = { readonly platform: Platform; readonly url: string; readonly hashes: readonly PackageHash[] }
 
@@ -44,6 +45,15 @@ export async function* toMirrorDirectoryFiles(
       yield toJsonFile(`${name}/${version}.json`, buildMirrorVersionJson(archives))
     yield toJsonFile(`${name}/index.json`, buildMirrorIndexJson(versions.keys()))
   }
+}
+
+/** One warning for all the modules, repositories and programs that were selected. */
+export function warnOfNonProviders(items: readonly { readonly name: string }[]): string[] {
+  if (items.length === 0) return []
+  const names = items.slice(0, MAX_NAMED).map(({ name }) => name)
+  const more = items.length > MAX_NAMED ? ` and ${items.length - MAX_NAMED} more` : ''
+  const remedy = 'to transfer modules and programs, export without --layout mirror'
+  return [`this layout has only providers, so it leaves out ${names.join(', ')}${more}; ${remedy}`]
 }
 
 function toJsonFile(name: string, value: unknown): TarInputFile {

@@ -1,4 +1,4 @@
-import { cp, mkdtemp, mkdtempDisposable, readdir, readFile, writeFile } from 'node:fs/promises'
+import { cp, mkdir, mkdtemp, mkdtempDisposable, readdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -154,6 +154,30 @@ test('import accepts an h1: hash from a lock file inside the mirror directory', 
   await cp(await writeLock(h1), join(copy, '.terraform.lock.hcl'))
   await using mirror = await startSealed()
   expect(await importDirectory(mirror, copy)).toMatchObject({ exitCode: 0, outcome: 'done' })
+})
+
+test('import names each provider that clients find in a directory but it skips, which fails only --strict', async () => {
+  const mixed = join(root, 'mixed')
+  await cp(directory, mixed, { recursive: true })
+  for (const version of ['1.0.0', '1.1.0']) await mkdir(join(mixed, WIDGET, version, PLATFORM), { recursive: true })
+  await writeFile(join(mixed, WIDGET, '1.1.0', 'linux_386.lock'), '')
+  expect((await run(online, 'import', mixed)).stdout).toBe(`${WIDGET} 1.1.0 ${PLATFORM}\n1 already cached\n`)
+  await symlink(PLATFORM, join(mixed, WIDGET, '1.1.0', 'windows_386'))
+  await symlink(join(mixed, FILE), join(mixed, FILE.replace('1.0.0', '1.2.0')))
+  await cp(join(mixed, FILE), join(mixed, FILE.replace('1.0.0', '1.3.0').replace('acme', 'Acme')))
+  expect(await run(online, 'import', mixed)).toMatchObject({ code: 0, stderr: expect.stringContaining('--from-file') })
+  const { code, stdout } = await run(online, 'import', mixed, '--strict', '--json')
+  const skipped = [`1.1.0 ${PLATFORM}`, '1.1.0 windows_386', `1.2.0 ${PLATFORM}`, `1.3.0 ${PLATFORM}`].map(
+    (each) => `${WIDGET} ${each}`,
+  )
+  expect([code, JSON.parse(stdout)]).toMatchObject([1, { items: [{ item: ITEM }], skipped }])
+})
+
+test('importing a plugin cache fails, and prints only the lines for warm', async () => {
+  const cache = join(root, 'cache')
+  await mkdir(join(cache, WIDGET, '1.0.0', PLATFORM), { recursive: true })
+  expect(await run(online, 'import', cache)).toMatchObject({ code: 1, stdout: `${ITEM}\n` })
+  expect(JSON.parse((await run(online, 'import', cache, '--json')).stdout).skipped).toEqual([ITEM])
 })
 
 test('importing a directory with another layout fails, and the error names the expected layout', async () => {
