@@ -60,6 +60,8 @@ export const WarmCoverage = z.object({
   rootCount: z.int(),
   notCovered: z.array(UncoveredDependency),
   notCoveredCount: z.int(),
+  /** How many of those entries are about Git LFS pointers in a registry module, and so lack no item. */
+  pointerCount: z.int().optional(),
   /** How many failed items are needed only by optional roots and files. The command still exits with 0. */
   optionalFailures: z.int(),
   /** How many of the other failed items are sources that are not mirrored. Missing if there are none. */

@@ -9,8 +9,9 @@ const MAX_GAPS = 50
  * truncated only if `fullListCommand` is given.
  */
 export function formatWarmCoverage(coverage: WarmCoverage | undefined, fullListCommand?: string): string {
-  if (coverage === undefined || coverage.rootCount + coverage.notCoveredCount === 0) return ''
+  if (coverage === undefined) return ''
   const { roots, rootCount, notCovered, notCoveredCount, warnings = [] } = coverage
+  if (rootCount + notCoveredCount + warnings.length === 0) return ''
   const shownRoots = roots.slice(0, fullListCommand === undefined ? undefined : MAX_ROOTS)
   const lines = [
     ...(rootCount === 0 ? [] : [`roots: ${rootCount}`]),

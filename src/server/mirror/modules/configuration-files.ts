@@ -2,7 +2,7 @@ import { posix } from 'node:path'
 import { addAbortSignal, pipeline } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { createGunzip } from 'node:zlib'
-import { readTarEntries } from '../../../base/files/tar.ts'
+import { readTarEntries, type TarEntry } from '../../../base/files/tar.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { type BlobReader, readBlobChunks } from '../../store/blob-store.ts'
 
@@ -20,24 +20,32 @@ export class UnreadableArchive extends Error {}
 
 /**
  * Reads the configuration files of a module's `.tar.gz`, or the files that `isWanted` selects. Returns their text by
- * path, or undefined for a file that is too large.
+ * path, or undefined for a file that is too large. `onOther` gets each remaining file.
  * @throws UnreadableArchive if it is damaged, or larger than any module; MirrorError `STORAGE_FAILED`
  */
 export async function readHclFilesFromModuleArchive(
   blob: BlobReader,
   signal: AbortSignal,
-  isWanted = (path: string): boolean => getTerraformFileKind(posix.basename(path)) !== undefined,
-  decode = (_path: string, bytes: Buffer): string => bytes.toString(),
+  {
+    isWanted = (path: string): boolean => getTerraformFileKind(posix.basename(path)) !== undefined,
+    decode = (_path: string, bytes: Buffer): string => bytes.toString(),
+    onOther = async (_file: TarEntry): Promise<void> => undefined,
+  },
 ): Promise<Map<string, string | undefined>> {
   const files = new Map<string, string | undefined>()
   const tar = pipeline(readBlobChunks(blob), addAbortSignal(signal, createGunzip()), () => undefined)
   let unpacked = 0
   let total = 0
   try {
-    for await (const { name, isFile, size, content } of readTarEntries(tar, damaged)) {
+    for await (const entry of readTarEntries(tar, damaged)) {
+      const { name, isFile, size, content } = entry
       unpacked += size + HEADER_BYTES
       if (unpacked > MAX_UNPACKED_BYTES) throw new UnreadableArchive('it is too large when it is unpacked')
-      if (!isFile || !isWanted(name)) continue
+      if (!isFile) continue
+      if (!isWanted(name)) {
+        await onOther(entry)
+        continue
+      }
       if (size > MAX_MODULE_HCL_FILE_BYTES) {
         files.set(name, undefined)
         continue

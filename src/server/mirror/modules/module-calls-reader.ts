@@ -18,6 +18,7 @@ import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-na
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import { readHclFilesFromModuleArchive, UnreadableArchive } from './configuration-files.ts'
+import { type LfsPointer, LfsPointerFinder } from './lfs-pointers.ts'
 import {
   currentCachedModuleCallsSchema,
   type ModuleDependencySummary,
@@ -38,6 +39,7 @@ export interface CachedModuleHclFiles extends SourceDirectory {
   readonly published: readonly string[]
   /** All directories with configuration files, relative to its root. */
   readonly directories: readonly string[]
+  readonly pointers?: readonly LfsPointer[]
 }
 
 /** Reads the configuration files of cached modules. A summary for listings is recorded as `calls/DIGEST`. */
@@ -66,8 +68,11 @@ export class ModuleCallsReader {
     await using blob = await blobs.open(state.digest)
     if (blob === undefined) return undefined
     try {
-      const texts = await this.#limit.run(() => readHclFilesFromModuleArchive(blob, shutdown))
-      return toModuleFiles(texts, `${address} ${version}`, state.subfolder)
+      const lfs = new LfsPointerFinder()
+      const texts = await this.#limit.run(() =>
+        readHclFilesFromModuleArchive(blob, shutdown, { onOther: (file) => lfs.add(file) }),
+      )
+      return { ...toModuleFiles(texts, `${address} ${version}`, state.subfolder), pointers: lfs.list(texts.values()) }
     } catch (error) {
       if (!(error instanceof UnreadableArchive)) throw error
       log.warn({ digest: state.digest, reason: error.message }, 'could not read what a module calls')

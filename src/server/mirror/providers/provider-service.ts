@@ -1,3 +1,4 @@
+import type { MirrorError } from '../../../base/errors.ts'
 import { type JsonObject, parseJsonObject } from '../../../base/json.ts'
 import { parseDeclaredHashes } from '../../../terraform/protocol/download-metadata.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
@@ -47,6 +48,9 @@ export interface ServedProviderRelease {
   readonly packages: readonly ServedProviderPackage[]
   /** For every platform, cached or not: its `zh:`, and each `h1:` that the origin states and no archive contradicts. */
   readonly originHashes: readonly PackageHash[]
+  /** Why other platforms are not in `packages`, by `OS_ARCH`. Empty after a restart, until the origin responds. */
+  readonly leftOut: readonly (readonly [string, MirrorError])[]
+  readonly isComplete: boolean
 }
 
 /** A file in the checksums of a release. */
@@ -170,7 +174,7 @@ export class ProviderService {
     const { providerStore, releases, hashes, sources } = this.#parts
     const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
     const result = await releases.get(id, context, 'all')
-    const { release, inferred, fetchError } = result.value
+    const { release, inferred, problems, fetchError } = result.value
     if (fetchError !== undefined) throw fetchError
     const { archives } = await providerStore.find(id)
     const isSealed = sources.isSealed(id.address.hostname)
@@ -193,7 +197,8 @@ export class ProviderService {
       packages.push({ platform: parsePlatform(name), digest, hashes: [toZhHash(digest)] })
     }
     const { isCurrent, ...rest } = result
-    const value = { packages, originHashes }
+    const leftOut = [...problems].filter(([name]) => !inferred.has(name))
+    const value = { packages, originHashes, leftOut, isComplete: release.complete }
     return limitToEpoch(epoch, { ...rest, value, ...(hasAllHashes && isCurrent ? { isCurrent } : {}) })
   }
 

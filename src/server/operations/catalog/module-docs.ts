@@ -77,7 +77,7 @@ export function createModuleDocsReader({ moduleStore, blobs, calls, upstreamFor,
     const root = joinSourceTreePath('', subfolder)
     const isWanted = (path: string) =>
       getSourceTreeParentPath(path) === root && (isReadme(path) || isConfiguration(path))
-    return await buildDocs(await readHclFilesFromModuleArchive(blob, signal, isWanted, decode), root)
+    return await buildDocs(await readHclFilesFromModuleArchive(blob, signal, { isWanted, decode }), root)
   }
   const readPublished = async (id: ModuleVersionId, signal: AbortSignal): Promise<ModuleDocs> => {
     const texts = await readAtOrigin(id, upstreamFor(id), signal)

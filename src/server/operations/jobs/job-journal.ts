@@ -36,6 +36,7 @@ const coverage = z.object({
   rootCount: count,
   notCovered: z.array(storedWarmCoverageGapSchema),
   notCoveredCount: count,
+  pointerCount: count.exactOptional(),
   optionalFailures: count,
   notMirrored: count.exactOptional(),
   outdated: count.exactOptional(),

@@ -213,7 +213,8 @@ export class CachedRequirementsReader {
 
   #open(record: ModuleRecord): Promise<CachedModuleHclFiles | null | undefined> {
     return getOrCompute(this.#modules, `${record.address} ${record.version} ${record.state.digest}`, () =>
-      this.#parts.calls.open(record),
+      // Git LFS pointers are no gap: `init` succeeds, and no transfer could bring the files.
+      this.#parts.calls.open(record).then((files) => files && { ...files, pointers: [] }),
     )
   }
 }

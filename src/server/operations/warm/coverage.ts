@@ -54,6 +54,7 @@ export class WarmCoverageTracker {
   readonly #gaps = new Map<string, ReadonlyUncoveredDependency>()
   readonly #warnings = new Map<string, ReadonlyUncoveredDependency>()
   readonly #outdated = new Set<string>()
+  readonly #pointerGaps = new Set<string>()
 
   constructor({ trees, notCovered }: Pick<ParsedWarmRequest, 'trees' | 'notCovered'>) {
     for (const tree of trees) {
@@ -95,16 +96,22 @@ export class WarmCoverageTracker {
   }
 
   /** Reports that the origin could not be checked for something newer than what is cached. */
-  addOutdated(item: string, { code, message }: MirrorError): void {
-    const { file, line, isExtra } = this.#origins.get(item) ?? NO_WARM_REQUIREMENT_LOCATION
+  addOutdated(item: string, error: MirrorError): void {
     this.#outdated.add(item)
-    const reason = `${item}: the cached state may be outdated: ${message} (${code})`
-    this.add({ file, ...(line > 0 && { line }), reason, remedy: RETRY, isExtra })
+    this.addError(item, 'the cached state may be outdated', error)
   }
 
-  add({ isExtra, ...gap }: WarmCoverageGap): void {
+  /** Reports the effect of an error that does not fail the item. */
+  addError(item: string, effect: string, { code, message }: MirrorError, remedy = RETRY): void {
+    const { file, line, isExtra } = this.#origins.get(item) ?? NO_WARM_REQUIREMENT_LOCATION
+    const reason = `${item}: ${effect}: ${message} (${code})`
+    this.add({ file, ...(line > 0 && { line }), reason, remedy, isExtra })
+  }
+
+  add({ isExtra, isPointer, ...gap }: WarmCoverageGap & { readonly isPointer?: boolean }): void {
     const list = isExtra ? this.#warnings : this.#gaps
     const key = `${gap.file}:${gap.line} ${gap.reason}`
+    if (isPointer && !isExtra) this.#pointerGaps.add(key)
     if (list.has(key) && gap.item === undefined) return
     list.set(key, {
       ...gap,
@@ -136,6 +143,7 @@ export class WarmCoverageTracker {
       rootCount: this.#roots.size,
       notCovered: gaps.slice(0, MAX_LISTED),
       notCoveredCount: gaps.length,
+      ...(this.#pointerGaps.size > 0 && { pointerCount: this.#pointerGaps.size }),
       optionalFailures,
       ...(notMirrored > 0 && { notMirrored }),
       ...(this.#outdated.size > 0 && { outdated: this.#outdated.size }),

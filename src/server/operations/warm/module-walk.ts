@@ -153,21 +153,48 @@ export class ModuleCallWalker {
     if (version === undefined) return []
     const name = work.coverage.addRequirement(formatModuleVersionId({ address, version }), step.origin)
     const record = await getOrCompute(this.#fetched, name, () => work.module({ address, version }))
-    if (record === undefined || !this.#follows) return []
+    if (record === undefined) return []
+    const open = () => getOrCompute(this.#modules, name, () => calls.open(record))
+    if (!this.#follows) {
+      // The module is cached, so it must not fail because its files cannot be read.
+      const files = await open().catch(() => undefined)
+      if (files) this.#reportPointers(step, name, files)
+      return []
+    }
     const location = work.coverage.addRequirement(`${name} //${subfolder ?? ''}`, step.origin)
     const next = await runWarmStepOrRecordFailure(work, location, async () => {
-      const files = await getOrCompute(this.#modules, name, () => calls.open(record))
+      const files = await open()
       if (!files) return this.#fail(location, step.origin, unreadable)
       const { tree, published } = files
       const path = joinSourceTreePath(files.path, subfolder ?? '')
       if (path !== files.path && (await tree.files.list(path)) === undefined)
         return this.#fail(location, step.origin, noDirectory(path))
       const found: Step[][] = []
+      const called = new Set<string>()
       for (const each of subfolder === undefined ? published : [path])
-        found.push(await this.#read(step, { tree, path: each }))
+        found.push(await this.#read(step, { tree, path: each }, called))
+      this.#reportPointers(step, name, files, called)
       return found.flat()
     })
     return next ?? []
+  }
+
+  /** Names one Git LFS pointer of a registry module, preferably one that the call needs. */
+  #reportPointers(
+    { target, origin }: Step,
+    name: string,
+    files: CachedModuleHclFiles,
+    called: Iterable<string> = [],
+  ): void {
+    const directories = [joinSourceTreePath(files.path, target.subfolder ?? ''), ...called]
+    const isInside = (path: string) => directories.some((each) => each === '' || path.startsWith(`${each}/`))
+    const needed = files.pointers?.find(({ path, isDocumentation }) => !isDocumentation && isInside(path))
+    const pointer = needed ?? files.pointers?.[0]
+    if (pointer === undefined || !this.#needsLfs) return
+    const { file, line, isExtra } = origin
+    const reason = `${name} has files in Git LFS, such as ${pointer.path}, for which the mirror has only pointers`
+    const gap = { file, ...(line > 0 && { line }), reason, remedy: LFS_REMEDY }
+    this.#work.coverage.add({ ...gap, isExtra: isExtra || !needed, isPointer: true })
   }
 
   async #visitRepository(step: Step, repository: RepositoryToWarm): Promise<Step[]> {
@@ -227,8 +254,9 @@ export class ModuleCallWalker {
     return files
   }
 
-  async #read(step: Step, directory: SourceDirectory): Promise<Step[]> {
-    const requirements = new InitRequirements()
+  /** Adds the directories of the local modules that it reads to `called`. */
+  async #read(step: Step, directory: SourceDirectory, called = new Set<string>()): Promise<Step[]> {
+    const requirements = { ...new InitRequirements(), called }
     await step.follow(directory, { ...step.reading, requirements, optional: step.origin.optional })
     return this.#collectRequirements(requirements, asCaller(step))
   }

@@ -1,3 +1,4 @@
+import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import type { RequirementLocation } from '../../../terraform/hcl/requirement-scan.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -14,9 +15,11 @@ import type { CallTreeProviders, WarmProviderConstraints } from './tree-provider
 import type { WarmVersionResolver } from './version-resolver.ts'
 import { runWarmStepOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 
+const PLATFORM_REMEDY = 'Run warm again when the origin has fixed it, or name the platforms that you need.'
+
 export interface WarmWalkParts extends ModuleCallWalkerParts {
   readonly versionResolver: WarmVersionResolver
-  readonly providers: Pick<ProviderService, 'listPackages' | 'getDownload'>
+  readonly providers: Pick<ProviderService, 'describeRelease' | 'getDownload'>
   readonly view: CallerAccessView
 }
 
@@ -145,12 +148,19 @@ class WarmWalk {
   async #listPublishedPlatforms(id: ProviderReleaseId): Promise<Platform[]> {
     const { providers, view } = this.#parts
     const createContext = () => createBackgroundRequestContext(this.#work.signal)
-    let listed = await providers.listPackages(view, id, createContext())
-    const derived = listed.outcome === 'hit' ? listed.value.filter((each) => each.derived) : []
+    let listed = await providers.describeRelease(view, id, createContext())
+    const derived = listed.outcome === 'hit' ? listed.value.packages.filter((each) => each.derived) : []
     // A platform that its origin does not confirm leaves the list. Any other error shows when the archive is fetched.
     for (const { platform } of derived)
       await providers.getDownload(view, { ...id, platform }, createContext()).catch(() => undefined)
-    if (derived.length > 0) listed = await providers.listPackages(view, id, createContext())
-    return listed.value.map(({ platform }) => platform)
+    if (derived.length > 0) listed = await providers.describeRelease(view, id, createContext())
+    const { value, reason } = listed
+    const report = (effect: string, error = reason) => {
+      if (error && !isNotFoundAtOriginError(error))
+        this.#work.coverage.addError(formatReleaseId(id), effect, error, PLATFORM_REMEDY)
+    }
+    for (const [platform, error] of value.leftOut) report(`${platform} is left out`, error)
+    if (!value.isComplete && value.leftOut.length === 0) report('platforms may be left out')
+    return value.packages.map(({ platform }) => platform)
   }
 }

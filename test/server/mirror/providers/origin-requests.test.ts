@@ -133,7 +133,12 @@ test('warming all platforms of a known release leaves out one that the origin la
   const { json: job } = await requestAdmin(mirror, '/warm', { method: 'POST', body })
   await expect
     .poll(async () => (await requestAdmin(mirror, `/jobs/${job.id}`)).json)
-    .toMatchObject({ state: 'done', progress: { total: 5 }, outcomes: { done: 4, held: 1 } })
+    .toMatchObject({
+      state: 'done',
+      progress: { total: 5 },
+      outcomes: { done: 4, held: 1 },
+      coverage: { notCovered: [] },
+    })
 })
 
 test('an uncached platform of a known release installs after the signing key was rotated', async () => {

@@ -43,14 +43,14 @@ test.each([
   await runWarmJob(parts, request)
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => busyMs)
   onTestFinished(() => clock.mockRestore())
-  const listPackages = parts.providers.listPackages.bind(parts.providers)
+  const describeRelease = parts.providers.describeRelease.bind(parts.providers)
   const callsInTick: number[] = []
   let count = 0
-  vi.spyOn(parts.providers, 'listPackages').mockImplementation((...args) => {
+  vi.spyOn(parts.providers, 'describeRelease').mockImplementation((...args) => {
     busyMs += 50
     callsInTick.push(++count)
     setImmediate(() => (count = 0))
-    return listPackages(...args)
+    return describeRelease(...args)
   })
   await run(parts, request)
   expect(callsInTick).toHaveLength(VERSIONS.length)

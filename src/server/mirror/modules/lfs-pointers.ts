@@ -1,0 +1,36 @@
+import { posix } from 'node:path'
+import { text } from 'node:stream/consumers'
+import type { TarEntry } from '../../../base/files/tar.ts'
+import { hasLfsRule, MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../../../terraform/protocol/git-lfs.ts'
+import { MAX_MODULE_HCL_FILE_BYTES } from './configuration-files.ts'
+
+const PICTURE = /\.(?:png|jpe?g|gif|svg|webp|avif|bmp|tiff?|ico|psd|drawio|vsdx)$/i
+
+export interface LfsPointer {
+  readonly path: string
+  /** True for a picture that no string in a configuration file names. */
+  readonly isDocumentation: boolean
+}
+
+/** Finds the Git LFS pointers in a module's archive while it is read. */
+export class LfsPointerFinder {
+  readonly #paths: string[] = []
+  #hasRule = false
+
+  async add({ name, size, content }: TarEntry): Promise<void> {
+    if (posix.basename(name) === '.gitattributes' && size <= MAX_MODULE_HCL_FILE_BYTES)
+      this.#hasRule ||= hasLfsRule(await text(content))
+    else if (size < MAX_LFS_POINTER_BYTES && parseLfsPointer(await text(content))) this.#paths.push(name)
+  }
+
+  /** Empty without an LFS rule, because git then leaves the pointers too. `texts` are the configuration files. */
+  list(texts: Iterable<string | undefined>): LfsPointer[] {
+    if (!this.#hasRule) return []
+    const strings = [...texts].flatMap((file = '') => file.split('"').filter((each) => PICTURE.test(each)))
+    const named = new Set(strings.map((each) => posix.basename(each)))
+    return this.#paths.map((path) => ({
+      path,
+      isDocumentation: PICTURE.test(path) && !named.has(posix.basename(path)),
+    }))
+  }
+}

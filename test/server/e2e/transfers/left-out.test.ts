@@ -1,0 +1,94 @@
+import { describe, expect, test } from 'vitest'
+import { getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { AirGapTestbed } from './air-gap.ts'
+
+const POINTER = `version https://git-lfs.github.com/spec/v1\noid sha256:${'a'.repeat(64)}\nsize 17\n`
+const RULE = { '.gitattributes': '*.zip filter=lfs\n*.png filter=lfs\n' }
+const airGap = new AirGapTestbed()
+const warm = (...args: string[]) => runAdminCommand(airGap.online, 'warm', ...args)
+
+async function publishModule(name: string, files: Record<string, string>, { version = '1.0.0', directory = '' } = {}) {
+  await airGap.testbed.publish(`${name}-${version}`, { 'main.tf': '', ...files })
+  const location = `${getGitItemName(`${name}-${version}`)}.git${directory}?ref=v1.0.0`
+  airGap.testbed.origin.publishModule({ module: `acme/${name}/aws`, version, location })
+  return `${REGISTRY_HOST}/acme/${name}/aws`
+}
+
+describe.runIf(findGitHttpBackend())('registry modules', () => {
+  test('a Git LFS pointer fails only warm --strict, cached or not, unless GIT_LFS_SKIP_SMUDGE is set', async () => {
+    const source = await publishModule('function', { ...RULE, 'a.png': POINTER, 'code.zip': POINTER })
+    const root = await airGap.write({ 'main.tf': `module "a" { source = "${source}" }` })
+    const stdout = expect.stringContaining(`main.tf:1: ${source} 1.0.0 has files in Git LFS, such as code.zip`)
+    expect(await warm(root)).toMatchObject({ code: 0, stdout })
+    for (const flag of ['--quiet', '--dry-run', '--no-follow-modules'])
+      expect(await warm(root, '--strict', flag), flag).toMatchObject({ code: 1, stdout })
+    expect((await warm(root, '--json')).stdout).toContain('"notCoveredCount":1,"pointerCount":1')
+    expect(await airGap.run('warm', root, '--strict', '--env', 'GIT_LFS_SKIP_SMUDGE=1')).not.toContain('LFS')
+  })
+
+  test('a pointer outside the called directories, or a picture that no file names, is only a warning', async () => {
+    const files = {
+      ...RULE,
+      'top/main.tf': '',
+      'top/code/main.tf': '',
+      'top/code/code.zip': POINTER,
+      'top/co/main.tf': '',
+      'top/caller/main.tf': 'module "code" { source = "../code" }',
+      'top/documented/main.tf': '# ![](diagram.png)',
+      'top/documented/diagram.png': POINTER,
+      'top/site/main.tf': `locals { logo = filebase64("\${path.module}/logo.png") }`,
+      'top/site/logo.png': POINTER,
+    }
+    const source = await publishModule('many', files, { directory: '//top' })
+    const stdout = expect.stringContaining('Git LFS')
+    for (const [directory, code] of Object.entries({ code: 1, co: 0, caller: 1, documented: 0, site: 1 }))
+      expect(await warm('--strict', `--module=${source}//${directory}`), directory).toMatchObject({ code, stdout })
+  })
+
+  test.each([
+    ['rule', RULE],
+    ['pointer', { 'code.zip': POINTER }],
+  ])('a Git LFS %s alone is not reported', async (name, files) => {
+    expect(await airGap.run('warm', '--strict', await publishModule(name, files))).not.toContain('LFS')
+  })
+
+  test('a new version with Git LFS pointers is no gap in export or import', async () => {
+    for (const [version, files] of Object.entries({ '1.0.0': {}, '1.1.0': { ...RULE, 'code.zip': POINTER } })) {
+      const source = await publishModule('grown', files, { version })
+      await airGap.run('warm', source, version)
+      const file = await airGap.export(source, '--strict')
+      expect(await runAdminCommand(airGap.sealed, 'import', '--strict', file)).toMatchObject({ code: 0 })
+    }
+  })
+
+  test('export --layout mirror --strict succeeds, and names the modules and repositories that it leaves out', async () => {
+    await airGap.testbed.origin.publish({ provider: 'acme/static', version: '1.0.0' })
+    const [source, repository] = [await publishModule('static', {}), getGitItemName('static-1.0.0')]
+    await airGap.pin('static', 'acme/static', source, repository)
+    const command = ['export', airGap.testbed.newPath(), '--layout=mirror', '--strict']
+    expect(await airGap.run(...command, '--pins=static')).toContain(`leaves out ${source} 1.0.0, ${repository};`)
+    expect(await airGap.run(...command, 'acme/static', '1.0.0')).not.toContain('leaves out')
+  })
+})
+
+test('a platform with broken metadata fails only warm --platform all --strict, also after a restart', async () => {
+  const { origin } = airGap.testbed
+  await origin.publish({
+    provider: 'acme/broken',
+    version: '1.0.0',
+    platforms: ['linux_amd64', 'darwin_arm64'],
+    document: (given, name) => (name === 'darwin_arm64' ? { ...given, shasum: 'a'.repeat(64) } : given),
+  })
+  const all = ['acme/broken@1.0.0', '--platform=all']
+  const stdout = expect.stringContaining('acme/broken 1.0.0: darwin_arm64 is left out')
+  expect(await warm(...all)).toMatchObject({ code: 0, stdout })
+  expect(await warm(...all, '--strict')).toMatchObject({ code: 1, stdout })
+  await airGap.run('warm', 'acme/broken@1.0.0', '--strict')
+  await airGap.online.restart()
+  expect(await warm(...all, '--strict', '--dry-run')).toMatchObject({ code: 1, stdout })
+  await airGap.online.restart()
+  using _ = origin.fault({ provider: 'acme/broken' }, { status: 403 })
+  expect(await warm(...all, '--strict')).toMatchObject({ code: 1, stdout: expect.stringContaining('may be left out') })
+})
