@@ -131,12 +131,12 @@ function checkDirectMethod(methods: readonly InstallationMethod[], file: LoadedC
   const { formatLocation, registry } = file
   const rules = new InstallationMethodMatcher(registry)
   const served = servedOrigins(file).flatMap((host) => rules.sampleProviders(host, methods))
-  if (direct === undefined) {
+  if (direct === undefined || direct.exclude.some(({ text }) => text === '*/*/*')) {
     if (served.every((provider) => methods.some((method) => rules.matches(method, provider)))) return []
     const included = network.include.map(({ text }) => text).join(', ')
     const limits = included === '' ? 'excludes some providers' : `is limited to ${included}`
     const text = `${formatLocation(network.line)}: network_mirror ${limits}, and without direct clients find no other provider`
-    return [report.warning(text, 'Add a direct block that excludes the same, or remove the limit.')]
+    return [report.warning(text, 'Use a direct block that excludes only what the mirror serves, or remove the limit.')]
   }
   const twice = served.filter((provider) => rules.matches(network, provider) && rules.matches(direct, provider))
   if (twice.length === 0) return []

@@ -17,6 +17,7 @@
         network_mirror {
           url = "https://localhost:8443/providers/"
         }
+        direct { exclude = ["*/*/*"] }
       }
 - apiVersion: apps/v1
   kind: StatefulSet

@@ -157,6 +157,12 @@ describe("doctor's check of include and exclude patterns", () => {
     expect((await examine(await write('terraformrc', installation(['*/*/*'])))).complaints).toEqual([])
   })
 
+  test('accepts a direct block that excludes everything, unless that leaves providers without a source', async () => {
+    expect((await examine(await write('terraformrc', installation([], ['*/*/*'])))).complaints).toEqual([])
+    const { complaints } = await examine(await write('terraformrc', installation(['hashicorp/*'], ['*/*/*'])))
+    expect(complaints).toEqual([expect.stringContaining('is limited to hashicorp/*')])
+  })
+
   test('finds the one provider among hundreds that the direct block does not exclude', async () => {
     const all = Array.from({ length: 400 }, (_, index) => `registry.terraform.io/team${index % 40}/provider${index}`)
     const same = await examine(await write('terraformrc', installation(all, all)))

@@ -143,6 +143,9 @@ function formatProviderInstallation(options: ClientConfigurationOptions, origins
   else if (bypassesNetworkMirror) {
     lines.push('  # The host blocks below send these requests to the mirror too.')
     lines.push('  direct {', `    include = ${formatList(withPort)}`, '  }')
+  } else {
+    // If a file has no direct block, Terragrunt's provider cache adds one, and installs what a policy hides.
+    lines.push('  direct { exclude = ["*/*/*"] }')
   }
   lines.push('}')
   return [...(withPort.length > 0 ? explainPorts(withPort, door) : []), ...lines]

@@ -52,7 +52,7 @@ describe('terramirror client-config', () => {
   ])('$args: prints a configuration for $url, and nothing else', async ({ args, url }) => {
     expect(await run(...args)).toEqual({
       code: 0,
-      stdout: `provider_installation {\n  network_mirror {\n    url = "${url}"\n  }\n}\n`,
+      stdout: `provider_installation {\n  network_mirror {\n    url = "${url}"\n  }\n  direct { exclude = ["*/*/*"] }\n}\n`,
       stderr: '',
     })
   })

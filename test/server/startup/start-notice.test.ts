@@ -35,7 +35,7 @@ describe('the startup notice', () => {
       expect(stderr).toBe('')
       expect(stdout.split('\n')).toEqual([join(cwd, 'terramirror.tfrc'), caBundleFile, ''])
       expect(await readFile(join(cwd, 'terramirror.tfrc'), 'utf8')).toBe(
-        'provider_installation {\n  network_mirror {\n    url = "https://localhost:8443/providers/"\n  }\n}\n',
+        'provider_installation {\n  network_mirror {\n    url = "https://localhost:8443/providers/"\n  }\n  direct { exclude = ["*/*/*"] }\n}\n',
       )
     },
   )

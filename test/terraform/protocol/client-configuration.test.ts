@@ -21,9 +21,9 @@ function withoutComments(text: string): string {
 }
 
 describe('the generated CLI configuration', () => {
-  test('has only a network_mirror block for the network mirror protocol', () => {
+  test('makes the network mirror the only source of providers', () => {
     expect(format({})).toBe(
-      'provider_installation {\n  network_mirror {\n    url = "https://mirror.example/providers/"\n  }\n}\n',
+      'provider_installation {\n  network_mirror {\n    url = "https://mirror.example/providers/"\n  }\n  direct { exclude = ["*/*/*"] }\n}\n',
     )
   })
 
@@ -45,7 +45,7 @@ describe('the generated CLI configuration', () => {
     for (const host of ['registry.terraform.io', 'registry.opentofu.org']) {
       expect(text).toContain(
         `host "${host}" {\n  services = {\n    "providers.v1" = "https://mirror.example/behind/v1/providers/${host}/"\n` +
-          `    "modules.v1"   = "https://mirror.example/behind/v1/modules/${host}/"\n  }\n}\n`,
+          `    "modules.v1"   = "https://mirror.example/behind/v1/modules/${host}/"\n  }\n  direct { exclude = ["*/*/*"] }\n}\n`,
       )
     }
     expect(text).toMatch(/# .*undocumented/)

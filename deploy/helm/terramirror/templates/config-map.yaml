@@ -13,5 +13,6 @@ data:
       network_mirror {
         url = "https://localhost:{{ (.Values.config.listen).port | default 8443 | int }}/providers{{ if eq (toString (.Values.config.archives).uncompressed) "true" }}-uncompressed{{ end }}/"
       }
+      direct { exclude = ["*/*/*"] }
     }
   {{- end }}
