@@ -63,7 +63,7 @@ describe('the client configuration', () => {
     const directory = '/path/to/terramirror/data/trust'
     const files = { caBundleFile: `${directory}/ca-bundle.pem`, caFile: `${directory}/ca.pem`, adminUrl: undefined }
     const notice = formatStartNotice(config, { url: 'https://localhost:8443/', ...files })
-    const pasted = notice.slice(notice.indexOf('cat >'), notice.indexOf('terraform init') + 'terraform init'.length)
+    const pasted = notice.slice(notice.indexOf('dir='), notice.indexOf('terraform init') + 'terraform init'.length)
     expect(pasted).toContain('network_mirror')
     expect(readme).toContain(pasted.replaceAll("'/path", '/path').replaceAll("pem'", 'pem'))
   })

@@ -1,10 +1,11 @@
 import { readFile, stat } from 'node:fs/promises'
-import { basename, resolve } from 'node:path'
+import { dirname, resolve } from 'node:path'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { decodeTextFileOrProblem } from '../base/files/text-file.ts'
+import { findTerraformUserDirectory, listCliConfigFiles } from '../client/exec/user-cli-configuration.ts'
 import { parseCliConfig } from '../terraform/hcl/cli-config.ts'
 import { HclFileError } from '../terraform/hcl/hcl-file-error.ts'
-import { TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
+import { CLI_CONFIG_FILE, TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
 import { diagnoseCliConfigCredentials, findMirrorRoutesInCliConfig } from './access/client-credentials.ts'
 import { stripUrlCredentials } from './access/url-credentials.ts'
 import type { LoadedCliConfigFile } from './cli-config-file.ts'
@@ -32,6 +33,7 @@ export async function diagnoseCliConfigFile(
   )
   const rules = [
     ...(await checkPermissions(cliConfig)),
+    ...(await checkOtherFiles(cliConfig)),
     ...settings.faults.map(({ line, message }) =>
       report.problem(`${formatLocation(line)}: ${message}`, 'Correct it: clients ignore this part.'),
     ),
@@ -72,7 +74,7 @@ export async function loadCliConfigForDoctor(
       const text = `${formatLocation(1)}: the file begins with a byte order mark (BOM), which clients reject`
       return report.problem(text, `Save it as UTF-8 without BOM. ${ignored}`)
     }
-    const client = /tofu/i.test(basename(file)) ? 'tofu' : 'terraform'
+    const client = /tofu[^/\\]*$|opentofu[/\\][^/\\]+\.tfrc$/i.test(file) ? 'tofu' : 'terraform'
     const settings = parseCliConfig(decoded.text, client)
     return { path, absolutePath: file, settings, formatLocation, registry: TERRAFORM_CLIS[client].registry, context }
   } catch (error) {
@@ -89,6 +91,38 @@ export async function loadCliConfigForDoctor(
       'Without this file, clients silently contact the registries directly.',
     )
   }
+}
+
+/** Warns if the rest of the user's configuration hides the file, or conflicts with it. */
+async function checkOtherFiles({
+  path,
+  absolutePath,
+  settings,
+  context,
+}: LoadedCliConfigFile): Promise<DoctorFinding[]> {
+  const { env } = context
+  const lists = [await listCliConfigFiles('terraform', env), await listCliConfigFiles('tofu', env)]
+  const files = new Set(
+    lists
+      .map((list) => list.map((file) => resolve(file)))
+      .filter((list) => list.includes(absolutePath))
+      .flat(),
+  )
+  if (!files.delete(absolutePath)) {
+    // A file elsewhere may be meant for another machine.
+    const directories = [findTerraformUserDirectory(), env.XDG_CONFIG_HOME && resolve(env.XDG_CONFIG_HOME, 'opentofu')]
+    if (!directories.includes(dirname(absolutePath))) return []
+    const variable = ['TF_CLI_CONFIG_FILE', 'TERRAFORM_CONFIG'].find((name) => env[name])
+    const remedy = variable ? `Unset ${variable}, or edit the file that it names.` : `Move it to ${CLI_CONFIG_FILE}.`
+    return [report.warning(`clients do not read ${path}`, remedy)]
+  }
+  if (settings.installations.length === 0) return []
+  const others = await Promise.all([...files].map((file) => loadCliConfigForDoctor(file, '', context)))
+  return others.flatMap((other) => {
+    if ('verdict' in other || other.settings.installations.length === 0) return []
+    const text = `${other.path} has a provider_installation block too, and clients accept only one`
+    return [report.warning(text, 'Combine them into one.')]
+  })
 }
 
 /** Warns if other users can read a file that contains a token. */

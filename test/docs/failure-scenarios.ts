@@ -34,6 +34,7 @@ export const FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>> = {
   'configuration-not-read': (setup) => ({
     env: { ...airGappedEnv(setup), TF_CLI_CONFIG_FILE: '/nowhere/terramirror.tfrc' },
   }),
+  'two-installation-blocks': ({ mirror }) => ({ cliConfig: networkMirrorConfig(mirror.baseUrl).repeat(2) }),
   'sign-in-page': ({ brokenServers }) => ({ url: brokenServers.html }),
   'media-type': ({ brokenServers }) => ({ url: brokenServers.plainText }),
   'token-missing': ({ guarded }) => ({ url: guarded.baseUrl }),

@@ -19,7 +19,7 @@ const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const NOT_CLONED = ['node_modules', 'data', 'build', 'dist', '.git', 'test', 'coverage', 'config.yaml']
 const page = readFileSync(join(ROOT, 'docs', 'quick-start.md'), 'utf8')
 const commands = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, block = '']) => block)
-const [start = '', project = '', client = '', look = '', startSealed = '', again = '', testRegistry = ''] = commands
+const [start = '', project = '', client = '', look = '', startSealed = '', again = '', , testRegistry = ''] = commands
 
 /** A clone with its packages, and a test origin that plays registry.terraform.io. */
 interface Sandbox {
@@ -32,7 +32,7 @@ interface Sandbox {
 test.skipIf(terraformAvailable() === undefined)(
   'the commands in docs/quick-start.md work as written',
   async () => {
-    expect(commands).toHaveLength(7)
+    expect(commands).toHaveLength(8)
     expect(start).toBe('npm ci && npm start\n')
     // A separate test runs the commands that this one prints.
     expect(testRegistry).toBe('npm run origin\n')

@@ -14,6 +14,7 @@ import {
 import { CI_SYSTEMS, type CiSystem } from '../../terraform/protocol/ci-system.ts'
 import {
   CA_PATH_PLACEHOLDER,
+  CLI_CONFIG_FILE,
   type ClientMirrorProtocol,
   formatClientConfiguration,
   isBearerToken,
@@ -21,12 +22,14 @@ import {
   TOKEN_ENV_VARIABLE,
   TOKEN_PLACEHOLDER,
 } from '../../terraform/protocol/client-configuration.ts'
+import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import {
   formatGitClientConfiguration,
   GIT_SETUP_SNIPPET_FORMATS,
   type GitSetupSnippetFormat,
 } from '../../terraform/protocol/git-client-configuration.ts'
 import type { MirroredGitHosts } from '../../terraform/protocol/git-rules.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { PROGRAM_NAMES } from '../../terraform/protocol/programs.ts'
 import { formatVersionManagerSetup } from '../../terraform/protocol/version-manager-setup.ts'
 import { connectToMirror } from '../connect-to-mirror.ts'
@@ -36,13 +39,17 @@ import { addCaTrustOptions } from './connection-options.ts'
 import { withDefaultMirrorHint } from './mirror-options.ts'
 
 const EXAMPLES = `
-Start with the default, a network_mirror block. It covers providers, and needs nothing installed on the client.
-To get modules, git sources and sign-in too, use "terramirror exec", which needs no configuration file.
-Use host blocks (--protocol host) only as a fallback, if you need modules and cannot install terramirror.
+The default is a network_mirror block, which covers only providers. With it, "init -upgrade" shrinks a lock file to one
+platform (except with OpenTofu 1.12's trust_all_hashes at an online mirror), and a bare "providers lock" bypasses it.
+If your team uses modules, several platforms or Terragrunt, use host blocks (--protocol host) or "terramirror exec".
+
+Save the output as ${CLI_CONFIG_FILE}, and delete that file to stop using the mirror.
+If you have $XDG_CONFIG_HOME/opentofu and no ~/.terraform.d, use the first directory: the second would hide it.
+If you already have a provider_installation block or set TF_CLI_CONFIG_FILE, edit that block or file instead.
 
 Examples:
-  terramirror client-config > ~/.terraformrc
-  terramirror client-config --for tofu --direct --base-url https://mirror.example.com/ > ~/.tofurc
+  terramirror client-config > ${CLI_CONFIG_FILE}
+  terramirror client-config --for tofu --direct --base-url https://mirror.example.com/
   terramirror client-config --token --config /etc/terramirror/config.yaml
   terramirror client-config --job gitlab --token
   terramirror client-config --job github --jwt
@@ -141,6 +148,7 @@ async function printConfiguration(options: Options): Promise<void> {
   }
   const text = format(options, mirror)
   process.stdout.write(text)
+  warnOfLostServices(text, mirror)
   if (text.includes(CA_PATH_PLACEHOLDER)) {
     process.stderr.write(
       `Replace ${CA_PATH_PLACEHOLDER} with the client's copy of trust/ca-bundle.pem from the mirror's data directory.\n`,
@@ -153,6 +161,18 @@ async function printConfiguration(options: Options): Promise<void> {
       `This mirror ${mirror.wasQueried ? 'was queried with' : 'requires'} credentials; add --token, or --jwt for a job.\n`,
     )
   }
+}
+
+/** The warning is a comment, so that the file stays valid if both streams end up in it, as with `docker exec -t`. */
+function warnOfLostServices(text: string, { origins }: MirrorInfo): void {
+  const hosts = (origins as Hostname[]).filter(
+    (host) => text.includes(`/v1/modules/${host}/`) && !findClientByDefaultRegistry(host),
+  )
+  if (hosts.length === 0) return
+  process.stderr.write(
+    `# Warning: a host block replaces all services of its host, so it cuts off any "cloud" backend and "login" at ${hosts.join(', ')}.\n` +
+      '# If you need them, remove the host and credentials blocks of that host, or use "terramirror exec".\n',
+  )
 }
 
 function printInstallerConfiguration({ baseUrl, programs, hasPrivateCa, needsCredentials }: MirrorInfo): void {

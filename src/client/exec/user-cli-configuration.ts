@@ -23,7 +23,7 @@ export async function readUserCliConfiguration(
   warn: (text: string) => void,
 ): Promise<Hcl1Item[]> {
   const merged: Hcl1Item[] = []
-  for (const file of await listFiles(client, env)) {
+  for (const file of await listCliConfigFiles(client, env)) {
     try {
       const text = await readFile(file, 'utf8')
       parseCliConfig(text, client)
@@ -114,7 +114,8 @@ function findOverride(env: NodeJS.ProcessEnv): string | undefined {
   return env.TF_CLI_CONFIG_FILE || env.TERRAFORM_CONFIG || undefined
 }
 
-async function listFiles(client: TerraformOrTofu, env: NodeJS.ProcessEnv): Promise<string[]> {
+/** The files that the client reads, in its order. */
+export async function listCliConfigFiles(client: TerraformOrTofu, env: NodeJS.ProcessEnv): Promise<string[]> {
   const override = findOverride(env)
   if (override !== undefined) return [override]
   const { APPDATA = '', XDG_CONFIG_HOME } = process.env

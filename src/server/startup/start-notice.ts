@@ -4,6 +4,7 @@ import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import { isWildcardBindAddress } from '../../base/tls/certificate-names.ts'
 import type { Config } from '../../config/schema.ts'
 import {
+  CLI_CONFIG_REMOVAL,
   formatCliConfigShellSetup,
   formatClientConfiguration,
   networkMirrorUrl,
@@ -54,7 +55,8 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
   }
   const token = config.auth?.anonymous === 'refuse' ? TOKEN_PLACEHOLDER : undefined
   lines.push(
-    `To start with providers, ${token ? `replace ${token} and ` : ''}paste this into a shell (OpenTofu reads the same file and variables):`,
+    `To start with providers, ${token ? `replace ${token} and ` : ''}paste this into a shell (tofu works the same way).`,
+    'If you already have a provider_installation block or set TF_CLI_CONFIG_FILE, edit that block or file instead.',
     '',
     ...formatCliConfigShellSetup(
       formatClientConfiguration({
@@ -68,7 +70,8 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
     ),
   )
   if (server.caBundleFile !== undefined) lines.push(`export SSL_CERT_FILE=${shellQuote(server.caBundleFile)}`)
-  lines.push('terraform init', '', ...execLines(config, server), '')
+  lines.push('terraform init', '', 'The file applies to all your projects until you remove it:', CLI_CONFIG_REMOVAL)
+  lines.push('', ...execLines(config, server), '')
   if (isWildcardBindAddress(config.listen.host) && config.publicUrl === undefined) {
     lines.push(
       'Other machines cannot use the name localhost: set publicUrl, so that the setup page and the certificate contain the right name.',
@@ -83,13 +86,13 @@ function execLines({ auth }: Config, { url, caFile }: StartNoticeServerInfo): st
   const mirror = `${shellQuote(url)}${caFile === undefined ? '' : ` --ca-file ${shellQuote(caFile)}`}`
   const token = auth?.anonymous === 'refuse' ? `${TOKEN_ENV_VARIABLE}=${TOKEN_PLACEHOLDER} ` : ''
   return [
-    'To get registry modules too, and a faster init, use the terramirror command instead:',
+    'For modules, lock files for several platforms, Terragrunt or a faster init, use the terramirror command instead:',
     '',
     ...(auth?.login === undefined
       ? [`${token}terramirror exec --mirror ${mirror} -- terraform init`]
       : [`terramirror login ${mirror}`, 'terramirror exec -- terraform init']),
     '',
-    'If you need modules and cannot install that command, the setup page has host blocks as a fallback.',
+    'Or use the host blocks on the setup page, which need no extra software.',
   ]
 }
 

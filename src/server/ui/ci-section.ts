@@ -4,6 +4,7 @@ import {
   CA_PATH_PLACEHOLDER,
   formatCliConfigShellSetup,
   formatClientConfiguration,
+  formatTrustShellSetup,
   type TerraformOrTofu,
 } from '../../terraform/protocol/client-configuration.ts'
 import { NETWORK_MIRROR_SNIPPET_VARIANTS, SETUP_PAGE_TERRAFORM_CLIS } from './client-section.ts'
@@ -38,7 +39,7 @@ export const CI_CREDENTIALS_RADIO_GROUP: RadioGroup = {
 
 /** The set-up of a CI job that needs no credentials. */
 export function renderAnonymousCiSection(options: CiSetupOptions): HtmlMarkup {
-  return section(html`<p>A job needs only two environment variables, which any CI system can set. The files that they point to contain no secrets.</p>
+  return section(html`<p>This script works in any CI system, and contains no secrets. If jobs share a home directory, the file applies to all of them.</p>
 ${SETUP_PAGE_TERRAFORM_CLIS.map(
   ({ value, label }) =>
     html`<div data-client="${value}">${renderCodeBlock({ caption: `Shell, before ${label} runs`, code: jobScript(value, options) })}</div>`,
@@ -64,7 +65,7 @@ function section(content: HtmlMarkup): HtmlMarkup {
 <h2 id="jobs">In CI</h2>
 <div class="content">
 ${content}
-<p>This covers providers. For modules and git sources too, run <a href="#exec"><code>terramirror exec</code></a> in the job instead.</p>
+<p>This covers providers. If your team uses modules, several platforms or Terragrunt, run <a href="#exec"><code>terramirror exec</code></a> in the job instead, or use <a href="#host"><code>host</code> blocks</a>.</p>
 </div>
 </section>`
 }
@@ -90,10 +91,6 @@ function jobBlocks(options: CiSetupOptions, credentials: CiJobAuthMethod): HtmlM
 
 function jobScript(client: TerraformOrTofu, { baseUrl, hasPrivateCa }: CiSetupOptions): string {
   const configuration = formatClientConfiguration({ client, door: 'mirror', direct: false, baseUrl, origins: [] })
-  const trust = [
-    '# ca.pem is the certificate from “Trust its certificate” above.',
-    'cat /etc/ssl/certs/ca-certificates.crt ca.pem > ca-bundle.pem',
-    'export SSL_CERT_FILE="$PWD/ca-bundle.pem"',
-  ]
+  const trust = ['# ca.pem is the certificate from “Trust its certificate” above.', ...formatTrustShellSetup('ca.pem')]
   return `${[...formatCliConfigShellSetup(configuration), ...(hasPrivateCa ? trust : []), `${client} init`].join('\n')}\n`
 }

@@ -22,7 +22,7 @@ export function renderGitSetupSection(
     token,
   })
   return html`<section aria-labelledby="git">
-<h2 id="git">Fallback: git without exec</h2>
+<h2 id="git">Git without exec</h2>
 <div class="content">
 <p>Modules with a <code>git::</code> source are fetched by git. If you cannot use <code>exec</code>, add this to git’s configuration, and they come from this mirror too.</p>
 ${renderCodeBlock({ caption: '~/.gitconfig', code })}

@@ -1,5 +1,6 @@
 import { X509Certificate } from 'node:crypto'
 import { html } from 'hono/html'
+import { formatTrustShellSetup } from '../../terraform/protocol/client-configuration.ts'
 import { type CodeBlock, type HtmlMarkup, renderCodeBlock } from './code-block.ts'
 import { type RadioGroup, renderRadioGroup } from './radio-group.ts'
 
@@ -26,10 +27,10 @@ const systemsFor = (bundle: string): readonly System[] => [
       },
       {
         caption: 'One shell only',
-        code: `curl --cacert ca.pem --output ca-bundle.pem ${bundle}\nexport SSL_CERT_FILE="$PWD/ca-bundle.pem"\n`,
+        code: `${formatTrustShellSetup('ca.pem').join('\n')}\n`,
       },
     ],
-    note: 'SSL_CERT_FILE replaces the system’s roots, so ca-bundle.pem has both: the public roots and ca.pem. On the mirror’s own machine both files are in trust/ in its data directory.',
+    note: 'On the mirror’s own machine, ca.pem is in trust/ in its data directory.',
   },
   {
     value: 'macos',
@@ -58,10 +59,10 @@ const systemsFor = (bundle: string): readonly System[] => [
       },
       {
         caption: 'An image that cannot be rebuilt: mount one file',
-        code: 'docker run -v "$PWD/ca-bundle.pem:/etc/terramirror-ca.pem:ro" -e SSL_CERT_FILE=/etc/terramirror-ca.pem "$IMAGE"\n',
+        code: `curl --cacert ca.pem --output ca-bundle.pem ${bundle}\ndocker run -v "$PWD/ca-bundle.pem:/etc/ssl/certs/terramirror.pem:ro" "$IMAGE"\n`,
       },
     ],
-    note: 'To download ca-bundle.pem, see “Linux”.',
+    note: 'ca-bundle.pem has the public roots and ca.pem. If the image sets SSL_CERT_DIR, mount the file in that directory.',
   },
 ]
 

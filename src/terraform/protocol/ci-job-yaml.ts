@@ -8,6 +8,7 @@ import {
   CA_PATH_PLACEHOLDER,
   type ClientConfigurationOptions,
   formatClientConfiguration,
+  formatTrustShellSetup,
   type TerraformOrTofu,
   TOKEN_ENV_VARIABLE,
 } from './client-configuration.ts'
@@ -145,19 +146,23 @@ function mountJwt(audience: string): string[] {
   ]
 }
 
-/** The file has a private directory outside of the checkout, so that the token gets into no artifact or cache. */
+/**
+ * The file has a private directory outside of the checkout, so that the token gets into no artifact or cache. In
+ * `~/.terraform.d`, jobs that share a machine would send each other's tokens.
+ */
 function formatScript(options: CiJobYamlOptions, makeDirectory = 'mktemp -d'): string[] {
   const { client, credentials, gitHosts: hosts, hasPrivateCa } = options
   const token = credentials && TOKEN_SUBSTITUTION_MARKER
   const git = Object.keys(hosts).length === 0 ? [] : formatGitShellExports({ ...options, hosts, token })
   return [
     ...(credentials?.kind === 'token' ? [`: "\${${TOKEN_ENV_VARIABLE}:?is not among the secrets of this job}"`] : []),
+    '# For a runner without a CLI configuration of its own. Pass tokens for other hosts as TF_TOKEN_* variables.',
     `TF_CLI_CONFIG_FILE="$(${makeDirectory})/terramirror.tfrc"`,
     'cat > "$TF_CLI_CONFIG_FILE" <<END',
     ...shellEscapeExceptToken(formatClientConfiguration({ ...options, token }).trimEnd()).split('\n'),
     'END',
     'export TF_CLI_CONFIG_FILE',
-    ...(hasPrivateCa ? [`export SSL_CERT_FILE=${CA_PATH_PLACEHOLDER}`] : []),
+    ...(hasPrivateCa ? formatTrustShellSetup(CA_PATH_PLACEHOLDER) : []),
     ...git,
     `${client} init`,
   ]

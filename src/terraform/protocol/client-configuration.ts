@@ -33,6 +33,12 @@ export const TOKEN_PREFIX = 'tmr_'
 export const TOKEN_PLACEHOLDER = 'YOUR_TOKEN'
 export const CA_PATH_PLACEHOLDER = '/path/to/ca-bundle.pem'
 
+/** Both clients and Terragrunt read this in addition to the user's own files, which `TF_CLI_CONFIG_FILE` would hide. */
+export const CLI_CONFIG_FILE = '~/.terraform.d/terramirror.tfrc'
+
+/** Undoes `formatCliConfigShellSetup`, also in another shell. */
+export const CLI_CONFIG_REMOVAL = `rm -f ${CLI_CONFIG_FILE} "$XDG_CONFIG_HOME/opentofu/terramirror.tfrc"`
+
 const BOTH_PROTOCOLS_NOTICE = [
   "# With both protocols, lock files get one platform only, and modules bypass the mirror under Terragrunt's provider cache.",
   '# "terramirror client-config --protocol host" avoids that.',
@@ -43,33 +49,24 @@ export function isBearerToken(text: string): boolean {
   return /^[\w.~+/-]+=*$/.test(text)
 }
 
-/** A client's names, and where it looks for its configuration. */
+/** A client's names and its default registry. */
 export interface TerraformCliInfo {
   readonly name: string
   /** The program. */
   readonly command: string
-  /** In the user's home. */
-  readonly file: string
-  /** On Windows. */
-  readonly windowsFile: string
   /** The registry of addresses without a host. */
   readonly registry: Hostname
 }
 
-/** OpenTofu reads Terraform's files too, where its own are missing. */
 export const TERRAFORM_CLIS: Readonly<Record<TerraformOrTofu, TerraformCliInfo>> = {
   terraform: {
     name: 'Terraform',
     command: 'terraform',
-    file: '~/.terraformrc',
-    windowsFile: '%APPDATA%\\terraform.rc',
     registry: 'registry.terraform.io' as Hostname,
   },
   tofu: {
     name: 'OpenTofu',
     command: 'tofu',
-    file: '~/.tofurc',
-    windowsFile: '%APPDATA%\\tofu.rc',
     registry: 'registry.opentofu.org' as Hostname,
   },
 }
@@ -97,13 +94,24 @@ export function formatClientConfiguration(options: ClientConfigurationOptions): 
   return blocks.map((lines) => `${lines.join('\n')}\n`).join('\n')
 }
 
-/** Lines for a POSIX shell that save a configuration in the current directory and point the client to it. */
+/** Lines for a POSIX shell that save a configuration beside the user's own. */
 export function formatCliConfigShellSetup(configuration: string): string[] {
   return [
-    "cat > terramirror.tfrc <<'END'",
+    // OpenTofu reads the tokens in its XDG directory only as long as ~/.terraform.d does not exist.
+    `dir=\${XDG_CONFIG_HOME:+$XDG_CONFIG_HOME/opentofu}`,
+    '[ -d "$dir" ] && [ ! -d ~/.terraform.d ] || dir=~/.terraform.d',
+    `mkdir -p "$dir" && cat > "$dir/terramirror.tfrc" <<'END'`,
     ...configuration.trimEnd().split('\n'),
     'END',
-    'export TF_CLI_CONFIG_FILE="$PWD/terramirror.tfrc"',
+  ]
+}
+
+/** Lines for a Linux shell that add a CA to those that clients trust. `SSL_CERT_FILE` would replace the user's own. */
+export function formatTrustShellSetup(caFile: string): string[] {
+  // Clients trust every file in the directory.
+  return [
+    `certs=$(mktemp -d) && cp ${caFile} "$certs"`,
+    `export SSL_CERT_DIR="$certs:\${SSL_CERT_DIR:-/etc/ssl/certs}"`,
   ]
 }
 

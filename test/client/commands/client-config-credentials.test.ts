@@ -30,6 +30,13 @@ test('a credentials block for an origin is printed only with its host block and 
   )
 })
 
+test('a host block for a private registry comes with a warning, which is also a valid comment', async () => {
+  const origins = '--set origins=[registry.terraform.io,app.terraform.io]'
+  for (const form of ['--protocol host', '--protocol both', '--protocol host --job pod'])
+    expect((await run(`${form} ${origins}`)).stderr).toMatch(/^# Warning: .*"login" at app\.terraform\.io\.\n# /)
+  for (const line of [origins, '--protocol host']) expect((await run(line)).stderr).toBe('')
+})
+
 test('the host of a credentials block is printed in Unicode, without the default port', async () => {
   expect((await run('--token --base-url https://xn--bcher-kva.example:443/')).stdout).toContain('"bücher.example" {')
 })
@@ -58,7 +65,12 @@ test('a generated CI job expands only its token, and writes the file to a privat
   const show = 'terraform() { stat -c %a "$(dirname "$TF_CLI_CONFIG_FILE")"; cat "$TF_CLI_CONFIG_FILE"; }\n'
   const env = { ...BASE_ENV, TMPDIR: directory.path, TERRAMIRROR_TOKEN: 'abc' }
   const { stdout } = await run(`--token abc --base-url ${url}`)
-  expect(execFileSync('sh', ['-ec', show + script], { env, encoding: 'utf8' })).toBe(`700\n${stdout}`)
+  expect(
+    execFileSync('sh', ['-ec', show + script.replace('/path/to/ca-bundle.pem', '/dev/null')], {
+      env,
+      encoding: 'utf8',
+    }),
+  ).toBe(`700\n${stdout}`)
 })
 
 test.each([

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { loadConfig } from '../../../src/config/load.ts'
 import { formatStartNotice, type StartNoticeServerInfo } from '../../../src/server/startup/start-notice.ts'
+import { BASE_ENV } from '../../programs.ts'
 import { createTempDirectory } from '../store/temp-directory.ts'
 import { SAMPLE_CA_PEM } from '../ui/sample-ca.ts'
 
@@ -29,12 +30,13 @@ describe('the startup notice', () => {
       await mkdir(cwd)
       const caBundleFile = join(cwd, 'ca-bundle.pem')
       const text = await notice([], { caBundleFile })
-      const pasted = text.slice(text.indexOf('cat >'), text.indexOf('terraform init'))
-      const script = `${pasted}\nprintf '%s\\n%s\\n' "$TF_CLI_CONFIG_FILE" "$SSL_CERT_FILE"\n`
-      const { stdout, stderr } = spawnSync(shell, ['-eu'], { input: script, cwd, encoding: 'utf8' })
+      const pasted = text.slice(text.indexOf('dir='), text.indexOf('terraform init'))
+      const script = `${pasted}\nprintf '%s\\n' "$SSL_CERT_FILE"\n`
+      const env = { ...BASE_ENV, HOME: cwd }
+      const { stdout, stderr } = spawnSync(shell, ['-eu'], { input: script, env, encoding: 'utf8' })
       expect(stderr).toBe('')
-      expect(stdout.split('\n')).toEqual([join(cwd, 'terramirror.tfrc'), caBundleFile, ''])
-      expect(await readFile(join(cwd, 'terramirror.tfrc'), 'utf8')).toBe(
+      expect(stdout.split('\n')).toEqual([caBundleFile, ''])
+      expect(await readFile(join(cwd, '.terraform.d/terramirror.tfrc'), 'utf8')).toBe(
         'provider_installation {\n  network_mirror {\n    url = "https://localhost:8443/providers/"\n  }\n  direct { exclude = ["*/*/*"] }\n}\n',
       )
     },
@@ -51,7 +53,7 @@ describe('the startup notice', () => {
   })
 
   it('the notice recommends the network mirror first, then exec, and host blocks last', async () => {
-    expect(await notice([])).toMatch(/network_mirror.*\nterramirror exec --mirror .*host blocks as a fallback/s)
+    expect(await notice([])).toMatch(/network_mirror.*\nterramirror exec --mirror .*host blocks/s)
   })
 
   it("the notice includes the CA's SHA-256 fingerprint", async () => {

@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import {
   type ClientConfigurationOptions,
-  formatCliConfigShellSetup,
   formatClientConfiguration,
 } from '../../../src/terraform/protocol/client-configuration.ts'
 
@@ -45,7 +44,7 @@ describe('the generated CLI configuration', () => {
     for (const host of ['registry.terraform.io', 'registry.opentofu.org']) {
       expect(text).toContain(
         `host "${host}" {\n  services = {\n    "providers.v1" = "https://mirror.example/behind/v1/providers/${host}/"\n` +
-          `    "modules.v1"   = "https://mirror.example/behind/v1/modules/${host}/"\n  }\n  direct { exclude = ["*/*/*"] }\n}\n`,
+          `    "modules.v1"   = "https://mirror.example/behind/v1/modules/${host}/"\n  }\n}\n`,
       )
     }
     expect(text).toMatch(/# .*undocumented/)
@@ -97,15 +96,5 @@ describe('the generated CLI configuration', () => {
     expect(text).toContain('exclude = ["bücher.example/*/*"]')
     expect(text).toContain('host "bücher.example" {')
     expect(text).toContain('https://mirror.example/v1/providers/xn--bcher-kva.example/')
-  })
-
-  test('the shell setup writes terramirror.tfrc and sets TF_CLI_CONFIG_FILE', () => {
-    expect(formatCliConfigShellSetup('a {\n}\n')).toEqual([
-      "cat > terramirror.tfrc <<'END'",
-      'a {',
-      '}',
-      'END',
-      'export TF_CLI_CONFIG_FILE="$PWD/terramirror.tfrc"',
-    ])
   })
 })

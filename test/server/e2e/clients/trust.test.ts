@@ -33,7 +33,6 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
     await using terraform = await createWorkspace({ providers: requireWidgetProvider(), cliConfig: '' })
 
     const snippet = extractSnippet(mirror.stdout)
-    expect(snippet).toContain('export TF_CLI_CONFIG_FILE=')
     expect(snippet).toContain('export SSL_CERT_FILE=')
     const run = await paste(snippet, terraform.dir)
     expect(run.code, run.output).toBe(0)
@@ -53,7 +52,7 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
     expect(await terraform.installed()).toEqual([WIDGET])
 
     const [exec = ''] = /^terramirror exec .*/m.exec(mirror.stdout) ?? []
-    const installed = `terramirror() { HOME=$PWD ${QUOTED_PROGRAM} "$@"; }`
+    const installed = `terramirror() { ${QUOTED_PROGRAM} "$@"; }`
     const withExec = await paste(`${installed}\nrm -r .terraform\n${exec}`, terraform.dir)
     expect(withExec).toMatchObject({ code: 0, output: expect.stringContaining('1 provider prepared') })
   })
@@ -163,14 +162,14 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
 
 /** Extracts the shell snippet from the output of `serve`. */
 function extractSnippet(notice: string): string {
-  const [, snippet] = /paste this into a shell[^\n]*:\n\n(.*?)\n\n/s.exec(notice) ?? []
+  const [, snippet] = /paste this into a shell.*?\n\n(.*?)\n\n/s.exec(notice) ?? []
   if (snippet === undefined) throw new Error(`no lines for a shell in: ${notice}`)
   return snippet
 }
 
 async function paste(snippet: string, cwd: string): Promise<{ code: number; output: string }> {
   // Without CHECKPOINT_DISABLE, the CLI checks online for a newer version.
-  const env = { ...BASE_ENV, CHECKPOINT_DISABLE: '1' }
+  const env = { ...BASE_ENV, HOME: cwd, CHECKPOINT_DISABLE: '1' }
   const child = spawn('bash', ['-e', '-c', snippet], { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], timeout: 60_000 })
   const code = new Promise<number>((resolve) => child.once('close', (code) => resolve(code ?? -1)))
   const output = await Promise.all([text(child.stdout), text(child.stderr)])
