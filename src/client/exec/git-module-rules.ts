@@ -2,7 +2,12 @@ import { chmod, writeFile } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { INSTALLED_MODULE_CHECKOUT_GLOBS, MODULE_INSTALL_DIRECTORY_GLOBS } from '../../terraform/protocol/git-rules.ts'
+import {
+  INSTALLED_MODULE_CHECKOUT_GLOBS,
+  MODULE_INSTALL_DIRECTORY_GLOBS,
+  TERRAGRUNT_CLONE_GLOB,
+  TERRAGRUNT_STORE_GLOB,
+} from '../../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../../terraform/protocol/git-version.ts'
 import {
   appendGitConfigParameters,
@@ -44,6 +49,7 @@ export async function writeGitRemoteHelperRules(
   if (!isGitProtocolAllowed(HELPER_NAME, readUserConfiguration(env), env)) return {}
   const { gitHelperFile, gitSettingsFile } = session
   const program = [process.execPath, fileURLToPath(HELPER), gitSettingsFile].map(shellQuote).join(' ')
+  const storeFile = `${gitHelperFile}-store`
   const rules = [
     formatGitSetting('remote.origin.vcs', HELPER_NAME),
     // Git starts a helper as `git remote-NAME`, so an alias works whatever the PATH is.
@@ -51,9 +57,16 @@ export async function writeGitRemoteHelperRules(
       `alias.remote-${HELPER_NAME}`,
       `!run() { eval "$(NODE_OPTIONS= ${program} $PPID "$@" </dev/null)"; }; run`,
     ),
+    formatGitSetting(includeKey(TERRAGRUNT_STORE_GLOB), storeFile),
   ]
-  await writeFile(gitHelperFile, rules.join(''), { flag: 'wx', mode: 0o644 })
-  await chmod(gitHelperFile, 0o644)
+  // The store fetches by URL. The helper hands protocols other than http and ssh back to git, which would loop.
+  const storeRules = routes
+    .filter(({ prefix }) => /^(?:https?:|ssh:|[^/]*@)/.test(prefix))
+    .map(({ prefix }) => formatGitSetting(`url.${HELPER_NAME}::${prefix}.insteadOf`, prefix))
+  for (const [file, lines] of Object.entries({ [gitHelperFile]: rules, [storeFile]: storeRules })) {
+    await writeFile(file, lines.join(''), { flag: 'wx', mode: 0o644 })
+    await chmod(file, 0o644)
+  }
   // Not GIT_CONFIG_COUNT, which scripts overwrite with their own settings.
   return { GIT_CONFIG_PARAMETERS: appendGitConfigParameters(listModuleGitConfigIncludes(session, env), env) }
 }
@@ -74,18 +87,15 @@ export async function writeGitInsteadOfRules(
       mode: 0o600,
     },
   )
-  const directories = [...MODULE_INSTALL_DIRECTORY_GLOBS, ...inDataDirectory('modules', env)]
-  return buildGitConfigIncludeEnv(
-    gitConfigFile,
-    env,
-    directories.map((each) => includeKey(`${each}/`)),
-  )
+  const directories = [...MODULE_INSTALL_DIRECTORY_GLOBS, ...inDataDirectory('modules/', env)]
+  return buildGitConfigIncludeEnv(gitConfigFile, env, directories.map(includeKey))
 }
 
 /** The entries that `writeGitRemoteHelperRules` adds to `GIT_CONFIG_PARAMETERS`, for modules and their submodules. */
 export function listModuleGitConfigIncludes({ gitHelperFile }: ExecSession, env: NodeJS.ProcessEnv): string[] {
   return [...INSTALLED_MODULE_CHECKOUT_GLOBS, ...inDataDirectory('modules/*', env)]
     .flatMap((tree) => [`${tree}/.git`, `${tree}/.git/modules/`])
+    .concat(TERRAGRUNT_STORE_GLOB, TERRAGRUNT_CLONE_GLOB)
     .map((directory) => `${includeKey(directory)}=${gitHelperFile}`)
 }
 

@@ -15,7 +15,7 @@ import { needsUnmirroredRefs, parseGitArguments, probeForwarderGitUrl } from './
 /**
  * `git-remote-helper SETTINGS_FILE ALIAS_PID REMOTE URL`. A git without a shim runs this when it connects to a module's
  * remote (see `git-module-rules.ts`). It prints a shell script that acts as a remote helper (gitremote-helpers(7)), for
- * either the forwarder or the host. Git has already applied the user's `insteadOf` rules to URL.
+ * either the forwarder or the host.
  */
 
 /**
@@ -41,7 +41,12 @@ socket.write((Buffer.byteLength(request) + 4).toString(16).padStart(4, '0') + re
 process.stdin.pipe(socket).pipe(process.stdout)`
 
 const { env } = process
-const [, , settingsFile = '', aliasPid = '', remote = '', url = ''] = process.argv
+const [, , settingsFile = '', aliasPid = '', remote = '', given = ''] = process.argv
+// Git applies only one `insteadOf` rule. In Terragrunt's store that was ours, so the user's are still to be applied.
+const url =
+  remote === 'origin'
+    ? given
+    : readGitOutput(['--git-dir=/dev/null', 'ls-remote', '--get-url', '--', given], env).trimEnd()
 const user = parseGitConfigList(readGitOutput(['config', '--list', '--null'], env))
 const values = new Map(user)
 
@@ -64,7 +69,7 @@ async function connectToForwarder(): Promise<string[] | undefined> {
 /** A remote helper must choose its connection before git tells it whether to fetch or to push. */
 function isDownload(): boolean {
   const { command, args } = parseGitArguments(readParentCommand(aliasPid).slice(1))
-  return (command === 'clone' || command === 'fetch') && !needsUnmirroredRefs(args)
+  return (command === 'clone' || command === 'fetch') && !needsUnmirroredRefs(command, args)
 }
 
 /** Empty if the system does not expose it. */
@@ -85,7 +90,7 @@ function readParentCommand(pid: string): string[] {
 /** Connects as git would by itself. */
 function connectToHost(): string[] {
   // Git passes the name of a remote that has no URL. Connecting to that would start this program again.
-  if (url === remote) return [`echo 'fatal: this repository has no remote "origin"' >&2; exit 128`]
+  if (url === 'origin') return [`echo 'fatal: this repository has no remote "origin"' >&2; exit 128`]
   const [, scheme] = /^([\w+.-]+):\/\//.exec(url) ?? []
   if (scheme === 'http' || scheme === 'https') return [startHelper(scheme, url)]
 

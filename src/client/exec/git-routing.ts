@@ -29,8 +29,10 @@ export function parseGitArguments(argv: readonly string[]): { options: string[];
 }
 
 /** The mirror lists only branches and tags. */
-export function needsUnmirroredRefs(args: readonly string[]): boolean {
-  return args.some((arg) => arg === '--mirror' || UNMIRRORED_REFS.test(arg))
+export function needsUnmirroredRefs(command: string, args: readonly string[]): boolean {
+  // A fetch of all refs gets what the mirror has, so that it works on a runner that reaches only the mirror.
+  const named = command === 'ls-remote' ? args : args.filter((arg) => !/^\+?refs\/\*/.test(arg))
+  return named.some((arg) => arg === '--mirror' || UNMIRRORED_REFS.test(arg))
 }
 
 /** The URL of a repository at the forwarder; undefined if no route covers it. */

@@ -22,7 +22,7 @@ const [, , settingsFile = '', ...argv] = process.argv
 const settings = JSON.parse(readFileSync(settingsFile, 'utf8')) as GitForwardingSettings
 const { options, command, args } = parseGitArguments(argv)
 
-const rules = isDownload() ? await findRules() : undefined
+const rules = needsUnmirroredRefs(command, args) || args.includes('--get-url') ? undefined : await findRules()
 if (rules !== undefined) {
   const file = `${settingsFile}-${randomUUID()}`
   writeFileSync(file, rules, { mode: 0o600 })
@@ -36,13 +36,6 @@ if (rules !== undefined) {
 function git(...query: string[]): string {
   const env = command === 'clone' ? { ...process.env, GIT_DIR: '/dev/null' } : process.env
   return readGitOutput([...options, ...query], env)
-}
-
-/** Requests for refs that the mirror does not list are left alone. */
-function isDownload(): boolean {
-  if (command === 'clone' || command === 'ls-remote') return !needsUnmirroredRefs(args) && !args.includes('--get-url')
-  // A fetch of all refs gets what the mirror has, so that it works on a runner that reaches only the mirror.
-  return !needsUnmirroredRefs(args.filter((arg) => !/^\+?refs\/\*/.test(arg)))
 }
 
 function listsAllRefs(): boolean {

@@ -7,6 +7,7 @@ import { promisify } from 'node:util'
 import { ENV_PRESERVING_EXEC_SCRIPT } from '../../base/runtime/env-preserving-exec.ts'
 import { shellQuote as quote } from '../../base/runtime/shell-quote.ts'
 import { TERRAFORM_CLIS } from '../../terraform/protocol/client-configuration.ts'
+import { TERRAGRUNT_STORE_GLOB } from '../../terraform/protocol/git-rules.ts'
 import { findOnPath } from './child-process.ts'
 import { appendGitConfigParameters } from './git-configuration.ts'
 import { listModuleGitConfigIncludes } from './git-module-rules.ts'
@@ -24,7 +25,8 @@ const DOWNLOAD_DIRECTORIES = [
   '.terraform',
   '.terragrunt-cache',
   '.terragrunt-stack',
-  'terragrunt/cas',
+  TERRAGRUNT_STORE_GLOB.slice(0, -1),
+  'terragrunt-cas-fetch-*',
   `${TERRAGRUNT_HASH}/${TERRAGRUNT_HASH}`,
   'getter[0-9]*/temp',
 ]

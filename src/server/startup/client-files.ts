@@ -32,7 +32,7 @@ function formatFiles({ listen, origins, git }: Config): Record<string, string> {
   const common = { client: 'terraform', baseUrl: `http://${listen.host}:${listen.port}/` } as const
   const rules = formatGitClientConfiguration({ ...common, target: 'gitconfig', hosts: git, hasPrivateCa: false })
   const inModules = MODULE_INSTALL_DIRECTORY_GLOBS.map(
-    (directory) => `[includeIf "gitdir:**/${directory}/"]\n\tpath = git-rules\n`,
+    (directory) => `[includeIf "gitdir:**/${directory}"]\n\tpath = git-rules\n`,
   )
   return {
     'cli.tfrc': formatClientConfiguration({ ...common, door: 'host', direct: false, origins: Object.keys(origins) }),

@@ -6,14 +6,21 @@ export const REVALIDATE_GIT_REFS_HEADER = 'terramirror-revalidate'
 
 /** Terragrunt keeps a source below two hashes, wherever its cache is. */
 const HASH = '?'.repeat(27)
+/** The bare repositories of Terragrunt's content store. The directories above it are often symbolic links. */
+export const TERRAGRUNT_STORE_GLOB = `store/git/${'?'.repeat(16)}/`
+/** The temporary bare clone that Terragrunt tries if a fetch into that store fails. */
+export const TERRAGRUNT_CLONE_GLOB = 'terragrunt-cas-*'
 /** Where clients and Terragrunt put modules, as patterns for git's `includeIf`. */
 export const MODULE_INSTALL_DIRECTORY_GLOBS = [
-  '.terraform',
-  '.terraform?*/modules',
-  '.terragrunt-cache',
-  '.terragrunt-stack',
-  `${HASH}/${HASH}`,
-  'getter*/temp',
+  '.terraform/',
+  '.terraform?*/modules/',
+  '.terragrunt-cache/',
+  '.terragrunt-stack/',
+  `${HASH}/${HASH}/`,
+  'getter*/temp/',
+  'terragrunt-cas-fetch-*/',
+  TERRAGRUNT_STORE_GLOB,
+  TERRAGRUNT_CLONE_GLOB,
 ]
 /** The work trees of modules in those directories. Deeper repositories belong to hooks and provisioners. */
 export const INSTALLED_MODULE_CHECKOUT_GLOBS = [
@@ -23,6 +30,7 @@ export const INSTALLED_MODULE_CHECKOUT_GLOBS = [
   '.terragrunt-stack/*/*',
   `${HASH}/${HASH}`,
   'getter*/temp',
+  'terragrunt-cas-fetch-*',
 ]
 
 /** An alternative URL prefix of a git host. It stands for `path` below `https://HOST/`. */
