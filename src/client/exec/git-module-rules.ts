@@ -47,9 +47,8 @@ export async function writeGitRemoteHelperRules(
   if (routes.length === 0) return {}
   if (findGitVersionProblem(readGitOutput(['version'], env))) return {}
   if (!isGitProtocolAllowed(HELPER_NAME, readUserConfiguration(env), env)) return {}
-  const { gitHelperFile, gitSettingsFile } = session
+  const { gitHelperFile, gitStoreFile, gitSettingsFile } = session
   const program = [process.execPath, fileURLToPath(HELPER), gitSettingsFile].map(shellQuote).join(' ')
-  const storeFile = `${gitHelperFile}-store`
   const rules = [
     formatGitSetting('remote.origin.vcs', HELPER_NAME),
     // Git starts a helper as `git remote-NAME`, so an alias works whatever the PATH is.
@@ -57,13 +56,13 @@ export async function writeGitRemoteHelperRules(
       `alias.remote-${HELPER_NAME}`,
       `!run() { eval "$(NODE_OPTIONS= ${program} $PPID "$@" </dev/null)"; }; run`,
     ),
-    formatGitSetting(includeKey(TERRAGRUNT_STORE_GLOB), storeFile),
+    formatGitSetting(includeKey(TERRAGRUNT_STORE_GLOB), gitStoreFile),
   ]
   // The store fetches by URL. The helper hands protocols other than http and ssh back to git, which would loop.
   const storeRules = routes
     .filter(({ prefix }) => /^(?:https?:|ssh:|[^/]*@)/.test(prefix))
     .map(({ prefix }) => formatGitSetting(`url.${HELPER_NAME}::${prefix}.insteadOf`, prefix))
-  for (const [file, lines] of Object.entries({ [gitHelperFile]: rules, [storeFile]: storeRules })) {
+  for (const [file, lines] of Object.entries({ [gitHelperFile]: rules, [gitStoreFile]: storeRules })) {
     await writeFile(file, lines.join(''), { flag: 'wx', mode: 0o644 })
     await chmod(file, 0o644)
   }

@@ -20,6 +20,7 @@ export const PROVIDER_LINK_MODES = ['link', 'copy'] as const
 const DIRECTORY_PREFIX = 'terramirror-session-'
 const SETTINGS_FILE = 'session.json'
 const HELPER_SUFFIX = '.gitconfig'
+const STORE_SUFFIX = '.store.gitconfig'
 const LOCK_LIMIT_MS = 10_000
 /** More than the resolution of any file system's timestamps. */
 const BACKDATE_MS = 10_000
@@ -121,6 +122,11 @@ export class ExecSession {
     return this.directory + HELPER_SUFFIX
   }
 
+  /** The part of those rules that applies only in Terragrunt's content store. */
+  get gitStoreFile(): string {
+    return this.directory + STORE_SUFFIX
+  }
+
   /** Exists only if there are shims. */
   get gitSettingsFile(): string {
     return join(this.directory, 'git.json')
@@ -199,6 +205,6 @@ async function removeIfAbandoned(directory: string): Promise<void> {
 
 /** A failure must not replace the exit code of the command. */
 async function remove(directory: string): Promise<void> {
-  for (const path of [directory + HELPER_SUFFIX, directory])
+  for (const path of [directory + HELPER_SUFFIX, directory + STORE_SUFFIX, directory])
     await rm(path, { recursive: true, force: true, maxRetries: 2 }).catch(() => undefined)
 }

@@ -2,24 +2,32 @@ import { spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { globSync } from 'node:fs'
-import { chmod, readFile } from 'node:fs/promises'
+import { chmod, readFile, symlink } from 'node:fs/promises'
 import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients, findPrograms } from '../../clients.ts'
+import { freePort } from '../../fixtures/free-port.ts'
 import type { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { hasPrograms, runsAsRoot } from '../../prerequisites.ts'
-import { getClientCommandName, type LaptopRunResult, type TestLaptop, waitForProcessResult } from '../laptop.ts'
+import {
+  getClientCommandName,
+  type LaptopRunOptions,
+  type LaptopRunResult,
+  type TestLaptop,
+  waitForProcessResult,
+} from '../laptop.ts'
 import { ExecComparisonFixture } from './exec-comparison.ts'
 
 const [client] = findClients()
 const [terragrunt = ''] = findPrograms('terragrunt')
 const LOGIN = 'oauth2:git-token'
 const BASE = `https://${REGISTRY_HOST}/git/acme`
+const POLICY = { git: { exclude: [`${REGISTRY_HOST}/git/acme/banned`] } }
 const ARCHIVE = 'the real archive\n'
 
 type Setting = readonly [key: string, value: string]
@@ -47,10 +55,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   let world: ExecComparisonFixture
   let laptop: TestLaptop
   let live: TestGitRepository
+  let varied: TestGitRepository
   let large: TestGitRepository
 
   beforeAll(async () => {
-    world = await ExecComparisonFixture.open({ policy: { git: { exclude: [`${REGISTRY_HOST}/git/acme/banned`] } } })
+    world = await ExecComparisonFixture.open({ policy: POLICY })
     laptop = await world.addUser(client)
     const { stage } = world
     const paths: string[] = []
@@ -73,6 +82,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     await publish('outer', { submodule: await publish('middle', { submodule: open }) })
     const mixed = await publish('mixed', { submodule: await publish('private', { login: LOGIN }) })
     await publish('deep', { submodule: mixed })
+    varied = await publish('forms')
     live = await publish('live')
     live.git('config', 'http.receivepack', 'true')
 
@@ -253,6 +263,88 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       expect((await laptop.exec(['sh', '-c', script, terragrunt], { cwd, env })).stdout).toMatch(/# open$/)
     },
   )
+
+  describe.runIf(hasPrograms('terragrunt'))("Terragrunt's content store", () => {
+    const unit = (source: string) => `terraform {\n  source = "${source}"\n}\n`
+    const INIT = [terragrunt, 'run', '--all', '--non-interactive', '--experiment=cas', 'init']
+    const resetPath = () => ['env', `PATH=${laptop.env.PATH}`]
+    const readSources = (cwd: string) =>
+      Promise.all(
+        globSync('*/.terragrunt-cache/*/*/main.tf', { cwd })
+          .sort()
+          .map((file) => readFile(join(cwd, file), 'utf8')),
+      )
+    /** The store is empty, and behind a symbolic link. */
+    async function createEnv(gitconfig: string) {
+      const cache = await laptop.project({ gitconfig, 'volume/.keep': '' })
+      await symlink('volume', join(cache, 'terragrunt'))
+      return { XDG_CACHE_HOME: cache, GIT_CONFIG_GLOBAL: join(cache, 'gitconfig'), TG_TF_PATH: client?.program }
+    }
+
+    const forms: Record<string, string> = {}
+    beforeAll(async () => {
+      const sources = [
+        `git::${BASE}/forms.git?ref=TAG`,
+        `git::${BASE}/forms.git//sub?ref=BRANCH`,
+        `git::${BASE}/forms.git?ref=COMMIT`,
+        `git::ssh://git@${REGISTRY_HOST}/git/acme/forms.git?ref=SHORT`,
+        `git@${REGISTRY_HOST}:git/acme/forms.git?ref=TAG`,
+        `git::${BASE}/forms.git`,
+      ]
+      // The store fetches each commit only once.
+      for (const [n, source] of sources.entries()) {
+        const COMMIT = await varied.commit({ 'main.tf': `# ${n}`, 'sub/main.tf': '' }, { tag: `t${n}` })
+        varied.git('branch', `b${n}`)
+        const refs: Record<string, string> = { TAG: `t${n}`, BRANCH: `b${n}`, COMMIT, SHORT: COMMIT.slice(0, 8) }
+        forms[`${n}/terragrunt.hcl`] = unit(source.replace(/[A-Z]+$/, (kind) => refs[kind] ?? ''))
+      }
+    })
+
+    test.each(['exec', 'exec after a reset of the PATH', 'a sidecar'])(
+      'fetches every form of git source through %s',
+      async (setup) => {
+        // The host lists its refs, but no repository can fetch from it.
+        const env = await createEnv('[core]\nsshCommand = ~/ssh\n[includeIf "gitdir:**"]\npath = ~/no-host\n')
+        await laptop.write({ 'no-host': `[core]\nsshCommand = false\n[http "${BASE}"]\nproxy = 127.0.0.1:1\n` })
+        const cwd = await laptop.project(forms)
+        const { code, stderr } = await init(setup, { cwd, env })
+        expect({ code, stderr }).toEqual({ code: 0, stderr: expect.not.stringMatching(/falling back/i) })
+        expect(await readSources(cwd)).toEqual(Object.keys(forms).map((_, n) => `# ${n}`))
+        expect(globSync('volume/cas/store/git/*/repo', { cwd: env.XDG_CACHE_HOME })).not.toEqual([])
+        expect(globSync('terramirror-*', { cwd: laptop.tmp })).toEqual([])
+      },
+    )
+
+    test.each(['exec after a reset of the PATH', 'a sidecar'])(
+      'cannot fetch a denied repository with %s',
+      async (setup) => {
+        const cwd = await laptop.project({ 'a/terragrunt.hcl': unit(`git::${BASE}/banned.git?ref=main`) })
+        const stderr = expect.stringContaining('falling back to temporary clone')
+        expect(await init(setup, { cwd, env: await createEnv('') })).toMatchObject({ code: 1, stderr })
+      },
+    )
+
+    test.each([`https://${LOGIN}@${REGISTRY_HOST}/`, `git@${REGISTRY_HOST}:`])(
+      "fetches a private source by the user's rule for %s after a reset of the PATH",
+      async (url) => {
+        const cwd = await laptop.project({ 'a/terragrunt.hcl': unit(`git::${BASE}/private.git?ref=main`) })
+        const env = await createEnv(
+          `[core]\nsshCommand = ~/ssh\n[url "${url}"]\ninsteadOf = https://${REGISTRY_HOST}/\n`,
+        )
+        expect((await laptop.exec([...resetPath(), ...INIT], { cwd, env })).stderr).not.toMatch(/falling back/i)
+        expect(await readSources(cwd)).toEqual(['# private'])
+      },
+    )
+
+    async function init(setup: string, options: LaptopRunOptions): Promise<LaptopRunResult> {
+      if (setup !== 'a sidecar') return await laptop.exec([...(setup === 'exec' ? [] : resetPath()), ...INIT], options)
+      const clientConfigDir = world.stage.newPath()
+      const listen = { port: await freePort(), tls: 'off' }
+      await using _sidecar = await world.stage.start({ clientConfigDir, listen, policy: POLICY })
+      const env = { ...options.env, GIT_CONFIG_NOSYSTEM: '0', GIT_CONFIG_SYSTEM: join(clientConfigDir, 'gitconfig') }
+      return await waitForProcessResult(laptop.start(INIT, { ...options, env }))
+    }
+  })
 
   test('serves modules to a program that git starts, and that resets the PATH', async () => {
     const env = {
