@@ -352,7 +352,12 @@ describe('other installers', () => {
   test.runIf(hasPrograms('curl'))('exec points TFENV_REMOTE at the mirror, unless the user has set it', async () => {
     await using laptop = await openLaptop(mirror)
     const file = terraform.archive.replace('/releases/releases.hashicorp.com', '')
-    const { summary } = await laptop.exec(['sh', '-c', `curl -fsS --noproxy '*' -o zip "$TFENV_REMOTE${file}"`])
+    const { summary } = await laptop.exec([
+      'sh',
+      '-c',
+      `curl -fsS --noproxy '*' -o zip "$TFENV_REMOTE${file}"; cp "$TFENV_HASHICORP_PGP_KEY" key`,
+    ])
+    expect(await readFile(join(laptop.home, 'key'), 'utf8')).toBe(site.key.asciiArmor)
     expect(await readFile(join(laptop.home, 'zip'))).toEqual(site.files.get(terraform.archive))
     expect(summary).toMatch(/^(1 cache hit, 0 downloads|0 cache hits, 1 download) through/)
     const own = await laptop.exec(['sh', '-c', 'echo $TFENV_REMOTE'], { env: { TFENV_REMOTE: 'https://own.example' } })

@@ -4,7 +4,6 @@ import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { type TerraformOrTofu, TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { tfenvRemoteUrl } from '../../terraform/protocol/version-manager-setup.ts'
 import type { ConnectedMirror } from '../mirror-connection.ts'
 import { recordExecModuleSubdirectory } from '../prepare/module-directory.ts'
 import { UnpackedProviderStore } from '../prepare/unpacked-provider-store.ts'
@@ -22,6 +21,7 @@ import {
 } from './run-client.ts'
 import { EXEC_SESSION_VARIABLE, ExecSession, type ExecSessionSettings } from './session.ts'
 import { writeShims } from './shims.ts'
+import { redirectTfenv } from './tfenv.ts'
 import { ExecTrafficRecorder } from './traffic-recorder.ts'
 import { isCliConfigurationPiped, readTerraformAndTofuCliConfig } from './user-cli-configuration.ts'
 
@@ -71,9 +71,7 @@ export async function execThroughMirror(
   }
   const session = await inTemporaryDirectory(() => ExecSession.create(settings, opened))
   forwarder.onLocation = (...located) => recordExecModuleSubdirectory(session, ...located)
-  const tfenv = profile.programs?.includes('terraform') && {
-    TFENV_REMOTE: own.TFENV_REMOTE || tfenvRemoteUrl(settings.url),
-  }
+  const tfenv = profile.programs?.includes('terraform') && (await redirectTfenv(session, own, warn))
   const env = { ...own, ...resolveOwnPaths(own), ...tfenv, [EXEC_SESSION_VARIABLE]: session.directory }
   const git = { url, secret, routes: listGitRewriteRoutes(profile, url, isBuiltIn) }
   const { variables, gitVariables, blocker } = await inTemporaryDirectory(() => intercept(session, git, env))

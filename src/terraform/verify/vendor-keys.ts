@@ -1,8 +1,10 @@
 import type { ProgramName } from '../protocol/programs.ts'
 
+export const HASHICORP_KEY_EXPIRY = Date.parse('2030-03-01')
+
 /** The public keys that sign the releases of each program. A test checks their fingerprints. */
 export const VENDOR_SIGNING_KEYS: Readonly<Record<ProgramName, string>> = {
-  // C874011F0AB405110D02105534365D9472D7468F, from github.com/hashicorp/hc-install. It expires on 2030-03-01.
+  // C874011F0AB405110D02105534365D9472D7468F, from github.com/hashicorp/hc-install.
   terraform: `-----BEGIN PGP PUBLIC KEY BLOCK-----
 
 mQINBGB9+xkBEACabYZOWKmgZsHTdRDiyPJxhbuUiKX65GUWkyRMJKi/1dviVxOX
