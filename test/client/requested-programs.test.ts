@@ -9,6 +9,7 @@ import { TestLaptop } from './laptop.ts'
 type Files = Record<string, string>
 
 const OFFERED = ['1.9.0', '1.9.7', '1.9.8', '1.10.0', '1.11.0-rc1'].map((each) => parseVersionOrThrow(each))
+const OFFERED_TOFU = [...OFFERED, ...['1.12.0', '1.12.6', '1.13.0'].map((each) => parseVersionOrThrow(each))]
 const requires = (range: string) => `terraform {\n  required_version = "${range}"\n}\n`
 
 /** Each version that is chosen in a subdirectory of a checkout, followed by its warnings. */
@@ -23,7 +24,7 @@ async function choose(files: Files, args = ['terraform'], ...versionFiles: strin
     versionFiles.map((file) => join(directory, file)),
   )
   return requested.flatMap((each) => {
-    const version = newestMatchingVersion(OFFERED, each.constraint)
+    const version = newestMatchingVersion(each.program.name === 'tofu' ? OFFERED_TOFU : OFFERED, each.constraint)
     return version ? [version, ...listProgramVersionConflicts(each, version)] : []
   })
 }
@@ -85,6 +86,36 @@ describe('required_version', () => {
     ['1.9.x', 'cannot be parsed'],
   ])('required_version "%s" is rejected, because it %s', async (range, reason) => {
     await expect(choose({ 'a.tf': requires(range) })).rejects.toThrow(reason)
+  })
+})
+
+describe("OpenTofu's language block", () => {
+  const language = (range: string) => `language {\n  compatible_with {\n    opentofu = "${range}"\n  }\n}\n`
+
+  test.each<[string, Files]>([
+    ['1.12.6', { 'a.tf': language('~> 1.12.0') + requires('1.9.7'), 'override.tf': requires('1.9.8') }],
+    ['1.12.0', { 'a.tofu.json': '{"language":{"compatible_with":{"opentofu":"1.12.0"}}}' }],
+    ['1.12.0', { 'a.tf': language('~> 1.12.0'), 'b.tofu': requires('!= 1.12.6') }],
+    ['1.12.6', { 'a.tofu': language('>= 1.12'), 'b.tf': requires('< 1.13') }],
+    ['1.12.6', { 'a.tf': language('1.9.7').replace('opentofu', 'other') + requires('~> 1.12.0') }],
+    ['1.12.0', { '.opentofu-version': '1.12.0', 'a.tf': requires('1.9.7') }],
+  ])('install tofu selects %s without a warning for %j', async (version, files) => {
+    expect(await choose(files, ['tofu'])).toEqual([version])
+  })
+
+  test.each([
+    ['1.13.0', 'a.tf', language('~> 1.12.0')],
+    ['1.13.0', 'a.tofu', requires('1.9.7')],
+    ['1.10.0', 'a.tf', requires('1.9.7')],
+  ])('a pin of %s comes first, with a warning about a range in %s that it checks', async (version, file, text) => {
+    const chosen = await choose({ '.opentofu-version': version, [file]: text }, ['tofu'])
+    expect(chosen).toEqual([version, expect.stringContaining(` in ${file} is`)])
+  })
+
+  test('the block needs an upper bound, and means nothing for Terraform', async () => {
+    const files = { 'a.tf': language('>= 1.12') + requires('1.9.7') }
+    await expect(choose(files, ['tofu'])).rejects.toThrow('the language block in a.tf (">= 1.12") has no upper bound')
+    expect(await choose(files)).toEqual(['1.9.7'])
   })
 })
 

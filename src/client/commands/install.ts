@@ -31,7 +31,7 @@ const RETRY_PAUSES_MS = [500, 1_000, 2_000]
 const HELP = `
 A version is exact, a series such as 1.15, a range in Terraform's syntax, or latest. Without one, the nearest
 .terraform-version, .opentofu-version, .terragrunt-version, mise.toml or .tool-versions decides, or else a
-required_version with an upper bound.
+required_version or OpenTofu's language block with an upper bound.
 
 Examples:
   terramirror install terraform@1.15.5 terragrunt@1.0.6

@@ -75,17 +75,17 @@ export async function resolveProgramsToInstall(
 
 /** A warning for each source that does not allow the version that was chosen. */
 export function listProgramVersionConflicts(requested: ProgramToInstall, version: Version): string[] {
-  const { program, source = 'the argument', overruled = [], required } = requested
+  const { program, source = 'the argument', overruled = [] } = requested
   const allows = (text: string) =>
     text !== 'latest' && tryOrUndefined(() => satisfiesConstraint(version, parseProgramConstraint(text)))
   const conflicts = overruled
     .filter(({ text }) => text !== requested.text && !allows(text))
     .map((pin) => `${pin.source} pins ${program.name} ${pin.text}`)
   // A pre-release of a client counts as its release there.
-  if (
-    required?.constraint &&
-    !satisfiesConstraint(getVersionNumbers(version).join('.') as Version, required.constraint)
-  )
+  const release = getVersionNumbers(version).join('.') as Version
+  const isNewTofu = program.name === 'tofu' && satisfiesConstraint(release, parseProgramConstraint('>= 1.12.0'))
+  const required = isNewTofu ? requested.required?.forTofu : requested.required
+  if (required?.constraint && !satisfiesConstraint(release, required.constraint))
     conflicts.push(`${required.source} is "${required.text}"`)
   const remedy = `make them agree${requested.source ? ', or choose a file with --version-file' : ''}`
   return conflicts.map((conflict) => `${conflict}, but ${source} comes first and selects ${version}; ${remedy}`)
