@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { parseJsonObject } from '../../base/json.ts'
 import { DIRECT_GIT_FALLBACK_ERROR_PATTERN, GIT_ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../../terraform/protocol/diagnostic-request.ts'
 import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
 import { type ClientHttpRequest, readSmallBody } from '../http-request.ts'
 import { CLIENT_COMMAND_USER_AGENT, type ConnectedMirror } from '../mirror-connection.ts'
@@ -16,7 +17,7 @@ import type { ExecTrafficRecorder } from './traffic-recorder.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
 const REQUEST_HEADERS =
-  /^(?:accept|content-(?:type|length|encoding)|user-agent|range|if-.+|git-protocol|x-terraform-version|terramirror-revalidate)$/
+  /^(?:accept|content-(?:type|length|encoding)|user-agent|range|if-.+|git-protocol|x-terraform-version|terramirror-(?:revalidate|probe))$/
 const RESPONSE_HEADERS = /^(?:content-.+|accept-ranges|etag|retry-after|x-terraform-get|terramirror-cache)$/
 const DOWNLOAD_METADATA = /^v1\/providers\/(?:[^/]+\/){4}download\/[^/]+\/[^/]+$/
 
@@ -182,7 +183,7 @@ async function handleErrorResponse(
   const { statusMessage } = response
   if (isFromClient(exchange) && status === 404) traffic.recordNotFound(path)
   const message = describeRejection(text) ?? `HTTP ${status} ${statusMessage}`
-  if (incoming.method !== 'HEAD')
+  if (incoming.method !== 'HEAD' && !incoming.headers[DIAGNOSTIC_REQUEST_HEADER.toLowerCase()])
     traffic.recordRejection(path, { message, status, requestId: response.headers['x-request-id']?.toString() })
   // After a 401, git would ask for a password that cannot help.
   outgoing.writeHead(status === 401 ? 403 : status, statusMessage, pick(response.headers, RESPONSE_HEADERS)).end(text)

@@ -38,6 +38,8 @@ export interface ExecInitRunSummary {
   readonly installed?: readonly string[]
   /** The part of `installed` that was not there before. */
   readonly added?: readonly string[]
+  /** Providers from a plugin cache that the mirror has allowed or banned. */
+  readonly checked?: readonly string[]
   /** Registry modules whose Git LFS files came from their origin. */
   readonly withLfs?: readonly string[]
   /** What cannot be redirected, each with its reason. */
@@ -121,6 +123,7 @@ export class ExecTrafficRecorder {
     skipped = [],
     installed = [],
     added = [],
+    checked = [],
     withLfs = [],
     bypassed = [],
     needs = [],
@@ -128,6 +131,7 @@ export class ExecTrafficRecorder {
     this.#requirements.push(...needs)
     for (const text of bypassed) this.recordBypass(text)
     for (const source of withLfs) this.recordBypass(source, 'for its Git LFS files')
+    for (const item of checked) this.#requested.add(getWarmListLineAddress(item))
     for (const name of added.map(getWarmListLineAddress)) if (!this.#requested.has(name)) this.recordBypass(name)
     for (const { item, verifier } of prepared) {
       if (!this.#prepared.has(item)) this.#prepared.set(item, verifier)

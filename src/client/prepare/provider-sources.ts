@@ -1,5 +1,5 @@
 import { readdirSync } from 'node:fs'
-import { delimiter, join } from 'node:path'
+import { delimiter, join, resolve } from 'node:path'
 import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/cli-config.ts'
 import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
@@ -35,6 +35,13 @@ export class ProviderInstallationSources {
     if (pluginCache?.text || withoutTerragruntPluginCache(env).TF_PLUGIN_CACHE_DIR)
       return 'a plugin cache directory is set'
     return this.#findOverride(env)
+  }
+
+  /** Clients expand variables in `plugin_cache_dir`. */
+  findPluginCache(env: NodeJS.ProcessEnv): string | undefined {
+    const configured = this.#settings.pluginCache?.text.replaceAll(/\$\{?(\w+)\}?/g, (_, name) => env[name] ?? '')
+    const path = env.TF_PLUGIN_CACHE_DIR || configured
+    return path && resolve(this.#init.directory, path)
   }
 
   /** Whether the client can get this provider only through the forwarder. */

@@ -1,3 +1,4 @@
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
@@ -15,6 +16,7 @@ import {
 } from './installed-providers.ts'
 import { type LockFileEntry, readLockFileSnapshot } from './lock-entries.ts'
 import { prepareProvidersForInit } from './offer.ts'
+import { type BanVerdict, checkPluginCache } from './plugin-cache.ts'
 import { CURRENT_PLATFORM, type ExecPreparedProvider } from './prepare-provider.ts'
 
 export interface RunInitParts {
@@ -29,6 +31,7 @@ export interface RunInitParts {
 /**
  * Runs one `init`, with its providers unpacked beforehand. This changes only its speed: any doubtful provider is left
  * to the client, and the session's report says why. `TF_CLI_CONFIG_FILE` in `env` names the redirected configuration.
+ * The exit code becomes 1 if the client took a banned version from its plugin cache.
  * @throws the system error if the client cannot be started
  */
 export async function runInitWithPreparedProviders(
@@ -49,6 +52,7 @@ export async function runInitWithPreparedProviders(
   const { providers = [], store } = offer ?? {}
   if (init.installsProviders && !runner.interrupted.aborted)
     await copyUnpreparedProviders(init, providers, session).catch((error: Error) => warn(error.message))
+  using check = await checkPluginCache(init, mirror?.connection, { session, env: offer?.env ?? env })
   const exitStatus = await runner.run(offer?.argv ?? init.argv, offer?.env ?? env).catch(async (error: unknown) => {
     await offer?.withdraw(false)
     throw error
@@ -66,6 +70,8 @@ export async function runInitWithPreparedProviders(
   }
   const installed = exitStatus === 0 ? await listInstalled() : []
   const added = installed.filter((item) => !before.includes(item))
+  const verdicts = (exitStatus === 0 && (await check?.finish())) || []
+  const status = (await rejectBanned(init, verdicts, { installed, added, warn })) ? 1 : exitStatus
   const unmirrored = listUnmirrored(session)
   const direct = unmirrored.length === 0 ? [] : await listInstalledItems(init, { origins: unmirrored, git: {} })
   const unexpected = added.filter(
@@ -77,7 +83,7 @@ export async function runInitWithPreparedProviders(
   // After a success, an absent provider was not needed. After a failure, the mirror's errors are reported as the client
   // received them.
   const reasons = skipped.filter((text) =>
-    exitStatus === 0 ? !absent.some(({ source }) => text.startsWith(`${source} `)) : !/\([A-Z_]+\)$/.test(text),
+    status === 0 ? !absent.some(({ source }) => text.startsWith(`${source} `)) : !/\([A-Z_]+\)$/.test(text),
   )
   const lockFile = join(init.directory, LOCK_FILE_NAME)
   const hasFailed = exitStatus !== 0 && typeof exitStatus === 'number' && !runner.interrupted.aborted
@@ -93,10 +99,27 @@ export async function runInitWithPreparedProviders(
       skipped: [...reasons, ...unexpected.map((item) => `${item}, because ${offer?.otherwise}`)],
       installed,
       added,
+      checked: verdicts.map(formatWarmLine),
       bypassed: describeUnmirrored(direct, session),
     }),
   ])
-  return exitStatus
+  return status
+}
+
+/** Whether the client has kept a banned version. Until it ends, any entry of the lock file may prove unused. */
+async function rejectBanned(
+  { dataDirectory }: ParsedInitCommand,
+  verdicts: readonly BanVerdict[],
+  { installed, added, warn }: { installed: string[]; added: string[]; warn: RunInitParts['warn'] },
+): Promise<boolean> {
+  const banned = verdicts.filter((each) => each.ban && installed.includes(formatWarmLine(each)))
+  for (const each of banned) {
+    warn(`init failed: ${each.ban}; "init -upgrade" replaces the version in ${LOCK_FILE_NAME}`)
+    // Otherwise Terragrunt's next run would skip `init`, and start the provider.
+    const path = join(dataDirectory, 'providers', each.source, each.version, CURRENT_PLATFORM)
+    if (added.includes(formatWarmLine(each))) await rm(path, { recursive: true, force: true })
+  }
+  return banned.length > 0
 }
 
 async function reportRequirements(init: ParsedInitCommand, { session, env, runner }: RunInitParts): Promise<void> {

@@ -12,7 +12,7 @@ export interface ParentMirror {
    * Like `get`, but only to learn why something is missing. Resolves during an outage too.
    * @throws only a MirrorError for which `isRejectedByParent` is true
    */
-  assertHas(path: string, request: UpstreamRequestContext): Promise<void>
+  assertHas(path: string, request: UpstreamRequestContext & { isProbe?: boolean }): Promise<void>
   /** Call it before git connects to the parent. */
   refreshToken(): Promise<void>
 }

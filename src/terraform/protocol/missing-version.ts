@@ -11,6 +11,9 @@ export const EXPLAIN_MISSING_VERSION_PATH = 'v1/client/explain/'
 /** The same for `?repository=git::https://HOST/PATH&ref=REF`. */
 export const EXPLAIN_MISSING_GIT_REF_PATH = 'v1/client/explain-ref'
 
+/** A ban has the same error code as a miss, so `exec` recognizes it by these words. They must not change. */
+export const BANNED_BY_POLICY = 'is banned by the policy of this mirror'
+
 const NEIGHBORS = 2
 
 /** Names the versions that are closest to a constraint that none of them satisfies. `versions` are ascending. */

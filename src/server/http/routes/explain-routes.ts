@@ -49,12 +49,7 @@ export function createFailedInitDiagnosisRoutes(
     if (item.kind === 'module') recordDirectory(fields, query.directory)
     const requirement = { item, constraint, platform, hashes: context.req.queries('hash') ?? [] }
     const requestContext = createClientRequestContext(context, parts)
-    await assertParentMirrorHasItem(
-      view,
-      item,
-      { query: new URL(context.req.url).search, hops: requestContext.hops },
-      parts,
-    )
+    await assertParentMirrorHasItem(view, item, { ...requestContext, query: new URL(context.req.url).search }, parts)
     const version = await diagnoseFailedInitRequirement(view, requirement, requestContext, parts).catch(
       (error: unknown) => {
         // Set the version only on failure, because a successful request with a version would count as a fetch.

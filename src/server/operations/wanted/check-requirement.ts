@@ -8,7 +8,7 @@ import {
   type ItemVersion,
   parseFullItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
-import { formatNearestVersions } from '../../../terraform/protocol/missing-version.ts'
+import { BANNED_BY_POLICY, formatNearestVersions } from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { isPrerelease, type Version } from '../../../terraform/protocol/versions/version.ts'
@@ -225,7 +225,7 @@ async function findDenial(
 
 function denied({ item, violations }: Denial, name: string, nearest: string): MirrorError {
   const permanent = violations.find(({ until }) => until === undefined)
-  const cause = permanent && (CAUSES[permanent.rule] ?? 'is banned by the policy of this mirror')
+  const cause = permanent && (CAUSES[permanent.rule] ?? BANNED_BY_POLICY)
   const message = cause
     ? `${name} ${cause}. The mirror offers ${nearest}. Use an allowed version, or ask the mirror's operator.`
     : `${formatTooNewNotice(item, Math.max(...violations.map(({ until = 0 }) => until)))} Until then, the mirror offers ${nearest}.`

@@ -17,6 +17,7 @@ interface ParentRequest {
   /** Includes the leading `?`. */
   readonly query: string
   readonly hops: readonly string[]
+  readonly isProbe?: boolean
 }
 
 /**
@@ -50,10 +51,11 @@ export async function assertParentMirrorHasRef(
 async function queryParent(
   parent: ParentMirror,
   path: string,
-  { query, hops }: ParentRequest,
+  { query, hops, isProbe = false }: ParentRequest,
   { filter }: CallerAccessView,
 ): Promise<void> {
-  await parent.assertHas(path + query, { signal: AbortSignal.timeout(LIMIT_MS), hops }).catch((error: unknown) => {
+  const signal = AbortSignal.timeout(LIMIT_MS)
+  await parent.assertHas(path + query, { signal, hops, isProbe }).catch((error: unknown) => {
     // The parent's message would distinguish what is missing from what the sidecar's own policy hides.
     if (!filter?.isEnforced) throw error
   })

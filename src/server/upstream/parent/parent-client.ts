@@ -41,7 +41,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     const url = String(request.url)
     await this.refreshToken()
     // The metadata of all platforms is fetched, but only a client's own platform belongs on the parent's wanted list.
-    const response = await this.#client.fetchMetadata({ ...request, isProbe: DOWNLOAD_METADATA.test(url) })
+    const response = await this.#client.fetchMetadata({ isProbe: DOWNLOAD_METADATA.test(url), ...request })
     const { status } = response
     const isFailure = status === 404 && (VERSION_LIST.test(url) || readError(response) === undefined)
     if (isFailure || status === 401 || status === 403) throw this.#toError(response)
@@ -59,7 +59,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     return response.body
   }
 
-  async assertHas(path: string, request: UpstreamRequestContext): Promise<void> {
+  async assertHas(path: string, request: UpstreamRequestContext & { isProbe?: boolean }): Promise<void> {
     await this.get(path, request).catch((error: unknown) => {
       if (isRejectedByParent(error)) throw error
     })
