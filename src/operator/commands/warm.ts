@@ -143,15 +143,14 @@ async function pinJob(client: AdminClient, name: string, job: Job, hasSucceeded:
   if (job.state !== 'done') return printNotice(`the pin set ${name} was not changed, because the job is ${job.state}`)
   const put = (options = {}) =>
     client.request({ method: 'PUT', path: ['pins', name], body: { jobs: [job.id], ...options }, schema: PinSet })
-  const allowUncovered = hasSucceeded && Boolean(job.coverage?.notCoveredCount)
-  let whyOnlyAdded = allowUncovered ? ORIGIN_FAILED : undefined
-  const set = await put(allowUncovered ? { allowUncovered } : {}).catch((error: unknown) => {
+  let whyOnlyAdded = ORIGIN_FAILED
+  const set = await put(job.coverage?.notCoveredCount ? { allowUncovered: hasSucceeded } : {}).catch((error: unknown) => {
     if (!(error instanceof MirrorTooOldError)) throw error
     whyOnlyAdded = MIRROR_TOO_OLD
     return put()
   })
   printNotice(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
-  warnIfPinSetIncomplete(set, whyOnlyAdded)
+  warnIfPinSetIncomplete(set, hasSucceeded ? whyOnlyAdded : undefined)
 }
 
 /** Lists what is cached now, with full addresses: they show which registry it came from. */

@@ -131,9 +131,8 @@ export class PinSetOperations {
         const all = { items: [...before.items, ...items], refs: sortWarmedGitRefsOldestFirst([...earlier, ...refs]) }
         return { ...all, incomplete: incomplete ?? before.incomplete }
       }
-      if (incomplete === undefined) return { items, refs }
       if (results.every(({ replaces }) => replaces))
-        return { items, refs, incomplete, dropped: listDropped(before, items, refs) }
+        return { items, refs, ...(incomplete && { incomplete, dropped: listDropped(before, items, refs) }) }
       // What failed may be just what the new commit of a branch needs, so the earlier commit stays.
       const merged = results.some(({ hasFailed }) => hasFailed) ? [...refs, ...earlier] : [...earlier, ...refs]
       return { items: [...before.items, ...items], refs: merged, incomplete }
@@ -217,8 +216,10 @@ function summarize(job: ReadonlyJob, items: readonly ReadonlyJobItem[], { allowU
   const { id, state, coverage } = job
   const cached = items.filter(isJobItemSuccessful)
   if (state !== 'done') return { cached, incomplete: `job ${id} did not finish`, hasFailed: true, replaces: false }
-  if (findJobFailure(job, { strict: true }) === undefined) return { cached, hasFailed: false, replaces: true }
-  const { optionalFailures = 0, notMirrored = 0, outdated = 0 } = coverage ?? {}
+  const { notCoveredCount = 0, pointerCount = 0, optionalFailures = 0, notMirrored = 0, outdated = 0 } = coverage ?? {}
+  // A module with Git LFS pointers is cached, so the set lacks nothing. But a strict warm has failed.
+  if (findJobFailure(job, { strict: notCoveredCount > pointerCount }) === undefined)
+    return { cached, hasFailed: false, replaces: pointerCount === 0 || allowUncovered !== false }
   // An optional item can belong to a Terragrunt unit in production, which must not lose its pins in an outage.
   const hasUpstreamError = outdated > 0 || items.some(({ code }) => code?.startsWith('UPSTREAM_'))
   return {

@@ -57,8 +57,12 @@ describe.runIf(findGitHttpBackend())('registry modules', () => {
   test('a new version with Git LFS pointers is no gap in export or import', async () => {
     for (const [version, files] of Object.entries({ '1.0.0': {}, '1.1.0': { ...RULE, 'code.zip': POINTER } })) {
       const source = await publishModule('grown', files, { version })
-      await airGap.run('warm', source, version)
-      const file = await airGap.export(source, '--strict')
+      const listPinned = async () => JSON.parse(await airGap.run('pin', 'show', 'grown', '--json')).items
+      await runAdminCommand(airGap.online, 'warm', source, version, '--pin=grown', '--strict')
+      expect(await listPinned()).toContain(`${source} 1.0.0`)
+      await airGap.run('warm', source, version, '--pin=grown')
+      expect(await listPinned()).toEqual([`${source} ${version}`])
+      const file = await airGap.export('--pins=grown', '--strict')
       expect(await runAdminCommand(airGap.sealed, 'import', '--strict', file)).toMatchObject({ code: 0 })
     }
   })
