@@ -10,6 +10,7 @@ import { MAX_HCL_FILE_LENGTH } from '../../terraform/hcl/hcl-file-error.ts'
 import { isTfOrTofuFile, type ModulePackageFiles } from '../../terraform/hcl/module-check.ts'
 import { getSourceTreeParentPath, joinSourceTreePath } from '../../terraform/hcl/source-tree.ts'
 import { listPathPrefixes } from './module-selection.ts'
+import { omitScriptOutputs } from './script-outputs.ts'
 
 /** Why the module may use a file. */
 export interface FileUsageInModuleCode {
@@ -71,13 +72,15 @@ export async function findFilesReferencedByModule(
   contents: ReleasePaths,
 ): Promise<Map<string, FileUsageInModuleCode>> {
   const scanner = new ReferenceScanner(texts, contents)
-  for (const each of texts) scanner.scanTerraformText(each)
+  const names = new Set([...contents.files.keys(), ...contents.damaged].flatMap((path) => path.split('/')))
+  const inputsOf = (script: string) => omitScriptOutputs(script, names)
+  for (const each of texts) scanner.scanTerraformText({ ...each, text: inputsOf(each.text) })
   // The loop also visits the files that it adds.
   for (const [path, { module, location }] of scanner.references) {
     // Paths in a file that is copied into an image refer to files of that image.
     if (location.includes('Dockerfile')) continue
     const content = await readSearchableText(path, contents.files)
-    if (content !== undefined) scanner.scanReferencedFile(path, content, module)
+    if (content !== undefined) scanner.scanReferencedFile(path, inputsOf(content), module)
   }
   return scanner.references
 }

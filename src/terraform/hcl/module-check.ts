@@ -52,6 +52,9 @@ const BLOCK_TYPE =
   /^(?:terraform|language|provider|variable|locals|output|module|resource|data|ephemeral|action|moved|removed|import|check)$/
 const NOT_UTF8 = '\ufffd'
 const ABSOLUTE_SOURCE = /^(?:\/|[a-z]:[/\\]|file:)/i
+/** The functions and arguments that read a file, or run a program that can. */
+const READS_FILE =
+  /^(?:(?:core::)?(?:template)?file\w*|\w+_(?:file|dir|path|package)|source|command|program|scripts?|chart|context)$/
 
 /** True for a file that clients read as part of a module. */
 export function isTfOrTofuFile(path: string): boolean {
@@ -166,7 +169,7 @@ async function checkContents(
 
 /**
  * With `isCertain`, yields only strings that use `path.module`. Otherwise yields all strings, with the defaults of
- * variables filled in.
+ * variables filled in. Defaults are left out for a module that cannot read the files that they name.
  */
 async function* findStrings(
   tree: SourceTree,
@@ -174,22 +177,44 @@ async function* findStrings(
   { isCertain, signal }: ModuleCodeValidationOptions & { readonly isCertain: boolean },
 ): AsyncGenerator<FileReferenceCandidate> {
   const values = new Map<string, string>()
+  const readers = isCertain ? undefined : findFileReaders(tree, files)
+  const parse = (file: string): HclBody => {
+    const body = parseOrSkip(tree, file)
+    if (readers?.has(getSourceTreeParentPath(file)) !== false) return body
+    return { ...body, blocks: body.blocks.filter(({ type }) => type !== 'variable') }
+  }
   for (const file of files) {
     await yieldToEventLoop({ signal })
-    for (const [name, value] of listLocalAndVarPathPatterns(parseOrSkip(tree, file))) {
+    for (const [name, value] of listLocalAndVarPathPatterns(parse(file))) {
       if (!isCertain || value.startsWith(PATH_MODULE_MARKER))
         values.set(`${getSourceTreeParentPath(file)}/${name}`, value)
     }
   }
   for (const file of files) {
     await yieldToEventLoop({ signal })
-    for (const { node, line, isOutput, isText } of walkExpressions(parseOrSkip(tree, file))) {
+    for (const { node, line, isOutput, isText } of walkExpressions(parse(file))) {
       const text = isText
         ? expressionToPathPattern(node, (name) => values.get(`${getSourceTreeParentPath(file)}/${name}`))
         : '*'
       if (isCertain ? text.includes(PATH_MODULE_MARKER) : text !== '*') yield { file, line, text, isOutput, isCertain }
     }
   }
+}
+
+/** The modules that may read a file or use `path.module`. If there are any, so may each that calls a local module. */
+function findFileReaders(tree: SourceTree, files: readonly string[]): Set<string> {
+  const [readers, callers] = [new Set<string>(), new Set<string>()]
+  for (const file of files) {
+    const module = getSourceTreeParentPath(file)
+    if (file.endsWith('.json')) readers.add(module)
+    for (const { node, name, isText } of walkExpressions(parseOrSkip(tree, file))) {
+      const text = expressionToPathPattern(node)
+      const reads = (isText && READS_FILE.test(name)) || (isExpressionKind(node, 'call') && READS_FILE.test(node.name))
+      if (reads || text.includes(PATH_MODULE_MARKER)) readers.add(module)
+      else if (name === 'source' && text.startsWith('.')) callers.add(module)
+    }
+  }
+  return readers.size > 0 ? new Set([...readers, ...callers]) : readers
 }
 
 /** A file that does not parse has been reported already. */
@@ -210,13 +235,13 @@ function findUnsupportedBlockLines({ attributes, blocks }: HclBody): number[] {
 function* walkExpressions(
   { attributes, blocks }: HclBody,
   owner = '',
-): Generator<{ node: HclExpression; line: number; isOutput: boolean; isText: boolean }> {
+): Generator<{ node: HclExpression; name: string; line: number; isOutput: boolean; isText: boolean }> {
   for (const [name, { value, line }] of attributes) {
     const isOutput = name === 'output_path' || (name === 'filename' && /^local_(?:sensitive_)?file$/.test(owner))
     const namesNoFile = name === 'description' || name === 'error_message' || (owner === 'module' && name === 'source')
     const nodes = [{ node: value, isFragment: false }]
     for (const { node, isFragment } of nodes) {
-      yield { node, line, isOutput, isText: !namesNoFile && !isFragment }
+      yield { node, name, line, isOutput, isText: !namesNoFile && !isFragment }
       if (typeof node !== 'object' || node === null) continue
       const joins =
         isExpressionKind(node, 'template') || (isExpressionKind(node, 'call') && expressionToPathPattern(node) !== '*')

@@ -1,5 +1,7 @@
+import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { prepareModuleUpload } from '../../../src/operator/publish/module-release.ts'
+import { omitScriptOutputs } from '../../../src/operator/publish/script-outputs.ts'
 import { tempDirectoryWithFiles } from '../../server/in-house/in-house-fixture.ts'
 
 type Files = Record<string, string>
@@ -74,4 +76,60 @@ test('an LFS pointer blocks publishing if it is next to a file that the module p
 test('publish --strict suggests only --include for an ignored file that the module may use', async () => {
   const errors = await errorsOf({ 'main.tf': locals('a = "@/a"'), '.gitignore': 'a', a: '' }, true)
   expect(errors.join().match(/--\w+ '\/a'/g)).toEqual(["--include '/a'"])
+})
+
+const LEFTOVERS = { '.gitignore': '*.zip\nvendor/\n*.so', 'a.zip': '', 'vendor/a.py': '', 'fn/a.py': '', 'fn/a.so': '' }
+const script = (text: string) => ({ 'main.tf': running('sh @/run.sh'), 'run.sh': `cd "$(dirname "$0")"\n${text}\n` })
+const withDefault = (rest: string) => ({ 'main.tf': `variable "a" { default = "a.zip" };${rest}` })
+
+test.each<Files>([
+  script('tar -czf a.zip src'),
+  script('tar cJf "./a.zip" src && aws s3 cp a.zip s3://bucket'),
+  script('tar -C src --create \\\n  --file=a.zip .'),
+  script('rm -f a.zip\nzip -q -r9 a.zip src'),
+  script('OUT="a.zip"\nrm -f "$OUT"\nzip -r "$OUT" src'),
+  script('pip install -r requirements.txt -t vendor/\nzip -r a.zip vendor'),
+  script('python3 -m pip install --target=vendor requests'),
+  { 'main.tf': running('tar -czf @/a.zip src') },
+  withDefault(resource('s3_key = var.a')),
+  { ...withDefault(''), 'modules/b/main.tf': locals('a = path.module') },
+])('a file that a script writes, or that only a default names, stops only --strict: %j', async (files) => {
+  expect(await releaseOf({ ...LEFTOVERS, ...files })).toMatchObject({
+    errors: [],
+    warnings: [expect.stringMatching(/not in git.*a\.zip.*vendor/)],
+  })
+  expect((await errorsOf({ ...LEFTOVERS, ...files }, true)).join()).toContain("--exclude '/a.zip'")
+})
+
+test.each<Files>([
+  script('tar -xzf a.zip -C src --exclude cache'),
+  script('tar -rf a.zip src'),
+  script('tar -czf b.tgz a.zip'),
+  script('zip -r b.zip vendor'),
+  script('zip -g a.zip settings.json'),
+  script('zip a.zip -d tests'),
+  script('unzip a.zip\nzip -r a.zip src'),
+  script('OUT=a.zip\nunzip $OUT\nzip -r $OUT src'),
+  script('# cd src && zip a.zip .\necho "run zip a.zip first"\nunzip a.zip'),
+  script('pip install -t build a.zip'),
+  script('pip install -t fn requests\nzip -r b.zip fn'),
+  script('pip install -t . requests\n./vendor/a.py'),
+  { ...script('zip a.zip src'), 'hash.tf': locals('a = filemd5("@/a.zip")') },
+  withDefault(locals('a = "x#{filemd5(var.a)}"')),
+  withDefault(resource('filename = var.a')),
+  { ...withDefault(''), 'b.tf': locals('a = path.module') },
+  { ...withDefault('module "m" {;source = "./m";a = var.a;}'), 'm/a.tf': locals('a = file(var.a)') },
+])('a file that the module may also read still stops the release: %j', async (files) => {
+  expect(await errorsOf({ ...LEFTOVERS, ...files })).toEqual([expect.stringContaining('may use')])
+})
+
+test('omitting the outputs of a script keeps its line numbers, and a file that it reads first', () => {
+  const word = fc.constantFrom('tar -cf', 'zip', 'pip install -t', 'rm', 'a', 'A=a', '$A', '"', '#', ';', '\n', '\\\n')
+  fc.assert(
+    fc.property(fc.array(word, { maxLength: 30, size: 'max' }), (words) => {
+      const text = `cat a\n${words.join(' ')}`
+      const lines = omitScriptOutputs(text, new Set()).split('\n')
+      expect([lines[0], lines.length]).toEqual(['cat a', text.split('\n').length])
+    }),
+  )
 })
