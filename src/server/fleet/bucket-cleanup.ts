@@ -2,7 +2,9 @@ import { z } from 'zod'
 import { forEachConcurrently } from '../../base/concurrency/for-each-concurrently.ts'
 import { dispatchByItemKind } from '../../terraform/protocol/item-address.ts'
 import { parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
+import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import { parseItemName } from '../cache/item-name.ts'
+import { ONLY_COPY_EVICTED, type OnlyCopyLookup } from '../cache/space/eviction-order.ts'
 import {
   type BucketBlobObject,
   blobObjectName,
@@ -28,6 +30,7 @@ export interface BucketCleanupParts extends Pick<FleetParts, 'store' | 'sharedPi
   readonly kinds: FleetAdaptersByItemKind
   readonly indexCache: BucketIndexCache
   readonly usage: SharedUsageTracker
+  readonly onlyCopies: () => OnlyCopyLookup
   /** Undefined if this replica evicts nothing from the bucket. */
   readonly limits: BucketEvictionLimits | undefined
 }
@@ -111,16 +114,40 @@ export class BucketCleanup {
     await sharedPins.readAll()
     const now = store.bucket.now()
     let size = [...sizes.values()].reduce((sum, each) => sum + each, 0)
-    const chosen: string[] = []
-    for (const { name, bytes, usedAt } of this.#listEvictionCandidates(index, sizes)) {
+    const chosen = new Map<string, string | undefined>()
+    const spared = []
+    let inUse = 0
+    for (const { name, bytes, usedAt, owners } of this.#listEvictionCandidates(index, sizes)) {
+      const isExpired = now - Math.max(usedAt, usage.knownSince(name) ?? now) > maxAge
       // An item in use would only be fetched again.
-      if (now - usedAt < store.scanEveryMs) break
-      if (size <= maxSize && now - Math.max(usedAt, usage.knownSince(name) ?? now) <= maxAge) continue
-      chosen.push(name)
+      const isInUse = now - usedAt < store.scanEveryMs
+      if (size <= maxSize && !isExpired) continue
+      const cause = await this.#findCause(owners)
+      if (isInUse) inUse += cause === undefined ? bytes : 0
+      else if (cause !== undefined && !isExpired) spared.push({ name, bytes, cause })
+      else {
+        chosen.set(name, cause)
+        size -= bytes
+      }
+    }
+    for (const { name, bytes, cause } of spared) {
+      // A later cleanup can evict what is in use now.
+      if (size - inUse <= maxSize) break
+      chosen.set(name, cause)
       size -= bytes
     }
-    if (chosen.length > 0) await this.#evict(chosen)
-    if (size > maxSize) log.warn({ size, maxSize }, 'the bucket exceeds shared.maxSize; the rest is pinned or in use')
+    if (chosen.size > 0) await this.#evict(chosen)
+    if (size > maxSize)
+      log.warn(
+        { size, maxSize },
+        'the bucket exceeds shared.maxSize; the rest is pinned or in use, or cannot be fetched again',
+      )
+  }
+
+  async #findCause(owners: readonly CachedItem[]): Promise<string | undefined> {
+    const { store, onlyCopies } = this.#parts
+    const find = (item: CachedItem) => store.retryPolicy.retryUntilOutageTimeout(() => onlyCopies().findCause(item))
+    return (await Array.fromAsync(owners, find)).find(Boolean)
   }
 
   /** Items that are not pinned, the least recently used first. Items that share a blob count as one. */
@@ -130,16 +157,16 @@ export class BucketCleanup {
       pins.isPinned(name) ? Infinity : Math.max(cachedAt, usage.of(name).lastUsedAt ?? 0)
     const versions = items.all().map(({ name, digest }) => {
       const owners = items.ownersOf(digest)
-      return { name, bytes: (sizes.get(digest) ?? 0) / owners.length, usedAt: Math.max(...owners.map(usedAt)) }
+      return { name, owners, bytes: (sizes.get(digest) ?? 0) / owners.length, usedAt: Math.max(...owners.map(usedAt)) }
     })
     const bundles = Array.from(repositories, ([name, { size, cachedAt }]) => {
-      return { name, bytes: size, usedAt: usedAt({ name, cachedAt: Date.parse(cachedAt) }) }
+      return { name, owners: [], bytes: size, usedAt: usedAt({ name, cachedAt: Date.parse(cachedAt) }) }
     })
     return [...versions, ...bundles].filter(({ usedAt }) => usedAt < Infinity).sort((a, b) => a.usedAt - b.usedAt)
   }
 
   /** An eviction is a purge that keeps the digests. A replica that kept its copy would only upload it again. */
-  async #evict(names: readonly string[]): Promise<void> {
+  async #evict(causes: ReadonlyMap<string, string | undefined>): Promise<void> {
     const { store, kinds, pins, shutdown: signal, log } = this.#parts
     const released = new Set<string>()
     const evict = async (name: string): Promise<void> => {
@@ -154,11 +181,13 @@ export class BucketCleanup {
         item.name === name && Boolean(released.add(item.digest))
       await dispatchByItemKind(kinds, id).purge(id.version, { forget: false, selectItem })
     }
-    for (const [kind, items] of Map.groupBy(names, (name) => parseItemName(name)?.kind)) {
+    for (const [kind, items] of Map.groupBy(causes.keys(), (name) => parseItemName(name)?.kind)) {
       const evictAll = () =>
         forEachConcurrently(items, { concurrency: CONCURRENCY, signal }, async (item) => {
           await store.retryPolicy.retryUntilOutageTimeout(() => evict(item)).catch(skipInvalidBucketRecord)
           log.info({ item }, 'evicted an item from the bucket')
+          const cause = causes.get(item)
+          if (cause !== undefined && !pins.isPinned(item)) log.warn({ items: [item], cause }, ONLY_COPY_EVICTED)
         })
       const versions = [...new Set(items.map((name) => name.split(' ', 2).join(' ')))]
       // The purge of a repository announces itself.

@@ -167,5 +167,6 @@ function mergeReleases(base: ProviderReleaseRecord, other: ProviderReleaseRecord
 
 function authenticationStrength(published: ReleasePackage | undefined): number {
   const rules = ['stated-checksum', 'unsigned-checksums', 'signed-checksums']
-  return rules.indexOf(published?.authentication.rule ?? '') - (published?.derived ? 0.5 : 0)
+  const isUnconfirmed = published && (published.derived || 'lockFile' in published.authentication)
+  return rules.indexOf(published?.authentication.rule ?? '') - (isUnconfirmed ? 0.5 : 0)
 }

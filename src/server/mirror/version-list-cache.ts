@@ -35,13 +35,12 @@ export interface OriginVersionList {
   readonly isStale?: boolean | undefined
 }
 
+export type OriginListResponse<List = OriginVersionList> = { readonly list: List } | { readonly absent: MirrorError }
+
 /** Times are in milliseconds since 1970. */
 export interface CachedVersionListState<List> {
   /** The last response of the origin: the list, or its 404. `at` is 0 if its age is unknown. */
-  readonly found:
-    | { readonly at: number; readonly list: List }
-    | { readonly at: number; readonly absent: MirrorError }
-    | undefined
+  readonly found: ({ readonly at: number } & OriginListResponse<List>) | undefined
   /** Why the last refresh failed, if none has succeeded since. */
   readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
 }
@@ -59,6 +58,8 @@ export interface VersionListCacheParts {
     list: OriginVersionList,
     findBefore: () => Promise<OriginVersionList | undefined>,
   ) => Promise<void>
+  /** Called with each list or 404 that was cached. */
+  readonly onResponse?: (address: string, response: OriginListResponse) => Promise<void>
   /** Ends all refreshes when the process stops. */
   readonly shutdown: AbortSignal
   /** Counts the refreshes that clients wait for. */
@@ -231,6 +232,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     const stored = 'list' in found ? { at, value: found.list } : { at, absent: serializeMirrorError(found.absent) }
     await this.#parts.cache.set(this.#key(address), stored)
     this.#fetcher.onChange?.(address)
+    await this.#parts.onResponse?.(this.#fetcher.formatAddress(address), found)
     return entry
   }
 
@@ -268,7 +270,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
 interface Entry<List> {
   /** Milliseconds since 1970. */
   readonly at: number
-  readonly found: { readonly list: List } | { readonly absent: MirrorError }
+  readonly found: OriginListResponse<List>
 }
 
 function unwrapList<List>({ found }: Entry<List>): List {

@@ -3,6 +3,7 @@ import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { PackageId } from '../cache/item-name.ts'
+import type { OnlyCopyLookup } from '../cache/space/eviction-order.ts'
 import { ProviderArchiveBucketSync } from '../fleet/archive-replicator.ts'
 import { BucketCacheRemover } from '../fleet/bucket-cache-remover.ts'
 import { BucketCleanup, type BucketEvictionLimits } from '../fleet/bucket-cleanup.ts'
@@ -21,6 +22,7 @@ import { createFleetProviderAdapter, createSharedProviderVersionLists } from '..
 import { ReleaseBucketSync } from '../fleet/release-sync.ts'
 import { BUCKET_GIT_RECORD_SUMMARIZER } from '../fleet/repository-sharing.ts'
 import { copyAuditLineToBucket, createSharedActivityStore } from '../fleet/shared-activity.ts'
+import { createSharedOnlyCopyStore } from '../fleet/shared-only-copies.ts'
 import { SharedPinStore } from '../fleet/shared-pins.ts'
 import type { FleetRepositorySyncStrategyParts } from '../fleet/shared-tags.ts'
 import { SharedUsageTracker } from '../fleet/shared-usage.ts'
@@ -44,11 +46,12 @@ const LIST_VERSIONS = 'list the versions in the bucket'
 /** Everything that the use cases get from the other replicas. */
 export type FleetServices = ReturnType<typeof createFleetServices>
 
-/** Puts the shared parts together. `releases` is not called before the use cases are complete. */
+/** Puts the shared parts together. The functions are not called before the use cases are complete. */
 export function createFleetServices(
   store: FleetStore,
   infrastructure: MirrorInfrastructure,
   releases: () => ProviderReleaseCache,
+  onlyCopies: () => OnlyCopyLookup,
 ) {
   const { config, dataDirectory, blobs, holds, pins, removal, providerStore, moduleStore } = infrastructure
   const { sources, clientWork, metrics, shutdown, log } = infrastructure
@@ -95,7 +98,7 @@ export function createFleetServices(
   const usage = new SharedUsageTracker(store, infrastructure.usage)
   const indexCache = new BucketIndexCache(parts, { ...kinds, repository: BUCKET_GIT_RECORD_SUMMARIZER }, usage)
   const limits = findLimits(infrastructure)
-  const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, limits })
+  const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, limits, onlyCopies })
   const operatorParts = { ...parts, kinds, cleanup, defaultHost: config.defaultOrigin }
   const replica = hostname()
   return {
@@ -108,6 +111,7 @@ export function createFleetServices(
     modules: new FleetModuleFetcher(parts, moduleSync),
     moduleVersions: versions.module,
     history: new SharedVersionDateStore(parts),
+    onlyCopyStore: createSharedOnlyCopyStore(store, kinds),
     issuerKeys: createSharedIssuerKeyStore(store),
     linkKeys: store.keys.derive('links'),
     sessionKeys: store.keys.derive('console sessions'),

@@ -39,6 +39,7 @@ export function createGitRepositoryServices(
     first: () => space.evict(LONG_UNUSED_MS),
     // Which copy was used least recently is known only when all are loaded.
     last: () => space.load().then(() => space.evict(0)),
+    isBusy: () => space.isBusy,
   })
   void space.load()
   const stored = {

@@ -135,7 +135,11 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
   const common = { inventory, holds, observer: metrics.storage, log }
   const orphans = new OrphanBlobSweeper({ ...common, blobs })
   const evictor = new CacheEvictor({ ...common, usage, pins, removal, orphans, shutdown })
-  space.ledger.setEvictor((options) => evictor.evict(options), derived)
+  space.ledger.setEvictor(
+    (options) => evictor.evict(options),
+    derived,
+    (options) => evictor.evictLast(options),
+  )
   return {
     blobs,
     derived,
@@ -148,6 +152,7 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     hashes,
     calls,
     removal,
+    evictor,
   }
 }
 

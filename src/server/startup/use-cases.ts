@@ -1,12 +1,15 @@
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { dispatchByItemKind } from '../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
 import { findZipSafetyProblem } from '../../terraform/verify/package-safety.ts'
+import { readStoredRecord } from '../cache/stored-record.ts'
 import { ModuleArchiveCache } from '../mirror/modules/module-archive-cache.ts'
 import { ModuleFetcher } from '../mirror/modules/module-fetcher.ts'
 import { ModuleRecorder } from '../mirror/modules/module-recorder.ts'
 import { ModuleService } from '../mirror/modules/module-service.ts'
 import { ModuleVersionLister } from '../mirror/modules/module-version-lister.ts'
 import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
+import { OnlyCopyMarks, type OnlyCopyStore, OnlyCopyTracker } from '../mirror/only-copies.ts'
 import { ProviderArchiveCache } from '../mirror/providers/archive-cache.ts'
 import { DownloadMetadataReader } from '../mirror/providers/download-metadata.ts'
 import { ProviderService } from '../mirror/providers/provider-service.ts'
@@ -47,10 +50,22 @@ export async function createMirrorUseCases(infrastructure: MirrorInfrastructure,
   const { config, fleetStore, sources, workspaces } = infrastructure
   // Only a fleet loads the code for buckets.
   const fleet: FleetServices | undefined =
-    fleetStore && (await import('./fleet.ts')).createFleetServices(fleetStore, infrastructure, () => providers.releases)
-  const lists = listsParts(infrastructure, onList)
-  const providers = createProviders(infrastructure, lists, fleet ?? NO_OP_FLEET)
-  const modules = createModules(infrastructure, lists, fleet ?? NO_OP_FLEET)
+    fleetStore &&
+    (await import('./fleet.ts')).createFleetServices(
+      fleetStore,
+      infrastructure,
+      () => providers.releases,
+      () => onlyCopies,
+    )
+  const onlyCopies: OnlyCopyTracker = new OnlyCopyTracker({
+    ...infrastructure,
+    store: fleet?.onlyCopyStore ?? createOnlyCopyStore(infrastructure),
+    peekList: (item) => dispatchByItemKind(kinds, item).peekList(),
+  })
+  if (fleet === undefined) infrastructure.evictor.onlyCopies = onlyCopies
+  const lists = { ...listsParts(infrastructure, onList), onResponse: onlyCopies.observeList.bind(onlyCopies) }
+  const providers = createProviders(infrastructure, lists, fleet ?? NO_OP_FLEET, onlyCopies)
+  const modules = createModules(infrastructure, lists, fleet ?? NO_OP_FLEET, onlyCopies)
   const kinds: OperationsByItemKind = {
     provider: createProviderOperations({
       ...infrastructure,
@@ -70,10 +85,27 @@ export async function createMirrorUseCases(infrastructure: MirrorInfrastructure,
   return { ...providers, ...modules, kinds, fleet }
 }
 
+function createOnlyCopyStore(infrastructure: MirrorInfrastructure): OnlyCopyStore {
+  const { dataDirectory, providerStore, moduleStore, log } = infrastructure
+  const { records } = dataDirectory
+  const read: OnlyCopyStore['read'] = (key) => readStoredRecord({ records, log }, key, OnlyCopyMarks)
+  return {
+    read,
+    async update(key, change) {
+      const marks = await change(await read(key))
+      if (marks !== undefined) await records.put(key, marks)
+    },
+    versions: ({ kind, address }) =>
+      kind === 'provider' ? providerStore.installableVersions(address) : moduleStore.cachedVersions(address),
+    release: (id) => providerStore.records.readRelease(id),
+  }
+}
+
 function createProviders(
   infrastructure: MirrorInfrastructure,
   lists: VersionListCacheParts,
   fleet: FleetServices | typeof NO_OP_FLEET,
+  onlyCopies: OnlyCopyTracker,
 ) {
   const { config, dataDirectory, blobs, holds, providerStore, hashes, removal, usage } = infrastructure
   const { sources, clientWork, metrics, shutdown, now, log } = infrastructure
@@ -99,6 +131,7 @@ function createProviders(
     },
     programKeys: infrastructure.programKeys,
     replacement,
+    onlyCopies,
     fleet: fleet.releases,
   })
   const archives = new ProviderArchiveCache({
@@ -130,6 +163,7 @@ function createModules(
   infrastructure: MirrorInfrastructure,
   lists: VersionListCacheParts,
   fleet: FleetServices | typeof NO_OP_FLEET,
+  onlyCopies: OnlyCopyTracker,
 ) {
   const { blobs, holds, moduleStore, usage, sources, clientWork, metrics, shutdown, now, log } = infrastructure
   const { freshness } = lists
@@ -139,6 +173,7 @@ function createModules(
     upstreamFor: sources.modules,
     blobs,
     fleet: fleet.modules,
+    onlyCopies,
     freshness,
     now,
     log,

@@ -57,6 +57,11 @@ export class BlobHoldTracker {
     return this.isHeld(digest) || this.#parts.isReferenced(digest)
   }
 
+  /** True while any blob is about to get a record. */
+  get isRecording(): boolean {
+    return [...this.#holds.values()].some((holds) => [...holds].some(({ purpose }) => purpose === 'recording'))
+  }
+
   isHeld(digest: string): boolean {
     return this.#holds.has(digest)
   }

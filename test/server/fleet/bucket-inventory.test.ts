@@ -19,16 +19,8 @@ import {
   releaseObjectName,
   waitForFinishedJob,
 } from './fleet-client.ts'
-import {
-  FLEET_SHARED_KEY,
-  LINUX_PLATFORM,
-  NET_MODULE,
-  publishNetModule,
-  TestFleet,
-  WIDGET_PROVIDER,
-} from './fleet-fixture.ts'
-import { createMemoryS3 } from './memory-s3.ts'
-import { startLoopbackHttpServer, TEST_BUCKET_NAME } from './s3-server.ts'
+import { FLEET_SHARED_KEY, LINUX_PLATFORM, NET_MODULE, publishNetModule, WIDGET_PROVIDER } from './fleet-fixture.ts'
+import { openFleetWithClock } from './fleet-with-clock.ts'
 
 const openFleet = useFleetS3Server('memory')
 const DAY = 24 * 3_600_000
@@ -42,24 +34,6 @@ async function versionsInFleet(mirror: TestMirror): Promise<string[]> {
 async function verify(mirror: TestMirror): Promise<void> {
   const { id } = await expectAdminSuccess(mirror, 'POST /verify', { repair: true })
   expect(await waitForFinishedJob(mirror, id)).toMatchObject({ state: 'done' })
-}
-
-/** A fleet whose S3 server has a clock that the test can advance. */
-async function openFleetWithClock() {
-  const [objects, opened] = [createMemoryS3(TEST_BUCKET_NAME), new AsyncDisposableStack()]
-  let aheadMs = 0
-  const s3 = opened.use(
-    await startLoopbackHttpServer((request, response) =>
-      objects(request, response.setHeader('date', new Date(Date.now() + aheadMs).toUTCString())),
-    ),
-  )
-  const fleet = opened.use(await TestFleet.open(s3))
-  async function advance(ms: number, replica: TestMirror): Promise<void> {
-    aheadMs += ms
-    // Any request to the bucket sets the clock of a replica.
-    await expectAdminSuccess(replica, 'GET /jobs')
-  }
-  return Object.assign(opened, { fleet, advance })
 }
 
 describe('a replica that has nothing cached', () => {

@@ -2,6 +2,17 @@ import { setImmediate } from 'node:timers/promises'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CachedItem } from '../inventory/cached-item.ts'
 
+export const ONLY_COPY_EVICTED =
+  'evicted the only copy of an item, which its origin may not serve again; if clients need it, import it from a backup and pin it'
+
+/** Finds the items that cannot be fetched again. */
+export interface OnlyCopyLookup {
+  /** Undefined if the origin has the item, as far as the mirror has noticed. Reads records. */
+  findCause(item: CachedItem): Promise<string | undefined>
+  /** True if `findCause` has found a cause that still applies. */
+  isKnown(item: CachedItem): boolean
+}
+
 /** A blob that may be evicted. */
 export interface EvictionCandidate {
   readonly digest: Sha256
@@ -25,6 +36,7 @@ export interface EvictionItemLookups {
   ownersOf(item: CachedItem): readonly CachedItem[]
   lastUsed(item: CachedItem): number
   isPinned(item: CachedItem): boolean
+  isSpared?(item: CachedItem): boolean
   isBusy(item: CachedItem): boolean
 }
 
@@ -52,7 +64,10 @@ export async function findEvictionCandidates(
     if (owners[0]?.name !== item.name) continue
     if (owners.some((owner) => lookups.isPinned(owner))) {
       pinned += size
-    } else if (owners.some((owner) => lookups.isBusy(owner))) {
+      continue
+    }
+    if (owners.some((owner) => lookups.isSpared?.(owner))) continue
+    if (owners.some((owner) => lookups.isBusy(owner))) {
       isBusy = true
     } else {
       candidates.push({ digest, size, usedAt: Math.max(...owners.map((owner) => lookups.lastUsed(owner))) })

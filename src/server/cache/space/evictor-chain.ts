@@ -16,12 +16,17 @@ export interface EvictionResult {
  */
 export type EvictFunction = (options: { urgent: boolean; bytes: number }) => Promise<EvictionResult>
 
+/** See `CacheEvictor.evictLast`. */
+export type LastEvictFunction = (options: { bytes: number; mayWait: boolean }) => Promise<number>
+
 /** Ways to free space apart from archives. Each evicts one thing, and returns its bytes, or 0. */
 export interface NonArchiveEvictors {
   /** Before archives are evicted. */
   readonly first: () => Promise<number>
   /** If no archive can be evicted. */
   readonly last: () => Promise<number>
+  /** True if `last` may find more once it is no longer in use. */
+  readonly isBusy?: () => boolean
 }
 
 /** Blobs that only use space that nothing else needs. */
@@ -35,6 +40,8 @@ export interface EvictFirstBlobs {
 interface TrimOptions {
   /** Measures by how many bytes usage is above a water mark. */
   readonly excess: (mark: 'high' | 'low') => Promise<number>
+  /** The bytes above the limit itself. A water mark is no reason to lose an only copy. */
+  readonly overLimit: () => number
   readonly mayContinue: () => boolean
 }
 
@@ -43,6 +50,7 @@ export class EvictorChain {
   archives: EvictFunction = async () => ({ freed: 0, mayFreeMore: false, pinned: 0 })
   others: NonArchiveEvictors | undefined
   spare: EvictFirstBlobs | undefined
+  onlyCopies: LastEvictFunction | undefined
   #isTrimming = false
 
   /** Uses the first evictor that has something to evict. */
@@ -58,7 +66,7 @@ export class EvictorChain {
   }
 
   /** Evicts until usage has fallen from the high to the low water mark. Does nothing while an earlier call runs. */
-  async trim({ excess, mayContinue }: TrimOptions): Promise<void> {
+  async trim({ excess, overLimit, mayContinue }: TrimOptions): Promise<void> {
     if (this.#isTrimming) return
     this.#isTrimming = true
     try {
@@ -68,6 +76,8 @@ export class EvictorChain {
         const bytes = await excess('low')
         if (bytes <= 0) return
         freed = (await this.evict({ urgent: false, bytes })).freed
+        if (freed === 0 && overLimit() > 0 && !this.others?.isBusy?.())
+          freed = (await this.onlyCopies?.({ bytes: overLimit(), mayWait: true })) ?? 0
       }
     } finally {
       this.#isTrimming = false

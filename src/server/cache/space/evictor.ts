@@ -7,7 +7,13 @@ import type { CacheInventory } from '../inventory/inventory.ts'
 import type { ItemRemover } from '../inventory/item-remover.ts'
 import type { CacheEvictionObserver } from '../observer.ts'
 import type { PinSetStore } from '../pins/pin-set-store.ts'
-import { type EvictionCandidate, type EvictionScanResult, findEvictionCandidates } from './eviction-order.ts'
+import {
+  type EvictionCandidate,
+  type EvictionScanResult,
+  findEvictionCandidates,
+  ONLY_COPY_EVICTED,
+  type OnlyCopyLookup,
+} from './eviction-order.ts'
 import type { EvictionResult } from './evictor-chain.ts'
 import type { OrphanBlobSweeper } from './orphan-sweep.ts'
 
@@ -43,12 +49,16 @@ export interface CacheEvictorParts {
  * Release records stay, so an archive that is fetched again must have the same digest.
  */
 export class CacheEvictor {
+  /** `evict` skips these items. Unset in a fleet, where the bucket has another copy. */
+  onlyCopies: OnlyCopyLookup | undefined
   readonly #parts: CacheEvictorParts
   readonly #mutex = new ConcurrencyLimit(1)
   #lastScan: EvictionScanResult = { candidates: [], isBusy: false, pinned: 0 }
   #nextScanAt = Number.NEGATIVE_INFINITY
   #sweptAt = Number.NEGATIVE_INFINITY
   #isReconciled = false
+  /** How often a candidate turned out to be an only copy. */
+  #spared = 0
 
   constructor(parts: CacheEvictorParts) {
     this.#parts = parts
@@ -71,6 +81,23 @@ export class CacheEvictor {
     const freed = swept > 0 ? swept : await this.#mutex.run(() => this.#evictNext(bytes))
     if (urgent && freed === 0) this.#dropSlowClients()
     return { freed, mayFreeMore: this.#lastScan.isBusy, pinned: this.#lastScan.pinned }
+  }
+
+  /**
+   * Like `evict`, but takes only copies if nothing else is left. With `mayWait`, it leaves them while other items are
+   * being read or stored, because those can be evicted soon. Returns the freed bytes.
+   */
+  async evictLast({ bytes, mayWait }: { bytes: number; mayWait: boolean }): Promise<number> {
+    if (this.#spared === 0) return 0
+    return await this.#mutex.run(async () => {
+      if (mayWait && this.#parts.holds.isRecording) return 0
+      this.#nextScanAt = Number.NEGATIVE_INFINITY
+      let freed = await this.#evictNext(bytes)
+      if (freed > 0 || (mayWait && this.#lastScan.isBusy)) return freed
+      const { candidates } = await this.#findCandidates({ onlyCopies: true })
+      for (const candidate of candidates) if (freed < bytes) freed += await this.#remove(candidate, { isLast: true })
+      return freed
+    })
   }
 
   /** Makes one more blob evictable. Releasing its holds triggers the next eviction. */
@@ -101,23 +128,33 @@ export class CacheEvictor {
   }
 
   async #evictNext(bytes: number): Promise<number> {
-    const freed = await this.#evictFirst(bytes)
+    let freed = await this.#evictFirst(bytes)
     if (freed > 0 || performance.now() < this.#nextScanAt) return freed
-    await this.#scan()
-    return await this.#evictFirst(bytes)
+    // Only copies can fill a whole scan. The next scan skips them.
+    for (let spared = -1; freed === 0 && spared < this.#spared; ) {
+      spared = this.#spared
+      await this.#scan()
+      freed = await this.#evictFirst(bytes)
+    }
+    return freed
   }
 
   async #scan(): Promise<void> {
-    const { inventory, usage, pins } = this.#parts
     const began = performance.now()
-    this.#lastScan = await findEvictionCandidates(inventory.all(), {
+    this.#lastScan = await this.#findCandidates({ onlyCopies: false })
+    const now = performance.now()
+    if (this.#lastScan.candidates.length === 0) this.#nextScanAt = now + BACKOFF_FACTOR * (now - began)
+  }
+
+  #findCandidates({ onlyCopies }: { onlyCopies: boolean }): Promise<EvictionScanResult> {
+    const { inventory, usage, pins } = this.#parts
+    return findEvictionCandidates(inventory.all(), {
       ownersOf: (item) => inventory.ownersOf(item.digest),
       lastUsed: (item) => usage.of(item.name).lastUsedAt ?? item.cachedAt,
       isPinned: (item) => pins.isPinned(item.name),
+      isSpared: (item) => !onlyCopies && this.onlyCopies?.isKnown(item) === true,
       isBusy: (item) => this.#isBusy(item),
     })
-    const now = performance.now()
-    if (this.#lastScan.candidates.length === 0) this.#nextScanAt = now + BACKOFF_FACTOR * (now - began)
   }
 
   /** Evicts the first candidates that still may be evicted. */
@@ -131,7 +168,7 @@ export class CacheEvictor {
     return 0
   }
 
-  async #remove({ digest, usedAt }: EvictionCandidate): Promise<number> {
+  async #remove({ digest, usedAt }: EvictionCandidate, { isLast = false } = {}): Promise<number> {
     const { inventory, usage, pins, removal, observer, log } = this.#parts
     const owners = inventory.ownersOf(digest)
     const isUsedSince = owners.some(({ name, cachedAt }) => (usage.of(name).lastUsedAt ?? cachedAt) > usedAt)
@@ -141,7 +178,13 @@ export class CacheEvictor {
       return 0
     }
     let freed = 0
+    let cause: string | undefined
     try {
+      for (const item of owners) cause ??= await this.onlyCopies?.findCause(item)
+      if (cause !== undefined && !isLast) {
+        this.#spared += 1
+        return 0
+      }
       for (const item of owners) freed += await removal.remove(item, 'evicted')
     } catch (error) {
       log.warn({ items: owners.map(({ name }) => name), err: error }, 'could not evict')
@@ -150,6 +193,7 @@ export class CacheEvictor {
     observer.evicted({ reason: 'unused', bytes: freed })
     const items = owners.map(({ name }) => name)
     log.info({ items, bytes: freed, usedAt: new Date(usedAt).toISOString() }, 'evicted to make space')
+    if (cause !== undefined) log.warn({ items, cause }, ONLY_COPY_EVICTED)
     return freed
   }
 

@@ -1,6 +1,12 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { MirrorError } from '../../../base/errors.ts'
-import { type EvictFirstBlobs, type EvictFunction, EvictorChain, type NonArchiveEvictors } from './evictor-chain.ts'
+import {
+  type EvictFirstBlobs,
+  type EvictFunction,
+  EvictorChain,
+  type LastEvictFunction,
+  type NonArchiveEvictors,
+} from './evictor-chain.ts'
 import { cacheFullError, tooLargeForCacheError, tooLargeForDiskError } from './space-errors.ts'
 import {
   type DiskSpaceLimits,
@@ -94,8 +100,9 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     return this.#parts.diskFree()
   }
 
-  /** Sets the eviction function, and the blobs that are evicted before all others. */
-  setEvictor(evict: EvictFunction, spare?: EvictFirstBlobs): void {
+  /** Sets the eviction function, and what is evicted before and after everything else. */
+  setEvictor(evict: EvictFunction, spare?: EvictFirstBlobs, onlyCopies?: LastEvictFunction): void {
+    this.#evictors.onlyCopies = onlyCopies
     this.#evictors.spare = spare
     this.#evictors.archives = evict
     this.reevaluate()
@@ -297,6 +304,10 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     const full = cacheFullError(this.limits, this.#usage, pinned)
     const othersRun = this.#openCount > this.#queue.size
     if (mayFreeMore || othersRun) this.#mayFreeMoreAt = performance.now()
+    if (this.#hasTimedOut(head)) {
+      const bytes = Math.max(1, getBytesOverLimit(getArchiveSpaceLimits(this.limits), this.#usage, 0))
+      if (await this.#evictors.onlyCopies?.({ bytes, mayWait: false })) return
+    }
     this.#queue.reject(
       full,
       (request) => this.#hasTimedOut(request),
@@ -331,6 +342,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
         await this.#refresh()
         return getBytesOverLimit(getWaterMarkLimits(this.limits, mark), this.#usage, 0)
       },
+      overLimit: () => (this.#openCount > 0 ? 0 : getBytesOverLimit(this.limits, this.#usage, 0)),
       // Trimming resumes once the waiting requests are served.
       mayContinue: () => this.#queue.size === 0 && !this.#parts.shutdown.aborted,
     })

@@ -12,6 +12,7 @@ import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
 import type { UpstreamRequestContext } from '../../upstream/provider-upstream.ts'
 import type { FreshnessSettingsLookup } from '../freshness.ts'
+import { isWithdrawalError, type OnlyCopyTracker } from '../only-copies.ts'
 import { type AllowedUpstreamSources, type ModuleUpstreamByHost, notCachedError } from '../upstreams.ts'
 import {
   acceptAnyModuleContent,
@@ -46,6 +47,7 @@ export interface ModuleFetchRequest {
 export interface ModuleFetcherParts {
   readonly moduleStore: ModuleStore
   readonly lists: ModuleVersionLister
+  readonly onlyCopies?: OnlyCopyTracker
   readonly recorder: ModuleRecorder
   readonly sources: AllowedUpstreamSources
   readonly upstreamFor: ModuleUpstreamByHost
@@ -104,6 +106,7 @@ export class ModuleFetcher {
       const checkContent = (offered: FetchedModuleDigests): void =>
         frozen && assertModuleUnchanged(id, frozen.state, offered)
       await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
+      if (earlier) await this.#observe(id, earlier)
       return await this.#record(id, packed, {
         spelling,
         tieOrder,
@@ -125,14 +128,17 @@ export class ModuleFetcher {
   ): Promise<ModuleRecord> {
     const { revision, source: cachedSource } = cached.state
     if (revision.kind === 'archive') return cached
-    const location = await this.#locate(id, cached.spelling, request)
+    const fail = (error: unknown) => this.#fail(id, cached, error)
+    const location = await this.#locate(id, cached.spelling, request).catch(fail)
     const { source } = location
     const current = await this.#withTimeout(this.#parts.freshness().deadlineMs, { id, request }, (upstreamRequest) =>
       this.#upstream(id).currentCommit(location, upstreamRequest),
-    )
+    ).catch(fail)
     const offeredCommit = current ?? (source.kind === 'git' ? source.ref : undefined)
     // A source may name a commit by the first digits of its id.
-    if (offeredCommit === undefined || revision.commit.startsWith(offeredCommit)) return cached
+    const isSame = offeredCommit === undefined || revision.commit.startsWith(offeredCommit)
+    await this.#observe(id, cached, isSame || revision.moving ? undefined : 'replaced')
+    if (isSame) return cached
     if (revision.moving) {
       await using packed = await this.#withOriginLimit(id, () =>
         this.#pack(id, location, { request, checkContent: acceptAnyModuleContent }),
@@ -170,12 +176,16 @@ export class ModuleFetcher {
     const { hops, abandoned: cancelSignal } = request
     const context = { deadline: createDeadline(this.#parts.freshness().deadlineMs), hops, cancelSignal }
     const { spelling } = await lists.getVersion(id, context)
-    const location = await this.#locate(id, spelling, request)
+    const fail = (error: unknown) => this.#fail(id, cached, error)
+    const location = await this.#locate(id, spelling, request).catch(fail)
     const checkContent = (offered: FetchedModuleDigests): void => {
       if (!replace && hasFrozenModuleChanged(cached.state, offered))
         throw moduleChangeNotAcceptedError(id, cached.state, offered)
     }
-    await using packed = await this.#withOriginLimit(id, () => this.#pack(id, location, { request, checkContent }))
+    await using packed = await this.#withOriginLimit(id, () =>
+      this.#pack(id, location, { request, checkContent }),
+    ).catch(fail)
+    await this.#observe(id, cached)
     const { state } = packed
     const sameFiles = state.tarDigest === cached.state.tarDigest
     if (sameFiles && (!replace || isDeepStrictEqual(state.revision, cached.state.revision))) return cached
@@ -190,6 +200,16 @@ export class ModuleFetcher {
   /** The last seen commit of a cached version's tag, if the tag was moved. Does not query the origin. */
   movedTag(id: ModuleVersionId): { readonly at: number; readonly offered: string } | undefined {
     return this.#moved.peek(formatModuleVersionId(id))
+  }
+
+  async #observe(id: ModuleVersionId, { state }: ModuleRecord, cause?: 'withdrawn' | 'replaced'): Promise<void> {
+    await this.#parts.onlyCopies?.observeFiles(formatModuleVersionId(id), [state], cause)
+  }
+
+  async #fail(id: ModuleVersionId, cached: ModuleRecord, error: unknown): Promise<never> {
+    if (isWithdrawalError(error)) await this.#observe(id, cached, 'withdrawn')
+    if (isMirrorError(error) && error.is('ACCEPT_REQUIRED')) await this.#observe(id, cached, 'replaced')
+    throw error
   }
 
   async #locate(id: ModuleVersionId, spelling: string, request: ModuleFetchRequest): Promise<ModuleDownloadLocation> {

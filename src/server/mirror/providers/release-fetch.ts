@@ -14,6 +14,7 @@ import { overrideProgramKeysAndFilenames } from '../../../terraform/verify/progr
 import { formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { FreshnessSettingsLookup } from '../freshness.ts'
+import type { OnlyCopyTracker } from '../only-copies.ts'
 import { notCachedError, type ProviderUpstreamByHost } from '../upstreams.ts'
 import {
   fetchPlatformMetadata,
@@ -34,6 +35,7 @@ const MAX_EAGER_PLATFORMS = 4
 export interface ReleaseFetchParts {
   readonly providerStore: ProviderStore
   readonly lists: Pick<ProviderVersionLister, 'getVersion' | 'peek'>
+  readonly onlyCopies?: OnlyCopyTracker
   readonly blobs: BlobStore
   readonly upstreamFor: ProviderUpstreamByHost
   readonly rulesFor: (hostname: Hostname) => Omit<ProviderVerificationRules, 'everSigned'>

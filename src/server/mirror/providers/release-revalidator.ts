@@ -10,6 +10,7 @@ import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
+import { isWithdrawalError } from '../only-copies.ts'
 import type { AwaitedOriginItem } from '../origin-wait.ts'
 import { awaitOriginOrTimeout } from '../origin-wait.ts'
 import type { RequestContext } from '../request-context.ts'
@@ -252,10 +253,18 @@ export class ReleaseRevalidator {
   ): Promise<ReleaseRevalidationResult> {
     const cached = await this.#parts.providerStore.find(id)
     const comparedAt = this.find(id)?.comparedAt ?? 0
-    const fetched = await fetchAndVerifyRelease(id, { ...request, cached, comparedAt }, this.#parts)
+    const archives = Object.values(cached.release?.platforms ?? {})
+    const observe = (cause?: 'withdrawn' | 'replaced') =>
+      cached.frozen && this.#parts.onlyCopies?.observeFiles(formatReleaseId(id), archives, cause)
+    const fail = async (error: unknown): Promise<never> => {
+      if (isWithdrawalError(error)) await observe('withdrawn')
+      throw error
+    }
+    const fetched = await fetchAndVerifyRelease(id, { ...request, cached, comparedAt }, this.#parts).catch(fail)
     // An abandoned response may lack parts that the origin would have given.
     request.abandoned.throwIfAborted()
     if (fetched.unchanged !== undefined) {
+      if (fetched.comparedAt !== comparedAt) await observe()
       // The response confirms a record that may have been purged since.
       if ((await this.#parts.providerStore.find(id)).release === undefined) return await this.#fetch(id, request)
       const at = this.#parts.now()
@@ -266,11 +275,18 @@ export class ReleaseRevalidator {
         comparedAt: fetched.comparedAt,
       })
     }
-    const accepted = await this.#recorder.accept(id.address, fetched.listed, fetched.offered, { replace })
+    const accepted = await this.#recorder.accept(id.address, fetched.listed, fetched.offered, { replace }).catch(fail)
     const isPartial = fetched.offered.unfetched.some(({ isDeferred }) => isDeferred)
     if (isPartial && !accepted.known.release.complete) this.#fetchDeferred(id, request.hops)
     const matches = accepted.changed?.adopted !== false && !accepted.unsaved && fetched.offered.packages.length > 0
-    return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at, ...(matches && { comparedAt: accepted.at }) })
+    const check = this.#cacheResult(id, {
+      ...accepted,
+      confirmedAt: accepted.at,
+      ...(matches && { comparedAt: accepted.at }),
+    })
+    if (accepted.changed?.adopted === false) await observe('replaced')
+    else await observe(fetched.offered.packages.length === 0 ? 'withdrawn' : undefined)
+    return check
   }
 
   #cacheResult(id: ProviderReleaseId, check: ReleaseRevalidationResult): ReleaseRevalidationResult {

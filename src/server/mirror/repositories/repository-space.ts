@@ -34,6 +34,10 @@ export class RepositoryDiskSpaceTracker {
     this.#parts = parts
   }
 
+  get isBusy(): boolean {
+    return this.#uses.size > 0
+  }
+
   /** Adds up the copies of earlier processes, once. Never rejects. */
   load(): Promise<void> {
     this.#loading ??= this.#load()

@@ -13,3 +13,18 @@ test.each([
   sources.others = { first: async () => 0, last: async () => 7 }
   expect(await sources.evict({ urgent: true, bytes: 1 })).toMatchObject({ freed })
 })
+
+test.each([
+  ['goes if the limit is exceeded', 5, false, [5]],
+  ['stays if only the water mark is exceeded', 0, false, []],
+  ['stays while a git repository is in use', 5, true, []],
+])('an only copy %s', async (_, overLimit, isBusy, expected) => {
+  const [sources, requested] = [new EvictorChain(), [] as number[]]
+  sources.others = { first: async () => 0, last: async () => 0, isBusy: () => isBusy }
+  sources.onlyCopies = async ({ bytes }) => {
+    requested.push(bytes)
+    return 0
+  }
+  await sources.trim({ excess: async () => 9, overLimit: () => overLimit, mayContinue: () => true })
+  expect(requested).toEqual(expected)
+})

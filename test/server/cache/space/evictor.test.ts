@@ -312,3 +312,21 @@ describe('orphaned blobs', () => {
     expect(await blobs.stat(sha256OfText('perhaps evidence'))).toBeUndefined()
   })
 })
+
+it('only copies stay while another item is being read, even if they fill a whole scan', async () => {
+  await start()
+  const known = new Set<unknown>()
+  evictor.onlyCopies = {
+    isKnown: (item) => known.has(item),
+    findCause: async (item) => (item.name.includes('/only ') && known.add(item) ? 'withdrawn' : undefined),
+  }
+  for (let patch = 0; patch < 520; patch++) await addItem(`acme/only 1.0.${patch} linux_amd64`, { usedAt: patch })
+  await addItem(A, { usedAt: 1_000 })
+  await addItem(B, { usedAt: 2_000 })
+  await using _reading = await blobs.open(sha256OfText(B))
+  await evictUrgently()
+  expect(await listCached()).toEqual([B])
+  expect(await evictor.evictLast({ bytes: 1, mayWait: true })).toBe(0)
+  await evictor.evictLast({ bytes: 1, mayWait: false })
+  expect(lines.filter(({ cause }) => cause)).toMatchObject([{ items: [withHost('acme/only 1.0.0 linux_amd64')] }])
+})

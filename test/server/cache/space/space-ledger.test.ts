@@ -454,3 +454,18 @@ describe('spare space', () => {
     expect(evict).not.toHaveBeenCalled()
   })
 })
+
+it('an only copy is evicted for a download that would otherwise be rejected', async () => {
+  const disk = new FakeDisk({ maxSize: 100 * MB })
+  const evictLast = async () => {
+    disk.store(-10 * MB)
+    return 10 * MB
+  }
+  disk.ledger.setEvictor(async () => NOTHING, undefined, evictLast)
+  disk.store(100 * MB)
+  const download = trackState(disk.ledger.reserve())
+  await vi.advanceTimersByTimeAsync(2_000)
+  expect(disk.used).toBe(100 * MB)
+  await vi.advanceTimersByTimeAsync(2_000)
+  expect([download.state, disk.used]).toEqual(['granted', 90 * MB])
+})

@@ -1,0 +1,134 @@
+import { isDeepStrictEqual } from 'node:util'
+import { z } from 'zod'
+import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
+import { isMirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import { type ItemAddress, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
+import { formatPlatform } from '../../terraform/protocol/platform.ts'
+import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
+import type { CachedItem } from '../cache/inventory/cached-item.ts'
+import { type ProviderReleaseId, parseItemName, toPackageId } from '../cache/item-name.ts'
+import type { OnlyCopyLookup } from '../cache/space/eviction-order.ts'
+import type { RecordKey } from '../store/record-store.ts'
+import type { ProviderReleaseRecord } from './providers/release-record.ts'
+import type { AllowedUpstreamSources } from './upstreams.ts'
+import type { CachedVersionListState, OriginListResponse, OriginVersionList } from './version-list-cache.ts'
+
+/**
+ * Why versions of one provider or module cannot be fetched again. The key is `VERSION` if the list lacks it, and
+ * `VERSION DIGEST` if its files are gone. It is a separate record, because 1.0 drops unknown keys when it rewrites one.
+ */
+export const OnlyCopyMarks = z.record(z.string(), z.string())
+export type OnlyCopyMarks = z.infer<typeof OnlyCopyMarks>
+
+/** The data directory, or the bucket of a fleet. */
+export interface OnlyCopyStore {
+  read(key: RecordKey): Promise<OnlyCopyMarks | undefined>
+  /** `change` returns undefined to leave the record as it is. */
+  update(key: RecordKey, change: (marks?: OnlyCopyMarks) => Promise<OnlyCopyMarks | undefined>): Promise<void>
+  versions(item: ItemAddress): Promise<readonly string[]>
+  release(id: ProviderReleaseId): Promise<ProviderReleaseRecord | undefined>
+}
+
+export interface OnlyCopyTrackerParts {
+  readonly store: OnlyCopyStore
+  readonly sources: AllowedUpstreamSources
+  readonly peekList: (item: ItemAddress) => Promise<CachedVersionListState<OriginVersionList>>
+  readonly log: Log
+}
+
+/** Remembers which cached items their origins no longer have. It never queries an origin, and observing never fails. */
+export class OnlyCopyTracker implements OnlyCopyLookup {
+  readonly #parts: OnlyCopyTrackerParts
+  readonly #serial = new KeyedMutex()
+  /** What `findCause` has found since the origin last responded, by address. */
+  readonly #known = new Map<string, WeakSet<CachedItem>>()
+
+  constructor(parts: OnlyCopyTrackerParts) {
+    this.#parts = parts
+  }
+
+  isKnown(item: CachedItem): boolean {
+    return this.#known.get(addressOf(item.name))?.has(item) === true
+  }
+
+  async findCause(item: CachedItem): Promise<string | undefined> {
+    const address = addressOf(item.name)
+    const known = this.#known.get(address) ?? new WeakSet()
+    this.#known.set(address, known)
+    const cause = await this.#readCause(item)
+    if (cause !== undefined) known.add(item)
+    return cause
+  }
+
+  async observeList(address: string, response: OriginListResponse): Promise<void> {
+    const item = parseFullItemAddress(address)
+    const listed = this.#listedVersions(item, response)
+    if (listed === undefined) return
+    await this.#change(address, async (marks) => {
+      for (const version of await this.#parts.store.versions(item)) marks[version] = 'withdrawn'
+      for (const version of listed) delete marks[version]
+    })
+  }
+
+  /** Records what became of the archives of the version `name`. Without a cause, the origin has them. */
+  observeFiles(name: string, archives: readonly { digest: string }[], cause?: 'withdrawn' | 'replaced'): Promise<void> {
+    const [address = '', version] = name.split(' ')
+    return this.#change(address, async (marks) => {
+      for (const key of Object.keys(marks)) if (key.startsWith(`${version} `)) delete marks[key]
+      if (cause !== undefined) for (const { digest } of archives) marks[`${version} ${digest}`] = cause
+    })
+  }
+
+  async #readCause({ name, digest, cachedAt }: CachedItem): Promise<string | undefined> {
+    const { store, peekList } = this.#parts
+    const id = parseItemName(name)
+    if (id === undefined) return undefined
+    const packageId = toPackageId(id)
+    const published = packageId && (await store.release(packageId))?.platforms[formatPlatform(packageId.platform)]
+    if (published && 'lockFile' in published.authentication) return 'verified only by a lock file'
+    const marks = await store.read(toKey(addressOf(name)))
+    if (marks !== undefined) return marks[id.version] ?? marks[`${id.version} ${digest}`]
+    // 1.0 wrote no marks, but its last list shows what it noticed.
+    const { found } = await peekList(id)
+    const listed = found && found.at >= cachedAt ? this.#listedVersions(id, found) : undefined
+    return listed?.includes(id.version) === false ? 'withdrawn' : undefined
+  }
+
+  /** Undefined if the response proves nothing. Programs need no list, and a parent also hides versions to ban them. */
+  #listedVersions({ address: { hostname } }: ItemAddress, response: OriginListResponse): string[] | undefined {
+    if (findMirroredProgramByHost(hostname) || this.#parts.sources.parentOf?.(hostname)) return undefined
+    if ('absent' in response) return response.absent.is('PROVIDER_NOT_FOUND', 'MODULE_NOT_FOUND') ? [] : undefined
+    return response.list.isStale ? undefined : response.list.versions.map(({ version }) => version)
+  }
+
+  async #change(address: string, edit: (marks: OnlyCopyMarks) => Promise<void>): Promise<void> {
+    const { store, log } = this.#parts
+    const change = async (before: OnlyCopyMarks = {}) => {
+      const marks = { ...before }
+      await edit(marks)
+      return isDeepStrictEqual(marks, before) ? undefined : marks
+    }
+    await this.#serial
+      .run(address, () => store.update(toKey(address), change))
+      .catch((err: unknown) => log.warn({ address, err }, 'could not record which versions an origin still has'))
+    this.#known.delete(address)
+  }
+}
+
+/** True if an origin says that the files of a version are gone. A 404 from service discovery is an outage. */
+export function isWithdrawalError(error: unknown): boolean {
+  if (!isMirrorError(error)) return false
+  if (error.is('CHECKSUMS_INVALID')) return isWithdrawalError(error.cause)
+  if (error.is('UPSTREAM_INVALID')) return error.fields.reason.startsWith('it has no tag')
+  if (!error.is('VERSION_NOT_FOUND', 'UPSTREAM_STATUS')) return false
+  return error.fields.upstreamStatus === 404 && !error.fields.upstreamUrl?.includes('/.well-known/')
+}
+
+function addressOf(name: string): string {
+  return name.slice(0, name.indexOf(' '))
+}
+
+function toKey(address: string): RecordKey {
+  return ['only-copies', ...address.split('/')]
+}
