@@ -15,7 +15,7 @@ import type { GitRepositoryService } from '../mirror/repositories/git-repository
 import type { AllowedUpstreamSources } from '../mirror/upstreams.ts'
 import type { CallerAccessView } from '../mirror/view.ts'
 import type { RepositoryFileReader } from '../operations/wanted/lacks-directory.ts'
-import { getMirrorBaseUrl } from './requests/base-url.ts'
+import { getMirrorBaseUrl, type LinkParts } from './requests/base-url.ts'
 import type { ClientRequestParts } from './requests/client-request-context.ts'
 import { getRequestLogContext, type HonoNodeEnv } from './requests/request-log-context.ts'
 import type { HotResponseCache } from './responses/hot-response-cache.ts'
@@ -52,6 +52,7 @@ export interface PublicAppParts
   extends BrowserSignInRouteParts,
     ClientRequestParts,
     InstallerRouteParts,
+    LinkParts,
     Pick<ReleaseSiteRouteParts, 'programKeys'> {
   readonly providers: ProviderService
   /** Undefined without `archives.uncompressed`. */

@@ -68,6 +68,8 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
     repositories: git?.repositories,
     repositoryFiles: git?.operations,
     ...page,
+    isSidecar: config.clientConfigDir !== undefined,
+    behindTlsProxy: config.listen.behindTlsProxy === true,
     installer: () => (config.installer.enabled ? mirror.installer() : undefined),
     providers,
     uncompressed: mirror.uncompressed,

@@ -5,6 +5,7 @@ import type { HonoNodeEnv } from './request-log-context.ts'
 
 /** A host name or IP address, and a port. A client may send anything in `Host`. */
 const HOST = /^(?=.{1,255}$)(?:[a-z\d](?:[\w.-]*[a-z\d])?|\[[\da-f:.]+\])(?::\d{1,5})?$/i
+const PROXY_HEADERS = ['forwarded', 'via', 'x-forwarded-for', 'x-forwarded-host', 'x-forwarded-proto', 'x-real-ip']
 
 /**
  * The base URL at which clients reach this mirror, ending with `/`. It is `publicUrl`, or else the scheme and `Host` of
@@ -29,15 +30,35 @@ export function findMatchingPublicUrl({ env }: Context<HonoNodeEnv>, publicUrl: 
   return URL.parse(`${base.protocol}//${env.incoming.headers.host}`)?.host === base.host ? base : undefined
 }
 
+/** The settings that decide whether links can be absolute. */
+export interface LinkParts {
+  readonly publicUrl: string | undefined
+  readonly isSidecar: boolean
+  readonly behindTlsProxy: boolean
+}
+
 /**
- * Makes a link in a response absolute if `findMatchingPublicUrl` allows it. Many tools cannot resolve relative URLs.
+ * Makes a link absolute at `publicUrl` and at a sidecar's own address, because many tools cannot resolve relative URLs.
+ * With `atAnyName`, it does so for every client that has connected directly.
  */
-export function toAbsoluteLinkOnPublicUrl(
+export function toAbsoluteLink(
   context: Context<HonoNodeEnv>,
-  publicUrl: string | undefined,
+  parts: LinkParts,
   link: string,
+  atAnyName = false,
 ): string {
-  const base = findMatchingPublicUrl(context, publicUrl)
+  const base = findMatchingPublicUrl(context, parts.publicUrl) ?? findDirectUrl(context, parts, atAnyName)
   const [path = ''] = (context.env.incoming.url ?? '').split('?', 1)
   return base === undefined ? link : new URL(link, new URL(path.slice(1), base)).href
+}
+
+/** The URL that the client used, unless a reverse proxy may have changed its scheme, host or path. */
+function findDirectUrl(context: Context<HonoNodeEnv>, parts: LinkParts, atAnyName: boolean): URL | undefined {
+  const { headers, socket } = context.env.incoming
+  // Not every proxy adds a header, but only a sidecar has direct clients without TLS.
+  const isDirect = parts.isSidecar
+    ? headers.host === `127.0.0.1:${socket.localPort}`
+    : atAnyName && (socket as TLSSocket).encrypted && !parts.behindTlsProxy
+  if (!isDirect || PROXY_HEADERS.some((name) => name in headers)) return undefined
+  return findMatchingPublicUrl(context, getMirrorBaseUrl(context, undefined).href)
 }

@@ -29,6 +29,11 @@ export function chooseH1Placement(userAgent: string | undefined): 'platform' | '
   return Number(minor) >= 10 ? 'nowhere' : 'platform'
 }
 
+/** True for Go's default, which Terragrunt's provider cache sends. It resolves links against the wrong base. */
+export function isGoUserAgent(userAgent: string | undefined): boolean {
+  return userAgent?.startsWith('Go-http-client/') === true
+}
+
 /** True for git, which prints the body of an error only if it is plain text. */
 export function isGitUserAgent(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('git/') === true

@@ -9,8 +9,8 @@ import type { ServedModuleArchiveLocation } from '../../mirror/modules/module-ar
 
 /**
  * Every URL that this mirror sends is built here. URLs are relative to the response that contains them, so that they
- * also work behind a path prefix. `toAbsoluteLinkOnPublicUrl` makes them absolute for clients that use the mirror's
- * public name. For an authenticated caller, file links have an extra segment after the version, with the signature. The
+ * also work behind a path prefix. `toAbsoluteLink` makes them absolute where the mirror knows the URL that its
+ * client used. For an authenticated caller, file links have an extra segment after the version, with the signature. The
  * signature is never in the query string, because the clients' module getters rewrite that.
  */
 

@@ -9,7 +9,7 @@ import { buildModuleVersionsResponse } from '../../../terraform/protocol/module-
 import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
-import { toAbsoluteLinkOnPublicUrl } from '../requests/base-url.ts'
+import { type LinkParts, toAbsoluteLink } from '../requests/base-url.ts'
 import { getCacheControlHeader, getCallerAccessView, signLinkForCaller } from '../requests/caller.ts'
 import {
   type ClientRequestParts,
@@ -31,12 +31,9 @@ const RESPONSE_OPTIONS = { allowsUnconditionalRanges: true, mediaType: MEDIA_TYP
  * its location points to. Locations carry the digest once it is known, so that clients check what they get.
  */
 export function createModuleRegistryRoutes(
-  parts: ClientRequestParts & {
-    modules: ModuleService
-    publicUrl: string | undefined
-  },
+  parts: ClientRequestParts & LinkParts & { modules: ModuleService },
 ): Hono<HonoNodeEnv> {
-  const { modules, publicUrl } = parts
+  const { modules } = parts
   const routes = new Hono<HonoNodeEnv>()
 
   routes.get('/:hostname/:namespace/:name/:system/versions', async (context) => {
@@ -61,7 +58,7 @@ export function createModuleRegistryRoutes(
     logContext.outcome = outcome
     if (reason !== undefined) logContext.error = reason
     return context.body(null, 204, {
-      'X-Terraform-Get': toAbsoluteLinkOnPublicUrl(context, publicUrl, formatModuleDownloadLink(value, signed)),
+      'X-Terraform-Get': toAbsoluteLink(context, parts, formatModuleDownloadLink(value, signed)),
       'Cache-Control': getCacheControlHeader(context, 'document'),
       'Terramirror-Cache': outcome,
     })

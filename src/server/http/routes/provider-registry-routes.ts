@@ -3,7 +3,7 @@ import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
 import { buildDownloadMetadata, buildProviderVersionsResponse } from '../../../terraform/protocol/provider-registry.ts'
 import { formatReleaseId } from '../../cache/item-name.ts'
 import { EMPTY_SIGNATURE } from '../../mirror/providers/substitute-files.ts'
-import { toAbsoluteLinkOnPublicUrl } from '../requests/base-url.ts'
+import { type LinkParts, toAbsoluteLink } from '../requests/base-url.ts'
 import { getCacheControlHeader, getCallerAccessView, signLinkForCaller } from '../requests/caller.ts'
 import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-request-context.ts'
 import {
@@ -13,6 +13,7 @@ import {
   parseRequestedProviderRelease,
 } from '../requests/provider-request.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
+import { isGoUserAgent } from '../requests/user-agent.ts'
 import { buildProviderDownloadLinks } from '../responses/links.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
 import { servePackageArchive } from './package-archive.ts'
@@ -22,10 +23,8 @@ import { servePackageArchive } from './package-archive.ts'
  * and the files that download metadata links to (archives, SHA256SUMS and signatures). `hashes` is our own addition,
  * for `terramirror lock`.
  */
-export function createProviderRegistryRoutes(
-  parts: ProviderRouteParts & { readonly publicUrl: string | undefined },
-): Hono<HonoNodeEnv> {
-  const { providers, publicUrl } = parts
+export function createProviderRegistryRoutes(parts: ProviderRouteParts & LinkParts): Hono<HonoNodeEnv> {
+  const { providers } = parts
   const routes = new Hono<HonoNodeEnv>()
 
   routes.get('/:hostname/:namespace/:type/versions', async (context) => {
@@ -69,12 +68,11 @@ export function createProviderRegistryRoutes(
       checksums,
       signLinkForCaller(context, formatReleaseId(id)),
     )
-    const toAbsolute = (link: string): string => toAbsoluteLinkOnPublicUrl(context, publicUrl, link)
+    const atAnyName = isGoUserAgent(context.req.header('user-agent'))
+    const toAbsolute = (link: string): string => toAbsoluteLink(context, parts, link, atAnyName)
     const links = { archive: toAbsolute(archive), sums: toAbsolute(sums), signature: toAbsolute(signature) }
-    return sendMetadataResponse(context, {
-      ...result,
-      value: buildDownloadMetadata(document, { links, signingKeys, packages }),
-    })
+    const value = buildDownloadMetadata(document, { links, signingKeys, packages })
+    return sendMetadataResponse(context, { ...result, value }, undefined, ['User-Agent'])
   })
 
   routes.get('/:hostname/:namespace/:type/:version/checksums/:digest/:filename', async (context) => {

@@ -116,6 +116,66 @@ describe('links in responses', () => {
     expect(relative).toMatch(/^\.\/archives\/[0-9a-f]{64}\/module\.tar\.gz\?checksum=sha256:[0-9a-f]{64}$/)
     expect(absolute).toBe(new URL(relative, new URL(location.slice(1), publicUrl)).href)
   })
+
+  const GO = { 'user-agent': 'Go-http-client/1.1' }
+  const INDIRECT = [
+    { 'x-forwarded-for': '192.0.2.1' },
+    { 'x-forwarded-host': 'proxy.example.test' },
+    { 'x-forwarded-proto': 'https' },
+    { 'x-real-ip': '192.0.2.1' },
+    { forwarded: 'for=192.0.2.1' },
+    { via: '1.1 cache' },
+    { 'terramirror-relative-links': 'true' },
+    { host: 'not_a_name_' },
+  ]
+  const RELATIVE = { provider: [undefined], module: undefined }
+
+  /** The scheme, host and port of the links. A relative link has none. */
+  async function readBases(server: TestMirror, headers: Record<string, string>) {
+    const baseOf = (link: unknown) => URL.parse(String(link))?.origin
+    const links = (await server.request(metadataPath, { headers })).json()
+    return {
+      provider: [...new Set([links.download_url, links.shasums_url, links.shasums_signature_url].map(baseOf))],
+      module: baseOf((await server.request(location, { headers })).headers['x-terraform-get']),
+    }
+  }
+
+  test("Terragrunt's provider cache gets absolute provider links at any name, if it connects directly", async () => {
+    await using plain = await startMirror({ origin })
+    const headers = { ...GO, host: OTHER_NAME }
+    for (const server of [plain, mirror]) {
+      expect(await readBases(server, headers)).toEqual({ provider: [`https://${OTHER_NAME}`], module: undefined })
+      for (const more of INDIRECT) expect(await readBases(server, { ...headers, ...more })).toEqual(RELATIVE)
+    }
+  })
+
+  test("no cache can pass the links for Terragrunt's provider cache to another client", async () => {
+    const request = (headers: object) => mirror.request(metadataPath, { headers: { host: OTHER_NAME, ...headers } })
+    for (const userAgent of CLIENTS) {
+      const { headers } = await request(GO)
+      expect(headers).toMatchObject({ vary: 'Accept-Encoding, User-Agent', 'cache-control': 'no-cache, no-transform' })
+      const revalidated = await request({ 'user-agent': userAgent, 'if-none-match': headers.etag })
+      expect(revalidated.json().download_url).toMatch(/^\.\.\//)
+    }
+  })
+
+  test.each([{ tls: 'off' }, { behindTlsProxy: true }])(
+    'links stay relative behind a reverse proxy that adds no header, with %o',
+    async (listen) => {
+      await using behind = await startMirror({ origin, config: { listen: { port: 0, ...listen } } })
+      expect(await readBases(behind, { ...GO, host: `127.0.0.1:${new URL(behind.url).port}` })).toEqual(RELATIVE)
+    },
+  )
+
+  test('a sidecar gives every client absolute links, but only at its own address', async () => {
+    const port = await freePort()
+    const config = { listen: { port, tls: 'off' }, clientConfigDir: './client' }
+    await using sidecar = await startMirror({ origin, config })
+    const host = `127.0.0.1:${port}`
+    expect(await readBases(sidecar, { host })).toEqual({ provider: [`http://${host}`], module: `http://${host}` })
+    for (const more of [...INDIRECT, { host: OTHER_NAME }])
+      expect(await readBases(sidecar, { host, ...more })).toEqual(RELATIVE)
+  })
 })
 
 describe('a registry path without an origin', () => {
