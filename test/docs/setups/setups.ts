@@ -1,0 +1,55 @@
+import { join } from 'node:path'
+import { CA_PATH_PLACEHOLDER } from '../../../src/terraform/protocol/client-configuration.ts'
+import type { TestLaptop } from '../../client/laptop.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { PROGRAM } from '../../programs.ts'
+
+/** The servers that a user can connect to. */
+export interface Site {
+  readonly mirror: TestMirror
+  /** Its parent is `mirror`. */
+  readonly sidecar: TestMirror
+  readonly token: string | undefined
+  /** The output of `terramirror client-config`, for the user's client and token. */
+  print(...flags: string[]): Promise<string>
+}
+
+export interface Setup {
+  readonly title: string
+  /** Comes before each command. */
+  readonly wrapper?: readonly string[]
+  connect(laptop: TestLaptop, site: Site): Promise<void>
+}
+
+export type SetupName = 'mirror' | 'host' | 'exec' | 'sidecar'
+
+/** The columns of the table. */
+export const SETUPS: Record<SetupName, Setup> = {
+  mirror: { title: '`network_mirror`', connect: savePrinted() },
+  host: { title: '`host` blocks', connect: savePrinted('--protocol', 'host') },
+  exec: {
+    title: '`exec`',
+    wrapper: [...PROGRAM, 'exec', '--'],
+    connect: (laptop, { mirror, token }) => laptop.useMirror(mirror, token),
+  },
+  sidecar: {
+    title: 'sidecar',
+    async connect({ env }, { sidecar }) {
+      env.TF_CLI_CONFIG_FILE = join(sidecar.directory, 'client/cli.tfrc')
+      env.GIT_CONFIG_SYSTEM = join(sidecar.directory, 'client/gitconfig')
+      env.GIT_CONFIG_NOSYSTEM = undefined
+    },
+  },
+}
+
+export const SETUP_NAMES = Object.keys(SETUPS) as SetupName[]
+
+function savePrinted(...flags: string[]): Setup['connect'] {
+  return async (laptop, { mirror, print }) => {
+    await laptop.write({
+      'certs/ca.pem': mirror.caPem,
+      '.terraform.d/terramirror.tfrc': await print(...flags),
+      '.gitconfig': (await print('--git', 'gitconfig')).replace(CA_PATH_PLACEHOLDER, join(laptop.home, 'certs/ca.pem')),
+    })
+  }
+}

@@ -1,0 +1,171 @@
+import { QUOTED_PROGRAM } from '../../programs.ts'
+import type { SetupName } from './setups.ts'
+
+export const GIT_HOST = 'git.example.test'
+/** The user has logged in to this registry and can always reach it. The mirror does not serve it. */
+export const PRIVATE_HOST = 'private.example.test'
+/** The user has logged in here too, and the mirror has a token for it. */
+export const MIRRORED_PRIVATE_HOST = 'company.example.test'
+
+export interface Task {
+  readonly title: string
+  /** A shell script. `$TF` is the client. */
+  readonly script: string
+  /** A task that names a version uses `version`, which is the banned one while the origin is reachable. */
+  readonly files: (version: string) => Record<string, string>
+  /** The files for which the committed lock file was written. */
+  readonly locks?: Task['files']
+  readonly hasPublicUrl?: true
+  /** For `client-config`. */
+  readonly flags?: readonly string[]
+  /** No CLI configuration of ours can redirect this task, so it may bypass `host` blocks and a sidecar. */
+  readonly ignoresCliConfig?: true
+  readonly remedies?: Partial<Record<SetupName, Remedy>>
+}
+
+/** With `setups` or `change`, the test checks that the remedy gives the origin's result. */
+export interface Remedy {
+  readonly text: string
+  /** The setups to switch to. */
+  readonly setups?: readonly SetupName[]
+  /** Scripts can use `$SIDECAR` and `$PRIVATE_TOKEN`. */
+  readonly change?: (task: Task) => Task
+}
+
+const provider = (version: string, source = 'acme/widget') => ({
+  'main.tf': `terraform {\n  required_providers {\n    widget = { source = "${source}", version = "${version}" }\n  }\n}\n`,
+})
+const call = (source: string) => ({ 'main.tf': `module "net" {\n  source = "${source}"\n}\n` })
+const unit = (source: string) => ({ 'terragrunt.hcl': `terraform {\n  source = "${source}"\n}\n` })
+const repository = (version: string) => `git::https://${GIT_HOST}/git/acme/net-${version}.git?ref=v1.0.0`
+const tfr = (host: string) => (version: string) => unit(`tfr://${host}/acme/net/aws?version=${version}`)
+const mirroredProvider = (version: string) => provider(version, `${MIRRORED_PRIVATE_HOST}/acme/widget`)
+const newestProvider = () => ({ ...provider('>= 0.9.0'), 'terragrunt.hcl': '' })
+const newestModule = () => ({ ...call('acme/net/aws'), 'terragrunt.hcl': '' })
+const prepend = (text: string) => (task: Task) => ({ ...task, script: `${text} ${task.script}` })
+
+const INIT = '$TF init'
+const CACHED_INIT = 'terragrunt init --provider-cache'
+
+const SWITCH: Remedy = { text: 'Use `host` blocks or `exec`.', setups: ['host', 'exec'] }
+const COMPLETE_LOCK: Remedy = {
+  ...SWITCH,
+  text: 'The lock file covers only one platform. [Add the others](client-configuration.md#lock-files), or use `host` blocks or `exec`.',
+}
+const ADD_DIRECT: Remedy = {
+  text: 'Print the configuration with `client-config --direct`.',
+  change: (task) => ({ ...task, flags: ['--direct'] }),
+}
+const PASS_TOKEN: Remedy = {
+  text: "The sidecar's `TF_CLI_CONFIG_FILE` hides the tokens of `terraform login`. Pass them as `TF_TOKEN_*` variables.",
+  change: prepend(`TF_TOKEN_${PRIVATE_HOST.replaceAll('.', '_')}=$PRIVATE_TOKEN`),
+}
+const APPEND: Remedy = {
+  text: "Append the mirror's CLI configuration to the job's file.",
+  change: prepend('cat "$(printenv TF_CLI_CONFIG_FILE || echo ~/.terraform.d/terramirror.tfrc)" >> own.tfrc;'),
+}
+const USE_EXEC: Remedy = {
+  text: 'Terragrunt downloads these sources itself. Use `exec`, or [name the mirror as its registry](#terragrunt).',
+  setups: ['exec'],
+}
+const underExec = prepend(`${QUOTED_PROGRAM} exec --mirror "$SIDECAR" --`)
+const EXEC_AT_SIDECAR: Remedy = {
+  text: 'Run `terramirror exec --mirror http://127.0.0.1:8443/ -- terragrunt …`.',
+  change: underExec,
+}
+const withoutHost = (task: Task) => ({
+  ...prepend('TG_TF_DEFAULT_REGISTRY_HOST=registry.terraform.io')(task),
+  files: tfr(''),
+})
+const DROP_HOST = 'Write `tfr:///…`, set `TG_TF_DEFAULT_REGISTRY_HOST=HOST`, and use `exec`.'
+const SET_PUBLIC_URL: Remedy = {
+  text: "This fails only without `publicUrl`. Set it to the mirror's URL in the `host` blocks.",
+  change: (task) => ({ ...task, hasPublicUrl: true }),
+}
+
+/** The rows of the table. */
+export const TASKS: readonly Task[] = [
+  { title: '`init` with a lock file', script: INIT, files: provider, locks: provider },
+  { title: '`init` without a lock file', script: INIT, files: newestProvider, remedies: { mirror: COMPLETE_LOCK } },
+  {
+    title: '`init -upgrade`',
+    script: `${INIT} -upgrade`,
+    files: newestProvider,
+    locks: () => provider('0.9.0'),
+    remedies: { mirror: COMPLETE_LOCK },
+  },
+  {
+    title: '`providers lock`',
+    script: '$TF providers lock -platform=linux_amd64 -platform=darwin_arm64',
+    files: newestProvider,
+    remedies: { mirror: SWITCH },
+  },
+  { title: 'a registry module', script: INIT, files: newestModule, remedies: { mirror: SWITCH } },
+  { title: 'a git module', script: INIT, files: (version) => call(repository(version)) },
+  {
+    title: 'a private provider that the mirror serves',
+    script: INIT,
+    files: mirroredProvider,
+    locks: mirroredProvider,
+  },
+  {
+    title: 'a private provider from another registry',
+    script: INIT,
+    files: () => provider('1.0.0', `${PRIVATE_HOST}/acme/widget`),
+    remedies: { mirror: ADD_DIRECT, sidecar: PASS_TOKEN },
+  },
+  {
+    title: 'a private module from another registry',
+    script: INIT,
+    files: () => call(`${PRIVATE_HOST}/acme/net/aws`),
+    remedies: { sidecar: PASS_TOKEN },
+  },
+  {
+    title: 'a job that sets `TF_CLI_CONFIG_FILE`',
+    script: `TF_CLI_CONFIG_FILE=$PWD/own.tfrc ${INIT}`,
+    files: (version) => ({ ...provider(version), 'own.tfrc': 'disable_checkpoint = true\n' }),
+    locks: provider,
+    ignoresCliConfig: true,
+    remedies: { mirror: APPEND, host: APPEND, sidecar: APPEND },
+  },
+  { title: 'Terragrunt: a git source', script: 'terragrunt init', files: (version) => unit(repository(version)) },
+  {
+    title: 'Terragrunt: a `tfr:///` source',
+    script: 'terragrunt init',
+    files: tfr(''),
+    ignoresCliConfig: true,
+    remedies: { mirror: USE_EXEC, host: USE_EXEC, sidecar: EXEC_AT_SIDECAR },
+  },
+  {
+    title: 'Terragrunt: a `tfr://HOST/` source',
+    script: 'terragrunt init',
+    files: tfr('registry.terraform.io'),
+    ignoresCliConfig: true,
+    remedies: {
+      mirror: { text: DROP_HOST },
+      host: { text: DROP_HOST },
+      exec: { text: DROP_HOST, change: withoutHost },
+      sidecar: { text: DROP_HOST, change: (task) => withoutHost(underExec(task)) },
+    },
+  },
+  {
+    title: "Terragrunt's content store: a git source",
+    script: 'TG_EXPERIMENT=cas terragrunt init',
+    files: (version) => unit(repository(version)),
+  },
+  {
+    title: "Terragrunt's provider cache: a provider",
+    script: CACHED_INIT,
+    files: newestProvider,
+    remedies: { mirror: COMPLETE_LOCK },
+  },
+  {
+    title: "Terragrunt's provider cache: a registry module",
+    script: CACHED_INIT,
+    files: newestModule,
+    remedies: {
+      mirror: { text: 'Use `exec`, or `host` blocks with `publicUrl`.', setups: ['exec'] },
+      host: SET_PUBLIC_URL,
+    },
+  },
+]
