@@ -77,7 +77,7 @@ export interface ErrorFieldsByCode {
   MODULE_INVALID: { reason: string; upstreamUrl?: string }
   /** This machine could not start git, or killed it. */
   GIT_UNAVAILABLE: { reason: string }
-  /** The parent of a sidecar responded with 401 or 403. */
+  /** The parent of a sidecar responded with 401, or with a 403 of its own. */
   PARENT_DENIED: { host: string; upstreamUrl: string; upstreamStatus: number }
   /** Mirrors that are chained in a loop. */
   MIRROR_LOOP: { hops: readonly string[] }

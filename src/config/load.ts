@@ -11,7 +11,7 @@ import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findMirrorConfigFile, listDefaultMirrorConfigFiles } from './config-file.ts'
 import { interpolatePlaceholders, listUnexpandedShellVariables } from './interpolation.ts'
 import { applySettingOverride, parseSettingOverride, type SettingOverride } from './overrides.ts'
-import { listSettingsOverriddenByParent } from './parent-settings.ts'
+import { listSettingsOverriddenByParent, withParentFreshness } from './parent-settings.ts'
 import { reportIneffectivePolicyRules } from './policy-warnings.ts'
 import { type Config, createConfigSchema, createConfigSectionsSchema } from './schema.ts'
 import { findSchemaAtPath, formatSettingPath, type SettingPath, unwrapSchema } from './schema-path.ts'
@@ -93,7 +93,7 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
   }
   const accessWarnings = formatProblems(problems, locate)
   for (const text of accessWarnings) options.onWarning?.(text)
-  const config = { ...parsed.data, accessWarnings }
+  const config = withParentFreshness({ ...parsed.data, accessWarnings }, written)
   return withAdminTokenOfEnvironment(withProxyOfEnvironment(config, options.env), options.env)
 }
 

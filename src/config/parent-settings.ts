@@ -6,6 +6,18 @@ import type { SettingPath } from './schema-path.ts'
 
 type ParentConfig = NonNullable<Config['parent']>
 
+/** How long a sidecar caches its parent's git refs, and by default its version lists and 404s. */
+export const PARENT_FRESH_MS = 5_000
+
+/** Shortens the lifetimes of a sidecar, unless the settings, as `written`, name them. */
+export function withParentFreshness(config: Config, written: unknown): Config {
+  if (config.parent === undefined) return config
+  const freshness = { ...config.freshness }
+  for (const key of ['versions', 'notFound'] as const)
+    if (Object(written).freshness?.[key] === undefined) freshness[key] = PARENT_FRESH_MS
+  return { ...config, freshness, baseFreshness: config.freshness }
+}
+
 /** Where a sidecar fetches the providers and modules of an origin. */
 export function getOriginSettingsViaParent(
   { url }: ParentConfig,

@@ -31,6 +31,7 @@ export function applyReloadableSettings(running: Config, loaded: Config): Config
     accessWarnings: loaded.accessWarnings,
     // A replica builds its caches of the bucket with these times.
     freshness: running.shared === undefined ? loaded.freshness : running.freshness,
+    baseFreshness: loaded.baseFreshness,
     archives: { ...running.archives, maxArchiveSize, recheckAfter },
     verify: { ...running.verify, rate: loaded.verify.rate },
     listen: { ...running.listen, trustedProxies: loaded.listen.trustedProxies },
@@ -46,7 +47,7 @@ export function applyReloadableSettings(running: Config, loaded: Config): Config
 
 /** The keys in which two configurations differ, down to the second level: `mode`, `listen.port`. */
 export function listChangedSettings(before: Config, after: Config): string[] {
-  const settings = differences(before, after).filter(({ key }) => key !== 'accessWarnings')
+  const settings = differences(before, after).filter(({ key }) => key !== 'accessWarnings' && key !== 'baseFreshness')
   return settings.flatMap(({ key, a, b }) =>
     a instanceof Object && b instanceof Object
       ? differences(a, b).map((inner) => formatSettingPath([key, inner.key]))

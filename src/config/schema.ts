@@ -52,6 +52,8 @@ const DEFAULT_ORIGIN = 'registry.terraform.io'
 export type Config = z.output<ReturnType<typeof createConfigSchema>> & {
   /** Not a setting: the warnings of `loadConfig` about access rules, each with its position and remedy. */
   readonly accessWarnings?: readonly string[] | undefined
+  /** Not a setting: `freshness` without the short defaults of a sidecar. Other times are derived from it. */
+  readonly baseFreshness?: ParsedSections['freshness'] | undefined
 }
 
 /** What one origin is allowed and how it is reached. */
@@ -188,14 +190,14 @@ export function createConfigSectionsSchema(directory: string) {
       versions: durationSettingSchema(0, 30 * MS_PER_DAY)
         .prefault('5m')
         .describe(
-          'Version lists. The [checksums of a cached provider](cache.md#a-version-that-was-released-again) are checked less often.',
+          'Version lists; with a `parent`, the default is `5s`. The [checksums of a cached provider](cache.md#a-version-that-was-released-again) are checked less often.',
         ),
       discovery: durationSettingSchema(0, 30 * MS_PER_DAY)
         .prefault('1h')
         .describe('Service discovery documents.'),
       notFound: durationSettingSchema(0, 60_000)
         .prefault('30s')
-        .describe('Responses with the status 404; at most `60s`.'),
+        .describe('Responses with the status 404; at most `60s`. With a `parent`, the default is `5s`.'),
     }).describe('How long responses from origins are cached before they are requested again.'),
     archives: optionalSectionSchema({
       maxSize: sizeSettingSchema(1).exactOptional().meta({

@@ -4,6 +4,7 @@ import type { RevalidationRequest } from '../../base/concurrency/revalidator.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { RequestContext } from './request-context.ts'
+import type { AllowedUpstreamSources } from './upstreams.ts'
 
 /** How long to keep retrying a busy origin, in milliseconds. */
 export interface BusyOriginWaitLimits {
@@ -49,7 +50,16 @@ function findPause(
 /** What a caller waits for, and the origin that it comes from. */
 export interface AwaitedOriginItem {
   readonly name: string
-  readonly hostname: Hostname
+  readonly hostname: string
+}
+
+/** In a sidecar, the wait is for the parent. */
+export function toAwaitedItem(
+  name: string,
+  { hostname }: { readonly hostname: Hostname },
+  { sources }: { readonly sources?: AllowedUpstreamSources },
+): AwaitedOriginItem {
+  return { name, hostname: sources?.parentOf?.(hostname)?.host ?? hostname }
 }
 
 /** The origin did not respond within the time that a caller can wait. */

@@ -17,7 +17,7 @@ import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { UpstreamRequestContext } from '../upstream/provider-upstream.ts'
 import type { ForegroundOriginFetchCounter } from './client-fetch-tracker.ts'
 import { createFreshnessCheck, type FreshnessSettingsLookup, withGraceForAge } from './freshness.ts'
-import { createDeadlineBoundRevalidation } from './origin-wait.ts'
+import { createDeadlineBoundRevalidation, toAwaitedItem } from './origin-wait.ts'
 import type { RequestContext, ValueWithCacheOutcome } from './request-context.ts'
 import { deserializeMirrorError, serializeMirrorError } from './stored-error.ts'
 import type { AllowedUpstreamSources } from './upstreams.ts'
@@ -173,20 +173,21 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     const key = this.#key(address)
     const entry = await this.#find(key)
     const { at = 0, found } = entry ?? {}
-    const times = { ...withGraceForAge(this.#parts.freshness(address.hostname), now() - at) }
+    const settings = this.#parts.freshness(address.hostname)
+    const times = { ...withGraceForAge(settings, now() - at), ...settings.lists }
     if (found && 'absent' in found && at >= fromMs && isFresh(now() - at, times.notFoundForMs)) throw found.absent
     const cached = entry && 'list' in entry.found ? { value: entry, at } : undefined
-    if (cached && unwrapList(cached.value).isStale) times.freshForMs = times.backOffMs
+    if (cached && unwrapList(cached.value).isStale) times.freshForMs = Math.min(times.freshForMs, times.backOffMs)
     if (at < fromMs) times.freshForMs = 0
     if (cached && !isEnough(unwrapList(cached.value))) times.graceMs = times.deadlineMs - BUCKET_RESERVE_MS
     const { value, ...result } = await this.#revalidator.get(key, cached, times, this.#refresh(address, context))
+    if (result.reason?.is('UPSTREAM_TIMEOUT')) this.#parts.sources?.parentOf?.(address.hostname)?.markHanging()
     const current = result.outcome === 'hit' && { isCurrent: createFreshnessCheck(at, times.freshForMs, now) }
     return { ...result, ...current, value: unwrapList(value) }
   }
 
   #refresh(address: Address, context: RequestContext): RevalidationRequest<Entry<List>> {
-    const parent = this.#parts.sources?.parentOf?.(address.hostname)
-    const target = { name: this.#key(address), hostname: (parent?.host ?? address.hostname) as Hostname }
+    const target = toAwaitedItem(this.#key(address), address, this.#parts)
     return createDeadlineBoundRevalidation(context, target, (abandoned) =>
       this.#fetchFromOrigin(address, { hops: context.hops, abandoned }),
     )

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { getGitHostSettingsViaParent } from '../../config/parent-settings.ts'
+import { getGitHostSettingsViaParent, PARENT_FRESH_MS } from '../../config/parent-settings.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
@@ -68,6 +68,7 @@ function createSource({ config, upstreams, dataDirectory }: MirrorInfrastructure
   return createParentRepositorySyncStrategy(origin, {
     parent: () => upstreams.clients.parent(),
     cache: dataDirectory.metadata,
+    freshForMs: PARENT_FRESH_MS,
   })
 }
 

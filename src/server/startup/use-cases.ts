@@ -1,4 +1,3 @@
-import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { dispatchByItemKind } from '../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
 import { findZipSafetyProblem } from '../../terraform/verify/package-safety.ts'
@@ -12,6 +11,7 @@ import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
 import { OnlyCopyMarks, type OnlyCopyStore, OnlyCopyTracker } from '../mirror/only-copies.ts'
 import { ProviderArchiveCache } from '../mirror/providers/archive-cache.ts'
 import { DownloadMetadataReader } from '../mirror/providers/download-metadata.ts'
+import { ParentUseReporter } from '../mirror/providers/parent-use.ts'
 import { ProviderService } from '../mirror/providers/provider-service.ts'
 import { ProviderVersionLister } from '../mirror/providers/provider-version-lister.ts'
 import { ProviderReleaseCache } from '../mirror/providers/release-cache.ts'
@@ -24,22 +24,9 @@ import { createModuleOperations } from '../operations/kinds/module/module-operat
 import { createProviderOperations } from '../operations/kinds/provider/provider-operations.ts'
 import { unpackModulePackedByOtherMirror } from '../upstream/module-source/packed-module.ts'
 import type { FleetServices } from './fleet.ts'
+import { getFreshnessSettings } from './freshness-settings.ts'
 import type { MirrorInfrastructure } from './infrastructure.ts'
 import { findOriginConfig, getModuleSizeLimits } from './origin-upstreams.ts'
-
-/** How long a request waits for an origin before it gets the cached response. */
-const GRACE_MS = 1_500
-/** The wait for versions published to a fleet. A slow bucket must not hide a version that another replica accepted. */
-const BUCKET_GRACE_MS = 5_000
-/** After a failed refresh, what is cached is served without querying the origin for this long. */
-const MAX_BACK_OFF_MS = 10_000
-/** New versions are common and replaced ones are rare, so checksums are fetched less often than lists. */
-const LISTS_PER_RELEASE_CHECK = 12
-const MAX_RELEASE_CHECK_MS = 24 * 3_600_000
-/** However short `upstream.idleTimeout` is, a refresh may retry until this long before the client's deadline. */
-const RESPONSE_RESERVE_MS = 500
-/** Reading a directory is cheap, and people expect a new file to appear immediately. */
-const IN_HOUSE_FRESH_MS = 2_000
 
 type OnList = NonNullable<VersionListCacheParts['onList']>
 
@@ -151,6 +138,7 @@ function createProviders(
     downloads,
     details,
     usage,
+    parentUse: config.parent && new ParentUseReporter({ ...common, releases }),
   })
   const maxArchiveBytes = () => config.archives.maxArchiveSize
   const uncompressed = config.archives.uncompressed
@@ -187,27 +175,11 @@ function createModules(
   return { modules, moduleLists, moduleArchives, moduleRecorder }
 }
 
-function listsParts(
-  { config, dataDirectory, origins, clientWork, staleAfterMs, shutdown, now, log }: MirrorInfrastructure,
-  onList: OnList,
-): VersionListCacheParts {
+function listsParts(infrastructure: MirrorInfrastructure, onList: OnList): VersionListCacheParts {
+  const { dataDirectory, origins, clientWork, shutdown, now, log } = infrastructure
   return {
     cache: dataDirectory.metadata,
-    freshness: (hostname?: Hostname) => {
-      const isInHouse = hostname !== undefined && config.origins[hostname]?.filesystem !== undefined
-      const maxMs = isInHouse ? IN_HOUSE_FRESH_MS : Number.POSITIVE_INFINITY
-      const { metadataTimeout, idleTimeout } = config.upstream
-      return {
-        freshForMs: Math.min(maxMs, config.freshness.versions),
-        releasesForMs: Math.min(maxMs, LISTS_PER_RELEASE_CHECK * config.freshness.versions, MAX_RELEASE_CHECK_MS),
-        notFoundForMs: Math.min(maxMs, config.freshness.notFound),
-        graceMs: isInHouse && config.shared !== undefined ? BUCKET_GRACE_MS : (staleAfterMs?.() ?? GRACE_MS),
-        isOriginFailing: hostname !== undefined && origins.isFailing(hostname),
-        deadlineMs: metadataTimeout,
-        backOffMs: Math.min(MAX_BACK_OFF_MS, config.freshness.versions),
-        refreshForMs: Math.max(metadataTimeout - RESPONSE_RESERVE_MS, idleTimeout),
-      }
-    },
+    freshness: (hostname) => getFreshnessSettings(infrastructure, hostname),
     onBackOff: (hostname, untilMs) => origins.postpone(hostname, untilMs),
     onList,
     clientWork,

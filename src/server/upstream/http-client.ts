@@ -28,6 +28,8 @@ export interface UpstreamMetadataRequest {
   readonly form?: string
   /** Tells another mirror that no client needs the item. */
   readonly isProbe?: boolean
+  /** The `Range` header. */
+  readonly range?: string
 }
 
 /** A complete response of any status. */

@@ -117,7 +117,12 @@ class GuardedOriginClient implements OriginClient {
     return await fetchMetadataWithRetries(this.#rules, {
       url,
       dispatcher,
-      headers: { ...this.#headers(request.hops), accept, ...(request.isProbe && { [DIAGNOSTIC_REQUEST_HEADER]: '1' }) },
+      headers: {
+        ...this.#headers(request.hops),
+        accept,
+        ...(request.range && { range: request.range }),
+        ...(request.isProbe && { [DIAGNOSTIC_REQUEST_HEADER]: '1' }),
+      },
       trusted,
       login: request.login,
       form: request.form,

@@ -64,8 +64,10 @@ export interface ModuleFetcherParts {
 /** Locates a module at its origin, downloads and packs it, stores the blob, and finally writes the record. */
 export class ModuleFetcher {
   readonly #parts: ModuleFetcherParts
-  /** Tags that were found to point to another commit. */
+  /** Tags that were found to point to another commit, and archives that a parent has replaced. */
   readonly #moved = new LRUCache<string, { readonly at: number; readonly offered: string }>({ max: 1_000 })
+  /** The digest of the parent's archive that each version was last compared with. */
+  readonly #compared = new LRUCache<string, string>({ max: 1_000 })
   readonly #limits = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
 
   constructor(parts: ModuleFetcherParts) {
@@ -127,7 +129,7 @@ export class ModuleFetcher {
     request: ModuleFetchRequest,
   ): Promise<ModuleRecord> {
     const { revision, source: cachedSource } = cached.state
-    if (revision.kind === 'archive') return cached
+    if (revision.kind === 'archive') return await this.#compareArchive(id, cached, request)
     const fail = (error: unknown) => this.#fail(id, cached, error)
     const location = await this.#locate(id, cached.spelling, request).catch(fail)
     const { source } = location
@@ -159,6 +161,28 @@ export class ModuleFetcher {
       source: describeSource(location),
     }
     this.#parts.log.error(fields, 'the tag of a module was moved at its origin; the cached commit stays')
+    return cached
+  }
+
+  /** Reports once that a parent has replaced a version. Another digest alone may be just another compression. */
+  async #compareArchive(id: ModuleVersionId, cached: ModuleRecord, request: ModuleFetchRequest): Promise<ModuleRecord> {
+    const { observer, now, log } = this.#parts
+    const name = formatModuleVersionId(id)
+    const { source } = await this.#locate(id, cached.spelling, request)
+    const { digest: held } = cached.state
+    const offered = 'checksum' in source && source.checksum && 'hex' in source.checksum && source.checksum.hex
+    if (!offered || offered === (this.#compared.get(name) ?? held)) return cached
+    try {
+      await this.refetch(id, cached, { ...request, replace: false })
+      this.#moved.delete(name)
+    } catch (error) {
+      if (!isMirrorError(error) || !error.is('ACCEPT_REQUIRED')) throw error
+      this.#moved.set(name, { at: now(), offered })
+      observer.releaseChanged(name)
+      const message = 'the parent has replaced the files of a module; the cached ones stay until "refresh --accept"'
+      log.error({ module: name, held, offered }, message)
+    }
+    this.#compared.set(name, offered)
     return cached
   }
 
@@ -245,6 +269,7 @@ export class ModuleFetcher {
   async #record(id: ModuleVersionId, packed: PackedModuleArchive, change: ModuleRecordUpdate): Promise<ModuleRecord> {
     const record = await this.#parts.recorder.record(id, packed, change)
     this.#moved.delete(formatModuleVersionId(id))
+    this.#compared.delete(formatModuleVersionId(id))
     return record
   }
 

@@ -4,7 +4,7 @@ import type { Log } from '../../../base/log.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
 import { type FreshnessSettingsLookup, withGraceForAge } from '../freshness.ts'
-import { createDeadlineBoundRevalidation } from '../origin-wait.ts'
+import { createDeadlineBoundRevalidation, toAwaitedItem } from '../origin-wait.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 import type { ModuleFetcher, ModuleFetchRequest } from './module-fetcher.ts'
@@ -21,7 +21,10 @@ export interface ModuleRefCheckerParts {
   readonly log: Log
 }
 
-/** Checks from time to time whether the repositories of cached modules have moved a branch or a tag. */
+/**
+ * Checks from time to time whether the repositories of cached modules have moved a branch or a tag. A sidecar checks
+ * its parent's archives instead, which also tells the parent that they are in use.
+ */
 export class ModuleRefChecker {
   readonly #parts: ModuleRefCheckerParts
   readonly #revalidator: Revalidator<ModuleRecord>
@@ -42,16 +45,17 @@ export class ModuleRefChecker {
     const { hostname } = id.address
     const { revision } = cached.state
     const hit = { value: cached.state, outcome: 'hit' } as const
-    if (revision.kind === 'archive' || sources.isSealed(hostname)) return hit
+    if ((revision.kind === 'archive' && !sources.parentOf?.(hostname)) || sources.isSealed(hostname)) return hit
     const name = formatModuleVersionId(id)
     const earlier = this.#revalidator.getLastFailure(name)?.error
     const known = { value: cached, at: this.#confirmedAt.get(name) ?? 0 }
-    const check = createDeadlineBoundRevalidation(context, { name, hostname }, (abandoned) =>
+    const check = createDeadlineBoundRevalidation(context, toAwaitedItem(name, id.address, this.#parts), (abandoned) =>
       this.#check(id, cached, { hops: context.hops, abandoned }),
     )
-    const checking = this.#revalidator.get(name, known, withGraceForAge(freshness(hostname), now() - known.at), check)
+    const times = withGraceForAge(freshness(hostname), now() - known.at)
+    const checking = this.#revalidator.get(name, known, { ...times, ...times.lists }, check)
     checking.catch(() => undefined)
-    if (!revision.moving) return hit
+    if (revision.kind === 'archive' || !revision.moving) return hit
     const { value, reason } = await checking
     // During the backoff after a failure, the result counts as a hit.
     if (reason !== undefined && reason !== earlier) return { ...hit, outcome: 'stale', reason }

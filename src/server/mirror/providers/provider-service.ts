@@ -22,6 +22,7 @@ import type { GetProviderArchiveOptions, ProviderArchiveCache, ProviderArchiveIn
 import type { DownloadMetadataReader, PackageDownloadMetadata } from './download-metadata.ts'
 import type { InProgressArchiveReader } from './in-progress-archive.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
+import type { ParentUseReporter } from './parent-use.ts'
 import type { ProviderStore } from './provider-store.ts'
 import type { ProviderVersionLister, ProviderVersionListing } from './provider-version-lister.ts'
 import type { ProviderReleaseCache } from './release-cache.ts'
@@ -71,6 +72,7 @@ export interface ProviderServiceParts {
   readonly details: ProviderVersionDescriptionCache
   readonly usage: ItemUsageObserver
   readonly sources: AllowedUpstreamSources
+  readonly parentUse?: ParentUseReporter | undefined
 }
 
 /**
@@ -393,14 +395,17 @@ export class ProviderService {
     await this.#parts.hashes.close()
   }
 
-  #ifVisible<T>(
+  async #ifVisible<T>(
     view: CallerAccessView,
     id: ProviderReleaseId | PackageId,
     context: RequestContext,
     work: () => Promise<ValueWithCacheOutcome<T>>,
   ) {
     const item = toItemVersion(id)
-    return runIfVisibleToCaller(view, item, context, () => runIfListedByParent(item, context, this.#parts, work))
+    const run = () => runIfListedByParent(item, context, this.#parts, work)
+    const result = await runIfVisibleToCaller(view, item, context, run)
+    if ('platform' in id && result.outcome === 'hit') this.#parts.parentUse?.report(id, context)
+    return result
   }
 }
 

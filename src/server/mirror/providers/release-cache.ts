@@ -117,7 +117,7 @@ export class ProviderReleaseCache {
     const mayHaveGrown =
       known !== undefined && (wanted === 'all' || lacksPlatform) && (await this.#mayHaveGrown(id, known))
     if (known !== undefined && check !== undefined && !mayHaveGrown) {
-      const isCurrent = createFreshnessCheck(check.at, this.#freshForMs(id, check), now)
+      const isCurrent = createFreshnessCheck(check.at, this.#freshForMs(id, check, lacksPlatform), now)
       const result = this.#toResult({ ...check, known }, 'hit')
       if (isCurrent()) return result.outcome === 'hit' ? { ...result, isCurrent } : result
     }
@@ -150,7 +150,10 @@ export class ProviderReleaseCache {
     const maxWaitMs = Math.min(context.deadline.remainingMs(), hasFallback ? graceMs - flight.ageMs : Infinity)
     if (await settledWithin(flight.done, maxWaitMs)) return await this.#waitForResponse(id, flight, context)
     if (graceMs > freshness(hostname).graceMs) this.#hungAt.set(hostname, now())
-    return this.#toResult({ known, failure: originTimeoutError(releaseToAwaitedOriginItem(id)), confirmedAt }, 'hit')
+    return this.#toResult(
+      { known, failure: originTimeoutError(releaseToAwaitedOriginItem(id, this.#parts)), confirmedAt },
+      'hit',
+    )
   }
 
   #getGraceMs({ address: { hostname } }: ProviderReleaseId, ageMs: number): number {
@@ -320,7 +323,7 @@ export class ProviderReleaseCache {
     { deadline }: RequestContext,
   ): Promise<ValueWithCacheOutcome<ReleaseWithPlatformStatus>> {
     return this.#toResult(
-      await awaitOriginOrTimeout(done, deadline.signal, releaseToAwaitedOriginItem(id)),
+      await awaitOriginOrTimeout(done, deadline.signal, releaseToAwaitedOriginItem(id, this.#parts)),
       joined ? 'coalesced' : 'miss',
     )
   }
@@ -334,10 +337,15 @@ export class ProviderReleaseCache {
     return { value: known, outcome: 'stale', reason: failure, staleForMs }
   }
 
-  #freshForMs({ address }: ProviderReleaseId, { failure, unsaved, known }: ReleaseRevalidationResult): number {
+  #freshForMs(
+    { address }: ProviderReleaseId,
+    { failure, unsaved, known }: ReleaseRevalidationResult,
+    lacksPlatform: boolean,
+  ): number {
     const freshness = this.#parts.freshness(address.hostname)
     if (unsaved !== undefined || known.fetchError !== undefined) return 0
     if (failure !== undefined) return freshness.backOffMs
+    if (lacksPlatform && freshness.lists) return freshness.lists.notFoundForMs
     return known.release.complete ? freshness.freshForMs : freshness.notFoundForMs
   }
 }

@@ -12,8 +12,9 @@ import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseI
 import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
 import { isWithdrawalError } from '../only-copies.ts'
 import type { AwaitedOriginItem } from '../origin-wait.ts'
-import { awaitOriginOrTimeout } from '../origin-wait.ts'
+import { awaitOriginOrTimeout, toAwaitedItem } from '../origin-wait.ts'
 import type { RequestContext } from '../request-context.ts'
+import type { AllowedUpstreamSources } from '../upstreams.ts'
 import type { FleetReleaseSync } from './provider-fleet.ts'
 import {
   fetchAndVerifyPackageMetadata,
@@ -55,6 +56,7 @@ export interface LastReleaseRevalidation {
 type Confirmation = ReleaseWithPlatformStatus | 'contradicted' | undefined
 
 export interface ReleaseRevalidatorParts extends ReleaseFetchParts {
+  readonly sources: AllowedUpstreamSources
   /** Counts the checks that clients wait for. */
   readonly clientWork?: ForegroundOriginFetchCounter
   readonly fleet: FleetReleaseSync
@@ -158,9 +160,10 @@ export class ReleaseRevalidator {
     // A request that others have given up waiting for may hang, while a new one would get a response.
     if (ageMs > getPlatformWaitMs(this.#parts)) {
       const again = this.startCheck(id, { context, platformMetadata: 'all' })
-      return (await awaitOriginOrTimeout(again.done, deadline.signal, releaseToAwaitedOriginItem(id))).known
+      return (await awaitOriginOrTimeout(again.done, deadline.signal, releaseToAwaitedOriginItem(id, this.#parts)))
+        .known
     }
-    return (await awaitOriginOrTimeout(done, deadline.signal, releaseToAwaitedOriginItem(id))).known
+    return (await awaitOriginOrTimeout(done, deadline.signal, releaseToAwaitedOriginItem(id, this.#parts))).known
   }
 
   /**
@@ -181,7 +184,7 @@ export class ReleaseRevalidator {
       await awaitOriginOrTimeout(
         this.startCheck(id, { context, platformMetadata: 'all' }).done,
         context.deadline.signal,
-        releaseToAwaitedOriginItem(id),
+        releaseToAwaitedOriginItem(id, this.#parts),
       )
     ).known
   }
@@ -298,6 +301,6 @@ export class ReleaseRevalidator {
   }
 }
 
-export function releaseToAwaitedOriginItem(id: ProviderReleaseId): AwaitedOriginItem {
-  return { name: formatReleaseId(id), hostname: id.address.hostname }
+export function releaseToAwaitedOriginItem(id: ProviderReleaseId, parts: ReleaseRevalidatorParts): AwaitedOriginItem {
+  return toAwaitedItem(formatReleaseId(id), id.address, parts)
 }

@@ -4,7 +4,7 @@ import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
 import { formatReleaseId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import { withGraceForAge } from '../freshness.ts'
-import { createDeadlineBoundRevalidation } from '../origin-wait.ts'
+import { createDeadlineBoundRevalidation, toAwaitedItem } from '../origin-wait.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError, type ProviderUpstreamByHost } from '../upstreams.ts'
 import type { VersionListCacheParts } from '../version-list-cache.ts'
@@ -44,8 +44,10 @@ export class ProviderVersionDescriptionCache {
     const name = formatReleaseId(id)
     const cached = await this.#find(id)
     if (cached !== undefined && sources.isSealed(hostname)) return { value: cached.value, outcome: 'hit' }
-    const refresh = createDeadlineBoundRevalidation(context, { name, hostname }, (abandoned) =>
-      this.#fetch(id, context.hops, abandoned),
+    const refresh = createDeadlineBoundRevalidation(
+      context,
+      toAwaitedItem(name, id.address, this.#parts),
+      (abandoned) => this.#fetch(id, context.hops, abandoned),
     )
     const times = withGraceForAge(freshness(hostname), now() - (cached?.at ?? 0))
     const result = await this.#revalidator.get(name, cached, times, refresh)

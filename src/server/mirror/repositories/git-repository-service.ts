@@ -126,13 +126,13 @@ export class GitRepositoryService {
     const isUpdateFresh =
       last !== undefined &&
       last.failure?.code !== 'PARENT_DENIED' &&
-      isFresh(now() - last.at, FRESH_MS) &&
+      isFresh(now() - last.at, this.#getFreshMs(last.failure)) &&
       (!revalidate || last.failure !== undefined)
     if (isCached && (!sources.canFetch(address.host) || isUpdateFresh)) return 'hit'
     if (isUpdateFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
-    const { done, joined } = updates.join(address)
+    const { done, joined, ageMs } = updates.join(address)
     if (isCached) {
-      if (!(await settledWithin(done, this.#getGraceMs(address.host)))) {
+      if (!(await settledWithin(done, this.#getGraceMs(address.host, ageMs)))) {
         this.#unresponsiveAt.set(address.host, now())
         return 'stale'
       }
@@ -154,10 +154,15 @@ export class GitRepositoryService {
     await settledWithin(done, this.#getGraceMs(address.host))
   }
 
-  #getGraceMs(host: string): number {
+  #getFreshMs(failure: MirrorError | undefined): number {
+    return failure?.code.startsWith('UPSTREAM_') ? FRESH_MS : (this.#parts.source.freshForMs ?? FRESH_MS)
+  }
+
+  /** A clone makes several requests, which share the short wait for a fetch that is `ageMs` old. */
+  #getGraceMs(host: string, ageMs = 0): number {
     const unresponsiveAt = this.#unresponsiveAt.get(host)
     const wasUnresponsive = unresponsiveAt !== undefined && isFresh(this.#parts.now() - unresponsiveAt, UNRESPONSIVE_MS)
-    return wasUnresponsive ? SHORT_GRACE_MS : GRACE_MS
+    return wasUnresponsive || this.#parts.sources.parentOf?.(host)?.isHanging ? SHORT_GRACE_MS - ageMs : GRACE_MS
   }
 
   /** Holds a slot only until the pack starts. After that the client sets the pace, and must not block others. */

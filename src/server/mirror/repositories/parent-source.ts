@@ -14,18 +14,19 @@ const OFFERED = 'offered'
  */
 export function createParentRepositorySyncStrategy(
   origin: RepositorySyncStrategy,
-  { parent, cache }: { parent: Reloadable<ParentMirror>; cache: MetadataCache },
+  { parent, cache, freshForMs }: { parent: Reloadable<ParentMirror>; cache: MetadataCache; freshForMs: number },
 ): RepositorySyncStrategy {
   const keyOf = (address: RepositoryAddress): string => `parent ${formatRepositoryAddress(address)}`
   return {
     ...origin,
+    freshForMs,
     async fetch(address, request, signal) {
-      await parent().refreshToken()
       try {
-        const updated = await origin.fetch(address, request, signal)
+        const updated = await parent().awaitDownload(() => origin.fetch(address, request, signal), { signal, hops: [] })
         await cache.set(keyOf(address), OFFERED)
         return updated
       } catch (error) {
+        if (isRejectedByParent(error)) await cache.set(keyOf(address), serializeMirrorError(error))
         if (
           !isMirrorError(error) ||
           !DIRECT_GIT_FALLBACK_ERROR_PATTERN.test(error.code) ||

@@ -40,6 +40,8 @@ export interface RepositorySyncStrategy {
    * @throws MirrorError `BUCKET_*`
    */
   listShared?(host: string, options: { readonly isRequired: boolean }): Promise<string[]>
+  /** Replaces the usual lifetime of refs and 404s. */
+  readonly freshForMs?: number
   /** Throws unless clients may have the copy. `failure` is that of the last fetch. */
   assertOffered?(address: RepositoryAddress, failure: MirrorError | undefined): Promise<void>
   fetch(

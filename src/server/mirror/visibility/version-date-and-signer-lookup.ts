@@ -16,7 +16,7 @@ import { BACKFILLED_AT, readPublishedAt } from '../../../terraform/protocol/vers
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { VersionDateAndSigners } from '../../policy/policy.ts'
 import type { UpstreamRequestContext } from '../../upstream/provider-upstream.ts'
-import { awaitOriginOrTimeout } from '../origin-wait.ts'
+import { awaitOriginOrTimeout, toAwaitedItem } from '../origin-wait.ts'
 import type { ProviderReleaseRecord } from '../providers/release-record.ts'
 import type { RequestContext } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
@@ -143,10 +143,11 @@ export class VersionDateAndSignerLookup {
     const facts = await this.#toFacts(item, dates, release, required.firstSeen)
     if (dateFetch === undefined || isCached || facts.releasedAt !== 0) return facts
     // A version without any date counts as old, and an outage must not cause that.
-    const failure = await awaitOriginOrTimeout(dateFetch.done, context.deadline.signal, {
-      name: formatAddressAndVersion(item),
-      hostname: item.address.hostname,
-    })
+    const failure = await awaitOriginOrTimeout(
+      dateFetch.done,
+      context.deadline.signal,
+      toAwaitedItem(formatAddressAndVersion(item), item.address, this.#parts),
+    )
     if (failure !== undefined) throw failure
     return await this.#toFacts(item, await this.#findDates(item), release, required.firstSeen)
   }

@@ -1,17 +1,24 @@
-import { isRejectedByParent, MirrorError, NOT_FOUND_AT_ORIGIN_CODES } from '../../../base/errors.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { isMirrorError, isRejectedByParent, MirrorError, NOT_FOUND_AT_ORIGIN_CODES } from '../../../base/errors.ts'
 import { parseJsonObject } from '../../../base/json.ts'
+import { CLIENT_PROFILE_PATH } from '../../../terraform/protocol/client-profile.ts'
+import { METADATA_SERVING_DEADLINE_MS } from '../../../terraform/protocol/metadata-timeout.ts'
 import type {
   OriginClient,
   UpstreamArchiveRequest,
   UpstreamMetadataRequest,
   UpstreamMetadataResponse,
 } from '../http-client.ts'
-import type { ParentMirror } from '../parent-upstream.ts'
+import type { ParentMirror, ParentRequestOptions } from '../parent-upstream.ts'
 import type { ArchiveDownloadStream, UpstreamRequestContext } from '../provider-upstream.ts'
 import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import type { RotatingTokenFile } from './token-file.ts'
 
 const MAX_BYTES = 1_000_000
+const HANGING_MS = 30_000
+/** As long as a mirror may take to fetch a module or a repository. */
+const DOWNLOAD_MINUTES = 15
+const DOWNLOAD_PAUSE_MS = 1_000
 /** The parent's error codes that apply equally to the sidecar's clients. */
 const PARENT_404_CODES = [...NOT_FOUND_AT_ORIGIN_CODES, 'NOT_CACHED', 'ORIGIN_NOT_ALLOWED'] as const
 /** Matches the version list of a provider, module or program. */
@@ -20,14 +27,15 @@ const DOWNLOAD_METADATA = /\/download\/\w+\/\w+$/
 
 /**
  * The client that all origins of a sidecar share. It sends the current token, and distinguishes the parent's own
- * responses from those of a reverse proxy whose parent is down. Metadata requests throw `PARENT_DENIED` for a 401 or
- * 403. Version list requests throw the parent's error for a 404. See `isRejectedByParent`.
+ * responses from those of a reverse proxy whose parent is down. Metadata requests throw `PARENT_DENIED` for any 401,
+ * and for the parent's own 403. Version list requests throw the parent's error for a 404. See `isRejectedByParent`.
  */
 export class ParentMirrorClient implements OriginClient, ParentMirror {
   readonly host: string
   readonly #url: string
   readonly #client: OriginClient
   readonly #token: RotatingTokenFile | undefined
+  #hangsUntil = 0
 
   /** `client` must send the current value of `token`. */
   constructor(url: string, client: OriginClient, token: RotatingTokenFile | undefined) {
@@ -37,36 +45,62 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     this.#token = token
   }
 
+  get isHanging(): boolean {
+    return performance.now() < this.#hangsUntil
+  }
+
+  markHanging(): void {
+    this.#hangsUntil = performance.now() + HANGING_MS
+  }
+
   async fetchMetadata(request: UpstreamMetadataRequest): Promise<UpstreamMetadataResponse> {
     const url = String(request.url)
-    await this.refreshToken()
+    await this.#token?.refresh()
     // The metadata of all platforms is fetched, but only a client's own platform belongs on the parent's wanted list.
     const response = await this.#client.fetchMetadata({ isProbe: DOWNLOAD_METADATA.test(url), ...request })
+    this.#hangsUntil = 0
     const { status } = response
     const isFailure = status === 404 && (VERSION_LIST.test(url) || readError(response) === undefined)
     if (isFailure || status === 401 || status === 403) throw this.#toError(response)
     return response
   }
 
-  async openArchive(request: UpstreamArchiveRequest): Promise<ArchiveDownloadStream> {
-    await this.refreshToken()
-    return await this.#client.openArchive(request)
+  openArchive(request: UpstreamArchiveRequest): Promise<ArchiveDownloadStream> {
+    return this.awaitDownload(() => this.#client.openArchive(request), request)
   }
 
-  async get(path: string, request: UpstreamRequestContext): Promise<Buffer> {
-    const response = await this.fetchMetadata({ ...request, url: this.#url + path, maxBytes: MAX_BYTES })
-    if (response.status !== 200) throw this.#toError(response)
+  async awaitDownload<T>(download: () => Promise<T>, { signal, hops }: UpstreamRequestContext): Promise<T> {
+    const end = performance.now() + DOWNLOAD_MINUTES * 60_000
+    do {
+      await this.#token?.refresh()
+      try {
+        return await download()
+      } catch (error) {
+        if (signal.aborted || !isWaitCutOff(error)) throw error
+      }
+      await sleep(DOWNLOAD_PAUSE_MS)
+      const limit = AbortSignal.timeout(METADATA_SERVING_DEADLINE_MS)
+      await this.get(CLIENT_PROFILE_PATH, { signal: AbortSignal.any([signal, limit]), hops })
+    } while (performance.now() < end)
+    const message = `the parent ${this.host} did not finish its download within ${DOWNLOAD_MINUTES} minutes; check its log, or warm the item there`
+    throw new MirrorError('UPSTREAM_TIMEOUT', message, { host: this.host })
+  }
+
+  async get(path: string, request: ParentRequestOptions): Promise<Buffer> {
+    const response = await this.fetchMetadata({
+      isProbe: false,
+      ...request,
+      url: this.#url + path,
+      maxBytes: MAX_BYTES,
+    })
+    if (response.status !== 200 && response.status !== 206) throw this.#toError(response)
     return response.body
   }
 
-  async assertHas(path: string, request: UpstreamRequestContext & { isProbe?: boolean }): Promise<void> {
+  async assertHas(path: string, request: ParentRequestOptions): Promise<void> {
     await this.get(path, request).catch((error: unknown) => {
       if (isRejectedByParent(error)) throw error
     })
-  }
-
-  async refreshToken(): Promise<void> {
-    await this.#token?.refresh()
   }
 
   close(): Promise<void> {
@@ -79,6 +113,10 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     const detail = text === undefined ? '' : ` (${text})`
     const upstreamFields = { ...toUpstreamErrorFields(url), upstreamStatus: status }
     const fields = { ...upstreamFields, isFromParent: true }
+    if (status === 403 && code === undefined) {
+      const message = `a firewall or proxy in front of the parent ${url.host} returned status 403; let it admit this sidecar, and pass on the parent's error bodies`
+      return new MirrorError('UPSTREAM_UNREACHABLE', message, toUpstreamErrorFields(url))
+    }
     if (status === 401 || status === 403) {
       const advice = this.#token ? 'check the token in parent.tokenFile' : 'set parent.tokenFile'
       const message = `the parent ${url.host} denied this sidecar with status ${status}${detail}; ${advice}`
@@ -92,6 +130,12 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     const message = `${upstreamFields.upstreamUrl} returned status ${status}${detail}; check that the parent is running at parent.url`
     return new MirrorError('UPSTREAM_STATUS', message, upstreamFields)
   }
+}
+
+/** True if this sidecar, git or a reverse proxy stopped waiting. The parent's own 504 explains itself. */
+function isWaitCutOff(error: unknown): boolean {
+  const timeout = /Operation too slow|returned (?:status|error:) 504(?::? (?:gateway|upstream request) time-?out)?$/im
+  return isMirrorError(error) && (error.code === 'UPSTREAM_TIMEOUT' || timeout.test(error.message))
 }
 
 /** Undefined unless a mirror has sent the error. */

@@ -7,7 +7,9 @@ import { gunzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { CURRENT_PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
 import { runDiagnostics } from '../../../../src/doctor/diagnostics.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../../../../src/terraform/protocol/diagnostic-request.ts'
 import { TestLaptop } from '../../../client/laptop.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { gitClientEnv } from '../../../fixtures/git-client.ts'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -44,6 +46,7 @@ const OUTAGES: Record<string, Fault> = {
   'a reset': (_, outgoing) => outgoing.destroy(),
   'a 503': (_, outgoing) => outgoing.writeHead(503).end(),
   "a reverse proxy's 404": (_, outgoing) => outgoing.writeHead(404).end('404 page not found'),
+  "a firewall's 403": (_, outgoing) => outgoing.writeHead(403).end('{"message":"Forbidden"}'),
 }
 
 let testbed: GitTestbed
@@ -72,7 +75,6 @@ async function startPair(parentSettings: Settings = {}, sidecarSettings: Setting
     git: { [SHARED_REGISTRY_HOST]: { include: ['**'] } },
     hosts: {},
     programs: { terraform: { keys: site.programs.terraform.keys } },
-    freshness: { versions: '10s', notFound: '10s' },
     ...sidecarSettings,
   })
   const sidecar = opened.use(
@@ -126,7 +128,10 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
         METADATA_PATHS.location.replace('1.0.0', '1.1.0'),
         refsOf('other'),
       ]
-      for (const path of uncached) expect((await sidecar.request(path)).status, `${name} ${path}`).toBe(502)
+      for (const path of uncached) {
+        const { status, body } = await sidecar.request(path)
+        expect([status, String(body)], `${name} ${path}`).toEqual([502, expect.stringContaining('localhost:')])
+      }
     }
     network.fault = (_, outgoing) => outgoing.end('<html>Back soon</html>')
     testbed.expire()
@@ -190,11 +195,89 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const paths = [...(await fill(sidecar)), METADATA_PATHS.index, METADATA_PATHS.moduleVersions]
     await configureParent(settings)
     for (const path of paths) expect((await sidecar.request(path)).status, path).toBe(status)
-    network.fault = OUTAGES['a 503']
+    network.fault = OUTAGES["a firewall's 403"]
     testbed.expire()
     await sidecar.restart()
     expect(await served(sidecar, paths)).toEqual([])
     expect(sidecar.logText).not.toContain('planted')
+  })
+
+  test("takes a reverse proxy's 401 for a denial", async () => {
+    const { sidecar, network } = await startPair()
+    const paths = await fill(sidecar)
+    network.fault = (_, outgoing) => outgoing.writeHead(401).end('<html>Sign in</html>')
+    testbed.expire()
+    expect(await served(sidecar, paths)).toEqual([])
+  })
+
+  test('keeps what its clients use from being purged at the parent, with one request in the lifetime of a list', async () => {
+    const { parent, sidecar, network } = await startPair({}, { freshness: { versions: '1h' } })
+    const paths = await fill(sidecar)
+    const listUnused = async () =>
+      (await requestAdmin(parent, '/purge', { method: 'POST', body: { unusedFor: '1d', dryRun: true } })).json.removed
+    testbed.expire(2 * 86_400_000)
+    expect(await listUnused()).toHaveLength(4)
+    await served(sidecar, paths)
+    await expect.poll(listUnused).toEqual([])
+
+    await sidecar.restart()
+    const requested: string[] = []
+    network.fault = (path, { req }) =>
+      void (req.headers[DIAGNOSTIC_REQUEST_HEADER.toLowerCase()] || requested.push(path))
+    const downloads = [METADATA_PATHS.location, METADATA_PATHS.download]
+    for (const _ of [1, 2, 3]) await served(sidecar, paths)
+    await expect
+      .poll(() => requested.filter((path) => path.includes('/download')).sort())
+      .toEqual(downloads.map((path) => `/central${path}`))
+  })
+
+  test('keeps its first copy of a version that the parent has replaced, and reports that once', async () => {
+    const { parent, sidecar } = await startPair()
+    const namespace = `${SHARED_REGISTRY_HOST}/replaced`
+    const addresses = [`${namespace}/widget`, `${namespace}/net/aws`]
+    const publish = (text: string) => {
+      publishModuleFiles(testbed.origin, 'replaced/net/aws', '1.0.0', { 'main.tf': text })
+      return testbed.origin.publish({ provider: 'replaced/widget', version: '1.0.0' })
+    }
+    const install = async () => {
+      testbed.expire()
+      const links = Object.values(await fetchDownloadLinks(sidecar, namespace, {}))
+      return await Promise.all(links.map(async (link) => (await sidecar.request(link)).body.toString('hex')))
+    }
+    await publish('# first')
+    const first = await install()
+    await publish('# second')
+    for (const address of addresses) await runAdminCommand(parent, 'refresh', address, '1.0.0', '--accept')
+    expect(await install()).toEqual(first)
+    const explain = (address: string) => runAdminCommand(sidecar, 'explain', address, '1.0.0', '--json')
+    for (const address of addresses)
+      await expect.poll(async () => (await explain(address)).stdout).toContain('"changed"')
+    expect(await install()).toEqual(first)
+    await sidecar.stop()
+    expect(sidecar.logText.match(/changed a release|has replaced the files/g)).toHaveLength(2)
+  })
+
+  test("waits for the parent's first download beyond a proxy's timeout, but not for a parent that is down", async () => {
+    const { sidecar, network } = await startPair()
+    const cutOff = new Set<string>()
+    network.fault = (path, outgoing) =>
+      /\.zip|\.tar\.gz|info\/refs/.test(path) && !cutOff.has(path) && cutOff.add(path) && outgoing.writeHead(504).end()
+    await fill(sidecar)
+    expect(cutOff.size).toBe(4)
+    network.fault = (_, outgoing) => outgoing.writeHead(504).end()
+    expect((await sidecar.request(refsOf('other'))).status).toBe(502)
+  })
+
+  test('serves its cache while the parent hangs, and names the parent when a request times out', async () => {
+    const { sidecar, network } = await startPair()
+    const paths = await fill(sidecar)
+    network.fault = () => true
+    const uncached = [METADATA_PATHS.download.replace('1.0.0', '1.1.0'), METADATA_PATHS.index.replace('acme', 'other')]
+    const responses = Promise.all(uncached.map((path) => sidecar.request(path)))
+    testbed.expire()
+    await sidecar.request(METADATA_PATHS.moduleVersions)
+    expect(await served(sidecar, paths)).toEqual(paths)
+    for (const { json } of await responses) expect(json().upstream_url).toMatch(/^https:\/\/localhost:/)
   })
 
   test('uses a new parent token immediately, and the previous one while the token file is being replaced', async () => {
@@ -325,7 +408,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
   })
 
   test('doctor reports a rejected token, origins that the parent does not offer, and settings without effect', async () => {
-    const { sidecar, tokenFile } = await startPair(
+    const { sidecar, network, tokenFile } = await startPair(
       {},
       { origins: { [SHARED_REGISTRY_HOST]: { token: 'own' }, 'tf.acme.test': {} } },
     )
@@ -345,6 +428,8 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     expect(report).not.toMatch(/^problem/m)
     await writeFile(tokenFile, 'wrong')
     expect(await check()).toMatch(/^problem the parent .* denied this sidecar with status 401/m)
+    network.fault = OUTAGES["a firewall's 403"]
+    expect(await check()).toMatch(/^problem a firewall or proxy in front of the parent .* 403/m)
   })
 
   test.each([{ mode: 'sealed' }, { seed: './seed' }])(

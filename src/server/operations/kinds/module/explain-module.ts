@@ -59,13 +59,17 @@ async function explainModuleRecord(
   ]
 }
 
-function explainSource(id: ModuleVersionId, { moduleArchives, now }: ExplainModuleAvailabilityParts): ExplainFinding[] {
+function explainSource(
+  id: ModuleVersionId,
+  { moduleArchives, sources, now }: ExplainModuleAvailabilityParts,
+): ExplainFinding[] {
   const { checkedAt, failure, movedTag } = moduleArchives.getFetchStatus(id)
   const findings: ExplainFinding[] = []
   if (movedTag !== undefined) {
-    const text =
-      `The tag now points to commit ${movedTag.offered} at its origin. The cached files stay; ` +
-      'only a refresh with `accept` replaces them.'
+    const change = sources.parentOf?.(id.address.hostname)
+      ? `The parent now has other files, with SHA-256 ${movedTag.offered}`
+      : `The tag now points to commit ${movedTag.offered} at its origin`
+    const text = `${change}. The cached files stay; only a refresh with \`accept\` replaces them.`
     findings.push({ about: 'origin', verdict: 'changed', text, at: new Date(movedTag.at).toISOString() })
   } else if (checkedAt !== undefined && failure === undefined) {
     const text = `The source was checked ${describeTimeAgo(checkedAt, now())}.`
