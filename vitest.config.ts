@@ -43,6 +43,7 @@ const LARGE = [
   'test/server/e2e/resources/memory.test.ts',
   'test/server/e2e/resources/overload.test.ts',
   'test/server/e2e/resources/space-eviction.test.ts',
+  'test/server/e2e/sidecar/long-lived.test.ts',
   'test/server/fleet/memory-s3.test.ts',
   'test/server/fleet/minio.test.ts',
   'test/server/fleet/seaweedfs.test.ts',
