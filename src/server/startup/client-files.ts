@@ -5,8 +5,8 @@ import { writeAtomically } from '../../base/files/replace-file.ts'
 import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
 import type { Config } from '../../config/schema.ts'
 import { formatClientConfiguration } from '../../terraform/protocol/client-configuration.ts'
-import { formatGitClientConfiguration } from '../../terraform/protocol/git-client-configuration.ts'
-import { MODULE_INSTALL_DIRECTORY_GLOBS } from '../../terraform/protocol/git-rules.ts'
+import { formatGitClientConfiguration, formatGitFile } from '../../terraform/protocol/git-client-configuration.ts'
+import { listOwnerRules, MODULE_INSTALL_DIRECTORY_GLOBS } from '../../terraform/protocol/git-rules.ts'
 
 /** Both git files replace the system gitconfig. Git uses the first of two rules for a prefix, so this comes last. */
 const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
@@ -32,13 +32,15 @@ function formatFiles({ listen, origins, git }: Config): Record<string, string> {
   const common = { client: 'terraform', baseUrl: `http://${listen.host}:${listen.port}/` } as const
   const rules = formatGitClientConfiguration({ ...common, target: 'gitconfig', hosts: git, hasPrivateCa: false })
   const inModules = MODULE_INSTALL_DIRECTORY_GLOBS.map(
-    (directory) => `[includeIf "gitdir:**/${directory}"]\n\tpath = git-rules\n`,
-  )
+    (directory) => `[includeIf "gitdir:**/${directory}"]\n\tpath = git-module-rules\n`,
+  ).join('')
+  const hostRules = '[include]\n\tpath = git-rules\n'
   return {
     'cli.tfrc': formatClientConfiguration({ ...common, door: 'host', direct: false, origins: Object.keys(origins) }),
     // Unlike Terraform, git sends loopback requests to a proxy.
     'git-rules': `${rules}[http "${common.baseUrl}"]\n\tproxy = ""\n`,
-    gitconfig: inModules.join('') + SYSTEM_SETTINGS,
-    'gitconfig-all': `[include]\n\tpath = git-rules\n${SYSTEM_SETTINGS}`,
+    'git-module-rules': hostRules + formatGitFile(listOwnerRules(common.baseUrl, git)),
+    gitconfig: inModules + SYSTEM_SETTINGS,
+    'gitconfig-all': hostRules + inModules + SYSTEM_SETTINGS,
   }
 }

@@ -33,7 +33,7 @@ export const TOKEN_SUBSTITUTION_MARKER = '\0'
  * checkout, because the mirror may not serve the job's own repository.
  */
 export function formatGitClientConfiguration({ target, client, ...options }: GitClientConfigOptions): string {
-  if (target === 'gitconfig') return formatFile(options)
+  if (target === 'gitconfig') return formatGitFile(listSettings(options))
   const format = { github: formatGitHubStep, gitlab: formatGitLabScript, pod: formatPodVariables }[target]
   return `${[...(options.token ? [CI_TOKEN_STORAGE_HINTS[target]] : []), ...format(options, client)].join('\n')}\n`
 }
@@ -78,9 +78,10 @@ function formatPodVariables(options: GitSettings): string[] {
   ]
 }
 
-function formatFile(options: GitSettings): string {
+/** Each key must have a subsection. Nothing is escaped. */
+export function formatGitFile(settings: readonly GitConfigEntry[]): string {
   const sections = new Map<string, string>()
-  for (const [key, value] of listSettings(options)) {
+  for (const [key, value] of settings) {
     const [, section, url, name] = /^(\w+)\.(.*)\.(\w+)$/.exec(key) ?? []
     const heading = `[${section} "${url}"]\n`
     sections.set(heading, `${sections.get(heading) ?? heading}\t${name} = ${value}\n`)

@@ -1,5 +1,5 @@
 import { splitModuleSource } from './module-source-parts.ts'
-import { type RepositoryAddress, tryParseRepositoryAddress } from './repository-address.ts'
+import { gitSshPathPrefixToHttps, type RepositoryAddress, tryParseRepositoryAddress } from './repository-address.ts'
 
 /** With this request header, the mirror checks a repository's refs at the origin even if it has just done so. */
 export const REVALIDATE_GIT_REFS_HEADER = 'terramirror-revalidate'
@@ -62,6 +62,25 @@ export function listInsteadOfRules(baseUrl: string, hosts: MirroredGitHosts): Gi
     ...rules.map(({ prefix, host, path }): GitConfigEntry => [`url.${baseUrl}git/${host}/${path}.insteadOf`, prefix]),
     ...rules.map(({ prefix }): GitConfigEntry => [`url.${prefix}.pushInsteadOf`, prefix]),
   ]
+}
+
+/**
+ * Repeats the fetch rules of `listInsteadOfRules` for each owner that `include` covers completely. The longest prefix
+ * wins in git, so a job's rule that adds a token for its organization would override the rule for the host.
+ */
+export function listOwnerRules(baseUrl: string, hosts: MirroredGitHosts): GitConfigEntry[] {
+  const rules = listGitUrlPrefixes(hosts)
+  return rules.flatMap(({ prefix, host, path }) => {
+    // At GitLab, `acme/*` leaves out the subgroups, which a job may fetch with its own rule.
+    const wholeOwner = host.includes('gitlab') ? /^([^*]+\/)\*\*$/ : /^([^*]+\/)\*\*?$/
+    const start = gitSshPathPrefixToHttps(host, path)
+    const longer = rules.filter((rule) => rule.prefix.length > prefix.length)
+    return (hosts[host]?.include ?? [])
+      .flatMap((pattern) => wholeOwner.exec(encodeURI(pattern).replaceAll('%25', '%'))?.[1] ?? [])
+      .flatMap((owner) => (owner.startsWith(start) ? owner.slice(start.length) : []))
+      .filter((rest) => !longer.some((rule) => (prefix + rest).startsWith(rule.prefix)))
+      .map((rest): GitConfigEntry => [`url.${baseUrl}git/${host}/${path}${rest}.insteadOf`, prefix + rest])
+  })
 }
 
 /**

@@ -1,9 +1,15 @@
-import { readFile } from 'node:fs/promises'
+import { execFileSync } from 'node:child_process'
+import { mkdtempDisposable, readFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
+import { loadConfig } from '../../../src/config/load.ts'
+import { populateClientConfigDir } from '../../../src/server/startup/client-files.ts'
 import { freePort } from '../../fixtures/free-port.ts'
 import { startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { BASE_ENV } from '../../programs.ts'
 
 test('a reload adds a new origin to the CLI configuration in clientConfigDir', async () => {
   await using origin = await startOrigin()
@@ -21,4 +27,70 @@ test.each([
   await using origin = await startOrigin()
   const config = { clientConfigDir, listen: { port: await freePort(), tls } }
   await expect(startMirror({ origin, config })).rejects.toThrow(message)
+})
+
+describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
+  const HOSTS = {
+    'git.test': {
+      include: ['acme/*', 'deep/**', 'part/tf-*', 'top/sub/*', 'scm/ops/*', 'old/team/*', 'A b/*', 'c%23d/*'],
+      aliases: [{ prefix: 'https://git.test/old/', path: 'deep/' }],
+    },
+    'all.test': { include: ['**'] },
+    'gitlab.test': { include: ['acme/*', 'deep/**'] },
+    'dev.azure.com': { include: ['acme/**'] },
+  }
+  const JOB = 'https://job.test/'
+
+  /** Where git would fetch and push `PREFIX/net`, if the job has a rule for `rule`. Git connects to nothing. */
+  async function resolve(prefix: string, rule: string, file: string, checkout = '.terraform/modules/m') {
+    await using directory = await mkdtempDisposable(join(tmpdir(), 'test-git-rules-'))
+    const cwd = directory.path
+    const set = [`clientConfigDir=${cwd}`, 'listen.tls=off', `git=${JSON.stringify(HOSTS)}`]
+    await populateClientConfigDir(await loadConfig({ set, cwd, env: {} }))
+    const env = { ...BASE_ENV, HOME: cwd, GIT_CONFIG_NOSYSTEM: '0', GIT_CONFIG_SYSTEM: join(cwd, file) }
+    const git = (...args: string[]) => execFileSync('git', args, { cwd, env, encoding: 'utf8', stdio: 'pipe' })
+    git('init', '--template=', checkout)
+    git('config', '--global', `url.${JOB}.insteadOf`, rule)
+    git('-C', checkout, 'remote', 'add', 'origin', `${prefix}/net`)
+    return git('-C', checkout, 'remote', '-v').match(/(?<=\t)\S+/g)
+  }
+
+  test.each([
+    ['https://git.test', 'git.test'],
+    ['https://git.test/acme', 'git.test/acme'],
+    ['ssh://git@git.test/acme', 'git.test/acme'],
+    ['git@git.test:deep', 'git.test/deep'],
+    ['https://git.test/top/sub', 'git.test/top/sub'],
+    ['https://git.test/A%20b', 'git.test/A%20b'],
+    ['https://git.test/c%23d', 'git.test/c%23d'],
+    ['ssh://git@git.test:7999/ops', 'git.test/scm/ops'],
+    ['https://gitlab.test/deep', 'gitlab.test/deep'],
+    ['git@ssh.dev.azure.com:v3/acme', 'dev.azure.com/v3/acme'],
+  ])('for %s leaves modules to the sidecar, and pushes to the host', async (prefix, path) => {
+    const expected = [`http://127.0.0.1:8443/git/${path}/net`, `${prefix}/net`]
+    for (const rule of [prefix, `${prefix}/`])
+      for (const file of ['gitconfig', 'gitconfig-all']) expect(await resolve(prefix, rule, file)).toEqual(expected)
+  })
+
+  test.each([
+    'git.test/part',
+    'git.test/top',
+    'git.test/acme-labs',
+    'git.test/Acme',
+    'git.test/deep/sub',
+    'all.test/acme',
+    'gitlab.test/acme',
+  ])('for %s wins, because include does not name that whole owner', async (owner) => {
+    const prefix = `https://${owner}`
+    for (const rule of [prefix, `${prefix}/`]) expect((await resolve(prefix, rule, 'gitconfig'))?.[0]).toContain(JOB)
+  })
+
+  test.each(['gitconfig', 'gitconfig-all'])('for an owner wins outside module directories with %s', async (file) => {
+    expect((await resolve('https://git.test/acme', 'https://git.test/acme', file, 'own'))?.[0]).toContain(JOB)
+  })
+
+  test('does not change where an alias leads', async () => {
+    const urls = await resolve('https://git.test/old/team', 'https://git.test/', 'gitconfig')
+    expect(urls?.[0]).toBe('http://127.0.0.1:8443/git/git.test/deep/team/net')
+  })
 })
