@@ -200,7 +200,7 @@ function getMirrorInfo(options: Options): Promise<MirrorInfo> {
 async function readMirrorInfo(options: Options): Promise<MirrorInfo> {
   const given = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl, '--base-url', options)
   const config = await loadConfigFromOptions(options)
-  const baseUrl = given ?? configuredUrl(config)
+  const baseUrl = given ?? configuredUrl(config, options)
   if (baseUrl === undefined) {
     throw cliUsageError('the URL of this mirror is unknown; give --base-url, or set publicUrl')
   }
@@ -286,15 +286,18 @@ function readJobCredentials({ token, jwt }: Options, { identities, baseUrl }: Mi
 }
 
 /** The mirror's URL according to the configuration, or undefined if it cannot be derived. */
-function configuredUrl({ publicUrl, listen }: Config): string | undefined {
+function configuredUrl({ publicUrl, listen, clientConfigDir }: Config, options: Options): string | undefined {
+  if (publicUrl === undefined && clientConfigDir !== undefined)
+    return readBaseUrl(`http://${listen.host}:${listen.port}/`, 'this sidecar has no TLS', options)
   if (publicUrl !== undefined || listen.tls === 'off' || listen.port === 0) return publicUrl
   return `https://localhost:${listen.port}/`
 }
 
 /** @throws CommandError a usage error if the URL is invalid, or if clients would reject it for this protocol */
-function readBaseUrl(text: string, flag: string, { protocol }: Options): string {
+function readBaseUrl(text: string, flag: string, { protocol, programs, git, job, jwt }: Options): string {
   const url = parseBaseUrl(text, flag)
-  if (protocol !== 'host' && url.protocol === 'http:') {
+  const printsCliConfig = !programs && (git === undefined || (job ?? jwt) !== undefined)
+  if (printsCliConfig && protocol !== 'host' && url.protocol === 'http:') {
     throw cliUsageError(
       `${flag}: clients reject a network mirror over plain http; give an https URL, or use --protocol host`,
     )

@@ -93,6 +93,41 @@ describe('terramirror client-config', () => {
   })
 })
 
+describe('client-config for a sidecar', () => {
+  const url = 'http://127.0.0.1:9443/'
+  const settings = ['listen.tls=off', 'listen.port=9443', 'programs={}', 'git={git.test: {include: ["acme/*"]}}']
+  const runSidecar = (line: string) =>
+    run(...[...settings, 'clientConfigDir=./client'].flatMap((each) => ['--set', each]), ...line.split(' '))
+
+  test.each([
+    '--programs',
+    '--git gitconfig',
+    '--git github',
+    '--git pod --token',
+    '--git gitlab --jwt a',
+    '--git gitlab --job gitlab',
+    '--job pod',
+  ])('%s uses the loopback URL, and rejects http only for a network_mirror block', async (flags) => {
+    for (const protocol of ['mirror', 'host', 'both']) {
+      const line = `${flags} --protocol ${protocol}`
+      const { stdout } = await runSidecar(`${line} --base-url https://127.0.0.1:9443/`)
+      const expected = stdout.includes('network_mirror')
+        ? { code: 2, stdout: '', stderr: expect.stringContaining('use --protocol host') }
+        : { code: 0, stdout: stdout.replaceAll('https://127.0.0.1:9443/', url) }
+      expect(await runSidecar(line)).toMatchObject(expected)
+      expect(await runSidecar(`${line} --base-url ${url}`)).toMatchObject(expected)
+    }
+  })
+
+  test('prefers publicUrl', async () => {
+    expect((await runSidecar('--programs --set publicUrl=https://a.example/')).stdout).toContain('https://a.example/')
+  })
+
+  test('does not let git send a token to another machine over http', async () => {
+    expect((await runSidecar('--git gitconfig --token --base-url http://a.example/')).stderr).toContain('unencrypted')
+  })
+})
+
 test('client-config --git says that the path of the bundle is a placeholder', async () => {
   const { stderr } = await runCommand([
     'client-config',
