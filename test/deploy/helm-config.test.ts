@@ -10,7 +10,7 @@ import { startServer } from '../../src/server/startup/server.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { fetchFullResponse } from '../gateway/http.ts'
 import { getMirrorConfigText, getPodTemplate, hasHelm, renderChart } from './helm.ts'
-import { fleetValues, gateway, httpRoute, ingress } from './helm-values.ts'
+import { fleetValues, gateway, httpRoute, ingress, parentJobValues, sidecarValues } from './helm-values.ts'
 import { loadConfigText } from './kubernetes.ts'
 
 const ENV = { TERRAMIRROR_SHARED_KEY: 'k'.repeat(64), LEVEL: 'debug' }
@@ -48,6 +48,20 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
     [{ ...fleetValues, fleet: { cacheSize: '300Mi' } }, 195_313_000],
   ])('derives the cache size from the volume size in %j', async (values, maxSize) => {
     expect((await loadRelease(values)).archives.maxSize).toBe(maxSize)
+  })
+
+  const { config: withParent, sidecar: job } = parentJobValues
+  it.each([
+    [{}, 45e9, 2.5e9],
+    [{ persistence: { size: '10Gi' } }, 9e9, 0.5e9],
+    [{ persistence: { enabled: false } }, 45e9, undefined],
+    [{ persistence: { existingClaim: 'cache' } }, undefined, 1e9],
+    [{ persistence: { existingClaim: 'cache', size: '10Gi' }, sidecar: job }, 9e9, 0.5e9],
+    [{ config: { ...withParent, archives: { maxSize: '1GB' } } }, 1e9, 2.5e9],
+    [{ config: { seed: '/seed' } }, undefined, undefined],
+  ])('keeps a long-lived sidecar within its volume if it has a parent: %j', async (values, maxSize, minFree) => {
+    const { archives } = await loadRelease({ ...sidecarValues, config: withParent, ...values })
+    expect([archives.maxSize, archives.minFree]).toEqual([maxSize, minFree])
   })
 
   it.each([{}, { mode: 'fleet' }])('lets certificate files replace the automatic certificate: %j', async (values) => {

@@ -5,6 +5,8 @@ parent:
   tokenFile: ./token
 # List git hosts, and any other registries, as on the central mirror.
 #git: { github.com: { include: ["acme/*"] } }
+# The cache outlives each run, and its volume has no size of its own.
+archives: { maxSize: 45GB, minFree: 1GB }
 
 # Only the runner can connect. The mirror writes the runner's configuration.
 listen: { host: 127.0.0.1, tls: "off" }

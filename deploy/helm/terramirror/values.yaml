@@ -46,6 +46,7 @@ persistence:
   # Use this claim instead of creating one. Set `size` to its size; otherwise the cache grows until 1GB is free.
   existingClaim: ""
   # Any Kubernetes quantity. Default: 100Gi, of which archives can use 90GB. Default for a sidecar: 50Gi.
+  # A sidecar evicts to stay within this size only if it has a parent, and not in a Job's emptyDir.
   size: ""
   # These two settings are aliases. "-" disables dynamic provisioning.
   storageClassName: ""
@@ -109,6 +110,7 @@ sidecar:
   # Your runner, as a Kubernetes container; `image` is required. The chart adds to its env and volumeMounts.
   runner:
     name: runner
+    # In a "restricted" namespace, add a securityContext (docs/sidecar.md). The runner gets no user from the chart.
 
 serviceAccount:
   # Default: true if there are annotations, and for a fleet without `name`.

@@ -60,11 +60,14 @@ shared:
 {{- else if and .Values.persistence.existingClaim (not .Values.persistence.size) }}
 # The size of the volume is unknown, and a wrong guess could evict cached items.
 archives: { minFree: 1GB }
-{{- else if eq .Values.mode "standalone" }}
-{{- $size := include "terramirror.gibibytes" (.Values.persistence.size | default "100Gi") }}
+{{- else if or (eq .Values.mode "standalone") (and .Values.config.parent (or .Values.persistence.existingClaim (not (include "terramirror.isJob" .)))) }}
+{{- $size := include "terramirror.gibibytes" (include "terramirror.volumeSize" . | trimAll "\"") }}
 archives:
   maxSize: {{ include "terramirror.gigabytes" (mulf $size 0.9) }}
+  {{- /* The free space of an emptyDir is that of the node, which may have less than this. */}}
+  {{- if or (eq .Values.mode "standalone") (not (hasPrefix "emptyDir" (include "terramirror.unclaimedVolume" .))) }}
   minFree: {{ include "terramirror.gigabytes" (mulf $size 0.05) }}
+  {{- end }}
 {{- end }}
 {{- if .Values.serviceMonitor.tokenSecretName }}
 admin:
