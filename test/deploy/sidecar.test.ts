@@ -1,7 +1,6 @@
 import { once } from 'node:events'
 import { chmodSync, copyFileSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { readDocsCodeBlocks } from '../docs/guide.ts'
@@ -12,6 +11,7 @@ import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../prerequisites.ts'
+import { TEST_ISSUER_URL, TestJwtSigningKey } from '../server/access/issuer.ts'
 import { formatProviderRequirement } from '../server/e2e/transfers/air-gap.ts'
 import { getMirrorConfigText, getPodTemplate, hasHelm, renderChart } from './helm.ts'
 import { DEPLOY_DIRECTORY, type KubernetesResource } from './kubernetes.ts'
@@ -26,9 +26,10 @@ import {
   writeFiles,
 } from './simulated-pod.ts'
 
-const [values, access, seedValues, sidecarLines, actionsValues] = readDocsCodeBlocks('sidecar.md', 'yaml').map((text) =>
-  parse(text),
-)
+const [values, access, seedValues, sidecarLines, actionsValues, , openShift] = readDocsCodeBlocks(
+  'sidecar.md',
+  'yaml',
+).map((text) => parse(text))
 const ORIGINS = { origins: [REGISTRY_HOST], git: { [REGISTRY_HOST]: { include: ['git/acme/*'] } } }
 const REPOSITORY = `https://${REGISTRY_HOST}/git/acme/leaf.git`
 const ROOT_MODULE = {
@@ -51,7 +52,7 @@ let testbed: GitTestbed
 let parent: TestMirror
 let parentSocket: string
 let exported: string
-const clusterKey = await generateKeyPair('ES256')
+const clusterKey = new TestJwtSigningKey()
 const read = (file: string) => readFileSync(join(DEPLOY_DIRECTORY, file), 'utf8')
 
 /** As an `emptyDir`, it belongs to root and is open to everyone. */
@@ -70,21 +71,16 @@ function addExport(directory: string): string {
   return directory
 }
 
-function issueToken(aud: string, account: string): Promise<string> {
-  const claims = { iss: access.auth.identities[0].issuer, sub: `system:serviceaccount:ci:${account}`, aud }
-  return new SignJWT(claims)
-    .setProtectedHeader({ alg: 'ES256' })
-    .setIssuedAt()
-    .setExpirationTime('1h')
-    .sign(clusterKey.privateKey)
+function issueToken(aud: string, account: string): string {
+  return clusterKey.jwt({ sub: `system:serviceaccount:ci:${account}`, aud })
 }
 
-async function fromPod(spec: KubernetesResource, config: string): Promise<Deployment> {
+function fromPod(spec: KubernetesResource, config: string): Deployment {
   const volumes: Record<string, string> = {}
   for (const { name, configMap, projected, persistentVolumeClaim } of spec.volumes) {
     const files: Record<string, string> = configMap ? { 'config.yaml': config } : {}
     for (const { serviceAccountToken: token, configMap: ca } of projected?.sources ?? []) {
-      if (token) files[token.path] = await issueToken(token.audience, spec.serviceAccountName)
+      if (token) files[token.path] = issueToken(token.audience, spec.serviceAccountName)
       else files[ca.items[0].path] = parent.caPem
     }
     volumes[name] = persistentVolumeClaim ? addExport(testbed.newPath()) : createVolume(files)
@@ -98,7 +94,8 @@ async function fromPod(spec: KubernetesResource, config: string): Promise<Deploy
     })),
   })
   const [sidecar] = spec.initContainers
-  const { runAsUser, runAsGroup } = sidecar.securityContext
+  // The defaults are what OpenShift assigns.
+  const { runAsUser = 1_000_680_000, runAsGroup = 0 } = sidecar.securityContext
   return {
     sidecar: { ...describeContainer(sidecar), user: `${runAsUser}:${runAsGroup}` },
     runner: describeContainer(spec.containers[0]),
@@ -107,21 +104,21 @@ async function fromPod(spec: KubernetesResource, config: string): Promise<Deploy
 }
 
 /** Kustomize renders the same objects; see `helm.test.ts`. */
-function fromChart(source: string): Promise<Deployment> {
+function fromChart(source: string, more = {}): Deployment {
   const resources = renderChart(
     source === 'parent'
-      ? { ...values, config: { ...values.config, ...ORIGINS } }
-      : { ...values, sidecar: { ...values.sidecar, parent: {}, ...seedValues.sidecar }, config: ORIGINS },
+      ? { ...values, ...more, config: { ...values.config, ...ORIGINS } }
+      : { ...values, ...more, sidecar: { ...values.sidecar, parent: {}, ...seedValues.sidecar }, config: ORIGINS },
   )
   return fromPod(getPodTemplate(resources).spec, getMirrorConfigText(resources))
 }
 
-function fromRunnerLines(source: string): Promise<Deployment> {
+function fromRunnerLines(source: string): Deployment {
   const config = read(`kubernetes/sidecar/${source}/config.yaml`) + stringify(ORIGINS)
   return fromPod({ ...actionsValues.template.spec, ...sidecarLines }, config)
 }
 
-async function fromCompose(source: string): Promise<Deployment> {
+function fromCompose(source: string): Deployment {
   const { terramirror, runner } = parse(
     read('compose-sidecar/compose.yaml').replace(/\$\{SIDECAR.*\}/, source),
   ).services
@@ -129,7 +126,7 @@ async function fromCompose(source: string): Promise<Deployment> {
   const directory = createVolume({
     'config.yaml': read(`compose-sidecar/${source}/config.yaml`) + stringify(ORIGINS),
     'ca.pem': parent.caPem,
-    token: await issueToken(values.config.parent.url, values.serviceAccount.name),
+    token: issueToken(values.config.parent.url, values.serviceAccount.name),
   })
   addExport(join(directory, 'exports'))
   const volumes: Record<string, string> = { [`./${source}`]: directory }
@@ -186,10 +183,11 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && can
       location: `${getGitItemName('net')}.git?ref=v1.0.0`,
     })
     await testbed.origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    const directory = testbed.newPath()
-    writeFiles(directory, { 'cluster-keys.json': JSON.stringify({ keys: [await exportJWK(clusterKey.publicKey)] }) })
+    clusterKey.publishAt(testbed.origin)
+    const { address } = testbed.origin
+    Object.assign(access.auth.identities[0], { issuer: TEST_ISSUER_URL, address, caFile: './origin-ca.pem' })
     const listen = { port: 0, tls: { auto: true, names: [PARENT_MIRROR_HOST] } }
-    parent = shared.use(await startMirror({ ...testbed.options({ ...access, listen }), directory }))
+    parent = shared.use(await startMirror(testbed.options({ ...access, listen })))
     parentSocket = testbed.newPath()
     const relay = await forwardConnections(
       { path: parentSocket },
@@ -215,7 +213,7 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && can
     'deployed from %s with a %s, the sidecar serves init only to its pod and connects to nothing else',
     async (_, source, render, clients) => {
       await using opened = new AsyncDisposableStack()
-      const deployment = await render(source)
+      const deployment = render(source)
       const pod = await deploy(deployment, opened)
       for (const client of clients) {
         const output = await pod.inRunner(`${client} init; cat .terraform/modules/*/main.tf`)
@@ -242,14 +240,18 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && can
     },
   )
 
-  test("passes doctor, leaves the runner's checkout alone, and gets modules despite its proxy and git rules", async () => {
+  test("passes doctor as any user, leaves the runner's checkout alone, and gets modules despite its proxy and git rules", async () => {
     await using opened = new AsyncDisposableStack()
-    const { inRunner, inSidecar } = await deploy(await fromChart('seed'), opened)
+    const { inRunner, inSidecar } = await deploy(fromChart('seed', openShift), opened)
     expect((await inSidecar('terramirror doctor').ended).output).toMatch(/^ok +certificate/m)
     const checkout = `git init -q -b main own; cd own; git ls-remote --get-url ${REPOSITORY}; git config user.name`
     expect(await inRunner(checkout)).toBe(`${REPOSITORY}\nFrom the image\n`)
     await inRunner(`git config --global url.https://token@${REGISTRY_HOST}/.insteadOf https://${REGISTRY_HOST}/
       http_proxy=http://${NEIGHBOR_IP}:3128 terraform init
       TF_DATA_DIR=elsewhere GIT_CONFIG_SYSTEM=/terramirror/gitconfig-all terraform init`)
+    const owner = `${REGISTRY_HOST}/git/acme`
+    await inRunner(`git config --global url.https://token@${owner}.insteadOf https://${owner}
+      git config --global url.https://token@${owner}/.insteadOf ssh://git@${owner}/
+      terraform get && rm -rf .terraform && tofu get`)
   })
 })
