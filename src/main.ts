@@ -10,7 +10,7 @@ import { type ConfigCliOptions, loadConfigFromOptions } from './command-line/con
 import { printCommandFailure } from './command-line/report-failure.ts'
 import { redactConfig } from './config/redact-config.ts'
 import type { Config } from './config/schema.ts'
-import { hasYamlEndMarker, watchConfigFile } from './config/watch.ts'
+import { ConfigWatcher, type FileContents, type ReloadCause } from './config/watch.ts'
 import { createCliProgram } from './program.ts'
 import type { RunningServer } from './server/startup/server.ts'
 
@@ -34,12 +34,16 @@ const program = await createCliProgram({
 /** Serves until SIGTERM or SIGINT, then shuts down gracefully. A second signal exits immediately. */
 async function serve(options: ConfigCliOptions): Promise<void> {
   const warnings: string[] = []
-  const files: { path: string; text: string }[] = []
-  const config = await loadConfigFromOptions(options, {
-    isForServer: true,
-    onWarning: (text) => warnings.push(text),
-    onFile: (file) => files.push(file),
-  })
+  const files: { path: string }[] = []
+  const watcher = new ConfigWatcher()
+  const config = await watcher.track((read) =>
+    loadConfigFromOptions(options, {
+      isForServer: true,
+      onWarning: (text) => warnings.push(text),
+      onFile: (file) => files.push(file),
+      read,
+    }),
+  )
   const { createLog, createBufferedLogSink } = await import('./base/log.ts')
   const log = createLog(config.log, createBufferedLogSink(process.stderr))
   const stopping = Promise.withResolvers<number>()
@@ -48,7 +52,7 @@ async function serve(options: ConfigCliOptions): Promise<void> {
   const stopped = new AbortController()
   void stopping.promise.then(() => stopped.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is stopping', {})))
   const started = Promise.withResolvers<RunningServer>()
-  reloadOnChange(started.promise, { options, config, file: files[0], stopped: stopped.signal, log })
+  reloadOnChange(started.promise, { options, config, file: files[0], watcher, stopped: stopped.signal, log })
   log.debug({ config: redactConfig(config) }, 'configuration')
   for (const warning of warnings) log.warn(warning)
   // Other commands do not load the server, and a wrong configuration is reported without it.
@@ -57,6 +61,7 @@ async function serve(options: ConfigCliOptions): Promise<void> {
     import('./server/startup/start-notice.ts'),
     import('./server/startup/v8-flags.ts'),
   ])
+  await watchNamedFiles(watcher, config)
   // Importing a seed gains more from these options than the rest of the start loses.
   if (config.seed !== undefined) applyLowMemoryV8Flags()
   const server = await startServer({
@@ -103,33 +108,44 @@ function listenForSignals(log: Log, stopping: PromiseWithResolvers<number>): voi
   process.on('SIGINT', onSignal)
 }
 
-/** Reloads the configuration on SIGHUP and when its file changes, from the start of the server until it stops. */
+/** Reloads the configuration on SIGHUP and when its files change, from the start of the server until it stops. */
 function reloadOnChange(
   started: Promise<RunningServer>,
   parts: {
     options: ConfigCliOptions
-    file: { path: string; text: string } | undefined
+    file: { path: string } | undefined
+    watcher: ConfigWatcher
     config: Config
     stopped: AbortSignal
     log: Log
   },
 ): void {
-  const { options, config, file, stopped, log } = parts
-  if (file === undefined && config.seed === undefined) {
-    process.on('SIGHUP', () => log.warn('SIGHUP is ignored: the mirror has no configuration file to read again'))
-    return
+  const { options, config, file, watcher, stopped, log } = parts
+  const load = async (changed?: FileContents): Promise<Config> => {
+    if (file === undefined && changed === undefined) return config
+    // With its path given, a deleted file is an error instead of the defaults.
+    const source = { ...options, ...(watcher.path && { config: watcher.path }) }
+    const loaded = await watcher.track(
+      (read) => loadConfigFromOptions(source, { read, skipsFile: !watcher.path, onWarning: (text) => log.warn(text) }),
+      changed,
+    )
+    // The running `parent` stays in use until a restart.
+    await watchNamedFiles(watcher, { ...loaded, ...(config.parent && { parent: config.parent }) })
+    return loaded
   }
-  // With its path given, a deleted file is an error instead of the defaults.
-  const load = async () =>
-    file === undefined
-      ? config
-      : await loadConfigFromOptions({ ...options, config: file.path }, { onWarning: (text) => log.warn(text) })
-  const reload = async (cause: 'signal' | 'file' | 'completeFile'): Promise<void> => {
-    if (!stopped.aborted) await (await started).reload(load, cause)
+  const reload = async (cause: ReloadCause, changed?: FileContents): Promise<void> => {
+    if (!stopped.aborted) await (await started).reload(() => load(changed), cause)
   }
-  process.on('SIGHUP', () => void reload('signal'))
-  if (file !== undefined)
-    void watchConfigFile(file, (text) => reload(hasYamlEndMarker(text) ? 'completeFile' : 'file'), stopped)
+  process.on('SIGHUP', () => {
+    if (file !== undefined || config.seed !== undefined) void reload('signal')
+    else log.warn('SIGHUP is ignored: the mirror has no configuration file to read again')
+  })
+  void started.then(() => watcher.watch(reload, stopped))
+}
+
+async function watchNamedFiles(watcher: ConfigWatcher, config: Config): Promise<void> {
+  const { listWatchedFiles } = await import('./server/startup/file-check.ts')
+  await watcher.add(await listWatchedFiles(config))
 }
 
 /** 2 for a usage error, and 1 for a failure. */

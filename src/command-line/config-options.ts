@@ -20,7 +20,7 @@ export function addConfigCliOptions(command: Command): Command {
  */
 export function loadConfigFromOptions(
   { config: file, set }: ConfigCliOptions,
-  loadOptions: Pick<LoadConfigOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile'> = {},
+  loadOptions: Pick<LoadConfigOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile' | 'read'> = {},
 ): Promise<Config> {
   return loadConfig({ file, ...loadOptions, set, cwd: process.cwd(), env: process.env })
 }

@@ -26,6 +26,7 @@ export interface ConfigPlaceholderContext {
   readonly env: NodeJS.ProcessEnv
   /** Relative paths of `${file:PATH}` are resolved against it. */
   readonly directory: string
+  readonly read?: (path: string) => Promise<Buffer>
   /** Called for each placeholder without a value. */
   readonly report: (path: SettingPath, problem: string) => void
 }
@@ -94,7 +95,7 @@ async function readPlaceholderFile(
 ): Promise<string> {
   const file = resolve(context.directory, name)
   try {
-    const bytes = await readFile(file)
+    const bytes = await (context.read?.(file) ?? readFile(file))
     const decoded = decodeTextFileOrProblem(bytes)
     if (bytes.length > MAX_FILE_BYTES) context.report(path, `file ${file} is too large for a value`)
     else if ('problem' in decoded) context.report(path, `file ${file} ${decoded.problem}`)

@@ -43,7 +43,9 @@ export interface LoadConfigOptions {
   /** Changes the settings of the file before anything else looks at them. */
   readonly adjust?: (settings: Readonly<Record<string, unknown>>) => unknown
   /** Gets the file that was read, unless it is a pipe or a device, which cannot be read again. */
-  readonly onFile?: (file: { path: string; text: string }) => void
+  readonly onFile?: (file: { path: string }) => void
+  /** Reads the configuration file, and those of placeholders. */
+  readonly read?: (path: string, isConfig?: boolean) => Promise<Buffer>
   /** Called for each setting that is valid but probably a mistake, with its key and position. */
   readonly onWarning?: (text: string) => void
 }
@@ -67,7 +69,7 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
   settings = pickKeys(settings, options.only)
   const problems: ConfigProblem[] = []
   const report = (path: SettingPath, message: string) => problems.push({ path, message, namesKey: false })
-  const filled = await interpolatePlaceholders(settings, { env: options.env, directory: source.directory, report })
+  const filled = await interpolatePlaceholders(settings, { ...options, directory: source.directory, report })
   const locate = (path: SettingPath) => {
     const isOverride = overrides.some((override) => override.path.every((key, index) => key === path[index]))
     return isOverride ? '--set' : source.document.locate(path)
@@ -146,6 +148,7 @@ async function openDocument({
   cwd,
   onFile,
   onWarning,
+  read,
 }: LoadConfigOptions): Promise<Source> {
   const defaults = { document: parseConfigDocument('', 'defaults'), directory: cwd }
   if (skipsFile) return defaults
@@ -156,8 +159,8 @@ async function openDocument({
   if (file === undefined && !existsSync(path) && existsSync(resolve(cwd, 'config.yml')))
     onWarning?.('config.yml is ignored, because it does not look like a configuration of the mirror; --config reads it')
   try {
-    const bytes = await readFile(path)
-    if (onFile !== undefined && (await stat(path)).isFile()) onFile({ path, text: bytes.toString() })
+    const bytes = await (read?.(path, true) ?? readFile(path))
+    if (onFile !== undefined && (await stat(path)).isFile()) onFile({ path })
     // In YAML a lone CR ends a line, but the parser would read a whole such file as its first comment.
     const decoded = decodeTextFileOrProblem(
       bytes.map((byte, index) => (byte === CR && bytes[index + 1] !== LF ? LF : byte)),

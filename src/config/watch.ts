@@ -1,27 +1,76 @@
-import { readFile } from 'node:fs/promises'
+import { readFile, stat } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { isDeepStrictEqual } from 'node:util'
+import type { LoadConfigOptions } from './load.ts'
+import type { Config } from './schema.ts'
 
 const POLL_INTERVAL_MS = 500
 
-/**
- * Calls `onChange` whenever the file's content changes, until `signal` fires. It polls, because editors and Kubernetes
- * replace files and links in ways that file events miss. New content must be seen twice in a row. An empty or missing
- * file is probably being written, and is ignored. Never rejects, unless `onChange` does.
- */
-export async function watchConfigFile(
-  { path, text: loaded }: { path: string; text: string },
-  onChange: (text: string) => Promise<void>,
-  signal: AbortSignal,
-): Promise<void> {
-  let [applied, seen] = [loaded, loaded]
-  while (await sleep(POLL_INTERVAL_MS, true, { signal, ref: false }).catch(() => false)) {
-    const text = await readFile(path, 'utf8').catch(() => '')
-    const isNew = text === seen && text !== applied && text.trim() !== ''
-    seen = text
-    if (!isNew) continue
-    applied = text
-    await onChange(text)
+/** `file` and `completeFile` are changes of the configuration file, and `mount` is a change of a file that it names. */
+export type ReloadCause = 'signal' | 'file' | 'completeFile' | 'mount'
+
+export type FileContents = ReadonlyMap<string, Buffer>
+
+/** Waits, and returns false once `signal` has fired. File events would miss how editors and Kubernetes swap links. */
+export function nextPoll(signal: AbortSignal): Promise<boolean> {
+  return sleep(POLL_INTERVAL_MS, true, { signal, ref: false }).catch(() => false)
+}
+
+/** Compares files with what the last load read, even if it failed, so a file that stays bad is tried only once. */
+export class ConfigWatcher {
+  /** The configuration file, which may be a pipe. */
+  path: string | undefined
+  #loaded = new Map<string, Promise<Buffer>>()
+
+  /**
+   * Watches the files that `load` reads, instead of the previous ones. With `changed`, all other files keep their last
+   * content, because they may be empty or half-written by now.
+   */
+  async track(
+    load: (read: NonNullable<LoadConfigOptions['read']>) => Promise<Config>,
+    changed?: FileContents,
+  ): Promise<Config> {
+    const before = this.#loaded
+    this.#loaded = new Map()
+    return await load(async (path, isConfig) => {
+      const content = Promise.resolve((changed && (changed.get(path) ?? before.get(path))) ?? readFile(path))
+      if (isConfig) await content.then(() => (this.path = path)).catch(() => {})
+      if (!isConfig || path === this.path) this.#loaded.set(path, content)
+      return await content
+    })
   }
+
+  /** Watches more files. Call it before the server reads them, so that no change is missed. */
+  async add(paths: readonly string[]): Promise<void> {
+    for (const path of paths) if (!this.#loaded.has(path)) await this.#loaded.set(path, peek(path)).get(path)
+  }
+
+  /**
+   * Calls `onChange` for new content that is seen twice in a row, until `signal` fires. An empty or missing file is
+   * probably being written, and is ignored. Never rejects, unless `onChange` does.
+   */
+  async watch(onChange: (cause: ReloadCause, changed?: FileContents) => Promise<void>, signal: AbortSignal) {
+    let seen: FileContents = new Map()
+    while (await nextPoll(signal)) {
+      const changed = new Map<string, Buffer>()
+      for (const [path, loaded] of this.#loaded) {
+        const [old, bytes] = await Promise.all([loaded.catch(() => undefined), peek(path)])
+        if (!old?.equals(bytes) && String(bytes).trim() !== '') changed.set(path, bytes)
+      }
+      const config = changed.get(this.path ?? '')
+      if (config && seen.get(this.path ?? '')?.equals(config))
+        await onChange(hasYamlEndMarker(String(config)) ? 'completeFile' : 'file')
+      else if (changed.size > 0 && isDeepStrictEqual(changed, seen)) await onChange('mount', changed)
+      seen = changed
+    }
+  }
+}
+
+/** Empty unless it is a readable, regular file. A pipe can be read only once, and may never end. */
+function peek(path: string): Promise<Buffer> {
+  return stat(path)
+    .then((stats) => (stats.isFile() ? readFile(path) : Buffer.alloc(0)))
+    .catch(() => Buffer.alloc(0))
 }
 
 /** True if the file ends with YAML's end marker `...`, which proves that it was not cut off. */

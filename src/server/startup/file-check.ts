@@ -61,6 +61,13 @@ export async function assertFilesUsable(config: Config, step: 'start' | 'reload'
     throw new MirrorError('CONFIGURATION', fatal.map((each) => each.message).join('\n'), { key: fatal[0].key })
 }
 
+/** The CA and key files whose changes need a reload. Token files are read at each use. */
+export async function listWatchedFiles(config: Config): Promise<string[]> {
+  return (await Array.fromAsync(listFileSettings(config))).flatMap(([path, files = []]) =>
+    /^(?:listen|shared|seed)\b|\.tokenFile$/.test(formatSettingPath(path)) ? [] : files,
+  )
+}
+
 async function* listFileSettings(config: Config): AsyncGenerator<FileSetting> {
   const { tls } = config.listen
   const { trustedExportKeys = [] } = config

@@ -3,13 +3,14 @@ import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { applyReloadableSettings, listChangedSettings } from '../../config/reloadable.ts'
 import type { Config } from '../../config/schema.ts'
+import type { ReloadCause } from '../../config/watch.ts'
 import type { AdminServer } from './admin-server.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
 import { populateClientConfigDir } from './client-files.ts'
 import { assertFilesUsable } from './file-check.ts'
 
 /** Reloads the configuration, applies all of it or nothing, and logs the outcome. Never rejects. */
-export type ConfigReloader = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
+export type ConfigReloader = (load: () => Promise<Config>, cause: ReloadCause) => Promise<void>
 
 export type ConfigReloadResult = NonNullable<MirrorStatistics['reload']>
 
@@ -17,24 +18,24 @@ export type ConfigReloadResult = NonNullable<MirrorStatistics['reload']>
 export function createConfigReloader(
   mirror: AssembledMirror,
   admin: AdminServer | undefined,
-  onResult: (result: ConfigReloadResult) => void,
+  onResult: (result: ConfigReloadResult, cause: ReloadCause) => void,
 ): ConfigReloader {
   const { config, metrics, now, log } = mirror
   const oneAtATime = new ConcurrencyLimit(1)
   let needsRestart: string[] = []
-  const report = (error: string | null): void => {
+  const report = (error: string | null, cause: ReloadCause): void => {
     metrics.access.reloaded(error === null)
-    onResult({ at: new Date(now()).toISOString(), error, needsRestart })
+    onResult({ at: new Date(now()).toISOString(), error, needsRestart }, cause)
   }
   return (load, cause) =>
     oneAtATime.run(async () => {
       try {
         const loaded = await load()
-        if (cause === 'file') assertKeepsSecuritySections(config, loaded)
+        if (cause === 'file' || cause === 'mount') assertKeepsSecuritySections(config, loaded)
         needsRestart = await apply(loaded, mirror, admin)
-        report(null)
+        report(null, cause)
       } catch (error) {
-        report(isMirrorError(error) ? error.message : 'an unexpected error; see the log')
+        report(isMirrorError(error) ? error.message : 'an unexpected error; see the log', cause)
         log.error(
           { err: error },
           'could not reload the configuration; the previous one stays in use, so new bans and revocations are not in effect',

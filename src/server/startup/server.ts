@@ -106,9 +106,9 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     caPem: identity?.caPem?.(),
     caBundleFile: identity?.caBundleFile,
     adminUrl: admin?.url,
-    reload: createConfigReloader(mirror, admin, (result) => {
+    reload: createConfigReloader(mirror, admin, (result, cause) => {
       lastReload = result
-      seed?.importInBackground()
+      if (cause !== 'mount') seed?.importInBackground()
     }),
     hasJobs: operations.hasJobs,
     close: (graceMs) => (closing ??= close(graceMs)),

@@ -1,7 +1,8 @@
 import { readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { Agent, get } from 'node:https'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
+import { rootCertificates } from 'node:tls'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { prepareMirrorDirectory, spawnMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
@@ -55,6 +56,26 @@ describe('the server process', () => {
     expect((await mirror.request(index)).status).toBe(401)
     mirror.child.kill('SIGHUP')
     await expect.poll(() => getStatusAndErrorCode(mirror.request(index))).toBe('200')
+  })
+
+  test('applies a new CA and token without a signal, but takes neither as a confirmation to drop auth', async () => {
+    const [caFile, tokenFile] = [resolve('ca.pem'), resolve('token')]
+    await writeFile(caFile, rootCertificates[0] ?? '')
+    await writeFile(tokenFile, 'first')
+    const open = { origins: { [SHARED_REGISTRY_HOST]: { caFile, token: `\${file:${tokenFile}}` } } }
+    await using mirror = await spawnMirror({ origin, config: { ...twoTeamsConfig(), ...open } })
+    const request = () => getStatusAndErrorCode(mirror.request(index, withTestToken('red')))
+    expect(await request()).toBe('502 UPSTREAM_TLS')
+    await writeFile(caFile, origin.caPem)
+    await expect.poll(request).toBe('200')
+    await writeFile(tokenFile, 'second')
+    await expect.poll(() => mirror.logText).toMatch(/"changed":\["origins/)
+    const rejections = () => mirror.logLines.filter(({ msg }) => String(msg).startsWith('could not reload'))
+    await prepareMirrorDirectory({ origin, directory: mirror.directory, config: open })
+    await expect.poll(rejections).toHaveLength(1)
+    await writeFile(tokenFile, 'third')
+    await expect.poll(rejections).toHaveLength(2)
+    expect((await mirror.request(index)).status).toBe(401)
   })
 
   test('drops auth without SIGHUP if a YAML end marker shows that the configuration file is complete', async () => {
