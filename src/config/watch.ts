@@ -12,8 +12,8 @@ export type ReloadCause = 'signal' | 'file' | 'completeFile' | 'mount'
 export type FileContents = ReadonlyMap<string, Buffer>
 
 /** Waits, and returns false once `signal` has fired. File events would miss how editors and Kubernetes swap links. */
-export function nextPoll(signal: AbortSignal): Promise<boolean> {
-  return sleep(POLL_INTERVAL_MS, true, { signal, ref: false }).catch(() => false)
+export function nextPoll(signal: AbortSignal, intervalMs = POLL_INTERVAL_MS): Promise<boolean> {
+  return sleep(intervalMs, true, { signal, ref: false }).catch(() => false)
 }
 
 /** Compares files with what the last load read, even if it failed, so a file that stays bad is tried only once. */

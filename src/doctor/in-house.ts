@@ -52,7 +52,7 @@ export async function diagnoseInHouseOrigin(
 function checkOriginKeys({ originKeys }: OpenedDirectory, report: DoctorFindingFactory): DoctorFinding[] {
   const { warning, isUsable, expiresAt } = originKeys.describe() ?? {}
   if (!warning) return []
-  const remedy = `${expiresAt ? 'Extend it with gpg --quick-set-expire and export it again' : 'Replace the file'}, then send SIGHUP to the mirror.`
+  const remedy = `${expiresAt ? 'Extend it with gpg --quick-set-expire and export it again' : 'Replace the file'}.`
   return [(isUsable ? report.warning : report.problem)(warning, remedy)]
 }
 

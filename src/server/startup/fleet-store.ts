@@ -26,7 +26,7 @@ export async function openFleetStore(
 ): Promise<FleetStore> {
   const { config, state, blobs, metrics, shutdown, log } = parts
   const observer = new BucketMetrics(metrics.registry)
-  const connection = await loadS3ConnectionSettings(shared, config.upstream, process.env)
+  const connection = await loadS3ConnectionSettings(shared, config.upstream, process.env, shutdown)
   await using opened = new AsyncDisposableStack()
   const store = new FleetStore({
     bucket: openS3Bucket(connection, { observer, maxIdleMs: shared.outageTimeout }),

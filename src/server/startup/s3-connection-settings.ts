@@ -1,9 +1,12 @@
+import { statSync } from 'node:fs'
 import { isIPv6, type Socket } from 'node:net'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { readSettingFile } from '../../base/files/text-file.ts'
 import { createProxySelector } from '../../base/net/proxy.ts'
 import type { Config } from '../../config/schema.ts'
 import type { SharedBucketConfig } from '../../config/shared-schema.ts'
+import { nextPoll } from '../../config/watch.ts'
 import type { S3ConnectionSettings } from '../store/bucket/s3-client.ts'
 import { createSsrfSafeDialer } from '../upstream/git/dial.ts'
 import { createTlsTrustStore } from '../upstream/tls-trust-store.ts'
@@ -12,22 +15,35 @@ import { createTlsTrustStore } from '../upstream/tls-trust-store.ts'
 const HEAD_START_MS = 300
 
 /**
- * The bucket of a fleet, with the CAs and the proxy that lead to it.
+ * The bucket of a fleet, with the CAs and the proxy that lead to it. With `shutdown`, new connections follow
+ * changes of the CA files until it fires, because a reload does not apply `shared`.
  * @throws MirrorError `CONFIGURATION`
  */
 export async function loadS3ConnectionSettings(
   shared: SharedBucketConfig,
   { proxy, noProxy = '', caFile, connectTimeout, allowLegacyTls }: Config['upstream'],
   env: NodeJS.ProcessEnv,
+  shutdown?: AbortSignal,
 ): Promise<S3ConnectionSettings> {
   const hasProxy = proxy !== undefined && proxy !== 'off' && shared.useProxy !== 'never'
   const proxies = createProxySelector(hasProxy ? { httpsProxy: proxy, noProxy } : undefined)
-  const ca = [
+  const readAll = async () => [
     ...(await readCa('shared.caFile', shared.caFile)),
     ...(await readCa('AWS_CA_BUNDLE', env.AWS_CA_BUNDLE)),
     ...(await readCa('upstream.caFile', hasProxy ? caFile : undefined)),
   ]
-  const roots = createTlsTrustStore(ca, new Map(), allowLegacyTls)
+  let ca = await readAll()
+  let roots = createTlsTrustStore(ca, new Map(), allowLegacyTls)
+  const watch = async (signal: AbortSignal) => {
+    while (await nextPoll(signal)) {
+      const next = await readAll().catch(() => ca)
+      if (next.join() === ca.join() || !next.every((pem) => pem.includes('-----END CERTIFICATE-----'))) continue
+      ca = next
+      roots = createTlsTrustStore(ca, new Map(), allowLegacyTls)
+    }
+  }
+  const isPipe = (file = '') => tryOrUndefined(() => statSync(file).isFIFO())
+  if (shutdown && ca.length > 0 && ![shared.caFile, env.AWS_CA_BUNDLE, caFile].some(isPipe)) void watch(shutdown)
   const dial = (host: string, port: number): Promise<Socket> | undefined => {
     const url = new URL(`https://${isIPv6(host) ? `[${host}]` : host}:${port}`)
     if (proxies.find(url) === undefined) return undefined

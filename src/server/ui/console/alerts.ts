@@ -60,7 +60,7 @@ function checkOriginHealth({ host, health, lastError }: DeepReadonly<OriginState
 
 function checkSigningKey({ host, key }: DeepReadonly<OriginState>): ConsoleAlert[] {
   if (!key?.warning) return []
-  const text = `${key.warning}. Renew or replace the key, then send SIGHUP to the mirror.`
+  const text = `${key.warning}. Renew or replace the key.`
   return key.isUsable
     ? [{ severity: 'warn', title: `The signing key of ${host} expires soon`, text }]
     : [{ severity: 'bad', title: `${host} cannot serve new provider versions`, text }]
