@@ -40,6 +40,20 @@ export function suggestOriginAndGitSettings({ origins, git }: Config, addresses:
   ]
 }
 
+/** Teams share a seed, so a sidecar skips what it does not serve. Any other mirror rejects it. */
+export function skipsSeedItem(config: Config, address: string): boolean {
+  return config.clientConfigDir !== undefined && suggestOriginAndGitSettings(config, [address]).length > 0
+}
+
+/** The warning of the log and of `doctor`. */
+export function describeSkippedSeedItems(config: Config, addresses: ReadonlySet<string>): [string, string] {
+  const names = `${[...addresses].slice(0, 3).join(', ')}${addresses.size > 3 ? ` and ${addresses.size - 3} more` : ''}`
+  return [
+    `skipping items of the seed that this sidecar does not serve: ${names}`,
+    `If its jobs need them, add this to the configuration: ${suggestOriginAndGitSettings(config, addresses).join('; ')}`,
+  ]
+}
+
 function formatList(texts: readonly string[]): string {
   return `[${texts.map(quote).join(', ')}]`
 }

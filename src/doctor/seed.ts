@@ -1,10 +1,9 @@
-import { createHash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { getErrorMessage, isMirrorError } from '../base/errors.ts'
 import { parseJson } from '../base/json.ts'
 import { pluralize } from '../base/plural.ts'
-import { suggestOriginAndGitSettings } from '../config/unlisted-sources.ts'
+import { describeSkippedSeedItems, skipsSeedItem, suggestOriginAndGitSettings } from '../config/unlisted-sources.ts'
 import { prepareExportVerification } from '../server/startup/signed-export.ts'
 import { unpackExportArchive } from '../server/store/disk/export-archive.ts'
 import { recordFilePath } from '../server/store/disk/record-path.ts'
@@ -16,7 +15,7 @@ import {
   SeedImportRecord,
   statSeedFile,
 } from '../server/store/disk/seed-files.ts'
-import { invalidExportError } from '../server/store/export-entry.ts'
+import { assertExportBlobIntact } from '../server/store/export-entry.ts'
 import { findDetachedExportSignatureFiles, readDetachedExportSignatures } from '../terraform/verify/signature-files.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
@@ -37,11 +36,15 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
     parseJson(await readFile(join(dataDir, 'records', recordFilePath(SEED_RECORD_KEY))).catch(() => '')),
   )
   const { findings, paths, newPaths, addresses } = await inspect(seed, record, context, signal)
-  for (const line of suggestOriginAndGitSettings(config, addresses))
+  const isEmpty = record.files.every(({ items }) => items === 0)
+  const skipped = new Set([...addresses].filter((address) => skipsSeedItem(config, address)))
+  const maySkip = skipped.size > 0 && (!isEmpty || skipped.size < addresses.size)
+  const notes = maySkip ? [report.warning(...describeSkippedSeedItems(config, skipped))] : []
+  for (const line of maySkip ? [] : suggestOriginAndGitSettings(config, addresses))
     findings.push(
       report.problem('the seed has items that this configuration does not serve', `Add this to it: ${line}`),
     )
-  if (findings.length === 0 && addresses.size === 0 && record.files.every(({ items }) => items === 0))
+  if (findings.length === 0 && addresses.size === 0 && isEmpty)
     return [report.problem(`${seed} has no items`, 'Warm the online mirror, and export again.')]
   if (record.problems.length > 0 && !findings.some(({ verdict }) => verdict === 'problem'))
     findings.push(
@@ -50,14 +53,15 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
         'Once that is corrected, send SIGHUP or restart the mirror.',
       ),
     )
-  if (findings.length > 0) return findings
-  if (newPaths.length === 0) return [report.ok(`${seed} is imported (${pluralize(paths.length, 'export')})`)]
-  if (!isRunning) return [report.ok(`the next start imports ${newPaths.join(', ')}`)]
+  if (findings.length > 0) return [...findings, ...notes]
+  if (newPaths.length === 0) return [report.ok(`${seed} is imported (${pluralize(paths.length, 'export')})`), ...notes]
+  if (!isRunning) return [report.ok(`the next start imports ${newPaths.join(', ')}`), ...notes]
   return [
     report.warning(
       `not imported yet: ${newPaths.join(', ')}`,
-      "Wait if the mirror's log shows a running import. Otherwise send SIGHUP.",
+      "Wait if the mirror's log shows a running import. Otherwise send SIGHUP or restart the mirror.",
     ),
+    ...notes,
   ]
 }
 
@@ -81,7 +85,10 @@ async function inspect(seed: string, record: SeedImportRecord, { config, now }: 
     try {
       const file = await statSeedFile(path)
       const read = () => readSeedFile(file, signal)
-      if (await findImportedSeedFile(record, file, read)) {
+      const known = await findImportedSeedFile(record, file, read)
+      if (known) {
+        for (const address of known.skipped ?? []) addresses.add(address)
+        if (known.skipped?.some((address) => !skipsSeedItem(config, address))) newPaths.push(path)
         await verifySignature(path, read).catch((error: unknown) => {
           signal.throwIfAborted()
           const text = `a mirror with an empty cache would reject ${path}: ${getErrorMessage(error)}`
@@ -105,10 +112,6 @@ async function* readAddresses(archive: AsyncIterable<Uint8Array>): AsyncGenerato
     if (entry.kind === 'record') {
       const { address } = Object(entry.document)
       if (typeof address === 'string') yield address
-    } else {
-      const hash = createHash('sha256')
-      for await (const chunk of entry.bytes) hash.update(chunk)
-      if (hash.digest('hex') !== entry.digest) throw invalidExportError(`the file ${entry.digest} in it is damaged`)
-    }
+    } else await assertExportBlobIntact(entry)
   }
 }

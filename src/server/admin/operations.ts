@@ -152,6 +152,8 @@ export interface AdminOperations {
         readonly signature?: Uint8Array | undefined
         /** Called before anything is imported, so that a failed import has a signer too. */
         readonly onVerified?: (signer: ExportSigner) => void
+        /** Selects the items of an export. The others are only checked for damage, and are not in the result. */
+        readonly only?: (address: string) => boolean
       },
     ): Promise<ExportImpactReport & { readonly items: ImportItemResult[]; readonly signer?: ExportSigner }>
   }

@@ -5,7 +5,8 @@ import { formatExportSigner, type ImportItemResult } from '../../admin-api/trans
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
-import { suggestOriginAndGitSettings } from '../../config/unlisted-sources.ts'
+import { describeSkippedSeedItems, skipsSeedItem, suggestOriginAndGitSettings } from '../../config/unlisted-sources.ts'
+import { nextPoll, type ReloadCause } from '../../config/watch.ts'
 import {
   findDetachedExportSignatureFiles,
   listPossibleExportSignaturePaths,
@@ -14,6 +15,7 @@ import {
 import type { AdminOperations } from '../admin/operations.ts'
 import { getAddressFromItemName } from '../operations/activity/name-query.ts'
 import { isJobItemSuccessful } from '../operations/jobs/job-items.ts'
+import { unpackExportArchive } from '../store/disk/export-archive.ts'
 import {
   findImportedSeedFile,
   listSeedFiles,
@@ -22,17 +24,22 @@ import {
   type SeedFile,
   SeedImportRecord,
   seedImportError,
+  stampSeedFiles,
   statSeedFile,
 } from '../store/disk/seed-files.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
 
+const POLL_MS = 1_000
 const PROGRESS_MS = 5_000
 /** How many different reasons are reported for one file. */
 const MAX_REASONS = 5
 /** A purge cannot help a mirror that does not start, or the next pod with an empty cache. */
 const REPLACE_SEED =
   'a purge does not help if an older export in the seed has the first copy. In that case, replace the whole seed with one new full export, and start with an empty cache'
+const NO_ITEMS = 'it has no items. Warm the online mirror, and export again'
 const LATER_FAILURE = 'could not import the seed; the mirror serves what it has, and tries again at the next reload'
+
+type FileResult = { readonly rejected?: ImportItemResult[]; readonly skipped?: string[] }
 
 /** Imports the exports of the setting `seed`. */
 export class SeedImporter {
@@ -42,6 +49,11 @@ export class SeedImporter {
   readonly #oneAtATime = new ConcurrencyLimit(1)
   readonly #closed = new AbortController()
   #isQueued = false
+  /** A file that is still being copied has an empty stamp. */
+  #stamps = new Map<string, string>()
+  /** The watcher tries a file again only if it has another stamp. */
+  readonly #attempts = new Map<string, { stamp: string | undefined; result: Promise<FileResult> }>()
+  #warning: string | undefined
 
   constructor(path: string, mirror: AssembledMirror, imports: AdminOperations['import']) {
     this.#path = path
@@ -53,33 +65,62 @@ export class SeedImporter {
    * Imports the new files.
    * @throws MirrorError `CONFIGURATION` unless a seed has succeeded before; `STORAGE_*`; the abort reason of `signal`
    */
-  async import(signal = this.#closed.signal): Promise<void> {
+  async import(signal = this.#closed.signal, isPoll = false): Promise<void> {
     const { dataDirectory, metrics, log } = this.#mirror
     const stored = SeedImportRecord.parse(await dataDirectory.records.get(SEED_RECORD_KEY))
     const record = structuredClone(stored)
-    const problems = await this.#importAll(record, signal)
+    if (!isPoll) {
+      this.#attempts.clear()
+      this.#stamps = await stampSeedFiles(this.#path, listPossibleExportSignaturePaths)
+    }
+    const problems = await this.#importAll(record, signal, isPoll)
     const result = { ...record, problems, hasSucceeded: record.hasSucceeded || problems.length === 0 }
     if (!isDeepStrictEqual(result, stored)) await this.#save(result)
     metrics.instance.setSeedStatus({ hasFailed: problems.length > 0 })
     if (!result.hasSucceeded)
       throw seedImportError(['cannot start, because the seed was not imported', ...problems].join('\n'))
+    if (isPoll && isDeepStrictEqual(problems, stored.problems)) return
     if (problems.length > 0) log.error({ problems }, LATER_FAILURE)
     else log.info({ newFiles: record.files.length - stored.files.length }, 'the seed is imported')
   }
 
+  /** Other operators check a file between copying it and SIGHUP. */
+  get #isWatched(): boolean {
+    const { clientConfigDir, trustedExportKeys } = this.#mirror.config
+    return clientConfigDir !== undefined || trustedExportKeys !== undefined
+  }
+
+  /** Imports each file that has changed and then stayed the same for one poll, until `close`. Never rejects. */
+  async watch(): Promise<void> {
+    let seen = this.#stamps
+    while (await nextPoll(this.#closed.signal, POLL_MS)) {
+      if (!this.#isWatched) continue
+      await this.#oneAtATime.run(async () => {
+        const [before, now] = [this.#stamps, await stampSeedFiles(this.#path, listPossibleExportSignaturePaths)]
+        const isAtRest = (path: string) => [seen.get(path), before.get(path)].includes(now.get(path))
+        this.#stamps = new Map(Array.from(now, ([path, stamp]) => [path, isAtRest(path) ? stamp : '']))
+        seen = now
+        const hasFiles = [...this.#stamps.values()].some(Boolean)
+        if (hasFiles && !isDeepStrictEqual(this.#stamps, before)) await this.#importAgain(true)
+      })
+    }
+  }
+
   /** A reload must not wait for the import, because the next reload may revoke a token. */
-  importInBackground(): void {
-    if (this.#isQueued || this.#closed.signal.aborted) return
+  onReload(cause: ReloadCause): void {
+    if (this.#isQueued || this.#closed.signal.aborted || (cause === 'mount' && !this.#isWatched)) return
     this.#isQueued = true
-    void this.#oneAtATime.run(async () => {
+    void this.#oneAtATime.run(() => {
       this.#isQueued = false
-      try {
-        await this.import()
-      } catch (err) {
-        if (this.#closed.signal.aborted) return
-        this.#mirror.metrics.instance.setSeedStatus({ hasFailed: true })
-        this.#mirror.log.error({ err }, LATER_FAILURE)
-      }
+      return this.#importAgain(false)
+    })
+  }
+
+  async #importAgain(isPoll: boolean): Promise<void> {
+    await this.import(this.#closed.signal, isPoll).catch((err: unknown) => {
+      if (this.#closed.signal.aborted) return
+      this.#mirror.metrics.instance.setSeedStatus({ hasFailed: true })
+      this.#mirror.log.error({ err }, LATER_FAILURE)
     })
   }
 
@@ -90,7 +131,7 @@ export class SeedImporter {
   }
 
   /** Returns the problems of all files, so that one correction is enough. */
-  async #importAll(record: SeedImportRecord, signal: AbortSignal): Promise<string[]> {
+  async #importAll(record: SeedImportRecord, signal: AbortSignal, isPoll: boolean): Promise<string[]> {
     const { config, log } = this.#mirror
     const problems: string[] = []
     const report = (path: string) => (err: unknown) => {
@@ -102,14 +143,20 @@ export class SeedImporter {
     const { paths = [], ignored = [] } = (await listSeedFiles(this.#path).catch(report(this.#path))) ?? {}
     const signatures = paths.flatMap((path) => listPossibleExportSignaturePaths(basename(path)))
     const names = ignored.filter((name) => !signatures.includes(name))
-    if (names.length > 0) log.warn({ names: names.slice(0, 20) }, 'ignoring entries of the seed that are not exports')
+    if (!isPoll && names.length > 0)
+      log.warn({ names: names.slice(0, 20) }, 'ignoring entries of the seed that are not exports')
     const unlisted = new Set<string>()
+    const unserved = new Set<string>()
     for (const path of paths) {
-      const rejected = (await this.#importFile(path, record, signal).catch(report(path))) ?? []
+      const stamp = this.#stamps.get(path)
+      if (!isPoll || (stamp && stamp !== this.#attempts.get(path)?.stamp))
+        this.#attempts.set(path, { stamp, result: this.#importFile(path, record, signal) })
+      const { rejected = [], skipped = [] } = (await this.#attempts.get(path)?.result.catch(report(path))) ?? {}
+      for (const address of skipped) unserved.add(address)
       problems.push(...summarize(rejected).map((text) => `${path}: rejected ${text}`))
       if (rejected.some(({ code }) => code === 'RELEASE_CHANGED')) problems.push(`${path}: ${REPLACE_SEED}`)
-      for (const { item, code } of rejected)
-        if (code === 'ORIGIN_NOT_ALLOWED') unlisted.add(getAddressFromItemName(item))
+      for (const { item } of rejected.filter(({ code }) => code === 'ORIGIN_NOT_ALLOWED'))
+        unlisted.add(getAddressFromItemName(item))
     }
     const lines = suggestOriginAndGitSettings(config, unlisted)
     if (lines.length > 0)
@@ -117,21 +164,34 @@ export class SeedImporter {
         'Add this to the configuration (with Helm, under "config"), and keep the settings of existing entries:',
         ...lines,
       )
+    const warning = unserved.size > 0 ? describeSkippedSeedItems(config, unserved).join('. ') : undefined
     if (problems.length === 0 && record.files.every(({ items }) => items === 0))
-      problems.push(`${this.#path}: it has no items. Warm the online mirror, and export again`)
+      problems.push(`${this.#path}: ${warning ? `nothing is left after ${warning}` : NO_ITEMS}`)
+    else if (warning && warning !== this.#warning) log.warn(warning)
+    this.#warning = warning
     return problems
   }
 
-  /** Returns the rejected items. If there are none, it adds the file to `record`. */
-  async #importFile(path: string, record: SeedImportRecord, signal: AbortSignal): Promise<ImportItemResult[]> {
-    const { log } = this.#mirror
+  /** Adds the file to `record`, unless an item is rejected. Of a known file, it imports only skipped items. */
+  async #importFile(path: string, record: SeedImportRecord, signal: AbortSignal): Promise<FileResult> {
+    const { config, log } = this.#mirror
     const file = await statSeedFile(path)
     const known = await findImportedSeedFile(record, file, () =>
       this.#read(file, 'checking whether a seed file is new', signal),
     )
     if (known !== undefined) {
       known.stamp = file.stamp
-      return []
+      const { skipped = [] } = known
+      if (skipped.every((address) => skipsSeedItem(config, address))) return { skipped }
+    } else if (record.hasSucceeded && this.#isWatched && config.trustedExportKeys === undefined) {
+      // A stalled copy would be imported in part. Verifying a signature includes this check.
+      for await (const _ of unpackExportArchive(readSeedFile(file, signal)));
+    }
+    const skipped = new Set<string>()
+    const only = (address: string): boolean => {
+      if (known && !known.skipped?.includes(address)) return false
+      if (skipsSeedItem(config, address)) skipped.add(address)
+      return !skipped.has(address)
     }
     const hash = createHash('sha256')
     let size = 0
@@ -139,7 +199,7 @@ export class SeedImporter {
       hash.update(chunk)
       size += chunk.length
     })
-    const options = { layout: 'export', signature: await this.#readSignature(path) } as const
+    const options = { layout: 'export', signature: await this.#readSignature(path), only } as const
     const { items, changes = [], gaps = [], signer } = await this.#imports.importArchive(bytes, signal, options)
     signal.throwIfAborted()
     for (const change of changes) log.info({ file: path }, change)
@@ -147,12 +207,13 @@ export class SeedImporter {
     for (const note of summarize(items.filter((item) => isJobItemSuccessful(item) && item.reason)))
       log.warn({ file: path }, note)
     const rejected = items.filter((item) => !isJobItemSuccessful(item))
-    if (rejected.length > 0) return rejected
+    if (rejected.length > 0) return { rejected, skipped: [...skipped] }
     const imported = { sha256: hash.digest('hex'), size, items: items.length }
-    record.files.push({ ...imported, stamp: file.stamp })
+    if (known) Object.assign(known, { items: known.items + items.length, skipped: [...skipped] })
+    else record.files.push({ ...imported, stamp: file.stamp, skipped: [...skipped] })
     await this.#save(record)
     log.info({ file: path, ...imported, signer: signer && formatExportSigner(signer) }, 'imported a seed file')
-    return []
+    return { skipped: [...skipped] }
   }
 
   async #readSignature(path: string): Promise<Uint8Array | undefined> {
@@ -182,8 +243,11 @@ export class SeedImporter {
   /** A full disk must not stop a mirror that has its items, or hide why an import failed. */
   async #save(record: SeedImportRecord): Promise<void> {
     const { dataDirectory, log } = this.#mirror
+    const { files = [], partial } = Object.groupBy(record.files, ({ skipped }) =>
+      skipped?.length ? 'partial' : 'files',
+    )
     await dataDirectory.records
-      .put(SEED_RECORD_KEY, record)
+      .put(SEED_RECORD_KEY, { ...record, files, partial })
       .catch((err: unknown) => log.warn({ err }, 'could not record the seed, so its files may be imported again'))
   }
 }

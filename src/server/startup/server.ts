@@ -84,6 +84,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
 
   phase = 'ready'
   if (seed === undefined) watchCache()
+  else void seed.watch()
   resumed.resolve(operations.resume())
 
   const resources = opened.move()
@@ -108,7 +109,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     adminUrl: admin?.url,
     reload: createConfigReloader(mirror, admin, (result, cause) => {
       lastReload = result
-      if (cause !== 'mount') seed?.importInBackground()
+      seed?.onReload(cause)
     }),
     hasJobs: operations.hasJobs,
     close: (graceMs) => (closing ??= close(graceMs)),

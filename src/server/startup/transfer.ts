@@ -51,13 +51,18 @@ export function createExportImportOperations(
     return [...inventory.all(), ...(shared?.items ?? []), ...published.items].map(({ name }) => name)
   }
   let runningImports = 0
-  const runImport = async (archive: AsyncIterable<Uint8Array>, layout: 'export' | 'mirror', signal: AbortSignal) => {
+  const runImport = async (
+    archive: AsyncIterable<Uint8Array>,
+    layout: 'export' | 'mirror',
+    signal: AbortSignal,
+    only?: (address: string) => boolean,
+  ) => {
     runningImports += 1
     using _running = { [Symbol.dispose]: () => void runningImports-- }
     const impactReporter = new ImportImpactReporter({ ...parts, records: state.records, listAvailable }, signal)
     const { exports, directories } = createImporters(mirror, impactReporter)
     const items = await (layout === 'export'
-      ? exports.importArchive(mirror.view, archive, signal)
+      ? exports.importArchive(mirror.view, archive, signal, only)
       : directories.importFiles(mirror.view, readTarEntries(archive, damagedMirrorDirectoryTarError), signal))
     // A cleanup must know the time of this import, also after a crash or at another replica.
     await settledWithin(Promise.all([mirror.usage.flush(), fleet?.usage.flush()]), SAVE_MS)
@@ -75,15 +80,15 @@ export function createExportImportOperations(
       pack: packExportArchive,
     }),
     import: {
-      async importArchive(archive, cancelSignal, { layout, signature, onVerified }) {
+      async importArchive(archive, cancelSignal, { layout, signature, onVerified, only }) {
         const signal = AbortSignal.any([cancelSignal, shutdown])
         const verify = await prepareExportVerification(config, { layout, signature }, new Date(mirror.now()))
-        if (verify === undefined) return await runImport(archive, layout, signal)
+        if (verify === undefined) return await runImport(archive, layout, signal, only)
         // The copy is what is verified and imported, so that the source cannot change in between.
         await using copy = await spoolImportToDisk(archive, spoolParts, signal)
         const signer = await verify(copy.read)
         onVerified?.(signer)
-        return { ...(await runImport(copy.read(), layout, signal)), signer }
+        return { ...(await runImport(copy.read(), layout, signal, only)), signer }
       },
     },
   }

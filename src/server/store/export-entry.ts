@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
 import type { JsonValue } from '../../base/json.ts'
 import { measureJsonComplexity } from '../../base/json-complexity.ts'
@@ -47,4 +48,11 @@ export function invalidExportError(reason: string, cause?: unknown): MirrorError
 export function unsupportedImportFileError(reason: string): MirrorError<'REQUEST_INVALID'> {
   const problem = `cannot import this file: ${reason}`
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+}
+
+/** @throws MirrorError `REQUEST_INVALID` */
+export async function assertExportBlobIntact({ digest, bytes }: Extract<ExportEntry, { kind: 'blob' }>): Promise<void> {
+  const hash = createHash('sha256')
+  for await (const chunk of bytes) hash.update(chunk)
+  if (hash.digest('hex') !== digest) throw invalidExportError(`the file ${digest} in it is damaged`)
 }

@@ -3,7 +3,7 @@ import { isMirrorError } from '../../../base/errors.ts'
 import { type ItemVersion, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
-import { type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
+import { assertExportBlobIntact, type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
 import { createGitBundleImportReader } from '../repositories/bundle-record.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
@@ -57,6 +57,7 @@ export class CacheImporter {
     view: CallerAccessView,
     archive: AsyncIterable<Uint8Array>,
     signal: AbortSignal,
+    only?: (address: string) => boolean,
   ): Promise<ImportItemResult[]> {
     const imported: ImportItemResult[] = []
     const { kinds, repositories, unpack } = this.#parts
@@ -69,6 +70,10 @@ export class CacheImporter {
       const name = [item.address, item.version, item.platform].filter((word) => word !== undefined).join(' ')
       if (name.length > MAX_NAME_LENGTH)
         throw invalidExportError(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)
+      if (only?.(item.address) === false) {
+        await assertExportBlobIntact(item.archive)
+        continue
+      }
       try {
         const { address, version } = item
         const id = version && { ...parseFullItemAddress(address), version }

@@ -17,7 +17,14 @@ const READ_BYTES = 256 * 1024
 /** The record is in the data directory, so that it cannot outlive the items. */
 export const SEED_RECORD_KEY = ['seed']
 
-const ImportedFile = z.object({ sha256: z.string(), size: z.number(), items: z.number(), stamp: z.string().optional() })
+const ImportedFile = z.object({
+  sha256: z.string(),
+  size: z.number(),
+  items: z.number(),
+  stamp: z.string().optional(),
+  /** The addresses that a sidecar did not serve. */
+  skipped: z.array(z.string()).optional(),
+})
 type ImportedFile = z.infer<typeof ImportedFile>
 
 /** Records which seed files were imported. A missing or damaged record counts as a first start. */
@@ -26,9 +33,12 @@ export const SeedImportRecord = z
     /** Whether all files of a seed were imported at least once. */
     hasSucceeded: z.boolean(),
     files: z.array(ImportedFile),
+    /** Files with skipped items are stored apart, so that version 1.0 does not take them for imported. */
+    partial: z.array(ImportedFile).default([]),
     /** Why the last attempt failed. */
     problems: z.array(z.string()),
   })
+  .transform(({ partial, ...record }) => ({ ...record, files: [...record.files, ...partial] }))
   .catch(() => ({ hasSucceeded: false, files: [], problems: [] }))
 export type SeedImportRecord = z.infer<typeof SeedImportRecord>
 
@@ -58,6 +68,25 @@ export async function listSeedFiles(seed: string): Promise<{ paths: string[]; ig
   throw seedImportError(
     `the directory has no export${found}. Check the mount, or put a file from "terramirror export" directly into it`,
   )
+}
+
+/** A text for each file that changes with the file or its signatures. It is empty for an empty or missing file. */
+export async function stampSeedFiles(
+  seed: string,
+  signaturesOf: (path: string) => string[],
+): Promise<Map<string, string>> {
+  const stampOf = (path: string) =>
+    stat(path).then(
+      (each) => each.isFile() && each.size > 0 && [each.ino, each.size, each.mtimeMs, each.ctimeMs],
+      () => false,
+    )
+  const names = await readdir(seed).catch(() => undefined)
+  const stamps = new Map<string, string>()
+  for (const path of names?.filter((name) => !SKIPPED_NAME.test(name)).map((name) => join(seed, name)) ?? [seed]) {
+    const found = await Promise.all([path, ...signaturesOf(path)].map(stampOf))
+    stamps.set(path, found[0] ? found.join() : '')
+  }
+  return stamps
 }
 
 async function startsAsExport(path: string): Promise<boolean> {

@@ -14,6 +14,7 @@ import {
   type InProcessTestMirror,
   MIRROR_PROCESS_ENV,
   prepareMirrorDirectory,
+  spawnMirror,
   startMirror,
   type TestMirror,
 } from '../../../fixtures/mirror-fixture.ts'
@@ -219,6 +220,78 @@ describe('the first start with a seed', () => {
       expect(await testbed.clone(mirror, 'net')).toBe('# one')
     },
   )
+})
+
+describe('a seed beside a runner', () => {
+  const besideRunner = async () => ({ clientConfigDir: './client', listen: { port: await freePort(), tls: 'off' } })
+
+  test('is watched: a stalled copy imports nothing, and a bad file is read once', async () => {
+    const sidecar = await createSidecar({ 'a.tar': one }, await besideRunner())
+    await using mirror = await sidecar.start()
+    // Only the last entry, which marks the end, is missing.
+    await sidecar.write({ 'bad.tar': damage(two), 'c.tar': two.subarray(0, two.lastIndexOf('format\0')), 'd.tar': '' })
+    await expect.poll(() => mirror.logText).toMatch(/bad\.tar: .*c\.tar: /)
+    expect(await listServed(mirror)).toEqual(['one'])
+    expect(mirror.logText).not.toContain('/d.tar')
+    mirror.clearLog()
+    await sidecar.write({ 'c.tar': two })
+    await expect.poll(() => listImported(mirror)).toEqual(['c.tar'])
+    expect(mirror.logLines.filter(({ file }) => file === sidecar.pathOf('bad.tar'))).toEqual([])
+    await rm(sidecar.pathOf('bad.tar'))
+    await expect.poll(() => mirror.metrics()).toContain('\nterramirror_seed_failed 0')
+  })
+
+  test("any other mirror's unsigned seed waits for SIGHUP, even if a watched file changes", async () => {
+    const sidecar = await createSidecar({ 'a.tar': one })
+    await using mirror = await spawnMirror(sidecar.options)
+    await sidecar.write({ 'b.tar': two })
+    for (const count of [1, 2, 3]) {
+      await writeFile(join(sidecar.folder, 'origin-ca.pem'), '\n', { flag: 'a' })
+      await expect.poll(() => mirror.logText.match(/reloaded the configuration/g)).toHaveLength(count)
+    }
+    expect(await listServed(mirror)).toEqual(['one'])
+    mirror.child.kill('SIGHUP')
+    await expect.poll(() => listServed(mirror)).toEqual(['one', 'two'])
+  })
+
+  test.runIf(findGitHttpBackend())('skips what is not served, warns once, and later imports only that', async () => {
+    const including = (pattern: string) => ({ git: { [REGISTRY_HOST]: { include: [pattern] } } })
+    const sidecar = await createSidecar({ 'a.tar': all }, { ...(await besideRunner()), ...including('other/*') })
+    const warning = /^ok: .*\nwarning: skipping .*git\/acme\/net/
+    expect(await sidecar.doctor()).toMatch(warning)
+    await using mirror = await sidecar.start()
+    expect(mirror.logText.match(/skipping items/g)).toHaveLength(1)
+    await sidecar.reload(mirror)
+    expect(mirror.logText).not.toMatch(/skipping items|a seed file/)
+    expect(await sidecar.doctor()).toMatch(warning)
+    // Version 1.0 reads these keys.
+    const record = JSON.parse(await readFile(join(mirror.dataDir, 'records/seed.json'), 'utf8'))
+    expect(record).toMatchObject({ hasSucceeded: true, files: [], problems: [] })
+    await runAdminCommand(mirror, 'purge', `${REGISTRY_HOST}/acme/one`, '--yes')
+    await mirror.restart()
+    await mirror.reload({ ...sidecar.options.config, ...including('git/**') })
+    await expect.poll(() => listImported(mirror)).toEqual(['a.tar'])
+    expect(await listServed(mirror)).toEqual(['two'])
+    expect(await testbed.clone(mirror, 'net')).toBe('# one')
+    expect(await sidecar.doctor()).toMatch(/^ok: .* is imported.*$/)
+  })
+
+  test.each<[string, () => Buffer, string]>([
+    ['nothing usable', () => one, `origins: [other.test, ${REGISTRY_HOST}]`],
+    ['damage in a skipped item', () => damage(one), 'is damaged'],
+  ])('%s stops every first start, as doctor reports', async (_name, file, message) => {
+    const sidecar = await createSidecar(
+      { 'a.tar': file() },
+      { ...(await besideRunner()), origins: { 'other.test': {} } },
+    )
+    const options = { ...sidecar.options, origin: { hosts: [], address: '', caPem: testbed.origin.caPem } }
+    await expect(startMirror(options)).rejects.toThrow(message)
+    await expect(startMirror(options)).rejects.toThrow(message)
+    expect(await sidecar.doctor()).toMatch(/^problem: /)
+    await sidecar.write({ 'a.tar': one })
+    await using mirror = await sidecar.start()
+    expect(await listServed(mirror)).toEqual(['one'])
+  })
 })
 
 describe('a seed that was already imported', () => {

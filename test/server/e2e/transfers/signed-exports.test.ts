@@ -429,6 +429,19 @@ describe.runIf(hasGpg)('signed exports', () => {
     expect(mirror.logText).not.toContain('ignoring entries')
   })
 
+  test('a new export in the seed is imported without a signal, once its signature arrives', async () => {
+    const directory = testbed.newPath()
+    const seed = join(directory, 'seed')
+    await writeFiles({ 'a.tar': otherTar, 'a.tar.sig': gpg.sign(otherTar, [rsa]) }, seed)
+    await using mirror = await startMirror({ ...testbed.options({ seed, trustedExportKeys: trusted }), directory })
+    const status = async () => (await mirror.archive('acme/two', '1.0.0', 'linux_amd64')).status
+    await writeFiles({ 'b.tar': tar }, seed)
+    await expect.poll(() => mirror.logText).toContain('no signature came')
+    expect(await status()).toBe(404)
+    await writeFiles({ 'b.tar.asc': armored([rsa]) }, seed)
+    await expect.poll(status).toBe(200)
+  })
+
   test('doctor warns if an imported seed is no longer validly signed by a trusted key', async () => {
     const directory = testbed.newPath()
     const trusting = (user: string) => ({
