@@ -9,27 +9,31 @@ const COMMAND = /#.*|(?:\\\r?\n|[^;&|\n#]){1,2000}/g
 const WORD = /[^\s=()]+/g
 
 /**
- * Removes the names of the files that a script writes, from the command that writes them onward. Line numbers stay.
- * `sources` are the names of published files and directories, to which a command can only add
+ * Removes the names of the files that a script writes, but only from the commands that write, pack or delete them. Any
+ * other command may run without those, and needs the file. Line numbers stay.
+ * @param sources the names of published files and directories, to which a command can only add
  */
 export function omitScriptOutputs(script: string, sources: ReadonlySet<string>): string {
   const commands: string[] = script.match(COMMAND) ?? []
+  const outputs = commands.map(findOutput)
+  const readers = new Set(commands.filter((each, index) => outputs[index] === undefined && !isPreparation(each)))
   const writtenAt = new Map<string, number>()
-  for (const [index, command] of commands.entries()) {
-    const output = findOutput(command)
+  for (const [index, output] of outputs.entries()) {
     if (output === undefined || writtenAt.has(output)) continue
-    // A variable stands for its value, unless an earlier command may read that file.
-    const earlier = commands.slice(0, index).filter((each) => !isRemoval(each))
-    const isUnread = /^\$\w+$/.test(output) && !earlier.some((each) => normalize(each).includes(output))
-    const assignment = isUnread ? earlier.findLast((each) => each.trim().startsWith(`${output.slice(1)}=`)) : undefined
+    // A variable stands for its value, unless another command may read that file.
+    const isUnread = /^\$\w+$/.test(output) && ![...readers].some((each) => normalize(each).includes(output))
+    const assignment =
+      isUnread && commands.slice(0, index).findLast((each) => each.trim().startsWith(`${output.slice(1)}=`))
+    if (assignment) readers.delete(assignment)
     const path = assignment ? normalize(assignment.replace(/.*?=/, '').trim()) : output
     if (!sources.has(path.replace(/.*\//, ''))) writtenAt.set(path, assignment ? commands.indexOf(assignment) : index)
   }
   if (writtenAt.size === 0) return script
   let index = 0
   return script.replaceAll(COMMAND, (command) => {
-    const reached = isRemoval(command) ? commands.length : index
+    const reached = isPreparation(command) ? commands.length : index
     index += 1
+    if (readers.has(command)) return command
     return command.replaceAll(WORD, (word) => ((writtenAt.get(normalize(word)) ?? Infinity) <= reached ? '' : word))
   })
 }
@@ -40,8 +44,8 @@ function findOutput(command: string): string | undefined {
   return output && normalize(output.replace(/\)$/, ''))
 }
 
-function isRemoval(command: string): boolean {
-  return /^\s*rm /.test(command)
+function isPreparation(command: string): boolean {
+  return /^\s*(?:rm|mkdir) /.test(command)
 }
 
 function normalize(word: string): string {

@@ -84,11 +84,11 @@ const withDefault = (rest: string) => ({ 'main.tf': `variable "a" { default = "a
 
 test.each<Files>([
   script('tar -czf a.zip src'),
-  script('tar cJf "./a.zip" src && aws s3 cp a.zip s3://bucket'),
+  script('tar cJf "./a.zip" src'),
   script('tar -C src --create \\\n  --file=a.zip .'),
   script('rm -f a.zip\nzip -q -r9 a.zip src'),
   script('OUT="a.zip"\nrm -f "$OUT"\nzip -r "$OUT" src'),
-  script('pip install -r requirements.txt -t vendor/\nzip -r a.zip vendor'),
+  script('mkdir -p vendor\npip install -r requirements.txt -t vendor/\nzip -r a.zip vendor'),
   script('python3 -m pip install --target=vendor requests'),
   { 'main.tf': running('tar -czf @/a.zip src') },
   withDefault(resource('s3_key = var.a')),
@@ -104,6 +104,9 @@ test.each<Files>([
 test.each<Files>([
   script('tar -xzf a.zip -C src --exclude cache'),
   script('tar -rf a.zip src'),
+  script('if [ -n "$REBUILD" ]; then\ntar -czf a.zip src\nfi\naws s3 cp a.zip s3://bucket'),
+  script('(cd src && tar -czf a.zip .)\ncat a.zip'),
+  script('OUT=a.zip\ntest -n "$REBUILD" && zip -r $OUT src\nunzip $OUT'),
   script('tar -czf b.tgz a.zip'),
   script('zip -r b.zip vendor'),
   script('zip -g a.zip settings.json'),
