@@ -44,6 +44,8 @@ const NO_PROGRESS_TIMEOUT_MS = 60_000
 const NOTHING_EVICTABLE_TIMEOUT_MS = 3_000
 /** A waiting request is rejected after this time, even if there is progress. */
 const MAX_WAIT_MS = 15 * 60_000
+/** The longest that a request waits to spare an only copy. Reverse proxies often time out after 60 s. */
+const ONLY_COPY_WAIT_MS = 30_000
 /** While requests wait, the disk is checked this often for changes by other programs. */
 const DISK_POLL_MS = 500
 
@@ -304,16 +306,22 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     const full = cacheFullError(this.limits, this.#usage, pinned)
     const othersRun = this.#openCount > this.#queue.size
     if (mayFreeMore || othersRun) this.#mayFreeMoreAt = performance.now()
-    if (this.#hasTimedOut(head)) {
-      const bytes = Math.max(1, getBytesOverLimit(getArchiveSpaceLimits(this.limits), this.#usage, 0))
-      if (await this.#evictors.onlyCopies?.({ bytes, mayWait: false })) return
-    }
+    if (await this.#evictOnlyCopies(head, mayFreeMore || othersRun)) return
     this.#queue.reject(
       full,
       (request) => this.#hasTimedOut(request),
       () => this.#parts.onRejected?.(),
     )
     if (head === this.#queue.head) await settledWithin(changed, DISK_POLL_MS)
+  }
+
+  /** An only copy is lost for good, so a request first waits for other items to become evictable. */
+  async #evictOnlyCopies(head: DiskSpaceRequest, mayFreeMore: boolean): Promise<boolean> {
+    const waitedMs = performance.now() - head.since
+    const mayWait = waitedMs < ONLY_COPY_WAIT_MS && !this.#hasTimedOut(head)
+    if (mayWait && (mayFreeMore || waitedMs < NOTHING_EVICTABLE_TIMEOUT_MS)) return false
+    const bytes = Math.max(1, getBytesOverLimit(getArchiveSpaceLimits(this.limits), this.#usage, 0))
+    return Boolean(await this.#evictors.onlyCopies?.({ bytes, mayWait }))
   }
 
   /**

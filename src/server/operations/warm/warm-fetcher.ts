@@ -23,7 +23,7 @@ import { WarmedGitRefTracker } from './warmed-refs.ts'
 /** Time limit for the inventory to become complete. */
 const INVENTORY_MS = 5 * 60_000
 const EVICTED =
-  'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree: allow more space, or warm fewer items'
+  'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree, beside pinned items and those that cannot be fetched again: allow more space, or warm fewer items'
 /** A module's repository may have a long history. */
 const MODULE_MS = 20 * 60_000
 
