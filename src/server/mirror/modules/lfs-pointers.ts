@@ -26,11 +26,14 @@ export class LfsPointerFinder {
   /** Empty without an LFS rule, because git then leaves the pointers too. `texts` are the configuration files. */
   list(texts: Iterable<string | undefined>): LfsPointer[] {
     if (!this.#hasRule) return []
-    const strings = [...texts].flatMap((file = '') => file.split('"').filter((each) => PICTURE.test(each)))
-    const named = new Set(strings.map((each) => posix.basename(each)))
+    const strings = [...texts].flatMap((file = '') => file.replaceAll(/^[ \t]*(?:description\b|#).*/gm, '').split('"'))
+    // A glob or a template can name any picture of its type.
+    const named = new Set(
+      strings.filter((each) => PICTURE.test(each)).map((each) => posix.basename(each).replace(/^.*[*}][^*}]*\./s, '.')),
+    )
     return this.#paths.map((path) => ({
       path,
-      isDocumentation: PICTURE.test(path) && !named.has(posix.basename(path)),
+      isDocumentation: PICTURE.test(path) && !named.has(posix.basename(path)) && !named.has(posix.extname(path)),
     }))
   }
 }

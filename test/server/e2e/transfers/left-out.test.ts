@@ -36,14 +36,16 @@ describe.runIf(findGitHttpBackend())('registry modules', () => {
       'top/code/code.zip': POINTER,
       'top/co/main.tf': '',
       'top/caller/main.tf': 'module "code" { source = "../code" }',
-      'top/documented/main.tf': '# ![](diagram.png)',
+      'top/documented/main.tf': '# ![](diagram.png)\nvariable "a" {\n  description = "See ./diagram.png"\n}',
+      'top/glob/main.tf': 'locals { icons = fileset(path.module, "*.svg") }',
+      'top/glob/icon.svg': POINTER,
       'top/documented/diagram.png': POINTER,
       'top/site/main.tf': `locals { logo = filebase64("\${path.module}/logo.png") }`,
       'top/site/logo.png': POINTER,
     }
     const source = await publishModule('many', files, { directory: '//top' })
     const stdout = expect.stringContaining('Git LFS')
-    for (const [directory, code] of Object.entries({ code: 1, co: 0, caller: 1, documented: 0, site: 1 }))
+    for (const [directory, code] of Object.entries({ code: 1, co: 0, caller: 1, documented: 0, site: 1, glob: 1 }))
       expect(await warm('--strict', `--module=${source}//${directory}`), directory).toMatchObject({ code, stdout })
   })
 
