@@ -27,7 +27,7 @@ const MAX_SHOWN = 30
 const CLIENT_NAMES = ['terraform', 'tofu']
 
 const ORIGIN_FAILED =
-  'An origin failed, so the old items may still be needed. If that lasts, fix the root that needs it, or skip that root with --exclude.'
+  'An origin failed, so the old items may still be needed. Git branches did move, and their new commits may need what failed. If the failure lasts, fix the root that needs it, or skip that root with --exclude.'
 const MIRROR_TOO_OLD =
   'Upgrade the mirror: if any item gets an upstream error, this version also keeps all git refs at their earlier commits.'
 
@@ -144,11 +144,13 @@ async function pinJob(client: AdminClient, name: string, job: Job, hasSucceeded:
   const put = (options = {}) =>
     client.request({ method: 'PUT', path: ['pins', name], body: { jobs: [job.id], ...options }, schema: PinSet })
   let whyOnlyAdded = ORIGIN_FAILED
-  const set = await put(job.coverage?.notCoveredCount ? { allowUncovered: hasSucceeded } : {}).catch((error: unknown) => {
-    if (!(error instanceof MirrorTooOldError)) throw error
-    whyOnlyAdded = MIRROR_TOO_OLD
-    return put()
-  })
+  const set = await put(job.coverage?.notCoveredCount ? { allowUncovered: hasSucceeded } : {}).catch(
+    (error: unknown) => {
+      if (!(error instanceof MirrorTooOldError)) throw error
+      whyOnlyAdded = MIRROR_TOO_OLD
+      return put()
+    },
+  )
   printNotice(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
   warnIfPinSetIncomplete(set, hasSucceeded ? whyOnlyAdded : undefined)
 }

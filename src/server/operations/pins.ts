@@ -29,6 +29,8 @@ import type { RepositoryOperations } from './repositories/repository-operations.
 const ITEMS_PER_BATCH = 5_000
 /** How long a request waits for the inventory to load. After that, the counts can be too low. */
 const INVENTORY_MS = 30_000
+/** Includes the codes for checksums and signatures that an origin did not deliver. */
+const UPSTREAM_ERROR = /^(?:UPSTREAM_|PARENT_DENIED|CHECKSUMS_INVALID|SIGNATURE_MISSING)/
 
 export interface PinSetOperationsParts {
   readonly sets: PinSetStore
@@ -221,7 +223,7 @@ function summarize(job: ReadonlyJob, items: readonly ReadonlyJobItem[], { allowU
   if (findJobFailure(job, { strict: notCoveredCount > pointerCount }) === undefined)
     return { cached, hasFailed: false, replaces: pointerCount === 0 || allowUncovered !== false }
   // An optional item can belong to a Terragrunt unit in production, which must not lose its pins in an outage.
-  const hasUpstreamError = outdated > 0 || items.some(({ code }) => code?.startsWith('UPSTREAM_'))
+  const hasUpstreamError = outdated > 0 || items.some(({ code = '' }) => UPSTREAM_ERROR.test(code))
   return {
     cached,
     incomplete: `job ${id} did not cover everything`,

@@ -55,6 +55,16 @@ describe.skipIf(findGitHttpBackend() === undefined)('a warm that does not cover 
     expect(stderr.includes('An origin failed')).toBe(code === 0 && !expected.replaces)
   })
 
+  test.each(['download', 'sums', 'signature', 'archive'] as const)('only adds after a 403 for %s', async (kind) => {
+    await airGap.run('pin', 'set', kind, OLD)
+    for (const name of [kind, `${kind}ok`])
+      await airGap.testbed.origin.publish({ provider: `acme/${name}`, version: '1.0.0' })
+    airGap.testbed.origin.fault({ provider: `acme/${kind}`, kind }, { status: 403 })
+    const files = { 'main.tf': formatProviderRequirement(`${kind}ok`), 'prod/main.tf': formatProviderRequirement(kind) }
+    await airGap.run('warm', await airGap.write(files), '--pin', kind)
+    expect((await show(kind)).items).toContain(OLD)
+  })
+
   test('only adds if an origin failed, even though the cache had the item', async () => {
     const { name } = await pinLastWeek()
     await airGap.testbed.origin.publish({ provider: 'acme/cached', version: '1.0.0' })
