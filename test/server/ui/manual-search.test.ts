@@ -14,7 +14,7 @@ test.each([
   ['how do I back up', /^Back ?up/],
   ['roll back', /^Roll back/],
   ['clear the cache', /terramirror purge/],
-  ['block a version', /^Policies/],
+  ['block a version', /^Ban a version/],
   ['allowlist', /^Policies/],
   ['terragrunt', /^Terragrunt/],
   ['airgap', /air-gapped/i],
