@@ -1,5 +1,7 @@
 import { X509Certificate } from 'node:crypto'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { getCACertificates } from 'node:tls'
 import { MirrorError, tryOrUndefined } from '../errors.ts'
 import { getErrnoCode } from '../files/storage-error.ts'
@@ -11,7 +13,23 @@ const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE---
  * system store, `SSL_CERT_FILE`, `SSL_CERT_DIR`). The first call takes 0.1 s.
  */
 export function listDefaultRootCas(): string[] {
-  return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
+  return [...new Set([...getCACertificates('default'), ...listSystemCas()])]
+}
+
+/** Go and OpenSSL accept a list in `SSL_CERT_DIR`. Node.js takes it for one directory, and prints an error. */
+export function listSystemCas(): string[] {
+  const list = process.env.SSL_CERT_DIR
+  if (process.platform !== 'linux' || !list?.includes(':')) return getCACertificates('system')
+  const read = (file: string) => tryOrUndefined(() => parseCertificates(readFileSync(file, 'utf8')).map(String)) ?? []
+  const directories = list.split(':').filter((each) => existsSync(each))
+  // The last directory is usually the system's, which Node.js reads faster.
+  process.env.SSL_CERT_DIR = directories.pop() ?? ''
+  const system = getCACertificates('system')
+  process.env.SSL_CERT_DIR = list
+  const files = directories.flatMap(
+    (each) => tryOrUndefined(() => readdirSync(each))?.map((name) => join(each, name)) ?? [],
+  )
+  return [...system, ...files.flatMap(read)]
 }
 
 /**

@@ -1,7 +1,7 @@
 import tls from 'node:tls'
 import type { AtomicWriteDirectory } from '../files/atomic-write-directory.ts'
 import type { Log } from '../log.ts'
-import { parseCertificates } from '../net/ca-certificates.ts'
+import { listSystemCas, parseCertificates } from '../net/ca-certificates.ts'
 import type { CertificateAuthority } from './certificate-authority.ts'
 import {
   type CertificateNameGroup,
@@ -234,7 +234,7 @@ export class AutomaticCertificate implements AsyncDisposable {
 
 /** For clients that take one file instead of their own roots (`SSL_CERT_FILE`): the system's roots and ours. */
 function createBundle(caPem: string): string {
-  const system = tls.getCACertificates('system')
+  const system = listSystemCas()
   const roots = system.length > 0 ? system : tls.getCACertificates('bundled')
   return [...new Set([...roots, caPem].map((pem) => pem.trim()))].map((pem) => `${pem}\n`).join('')
 }
