@@ -44,7 +44,8 @@ platform (except with OpenTofu 1.12's trust_all_hashes at an online mirror), and
 If your team uses modules, several platforms or Terragrunt, use host blocks (--protocol host) or "terramirror exec".
 
 Save the output as ${CLI_CONFIG_FILE}, and delete that file to stop using the mirror.
-If you have $XDG_CONFIG_HOME/opentofu and no ~/.terraform.d, use the first directory: the second would hide it.
+If you have $XDG_CONFIG_HOME/opentofu and no ~/.terraform.d, save it in OpenTofu's directory, which ~/.terraform.d
+would hide. Otherwise, create ~/.terraform.d first.
 If you already have a provider_installation block or set TF_CLI_CONFIG_FILE, edit that block or file instead.
 
 Examples:

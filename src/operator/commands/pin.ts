@@ -121,7 +121,8 @@ export function warnIfPinSetIncomplete({ name, incomplete, dropped, refs }: PinS
   if (incomplete === undefined) return
   const notice = `the pin set ${name} is incomplete, because ${incomplete}.`
   if (dropped === undefined) {
-    const note = whyOnlyAdded ?? (refs && 'If a required item failed, all git refs keep their earlier commits.')
+    const note =
+      whyOnlyAdded ?? (refs && `Git refs may keep their earlier commits; see "terramirror pin show ${name}".`)
     printNotice(`${notice} Items were only added, and nothing was removed.${note ? ` ${note}` : ''}`)
   } else printNotice(notice)
   for (const item of dropped ?? []) printNotice(`dropped from ${name}: ${item}`)

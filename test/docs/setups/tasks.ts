@@ -64,8 +64,9 @@ const APPEND: Remedy = {
   text: "Append the mirror's CLI configuration to the job's file.",
   change: prepend('cat "$(printenv TF_CLI_CONFIG_FILE || echo ~/.terraform.d/terramirror.tfrc)" >> own.tfrc;'),
 }
+const DROP_RULE: Remedy = { text: 'Remove your own `insteadOf` rule for that host, or use `exec`.', setups: ['exec'] }
 const USE_EXEC: Remedy = {
-  text: 'Terragrunt downloads these sources itself. Use `exec`, or [name the mirror as its registry](#terragrunt).',
+  text: 'Terragrunt downloads these sources itself. With `host` blocks, it also sends your token for the mirror to the real registry. Use `exec`, or [name the mirror as its registry](#terragrunt).',
   setups: ['exec'],
 }
 const underExec = prepend(`${QUOTED_PROGRAM} exec --mirror "$SIDECAR" --`)
@@ -102,6 +103,13 @@ export const TASKS: readonly Task[] = [
   },
   { title: 'a registry module', script: INIT, files: newestModule, remedies: { mirror: SWITCH } },
   { title: 'a git module', script: INIT, files: (version) => call(repository(version)) },
+  {
+    title: 'a git module, if you have a git rule that adds a token',
+    script: `git config --file ~/.config/git/config url.https://job:secret@${GIT_HOST}/.insteadOf https://${GIT_HOST}/; ${INIT}`,
+    files: (version) => call(repository(version)),
+    ignoresCliConfig: true,
+    remedies: { mirror: DROP_RULE, host: DROP_RULE },
+  },
   {
     title: 'a private provider that the mirror serves',
     script: INIT,
@@ -158,6 +166,17 @@ export const TASKS: readonly Task[] = [
     script: CACHED_INIT,
     files: newestProvider,
     remedies: { mirror: COMPLETE_LOCK },
+  },
+  {
+    title: "Terragrunt's provider cache: a private provider",
+    script: CACHED_INIT,
+    files: () => ({ ...mirroredProvider('>= 0.9.0'), 'terragrunt.hcl': '' }),
+    remedies: {
+      mirror: {
+        ...SWITCH,
+        text: 'Add the registry to `TG_PROVIDER_CACHE_REGISTRY_NAMES`, or use `host` blocks or `exec`.',
+      },
+    },
   },
   {
     title: "Terragrunt's provider cache: a registry module",

@@ -199,7 +199,9 @@ function judge(run: Run, expected: Run): Verdict {
   if (!run.succeeded) return expected.succeeded ? 'fails' : 'works'
   if (!expected.succeeded || (run.installed + run.lock).includes(BANNED)) return 'bypasses'
   if (run.installed !== expected.installed) return 'files differ'
-  return run.lock === expected.lock ? 'works' : 'lock file differs'
+  // Terragrunt's provider cache writes no comment at the top.
+  const entries = ({ lock }: Run) => lock.replaceAll(/^#.*/gm, '').trim()
+  return entries(run) === entries(expected) ? 'works' : 'lock file differs'
 }
 
 /** A user who has run `terraform login`. Every name except `localhost` leads to the proxy. */
