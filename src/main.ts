@@ -10,7 +10,7 @@ import { type ConfigCliOptions, loadConfigFromOptions } from './command-line/con
 import { printCommandFailure } from './command-line/report-failure.ts'
 import { redactConfig } from './config/redact-config.ts'
 import type { Config } from './config/schema.ts'
-import { ConfigWatcher, type FileContents, type ReloadCause } from './config/watch.ts'
+import { ConfigWatcher, type FileContents, nextPoll, type ReloadCause } from './config/watch.ts'
 import { createCliProgram } from './program.ts'
 import type { RunningServer } from './server/startup/server.ts'
 
@@ -140,7 +140,7 @@ function reloadOnChange(
     if (file !== undefined || config.seed !== undefined) void reload('signal')
     else log.warn('SIGHUP is ignored: the mirror has no configuration file to read again')
   })
-  void started.then(() => watcher.watch(reload, stopped))
+  void started.then(() => watcher.watch(reload, () => nextPoll(stopped)))
 }
 
 async function watchNamedFiles(watcher: ConfigWatcher, config: Config): Promise<void> {

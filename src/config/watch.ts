@@ -1,6 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
+import { isUnfinishedFile } from '../base/files/text-file.ts'
 import type { LoadConfigOptions } from './load.ts'
 import type { Config } from './schema.ts'
 
@@ -46,16 +47,17 @@ export class ConfigWatcher {
   }
 
   /**
-   * Calls `onChange` for new content that is seen twice in a row, until `signal` fires. An empty or missing file is
-   * probably being written, and is ignored. Never rejects, unless `onChange` does.
+   * Calls `onChange` for new content that is seen twice in a row, until `poll` is false. An unfinished or missing file
+   * is probably being written, and is ignored. Never rejects, unless `onChange` does.
    */
-  async watch(onChange: (cause: ReloadCause, changed?: FileContents) => Promise<void>, signal: AbortSignal) {
+  async watch(onChange: (cause: ReloadCause, changed?: FileContents) => Promise<void>, poll: () => Promise<boolean>) {
     let seen: FileContents = new Map()
-    while (await nextPoll(signal)) {
+    while (await poll()) {
       const changed = new Map<string, Buffer>()
       for (const [path, loaded] of this.#loaded) {
         const [old, bytes] = await Promise.all([loaded.catch(() => undefined), peek(path)])
-        if (!old?.equals(bytes) && String(bytes).trim() !== '') changed.set(path, bytes)
+        if (old?.equals(bytes)) continue
+        if (path === this.path ? String(bytes).trim() !== '' : !isUnfinishedFile(bytes)) changed.set(path, bytes)
       }
       const config = changed.get(this.path ?? '')
       if (config && seen.get(this.path ?? '')?.equals(config))

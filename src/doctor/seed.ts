@@ -21,7 +21,7 @@ import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 const report = createDoctorFindingFactory('seed')
-const RETRY = 'Correct that, then send SIGHUP or restart the mirror.'
+const RETRY = 'Correct that. If the mirror does not retry by itself, send SIGHUP or restart it.'
 
 /**
  * Whether the seed is imported. Each file's signature is verified. New files are also checked for damage and unlisted

@@ -1,12 +1,9 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: these are placeholders of the configuration
 import { mkdtemp, rename, symlink, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { loadConfig } from '../../src/config/load.ts'
 import { ConfigWatcher, type FileContents } from '../../src/config/watch.ts'
-
-const sleep = vi.hoisted(() => vi.fn())
-vi.mock('node:timers/promises', () => ({ setTimeout: sleep }))
 
 type Files = Record<string, string | null>
 
@@ -34,11 +31,11 @@ async function listReloads(steps: Files[]): Promise<string[]> {
   }
   await load()
   const polls = [...steps, {}, {}, {}, {}]
-  sleep.mockImplementation(async () => polls.length > 0 && (await mount(polls.shift() ?? {})))
+  const poll = async () => polls.length > 0 && (await mount(polls.shift() ?? {}))
   const reloads: string[] = []
   await watcher.watch(async (cause, changed) => {
     reloads.push(`${cause} ${await load(changed).catch(() => 'failed')}`)
-  }, new AbortController().signal)
+  }, poll)
   return reloads
 }
 
@@ -48,6 +45,7 @@ test.each<[string, Files[], string[]]>([
   ['files that change together apply together', [{ a: 'a2' }, { b: 'b2' }], ['mount a2-b2']],
   ['a growing file applies when it is complete', [{ a: 'l' }, { a: 'lo' }, { a: 'long' }], ['mount long-b1']],
   ['empty and missing files reload nothing', [{ a: '\n', b: null, ca: '' }], []],
+  ['a bundle that is cut off reloads nothing', [{ ca: '-----BEGIN X-----a-----END X----------BEGIN X-----' }], []],
   ['empty and missing files keep their values', [{ a: '', b: null, ca: 'ca2' }], ['mount a1-b1']],
   ['another file does not apply an empty configuration', [{ 'config.yaml': '', a: 'a2' }], ['mount a2-b1']],
   [

@@ -41,11 +41,35 @@ export function readTextFileOrProblem(path: string): Promise<TextDecodeResult & 
 }
 
 /** @throws MirrorError `CONFIGURATION` that names the setting `key` */
-export function readSettingFile(file: string, key: string): Promise<Buffer> {
-  return readFile(file).catch((error: unknown) => {
+export async function readSettingFile(file: string, key: string): Promise<Buffer> {
+  const last = usesLastContents ? lastContents.get(file) : undefined
+  const bytes = await readFile(file).catch((error: unknown) => {
     const message = `${key}: ${file} cannot be read (${getErrnoCodeOrUnknown(error)})`
-    throw new MirrorError('CONFIGURATION', message, { key }, error)
+    return last ?? Promise.reject(new MirrorError('CONFIGURATION', message, { key }, error))
   })
+  if (isUnfinishedFile(bytes)) return last ?? bytes
+  lastContents.set(file, bytes)
+  return bytes
+}
+
+const lastContents = new Map<string, Buffer>()
+let usesLastContents = false
+
+/** Until it is disposed, `readSettingFile` returns the last contents of a file that is now missing or unfinished. */
+export function useLastSettingFiles(): Disposable {
+  usesLastContents = true
+  return {
+    [Symbol.dispose]() {
+      usesLastContents = false
+    },
+  }
+}
+
+/** True for a file that is empty, or that ends inside a certificate or key. */
+export function isUnfinishedFile(content: Buffer | string): boolean {
+  const text = String(content)
+  const start = text.lastIndexOf('-----BEGIN ')
+  return start < 0 ? text.trim() === '' : !/-----END [^-]+-----/.test(text.slice(start))
 }
 
 /** @throws MirrorError `CONFIGURATION`, also if the file is not text */

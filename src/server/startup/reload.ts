@@ -1,6 +1,7 @@
 import type { MirrorStatistics } from '../../admin-api/inventory.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { useLastSettingFiles } from '../../base/files/text-file.ts'
 import { applyReloadableSettings, listChangedSettings } from '../../config/reloadable.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ReloadCause } from '../../config/watch.ts'
@@ -30,6 +31,8 @@ export function createConfigReloader(
   return (load, cause) =>
     oneAtATime.run(async () => {
       try {
+        // One file that is being written must not hold up the change of another.
+        using _last = cause === 'mount' ? useLastSettingFiles() : undefined
         const loaded = await load()
         if (cause === 'file' || cause === 'mount') assertKeepsSecuritySections(config, loaded)
         needsRestart = await apply(loaded, mirror, admin)

@@ -2,7 +2,7 @@ import { statSync } from 'node:fs'
 import { isIPv6, type Socket } from 'node:net'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
-import { readSettingFile } from '../../base/files/text-file.ts'
+import { isUnfinishedFile, readSettingFile } from '../../base/files/text-file.ts'
 import { createProxySelector } from '../../base/net/proxy.ts'
 import type { Config } from '../../config/schema.ts'
 import type { SharedBucketConfig } from '../../config/shared-schema.ts'
@@ -37,7 +37,8 @@ export async function loadS3ConnectionSettings(
   const watch = async (signal: AbortSignal) => {
     while (await nextPoll(signal)) {
       const next = await readAll().catch(() => ca)
-      if (next.join() === ca.join() || !next.every((pem) => pem.includes('-----END CERTIFICATE-----'))) continue
+      if (next.join() === ca.join() || next.some((pem) => isUnfinishedFile(pem) || !pem.includes('CERTIFICATE')))
+        continue
       ca = next
       roots = createTlsTrustStore(ca, new Map(), allowLegacyTls)
     }

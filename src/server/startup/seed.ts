@@ -80,7 +80,7 @@ export class SeedImporter {
     if (!result.hasSucceeded)
       throw seedImportError(['cannot start, because the seed was not imported', ...problems].join('\n'))
     if (isPoll && isDeepStrictEqual(problems, stored.problems)) return
-    if (problems.length > 0) log.error({ problems }, LATER_FAILURE)
+    if (problems.length > 0) log.error({ problems }, LATER_FAILURE + (this.#isWatched ? ' or change of the file' : ''))
     else log.info({ newFiles: record.files.length - stored.files.length }, 'the seed is imported')
   }
 

@@ -68,6 +68,7 @@ describe('the server process', () => {
     expect(await request()).toBe('502 UPSTREAM_TLS')
     await writeFile(caFile, origin.caPem)
     await expect.poll(request).toBe('200')
+    await writeFile(caFile, '')
     await writeFile(tokenFile, 'second')
     await expect.poll(() => mirror.logText).toMatch(/"changed":\["origins/)
     const rejections = () => mirror.logLines.filter(({ msg }) => String(msg).startsWith('could not reload'))
