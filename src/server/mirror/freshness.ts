@@ -3,7 +3,7 @@ import { isFresh } from '../../base/runtime/age.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 
 /** The grace period for metadata that is probably outdated. */
-export const LONG_GRACE_MS = 5_000
+const LONG_GRACE_MS = 5_000
 const MANY_LIFETIMES = 10
 /** With a lifetime of 0, everything would count as long expired. */
 const MIN_LIFETIME_MS = 1_000
@@ -16,8 +16,6 @@ export interface FreshnessSettings extends RevalidationDurations {
   readonly notFoundForMs: number
   /** In a sidecar, the lifetimes of version lists and 404s, which can be shorter than those of other metadata. */
   readonly lists?: Pick<FreshnessSettings, 'freshForMs' | 'notFoundForMs'>
-  /** Default: `LONG_GRACE_MS`. */
-  readonly longGraceMs?: number
   /** The origin hangs or has just failed, so a longer wait than `graceMs` is probably in vain. */
   readonly isOriginFailing: boolean
   /** How long a request for metadata may take. */
@@ -37,7 +35,7 @@ export function isLongExpired({ freshForMs }: FreshnessSettings, ageMs: number):
 /** The settings, with the grace period for metadata that the origin confirmed `ageMs` ago. */
 export function withGraceForAge(times: FreshnessSettings, ageMs: number): FreshnessSettings {
   if (times.isOriginFailing || !isLongExpired(times, ageMs)) return times
-  return { ...times, graceMs: Math.max(times.graceMs, times.longGraceMs ?? LONG_GRACE_MS) }
+  return { ...times, graceMs: Math.max(times.graceMs, LONG_GRACE_MS) }
 }
 
 /** The check is true for `limitMs` after `at`. A top-level function, so that the closure retains only numbers. */

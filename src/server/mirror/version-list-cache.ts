@@ -88,6 +88,8 @@ const KEY_PREFIXES = { provider: 'versions', module: 'module-versions' }
 const FORCED_INTERVAL_MS = 5_000
 /** If the old list is not enough, a slow origin gets all of the deadline but this, which is for a fleet's bucket. */
 const BUCKET_RESERVE_MS = 3_000
+/** The same for a sidecar's parent, which may itself wait 5 s before it sends an old list. */
+const PARENT_RESERVE_MS = 1_000
 
 /**
  * Caches the version lists of origins. An expired list is refreshed, and served stale if the origin is slow or down. A
@@ -180,8 +182,13 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     if (cached && unwrapList(cached.value).isStale) times.freshForMs = Math.min(times.freshForMs, times.backOffMs)
     if (at < fromMs) times.freshForMs = 0
     if (cached && !isEnough(unwrapList(cached.value))) times.graceMs = times.deadlineMs - BUCKET_RESERVE_MS
-    const { value, ...result } = await this.#revalidator.get(key, cached, times, this.#refresh(address, context))
-    if (result.reason?.is('UPSTREAM_TIMEOUT')) this.#parts.sources?.parentOf?.(address.hostname)?.markHanging()
+    const get = (graceMs = times.graceMs) =>
+      this.#revalidator.get(key, cached, { ...times, graceMs }, this.#refresh(address, context))
+    const first = await get()
+    // A parent that is up is only waiting for its origin, and its list may have a new ban.
+    const parent = first.reason?.is('UPSTREAM_TIMEOUT') ? this.#parts.sources?.parentOf?.(address.hostname) : undefined
+    const { value, ...result } =
+      parent && (await parent.responds()) ? await get(times.deadlineMs - PARENT_RESERVE_MS) : first
     const current = result.outcome === 'hit' && { isCurrent: createFreshnessCheck(at, times.freshForMs, now) }
     return { ...result, ...current, value: unwrapList(value) }
   }

@@ -1,5 +1,5 @@
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { type FreshnessSettings, LONG_GRACE_MS } from '../mirror/freshness.ts'
+import type { FreshnessSettings } from '../mirror/freshness.ts'
 import type { MirrorInfrastructure } from './infrastructure.ts'
 
 /** How long a request waits for an origin before it gets the cached response. */
@@ -15,8 +15,6 @@ const MAX_RELEASE_CHECK_MS = 24 * 3_600_000
 const RESPONSE_RESERVE_MS = 500
 /** Reading a directory is cheap, and people expect a new file to appear immediately. */
 const IN_HOUSE_FRESH_MS = 2_000
-/** A parent may wait out its own grace period, and its response must still arrive, because it may have a new ban. */
-const PARENT_MARGIN_MS = 500
 /** Enough for a parent that has recovered, and short enough for a job with many providers. */
 const HANGING_PARENT_GRACE_MS = 200
 
@@ -42,6 +40,5 @@ export function getFreshnessSettings(
   const parent = hostname === undefined ? undefined : sources.parentOf?.(hostname)
   if (parent === undefined) return times
   const lists = { freshForMs: config.freshness.versions, notFoundForMs: config.freshness.notFound }
-  if (parent.isHanging) return { ...times, lists, graceMs: HANGING_PARENT_GRACE_MS, isOriginFailing: true }
-  return { ...times, lists, graceMs: times.graceMs + PARENT_MARGIN_MS, longGraceMs: LONG_GRACE_MS + PARENT_MARGIN_MS }
+  return { ...times, lists, ...(parent.isHanging && { graceMs: HANGING_PARENT_GRACE_MS, isOriginFailing: true }) }
 }

@@ -19,13 +19,10 @@ test.each([
   [['freshness.versions=5m'], { freshForMs: 300_000, notFoundForMs: 5_000 }],
   [['freshness.versions=1s', 'freshness.notFound=20s'], { freshForMs: 1_000, notFoundForMs: 20_000 }],
 ])('a parent shortens only the default lifetimes of lists and 404s: %j', async (set, lists) => {
-  const { graceMs: _, ...usual } = await getTimes(set)
+  const usual = await getTimes(set)
   expect(await getTimes([PARENT, ...set])).toMatchObject({ ...usual, lists })
 })
 
-test.each([0, Infinity])("a sidecar outwaits its parent's grace period, unless it hangs (age %d)", async (ageMs) => {
-  const getGraceMs = async (...args: Parameters<typeof getTimes>) =>
-    withGraceForAge(await getTimes(...args), ageMs).graceMs
-  expect(await getGraceMs([PARENT])).toBeGreaterThan(await getGraceMs([]))
-  expect(await getGraceMs([PARENT], { isHanging: true })).toBeLessThan(500)
+test.each([0, Infinity])('cached metadata of age %d hardly waits for a parent that hangs', async (ageMs) => {
+  expect(withGraceForAge(await getTimes([PARENT], { isHanging: true }), ageMs).graceMs).toBeLessThan(500)
 })

@@ -97,7 +97,7 @@ export class ModuleArchiveCache {
   async get(id: ModuleVersionId, context: RequestContext): Promise<ValueWithCacheOutcome<CachedModuleSnapshot>> {
     const found = await this.#getOrJoin(id, context)
     if ('value' in found) return found
-    throw pendingError(id)
+    throw pendingError(id, this.#parts)
   }
 
   /** Like `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
@@ -118,7 +118,7 @@ export class ModuleArchiveCache {
     const found = await this.#getOrJoin(id, context, { untilDelayed: true })
     if ('value' in found) return found
     const { subfolder } = found.progress
-    if (subfolder === undefined) throw pendingError(id)
+    if (subfolder === undefined) throw pendingError(id, this.#parts)
     return { value: { subfolder, digest: undefined }, outcome: found.outcome }
   }
 
@@ -304,8 +304,9 @@ function hasArchive(record: ModuleRecord, digest: Sha256): boolean {
   return listCachedModuleSnapshots(record).some((state) => state.digest === digest)
 }
 
-function pendingError(id: ModuleVersionId): MirrorError<'MODULE_PENDING'> {
-  const message = `${formatModuleVersionId(id)} is still being fetched, which takes longer than the client's timeout; try again in a few seconds`
+function pendingError(id: ModuleVersionId, { sources }: ModuleArchiveCacheParts): MirrorError<'MODULE_PENDING'> {
+  const parent = sources.parentOf?.(id.address.hostname)
+  const message = `${formatModuleVersionId(id)} is still being fetched${parent ? ` from the parent ${parent.host}` : ''}, which takes longer than the client's timeout; try again in a few seconds`
   return new MirrorError('MODULE_PENDING', message, { address: formatModuleAddress(id.address), version: id.version })
 }
 

@@ -180,7 +180,7 @@ export class ModuleFetcher {
       this.#moved.set(name, { at: now(), offered })
       observer.releaseChanged(name)
       const message = 'the parent has replaced the files of a module; the cached ones stay until "refresh --accept"'
-      log.error({ module: name, held, offered }, message)
+      log.error({ module: name, code: 'RELEASE_CHANGED', held, offered }, message)
     }
     this.#compared.set(name, offered)
     return cached

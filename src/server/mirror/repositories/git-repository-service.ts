@@ -114,7 +114,7 @@ export class GitRepositoryService {
   async #refresh(address: RepositoryAddress, revalidate = false): Promise<CacheOutcome> {
     const { source, updates } = this.#parts
     const outcome = await this.#updateIfDue(address, revalidate)
-    await source.assertOffered?.(address, updates.last(address)?.failure)
+    await source.assertOffered?.(address, updates.last(address)?.failure, outcome === 'stale')
     return outcome
   }
 
@@ -132,7 +132,7 @@ export class GitRepositoryService {
     if (isUpdateFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
     const { done, joined, ageMs } = updates.join(address)
     if (isCached) {
-      if (!(await settledWithin(done, this.#getGraceMs(address.host, ageMs)))) {
+      if (!(await this.#waitForUpdate(done, address.host, ageMs))) {
         this.#unresponsiveAt.set(address.host, now())
         return 'stale'
       }
@@ -151,18 +151,21 @@ export class GitRepositoryService {
     if (refs.length === 0 || !sources.canFetch(address.host)) return
     const first = updates.join(address, refs)
     const done = first.joined ? first.done.then(() => updates.join(address, refs).done) : first.done
-    await settledWithin(done, this.#getGraceMs(address.host))
+    await this.#waitForUpdate(done, address.host)
   }
 
   #getFreshMs(failure: MirrorError | undefined): number {
     return failure?.code.startsWith('UPSTREAM_') ? FRESH_MS : (this.#parts.source.freshForMs ?? FRESH_MS)
   }
 
-  /** A clone makes several requests, which share the short wait for a fetch that is `ageMs` old. */
-  #getGraceMs(host: string, ageMs = 0): number {
-    const unresponsiveAt = this.#unresponsiveAt.get(host)
-    const wasUnresponsive = unresponsiveAt !== undefined && isFresh(this.#parts.now() - unresponsiveAt, UNRESPONSIVE_MS)
-    return wasUnresponsive || this.#parts.sources.parentOf?.(host)?.isHanging ? SHORT_GRACE_MS - ageMs : GRACE_MS
+  /** True if the update, which is `ageMs` old, ends in time. The requests of a clone share the short wait. */
+  async #waitForUpdate(done: Promise<unknown>, host: string, ageMs = 0): Promise<boolean> {
+    const { sources, now } = this.#parts
+    const parent = sources.parentOf?.(host)
+    if (await settledWithin(done, SHORT_GRACE_MS - ageMs)) return true
+    if (parent) return (await parent.responds()) && (await settledWithin(done, GRACE_MS - ageMs))
+    const wasUnresponsive = isFresh(now() - (this.#unresponsiveAt.get(host) ?? -Infinity), UNRESPONSIVE_MS)
+    return !wasUnresponsive && (await settledWithin(done, GRACE_MS - SHORT_GRACE_MS))
   }
 
   /** Holds a slot only until the pack starts. After that the client sets the pace, and must not block others. */

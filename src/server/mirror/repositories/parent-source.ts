@@ -8,6 +8,8 @@ import { deserializeMirrorError, serializeMirrorError } from '../stored-error.ts
 import type { RepositorySyncStrategy } from './repository-source.ts'
 
 const OFFERED = 'offered'
+/** A parent rejects a banned repository without contacting its host. */
+const BAN_CHECK_MS = 1_000
 
 /**
  * For a sidecar. Caches the parent's last response for each repository, so that a ban survives outages and restarts.
@@ -17,16 +19,22 @@ export function createParentRepositorySyncStrategy(
   { parent, cache, freshForMs }: { parent: Reloadable<ParentMirror>; cache: MetadataCache; freshForMs: number },
 ): RepositorySyncStrategy {
   const keyOf = (address: RepositoryAddress): string => `parent ${formatRepositoryAddress(address)}`
+  const query = (address: RepositoryAddress, signal: AbortSignal) =>
+    parent()
+      .get(`git/${address.host}/${address.path}.git/info/refs?service=git-upload-pack`, { signal, hops: [] })
+      .catch(async (reason: unknown) => {
+        if (isRejectedByParent(reason)) await cache.set(keyOf(address), serializeMirrorError(reason))
+        throw reason
+      })
   return {
     ...origin,
     freshForMs,
     async fetch(address, request, signal) {
       try {
-        const updated = await parent().awaitDownload(() => origin.fetch(address, request, signal), { signal, hops: [] })
+        const updated = await parent().awaitDownload(() => origin.fetch(address, request, signal), signal)
         await cache.set(keyOf(address), OFFERED)
         return updated
       } catch (error) {
-        if (isRejectedByParent(error)) await cache.set(keyOf(address), serializeMirrorError(error))
         if (
           !isMirrorError(error) ||
           !DIRECT_GIT_FALLBACK_ERROR_PATTERN.test(error.code) ||
@@ -34,18 +42,15 @@ export function createParentRepositorySyncStrategy(
         )
           throw error
         // Git's message does not reliably tell a denial from an outage.
-        const path = `git/${address.host}/${address.path}.git/info/refs?service=git-upload-pack`
-        await parent()
-          .get(path, { signal, hops: [] })
-          .catch(async (reason: unknown) => {
-            if (isRejectedByParent(reason)) await cache.set(keyOf(address), serializeMirrorError(reason))
-            throw reason
-          })
+        await query(address, signal)
         // The parent has the repository, so a 404 was an outage.
         throw error.code === 'MODULE_NOT_FOUND' ? (error.cause ?? error) : error
       }
     },
-    async assertOffered(address, failure) {
+    async assertOffered(address, failure, isStale) {
+      // A fetch can be stuck on a dead connection long after the parent is back.
+      if (isStale && !failure && !parent().isHanging)
+        await query(address, AbortSignal.timeout(BAN_CHECK_MS)).catch(() => undefined)
       const last = await cache.get(keyOf(address))
       if (last === OFFERED) return
       const message = `the parent has not confirmed ${formatRepositoryAddress(address)} yet; try again`

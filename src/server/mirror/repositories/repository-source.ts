@@ -43,7 +43,7 @@ export interface RepositorySyncStrategy {
   /** Replaces the usual lifetime of refs and 404s. */
   readonly freshForMs?: number
   /** Throws unless clients may have the copy. `failure` is that of the last fetch. */
-  assertOffered?(address: RepositoryAddress, failure: MirrorError | undefined): Promise<void>
+  assertOffered?(address: RepositoryAddress, failure: MirrorError | undefined, isStale: boolean): Promise<void>
   fetch(
     address: RepositoryAddress,
     request: RepositoryFetchRequest,

@@ -10,7 +10,7 @@ export const GIT_DISK_FULL_PATTERN = /no space left on device|disk quota exceede
 
 const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
 
-type Explain = (fields: { host: string; upstreamUrl: string }, gitMessage: string) => MirrorError
+type Explain = (fields: { host: string; upstreamUrl: string }, gitMessage: string, stderr: string) => MirrorError
 
 /** Git's error messages, and the errors that they map to. The first match wins. */
 const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] = [
@@ -71,7 +71,7 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
   [NOT_FOUND, (fields, gitMessage) => statusError(fields, 404, gitMessage)],
   [
     /error: (5\d\d)/i,
-    (fields, gitMessage) => statusError(fields, Number(/error: (5\d\d)/i.exec(gitMessage)?.[1] ?? 502), gitMessage),
+    (fields, gitMessage, stderr) => statusError(fields, Number(/error: (5\d\d)/i.exec(stderr)?.[1]), gitMessage),
   ],
   [
     /could not resolve|connection|timed out|hung up|early eof|rpc failed|unreachable|too slow|ssl|tls|disconnect/i,
@@ -112,7 +112,7 @@ export function translateGitError(error: unknown, url: URL, proxyError: MirrorEr
   const gitMessage = summarizeGitStderr(error.stderr)
   const plain = withoutNames(error.stderr)
   const explain = ERROR_PATTERNS.find(([pattern]) => pattern.test(plain))?.[1]
-  if (explain !== undefined) return explain(fields, gitMessage)
+  if (explain !== undefined) return explain(fields, gitMessage, plain)
   const message = `the repository ${fields.upstreamUrl} cannot be fetched: ${gitMessage}`
   return new MirrorError('UPSTREAM_INVALID', message, { ...fields, reason: gitMessage }, error)
 }

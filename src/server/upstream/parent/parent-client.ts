@@ -10,11 +10,12 @@ import type {
   UpstreamMetadataResponse,
 } from '../http-client.ts'
 import type { ParentMirror, ParentRequestOptions } from '../parent-upstream.ts'
-import type { ArchiveDownloadStream, UpstreamRequestContext } from '../provider-upstream.ts'
+import type { ArchiveDownloadStream } from '../provider-upstream.ts'
 import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import type { RotatingTokenFile } from './token-file.ts'
 
 const MAX_BYTES = 1_000_000
+const PROBE_MS = 2_000
 const HANGING_MS = 30_000
 /** As long as a mirror may take to fetch a module or a repository. */
 const DOWNLOAD_MINUTES = 15
@@ -36,6 +37,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
   readonly #client: OriginClient
   readonly #token: RotatingTokenFile | undefined
   #hangsUntil = 0
+  #probing: Promise<boolean> | undefined
 
   /** `client` must send the current value of `token`. */
   constructor(url: string, client: OriginClient, token: RotatingTokenFile | undefined) {
@@ -49,8 +51,13 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     return performance.now() < this.#hangsUntil
   }
 
-  markHanging(): void {
-    this.#hangsUntil = performance.now() + HANGING_MS
+  async responds(): Promise<boolean> {
+    this.#probing ??= this.#probe(AbortSignal.timeout(PROBE_MS)).then((isUp) => {
+      this.#probing = undefined
+      if (!isUp) this.#hangsUntil = performance.now() + HANGING_MS
+      return isUp
+    })
+    return !this.isHanging && (await this.#probing)
   }
 
   async fetchMetadata(request: UpstreamMetadataRequest): Promise<UpstreamMetadataResponse> {
@@ -66,10 +73,10 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
   }
 
   openArchive(request: UpstreamArchiveRequest): Promise<ArchiveDownloadStream> {
-    return this.awaitDownload(() => this.#client.openArchive(request), request)
+    return this.awaitDownload(() => this.#client.openArchive(request), request.signal)
   }
 
-  async awaitDownload<T>(download: () => Promise<T>, { signal, hops }: UpstreamRequestContext): Promise<T> {
+  async awaitDownload<T>(download: () => Promise<T>, signal: AbortSignal): Promise<T> {
     const end = performance.now() + DOWNLOAD_MINUTES * 60_000
     do {
       await this.#token?.refresh()
@@ -77,10 +84,10 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
         return await download()
       } catch (error) {
         if (signal.aborted || !isWaitCutOff(error)) throw error
+        await sleep(DOWNLOAD_PAUSE_MS)
+        const limit = AbortSignal.timeout(METADATA_SERVING_DEADLINE_MS)
+        if (!(await this.#probe(AbortSignal.any([signal, limit])))) throw error
       }
-      await sleep(DOWNLOAD_PAUSE_MS)
-      const limit = AbortSignal.timeout(METADATA_SERVING_DEADLINE_MS)
-      await this.get(CLIENT_PROFILE_PATH, { signal: AbortSignal.any([signal, limit]), hops })
     } while (performance.now() < end)
     const message = `the parent ${this.host} did not finish its download within ${DOWNLOAD_MINUTES} minutes; check its log, or warm the item there`
     throw new MirrorError('UPSTREAM_TIMEOUT', message, { host: this.host })
@@ -107,6 +114,11 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     return this.#client.close()
   }
 
+  /** The parent needs no origin for this request. */
+  #probe(signal: AbortSignal): Promise<boolean> {
+    return this.get(CLIENT_PROFILE_PATH, { signal, hops: [] }).then(() => true, isRejectedByParent)
+  }
+
   #toError(response: UpstreamMetadataResponse): MirrorError {
     const { status, url } = response
     const { code, text } = readError(response) ?? {}
@@ -127,15 +139,17 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
       const names = { item: fields.upstreamUrl, address: fields.upstreamUrl, hostname: url.host }
       return new MirrorError(notFoundCode, `the parent ${url.host} says: ${text}`, { ...fields, ...names })
     }
-    const message = `${upstreamFields.upstreamUrl} returned status ${status}${detail}; check that the parent is running at parent.url`
+    const message = `${upstreamFields.upstreamUrl} returned status ${status}${detail}; check that the parent is running at parent.url, and that no proxy replaces its error bodies`
     return new MirrorError('UPSTREAM_STATUS', message, upstreamFields)
   }
 }
 
 /** True if this sidecar, git or a reverse proxy stopped waiting. The parent's own 504 explains itself. */
 function isWaitCutOff(error: unknown): boolean {
-  const timeout = /Operation too slow|returned (?:status|error:) 504(?::? (?:gateway|upstream request) time-?out)?$/im
-  return isMirrorError(error) && (error.code === 'UPSTREAM_TIMEOUT' || timeout.test(error.message))
+  if (!isMirrorError(error)) return false
+  const { code, message } = error
+  if (!error.is('UPSTREAM_STATUS')) return code === 'UPSTREAM_TIMEOUT' || message.includes('Operation too slow')
+  return error.fields.upstreamStatus === 504 && !/terramirror: |did not (?:respond|finish)|sent nothing/.test(message)
 }
 
 /** Undefined unless a mirror has sent the error. */

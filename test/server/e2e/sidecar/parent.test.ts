@@ -261,7 +261,10 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const { sidecar, network } = await startPair()
     const cutOff = new Set<string>()
     network.fault = (path, outgoing) =>
-      /\.zip|\.tar\.gz|info\/refs/.test(path) && !cutOff.has(path) && cutOff.add(path) && outgoing.writeHead(504).end()
+      /\.zip|\.tar\.gz|info\/refs/.test(path) &&
+      !cutOff.has(path) &&
+      cutOff.add(path) &&
+      outgoing.writeHead(504, { 'content-type': 'text/plain' }).end('stream timeout')
     await fill(sidecar)
     expect(cutOff.size).toBe(4)
     network.fault = (_, outgoing) => outgoing.writeHead(504).end()
@@ -272,12 +275,37 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const { sidecar, network } = await startPair()
     const paths = await fill(sidecar)
     network.fault = () => true
-    const uncached = [METADATA_PATHS.download.replace('1.0.0', '1.1.0'), METADATA_PATHS.index.replace('acme', 'other')]
+    const uncached = [
+      METADATA_PATHS.download.replace('1.0.0', '1.1.0'),
+      METADATA_PATHS.index.replace('acme', 'other'),
+      METADATA_PATHS.location.replace('1.0.0', '1.1.0'),
+    ]
     const responses = Promise.all(uncached.map((path) => sidecar.request(path)))
     testbed.expire()
     await sidecar.request(METADATA_PATHS.moduleVersions)
     expect(await served(sidecar, paths)).toEqual(paths)
-    for (const { json } of await responses) expect(json().upstream_url).toMatch(/^https:\/\/localhost:/)
+    for (const { json } of await responses) expect(json().error).toContain('localhost:')
+  })
+
+  test('applies a ban although the parent is slow to send its list, and a git fetch is stuck', async () => {
+    const { sidecar, network, configureParent } = await startPair({}, { upstream: { metadataTimeout: '1m' } })
+    await fill(sidecar)
+    await configureParent({ policy: BAN })
+    const lists: ServerResponse[] = []
+    network.fault = (path, outgoing) => {
+      if (path.endsWith('/versions')) return lists.push(outgoing)
+      if (path.endsWith('/v1/client')) {
+        network.fault = undefined
+        for (const each of lists) each.destroy()
+      }
+      return false
+    }
+    expect(await served(sidecar, [METADATA_PATHS.location])).toEqual([])
+
+    network.fault = () => true
+    expect(await served(sidecar, [refsOf('net')])).toEqual([refsOf('net')])
+    network.fault = undefined
+    await expect.poll(() => served(sidecar, [refsOf('net')])).toEqual([])
   })
 
   test('uses a new parent token immediately, and the previous one while the token file is being replaced', async () => {
