@@ -1,5 +1,6 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { MirrorError } from '../../../base/errors.ts'
+import { getOrCompute } from '../../../base/get-or-compute.ts'
 import {
   type EvictFirstBlobs,
   type EvictFunction,
@@ -44,7 +45,7 @@ const NO_PROGRESS_TIMEOUT_MS = 60_000
 const NOTHING_EVICTABLE_TIMEOUT_MS = 3_000
 /** A waiting request is rejected after this time, even if there is progress. */
 const MAX_WAIT_MS = 15 * 60_000
-/** The longest that a request waits to spare an only copy. Reverse proxies often time out after 60 s. */
+/** The longest that a download waits to spare an only copy. Reverse proxies often time out after 60 s. */
 const ONLY_COPY_WAIT_MS = 30_000
 /** While requests wait, the disk is checked this often for changes by other programs. */
 const DISK_POLL_MS = 500
@@ -71,6 +72,8 @@ export class DiskSpaceLedger implements DiskReservationLedger {
   #openCount = 0
   /** The one reservation that may exceed the limit. */
   #overLimit: DiskSpaceReservation | undefined
+  /** When each download first found nothing to evict. It makes many requests, but waits only once. */
+  readonly #blockedSince = new WeakMap<DiskSpaceReservation, number>()
   #progressAt = performance.now()
   /** When something was last seen that may free space later. */
   #mayFreeMoreAt = Number.NEGATIVE_INFINITY
@@ -317,7 +320,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
 
   /** An only copy is lost for good, so a request first waits for other items to become evictable. */
   async #evictOnlyCopies(head: DiskSpaceRequest, mayFreeMore: boolean): Promise<boolean> {
-    const waitedMs = performance.now() - head.since
+    const waitedMs = performance.now() - getOrCompute(this.#blockedSince, head.reservation, () => head.since)
     const mayWait = waitedMs < ONLY_COPY_WAIT_MS && !this.#hasTimedOut(head)
     if (mayWait && (mayFreeMore || waitedMs < NOTHING_EVICTABLE_TIMEOUT_MS)) return false
     const bytes = Math.max(1, getBytesOverLimit(getArchiveSpaceLimits(this.limits), this.#usage, 0))

@@ -470,19 +470,24 @@ it('an only copy is evicted for a download that would otherwise be rejected', as
   expect([download.state, disk.used]).toEqual(['granted', 90 * MB])
 })
 
-it('a download waits at most 30 seconds for a slow one before an only copy is evicted', async () => {
+it('a download waits at most 30 seconds in all for a slow one before an only copy is evicted', async () => {
   const disk = new FakeDisk({ maxSize: 100 * MB })
   const evictLast = async () => {
-    disk.store(-50 * MB)
-    return 50 * MB
+    disk.store(-5 * MB)
+    return 5 * MB
   }
   disk.ledger.setEvictor(async () => NOTHING, undefined, evictLast)
   disk.store(0)
-  using _slow = await disk.ledger.reserve()
-  disk.store(100 * MB)
-  const download = trackState(disk.ledger.reserve())
+  using slow = await disk.ledger.reserve()
+  disk.store(95 * MB)
+  await slow.growTo(10 * MB)
+  const download = trackState(
+    disk.ledger.reserve().then(async (reservation) => {
+      for (const size of [8, 16]) await reservation.growTo(size * MB)
+    }),
+  )
   await vi.advanceTimersByTimeAsync(29_000)
-  expect(disk.used).toBe(100 * MB)
+  expect(disk.used).toBe(95 * MB)
   await vi.advanceTimersByTimeAsync(2_000)
   expect(download.state).toBe('granted')
 })
