@@ -225,7 +225,7 @@ describe.skipIf(missing)("the setup page's script with the real terraform", () =
     const lines = block?.code.trimEnd().split('\n') ?? []
     expect(lines.pop()).toBe('terraform init')
     const providers = { widget: { source: 'registry.example.test/acme/widget' } }
-    const runner = ['bash', '-euc', `${lines.join('\n')}\n"$@"`, 'job']
+    const runner = ['bash', '-euc', `unset TF_CLI_CONFIG_FILE\n${lines.join('\n')}\n"$@"`, 'job']
     await using workspace = await createWorkspace({ providers, cliConfig: '', runner })
     await writeFile(join(workspace.dir, 'ca.pem'), (await mirror.request('/ca.pem')).body)
     const run = await workspace.run(['init'])
