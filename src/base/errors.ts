@@ -20,6 +20,8 @@ export interface ErrorFieldsByCode {
   ROUTE_NOT_FOUND: { baseUrl: string }
   /** The path does not support the method. `allow` lists the supported ones, by default `GET, HEAD`. */
   METHOD_NOT_ALLOWED: { method: string; allow?: string }
+  /** A request to a real name is not a download, or its host is not in `transparent.hosts`. */
+  REQUEST_MISDIRECTED: Record<string, never>
 
   /** The mirror has `auth`, and a client sent no credentials. */
   CREDENTIALS_MISSING: Record<string, never>

@@ -24,8 +24,7 @@ export function listenSectionSchema(path: FilePathSchema) {
         '`auto` creates a private certificate authority (CA) in `stateDir/tls`, which clients must trust. `off` serves plain http, for a reverse proxy that terminates TLS. Or use one of the two forms below.',
       ),
     dualStack: booleanSettingSchema().exactOptional().meta({
-      description:
-        'Where `listen.host` or `admin.listen.host` is `0.0.0.0`, accept IPv6 connections too. Default: `false`.',
+      description: 'Where the `host` of any listener is `0.0.0.0`, accept IPv6 connections too. Default: `false`.',
       example: true,
     }),
     behindTlsProxy: booleanSettingSchema().exactOptional().meta({
@@ -36,7 +35,7 @@ export function listenSectionSchema(path: FilePathSchema) {
     maxConnections: integerSettingSchema(16, 1_000_000)
       .prefault(4_096)
       .describe(
-        'The maximum number of open client connections. Half of them can have a request in progress; further requests get 503.',
+        'The maximum number of open client connections, here and again at `transparent.listen`. Half of them can have a request in progress; further requests get 503.',
       ),
     trustedProxies: z
       .array(ipOrCidrSchema())
@@ -49,12 +48,8 @@ export function listenSectionSchema(path: FilePathSchema) {
   })
 }
 
-function listenTls(path: FilePathSchema) {
-  const automatic = z.strictObject({
-    auto: z.literal(true).meta({ description: 'The long form of `auto`.', example: true }),
-    names: z.array(certificateNameSchema()).prefault([]).describe('Additional names and addresses that clients use.'),
-  })
-  const files = z.strictObject({
+export function certificateFileSettings(path: FilePathSchema) {
+  return {
     certFile: path.meta({
       description: 'Your own certificate chain, with the server certificate first (PEM). Reloaded when it changes.',
       example: '/etc/terramirror/tls.crt',
@@ -63,6 +58,16 @@ function listenTls(path: FilePathSchema) {
       description: 'Its private key, without a password (PEM).',
       example: '/etc/terramirror/tls.key',
     }),
+  }
+}
+
+function listenTls(path: FilePathSchema) {
+  const automatic = z.strictObject({
+    auto: z.literal(true).meta({ description: 'The long form of `auto`.', example: true }),
+    names: z.array(certificateNameSchema()).prefault([]).describe('Additional names and addresses that clients use.'),
+  })
+  const files = z.strictObject({
+    ...certificateFileSettings(path),
     clientCaFile: path.exactOptional().meta({
       description:
         'Requires a client certificate from this CA (mutual TLS). Terraform cannot present one, so this is for a reverse proxy.',

@@ -38,6 +38,10 @@ export function applyReloadableSettings(running: Config, loaded: Config): Config
     admin: withOperators(running.admin, loaded.admin),
     log: { ...running.log, level: loaded.log.level },
   }
+  if (config.transparent && auth) {
+    const message = 'auth: cannot be added while transparent.hosts is served; restart the mirror'
+    throw new MirrorError('CONFIGURATION', message, { key: 'auth' })
+  }
   validateAuthConfig(config, (path, message) => {
     const key = formatSettingPath(path)
     throw new MirrorError('CONFIGURATION', `${key}: ${message}, and restart the mirror`, { key })

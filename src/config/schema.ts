@@ -23,6 +23,7 @@ import type { ReportConfigProblem } from './schema-path.ts'
 import { sharedBucketSectionSchema } from './shared-schema.ts'
 import { parentSectionSchema, validateSidecarSettings } from './sidecar-schema.ts'
 import { tokenNameSchema } from './token-schema.ts'
+import { transparentSectionSchema, validateTransparentSettings } from './transparent-schema.ts'
 import { trustedExportKeysSchema } from './trusted-keys-schema.ts'
 import { upstreamSectionSchema } from './upstream-schema.ts'
 import {
@@ -75,6 +76,7 @@ export function createConfigSchema(sections: ReturnType<typeof createConfigSecti
     const admin = resolveAdminConfig(config.admin, config.listen, report)
     validateAuthConfig(config, report)
     validateSidecarSettings(config, report)
+    validateTransparentSettings({ ...config, origins: configured }, report)
     const mode = config.seed === undefined ? config.mode : 'sealed'
     const stateDir = config.stateDir ?? resolve(config.dataDir, 'state')
     const origins = withVerificationDefaults(configured, config.verification)
@@ -103,9 +105,8 @@ function checkOriginHosts(
 
 /** Changes the listeners on `0.0.0.0` to `::`, in place. */
 function enableDualStack(config: ParsedSections): void {
-  const listeners = config.admin === 'off' ? [config.listen] : [config.listen, config.admin.listen]
-  for (const listener of listeners) {
-    if ('host' in listener && listener.host === '0.0.0.0') listener.host = '::'
+  for (const listener of [config.listen, config.admin !== 'off' && config.admin.listen, config.transparent?.listen]) {
+    if (listener && 'host' in listener && listener.host === '0.0.0.0') listener.host = '::'
   }
 }
 
@@ -165,6 +166,11 @@ export function createConfigSectionsSchema(directory: string) {
         'Where a [sidecar](sidecar.md#what-the-runner-gets) writes the CLI and git configuration for its runner, at startup and on each reload. Needs `listen.tls: off` and the default `listen.host`.',
       example: '/terramirror',
     }),
+    transparent: transparentSectionSchema(path)
+      .exactOptional()
+      .describe(
+        'Also serves downloads under the [real names](real-names.md) of their hosts. Needs `parent`, `seed` or `mode: sealed`, and no `auth`.',
+      ),
     defaultOrigin: hostSchema(parseRegistryHost).exactOptional().meta({
       description:
         'The registry to use when an address does not name one, such as `hashicorp/aws` in a command or `mirror.example.com/hashicorp/aws` in Terraform code, unless that host is an origin itself. Rarely needed. Defaults to your upstream registry if you configure exactly one, and to `registry.terraform.io` otherwise.',

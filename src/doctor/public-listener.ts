@@ -44,7 +44,7 @@ async function checkWithoutFileAccess(
 export interface ListenPortToCheck {
   readonly check: string
   /** The setting that configures the port. */
-  readonly key: 'listen' | 'admin.listen'
+  readonly key: 'listen' | 'admin.listen' | 'transparent.listen'
   readonly host: string
   readonly port: number
 }
@@ -55,16 +55,17 @@ export async function diagnosePortAvailable({ check, key, host, port }: ListenPo
   const error = await tryToListen(host, port)
   if (error === undefined) return report.ok(`${host} port ${port} is free`)
   const failure = `cannot listen on ${host} port ${port}`
+  const isTransparent = key === 'transparent.listen'
   switch (getErrnoCode(error)) {
     case 'EADDRINUSE':
       return report.problem(
         `${failure}: another process listens there, and it is not the mirror of this data directory`,
-        `Stop it, or set ${key}.port.`,
+        `Stop it, or set ${key}.${isTransparent ? 'host' : 'port'}.`,
       )
     case 'EACCES':
       return report.problem(
         `${failure}: this user may not use that port`,
-        `Use a port from 1024 up, or run this as the mirror's user.`,
+        `${isTransparent ? `Set the sysctl net.ipv4.ip_unprivileged_port_start to ${port}` : 'Use a port from 1024 up'}, or run this as the mirror's user.`,
       )
     case 'EADDRNOTAVAIL':
       return report.problem(`${failure}: this machine has no such address`, `Set ${key}.host.`)

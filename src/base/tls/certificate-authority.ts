@@ -81,6 +81,10 @@ async function createNameConstraints({ domains, networks }: CaNameConstraints): 
     // With a mask, the library encodes address and mask, which is the format of constraints.
     ...networks.map((iPAddress) => new GeneralName({ iPAddress })),
   ]
-  const permittedSubtrees = new GeneralSubtrees(bases.map((base) => new GeneralSubtree({ base })))
-  return new Extension(NAME_CONSTRAINTS_OID, true, AsnConvert.serialize(new NameConstraints({ permittedSubtrees })))
+  const toSubtrees = (names: typeof bases) => new GeneralSubtrees(names.map((base) => new GeneralSubtree({ base })))
+  const constraints = new NameConstraints({ permittedSubtrees: toSubtrees(bases) })
+  // A type of name that has no permitted subtree is unconstrained.
+  if (networks.length === 0)
+    constraints.excludedSubtrees = toSubtrees(['0.0.0.0/0', '::/0'].map((iPAddress) => new GeneralName({ iPAddress })))
+  return new Extension(NAME_CONSTRAINTS_OID, true, AsnConvert.serialize(constraints))
 }

@@ -127,10 +127,13 @@ export class CertificateFileWatcher implements AsyncDisposable {
 }
 
 /** @throws MirrorError `CONFIGURATION` if the files cannot be used */
-export async function readTlsFiles(files: TlsFiles): Promise<{ content: Content; fingerprint: string }> {
+export async function readTlsFiles(
+  files: TlsFiles,
+  key = 'listen.tls',
+): Promise<{ content: Content; fingerprint: string }> {
   const snapshot = await readSnapshot(files)
   if ('content' in snapshot) return snapshot
-  throw new MirrorError('CONFIGURATION', `listen.tls: ${snapshot.problem}`, { key: 'listen.tls' })
+  throw new MirrorError('CONFIGURATION', `${key}: ${snapshot.problem}`, { key })
 }
 
 async function readSnapshot({ certFile, keyFile, clientCaFile }: TlsFiles): Promise<Snapshot> {

@@ -25,6 +25,8 @@ export interface ServerCertificateSourceOptions {
   readonly dataDir: string
   readonly listenHost: string
   readonly publicUrl?: string
+  /** For `auto`: the certificate has exactly these names, without those of loopback and the machine. */
+  readonly onlyNames?: readonly string[]
   readonly log: Log
   /** Default: `os.hostname()`. */
   readonly machineName?: string
@@ -71,7 +73,7 @@ export function getTrustDirectory({ dataDir }: { readonly dataDir: string }): st
 export async function openServerCertificateSource(
   options: ServerCertificateSourceOptions,
 ): Promise<ServerCertificateSource | undefined> {
-  const { tls, log } = options
+  const { tls, onlyNames, log } = options
   if (tls === 'off') return undefined
   if (typeof tls === 'object' && 'certFile' in tls) {
     return CertificateFileWatcher.open({ ...tls, log, pollIntervalMs: options.pollIntervalMs ?? POLL_MS })
@@ -83,8 +85,8 @@ export async function openServerCertificateSource(
       mode: 0o755,
       content: 'what clients must trust is',
     }),
-    names: listRequiredCertificateNames({ ...options, names }),
-    machineName: parseHostnameForCertificate(options.machineName ?? hostname()),
+    names: onlyNames ?? listRequiredCertificateNames({ ...options, names }),
+    machineName: onlyNames ? undefined : parseHostnameForCertificate(options.machineName ?? hostname()),
     log,
     now: options.now ?? (() => new Date()),
     checkIntervalMs: options.checkIntervalMs ?? DAILY_MS,

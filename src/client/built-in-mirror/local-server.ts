@@ -110,7 +110,7 @@ async function loadLocalConfig({ data }: BuiltInMirrorInstancePaths, token: stri
     env: process.env,
     set: [],
     adjust: (settings) => {
-      for (const key of [...Object.keys(fixed), 'publicUrl', 'stateDir', 'shared', 'seed']) {
+      for (const key of [...Object.keys(fixed), 'publicUrl', 'stateDir', 'shared', 'seed', 'transparent']) {
         if (!Object.hasOwn(settings, key)) continue
         throw new MirrorError('CONFIGURATION', `${file}: the built-in mirror has no setting "${key}"; remove it`, {
           key,

@@ -8,13 +8,13 @@ const CAUSES: Readonly<Record<string, string>> = {
 }
 
 /** Logs failed TLS handshakes, at most one in ten seconds. */
-export function createTlsHandshakeErrorLogger(log: Log): (error: Error) => void {
+export function createTlsHandshakeErrorLogger(log: Log, trusted = "the mirror's CA"): (error: Error) => void {
   let last = Number.NEGATIVE_INFINITY
   return (error) => {
     if (performance.now() - last < INTERVAL_MS) return
     last = performance.now()
     const reason = 'code' in error ? String(error.code) : error.message
-    const cause = CAUSES[reason] ?? "aborted the TLS handshake: does it trust the mirror's CA?"
+    const cause = CAUSES[reason] ?? `aborted the TLS handshake: does it trust ${trusted}?`
     log.info({ reason }, `a client ${cause}`)
   }
 }

@@ -25,7 +25,7 @@ export type ListenAddress = { readonly host: string; readonly port: number } | {
 export interface HttpListenerOptions extends HeaderSizeLimitOptions {
   readonly address: ListenAddress
   /** The configuration key of the address, for messages. */
-  readonly key: 'listen' | 'admin.listen'
+  readonly key: 'listen' | 'admin.listen' | 'transparent.listen'
   /** Undefined for plain HTTP, for example behind a proxy that terminates TLS. */
   readonly identity: Pick<ServerCertificateSource, 'secureContext' | 'contextForName' | 'onChange'> | undefined
   readonly handle: RequestListener
@@ -159,9 +159,12 @@ function listenError(
   { host, port, key }: { host: string; port: number; key: string },
 ): MirrorError {
   const without = key === 'admin.listen' ? ' (admin: off disables the admin API)' : ''
+  const isTransparent = key === 'transparent.listen'
   const reasons: Record<string, string> = {
-    EADDRINUSE: `another process listens there; stop it or set ${key}.port${without}. A second mirror on one machine needs its own listen.port and admin.listen.port`,
-    EACCES: 'this user may not listen there; use a port from 1024 up',
+    EADDRINUSE: isTransparent
+      ? `something else listens there; stop it, or set ${key}.host to another address`
+      : `another process listens there; stop it or set ${key}.port${without}. A second mirror on one machine needs its own listen.port and admin.listen.port`,
+    EACCES: `this user may not listen there; ${isTransparent ? `set the sysctl net.ipv4.ip_unprivileged_port_start to ${port}` : 'use a port from 1024 up'}`,
     EADDRNOTAVAIL: `this machine has no such address; set ${key}.host`,
   }
   const reason = reasons[error.code ?? ''] ?? error.message

@@ -12,6 +12,8 @@ export interface RequestContext {
   readonly cancelSignal?: AbortSignal
   /** The caller only checks the mirror, and installs nothing. */
   readonly isProbe?: boolean
+  /** The caller may give up before the deadline. */
+  readonly isImpatient?: boolean
   /** A version list from before this time is fetched again, even if it is fresh. Milliseconds since 1970. */
   readonly listedSince?: number
 }

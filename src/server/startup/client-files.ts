@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
 import { writeAtomically } from '../../base/files/replace-file.ts'
 import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
+import { CA_CERTIFICATE_FILE } from '../../base/tls/stored-ca.ts'
 import type { Config } from '../../config/schema.ts'
 import { formatClientConfiguration } from '../../terraform/protocol/client-configuration.ts'
 import { formatGitClientConfiguration, formatGitFile } from '../../terraform/protocol/git-client-configuration.ts'
@@ -28,19 +29,23 @@ export async function populateClientConfigDir(config: Config): Promise<void> {
   }
 }
 
-function formatFiles({ listen, origins, git }: Config): Record<string, string> {
+function formatFiles({ listen, origins, git, transparent, clientConfigDir = '' }: Config): Record<string, string> {
   const common = { client: 'terraform', baseUrl: `http://${listen.host}:${listen.port}/` } as const
   const rules = formatGitClientConfiguration({ ...common, target: 'gitconfig', hosts: git, hasPrivateCa: false })
   const inModules = MODULE_INSTALL_DIRECTORY_GLOBS.map(
     (directory) => `[includeIf "gitdir:**/${directory}"]\n\tpath = git-module-rules\n`,
   ).join('')
+  // Git does not read SSL_CERT_DIR.
+  const realNames = transparent?.listen.tls === 'auto' ? transparent.hosts.filter((host) => host in git) : []
+  const caFile = JSON.stringify(join(clientConfigDir, CA_CERTIFICATE_FILE))
+  const trust = formatGitFile(realNames.map((host) => [`http.https://${host}/.sslCAInfo`, caFile]))
   const hostRules = '[include]\n\tpath = git-rules\n'
   return {
     'cli.tfrc': formatClientConfiguration({ ...common, door: 'host', direct: false, origins: Object.keys(origins) }),
     // Unlike Terraform, git sends loopback requests to a proxy.
     'git-rules': `${rules}[http "${common.baseUrl}"]\n\tproxy = ""\n`,
     'git-module-rules': hostRules + formatGitFile(listOwnerRules(common.baseUrl, git)),
-    gitconfig: inModules + SYSTEM_SETTINGS,
-    'gitconfig-all': hostRules + inModules + SYSTEM_SETTINGS,
+    gitconfig: inModules + trust + SYSTEM_SETTINGS,
+    'gitconfig-all': hostRules + inModules + trust + SYSTEM_SETTINGS,
   }
 }

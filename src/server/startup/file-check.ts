@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { getErrorMessage, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { readSettingFile, readSettingText } from '../../base/files/text-file.ts'
 import type { Log } from '../../base/log.ts'
+import { readCertificates } from '../../base/net/ca-certificates.ts'
 import { readTlsFiles } from '../../base/tls/certificate-files.ts'
 import { listCaFiles, readPemCertificateFile } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
@@ -18,7 +19,7 @@ import { readParentToken } from '../upstream/parent/token-file.ts'
 import { readTrustedExportKeys } from './signed-export.ts'
 
 /** A reload does not apply these sections, so their files must not hold up a revocation. */
-const READ_AT_START = /^(?:listen|parent|shared)\./
+const READ_AT_START = /^(?:listen|parent|shared|transparent)\./
 
 interface FileProblem {
   readonly key: string
@@ -64,14 +65,26 @@ export async function assertFilesUsable(config: Config, step: 'start' | 'reload'
 /** The CA and key files whose changes need a reload. Token files are read at each use. */
 export async function listWatchedFiles(config: Config): Promise<string[]> {
   return (await Array.fromAsync(listFileSettings(config))).flatMap(([path, files = []]) =>
-    /^(?:listen|shared|seed)\b|\.tokenFile$/.test(formatSettingPath(path)) ? [] : files,
+    /^(?:listen|shared|seed|transparent)\b|\.tokenFile$/.test(formatSettingPath(path)) ? [] : files,
   )
+}
+
+async function assertCoversHosts(certFile: string, hosts: readonly string[], key: string): Promise<void> {
+  const [certificate] = await readCertificates(certFile)
+  const missing = hosts.filter((host) => certificate && !certificate.checkHost(host, { subject: 'never' }))
+  if (missing.length > 0) throw new Error(`${key}: ${certFile} is not valid for ${missing.join(', ')}; reissue it`)
 }
 
 async function* listFileSettings(config: Config): AsyncGenerator<FileSetting> {
   const { tls } = config.listen
   const { trustedExportKeys = [] } = config
   if (tls !== 'off' && 'certFile' in tls) yield [['listen', 'tls'], Object.values(tls), () => readTlsFiles(tls)]
+  const { hosts = [], listen } = config.transparent ?? {}
+  if (typeof listen?.tls === 'object') {
+    const files = listen.tls
+    yield [['transparent', 'listen', 'tls'], Object.values(files), (_, key) => readTlsFiles(files, key)]
+    yield [['transparent', 'hosts'], files.certFile, (file, key) => assertCoversHosts(file, hosts, key), false]
+  }
   yield [['parent', 'tokenFile'], config.parent?.tokenFile, readParentToken]
   yield [['shared', 'caFile'], config.shared?.caFile, readSettingFile]
   yield [['trustedExportKeys'], trustedExportKeys, () => readTrustedExportKeys(trustedExportKeys)]

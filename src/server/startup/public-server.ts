@@ -1,7 +1,7 @@
 import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
 import type { ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
 import { createCallerAccessProfile, mayClientFallBackToOrigin } from '../access/client-profile.ts'
-import { createPublicApp } from '../http/public-app.ts'
+import { createPublicApp, type PublicAppParts } from '../http/public-app.ts'
 import { createPublicRequestHandler } from '../http/public-request-handler.ts'
 import { createRequestFastPath } from '../http/request-fast-path.ts'
 import { findBadMethodOrUrlError } from '../http/request-listener.ts'
@@ -29,6 +29,7 @@ import {
 import type { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
 import type { WantedListTracker } from '../operations/wanted/wanted.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
+import { openTransparentServer } from './transparent-server.ts'
 
 interface PublicServerOptions extends Pick<HttpListenerOptions, 'onHandshakeFailure'> {
   readonly activity: ActivityRecorder
@@ -39,8 +40,8 @@ interface PublicServerOptions extends Pick<HttpListenerOptions, 'onHandshakeFail
 }
 
 /**
- * Serves clients. The caller closes the result.
- * @throws MirrorError `CONFIGURATION` if the address cannot be used
+ * Serves clients, also under `transparent.hosts`. The caller closes the result.
+ * @throws MirrorError `CONFIGURATION` if an address cannot be used; `STORAGE_FULL`, `STORAGE_FAILED`
  */
 export async function openPublicServer(mirror: AssembledMirror, options: PublicServerOptions): Promise<HttpListener> {
   const { config, providers, modules, moduleStore, git, fleet, access, metrics, view, instanceId, log } = mirror
@@ -64,7 +65,7 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
     publicUrl: config.publicUrl,
     proxies,
   }
-  const app = createPublicApp({
+  const appParts: PublicAppParts = {
     repositories: git?.repositories,
     repositoryFiles: git?.operations,
     ...page,
@@ -89,30 +90,40 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
     lifecycle,
     metrics,
     getImplicitOrigin: (incoming) => resolveOriginFromRequestHost(incoming, ownOrigin),
-  })
-  const maxConnections = capConnectionsToUlimit(config.listen.maxConnections, log)
-  return await openHttpListener({
+  }
+  const listeners = config.transparent ? 2 : 1
+  const maxConnections = Math.floor(capConnectionsToUlimit(listeners * config.listen.maxConnections, log) / listeners)
+  // The other connections stay available for health checks, repeated metadata requests and a quick 503.
+  const handlerParts = { authenticator, proxies, recorder, maxRequests: Math.floor(maxConnections / 2) }
+  // This opens first, so that a probe of the main listener covers both.
+  const transparent =
+    config.transparent &&
+    (await openTransparentServer(mirror, { ...config.transparent, appParts, handlerParts, maxConnections }))
+  const listener = await openHttpListener({
     maxConnections,
     address: config.listen,
     key: 'listen',
     identity,
-    handle: createPublicRequestHandler(app, {
-      authenticator,
-      proxies,
-      recorder,
+    handle: createPublicRequestHandler(createPublicApp(appParts), {
+      ...handlerParts,
       publicUrl: config.publicUrl,
       denialApp: createAccessDeniedPageApp(page),
       requestFastPath: createRequestFastPath(responseCache),
       socketFastPath,
-      // The other connections stay available for health checks, repeated metadata requests and a quick 503.
-      maxRequests: Math.floor(maxConnections / 2),
       findRejection: (incoming) => findBadMethodOrUrlError(incoming, git && isGitUploadPackPost),
     }),
     accept: (socket, handOver) => socketFastPath.accept(socket, handOver),
     onHandshakeFailure,
     takesJwts: () => access.identities !== undefined,
     onOversizedHeaders: (message) => log.warn({ status: 431 }, message),
+  }).catch(async (error: unknown) => {
+    await transparent?.close(0)
+    throw error
   })
+  return {
+    port: listener.port,
+    close: async (graceMs) => void (await Promise.all([listener.close(graceMs), transparent?.close(graceMs)])),
+  }
 }
 
 /** The pages, and the Markdown library with them, load when the first one is requested. */

@@ -39,6 +39,7 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
     file === undefined ? 'No config.yaml or config.yml was found.' : `Configuration: ${file}`,
     '',
     ...authLines(config),
+    ...transparentLines(config),
   ]
   if (config.clientConfigDir !== undefined) {
     lines.push(`The CLI and git configuration for clients is in ${config.clientConfigDir}.`)
@@ -108,6 +109,13 @@ function authLines({ auth }: Config): string[] {
   if (auth === undefined) return []
   const others = auth.anonymous === 'refuse' ? 'are denied' : `get the policy ${auth.anonymous}`
   return [`Authentication is on: clients without a token ${others}. "terramirror token NAME" creates one.`, '']
+}
+
+function transparentLines({ transparent, dataDir }: Config): string[] {
+  if (transparent === undefined) return []
+  const { host, port, tls } = transparent.listen
+  const trust = tls === 'auto' ? [`Their clients must trust ${join(dataDir, 'transparent', 'trust', 'ca.pem')}.`] : []
+  return [`These names are served on ${host} port ${port}: ${transparent.hosts.join(', ')}`, ...trust, '']
 }
 
 function operatorLines({ admin, stateDir }: Config, { adminUrl }: StartNoticeServerInfo): string[] {

@@ -73,6 +73,9 @@ export const MIRRORED_PROGRAMS: Readonly<Record<ProgramName, MirroredProgram>> =
 const ALL = Object.values(MIRRORED_PROGRAMS)
 const BY_ADDRESS = new Map(ALL.map((program) => [formatProviderAddress(program.address), program]))
 
+/** The hosts of the programs' release sites and keys. */
+export const PROGRAM_SITE_HOSTS = ALL.flatMap(({ site, keyPath }) => [site, keyPath].map((url) => url.split('/')[0]))
+
 /** The program with this name, as people write it. */
 export function findMirroredProgramByName(name: string): MirroredProgram | undefined {
   return ALL.find((program) => program.name === name || program.toolName === name)

@@ -35,11 +35,13 @@ export interface LinkParts {
   readonly publicUrl: string | undefined
   readonly isSidecar: boolean
   readonly behindTlsProxy: boolean
+  /** Every request has come to one of `transparent.hosts`. */
+  readonly isTransparent?: boolean
 }
 
 /**
- * Makes a link absolute at `publicUrl` and at a sidecar's own address, because many tools cannot resolve relative URLs.
- * With `atAnyName`, it does so for every client that has connected directly.
+ * Makes a link absolute at `publicUrl`, a real name and a sidecar's own address, because many tools cannot resolve
+ * relative URLs. With `atAnyName`, it does so for every client that has connected directly.
  */
 export function toAbsoluteLink(
   context: Context<HonoNodeEnv>,
@@ -47,7 +49,9 @@ export function toAbsoluteLink(
   link: string,
   atAnyName = false,
 ): string {
-  const base = findMatchingPublicUrl(context, parts.publicUrl) ?? findDirectUrl(context, parts, atAnyName)
+  const base = parts.isTransparent
+    ? new URL(`https://${context.env.incoming.headers.host}/`)
+    : (findMatchingPublicUrl(context, parts.publicUrl) ?? findDirectUrl(context, parts, atAnyName))
   const [path = ''] = (context.env.incoming.url ?? '').split('?', 1)
   return base === undefined ? link : new URL(link, new URL(path.slice(1), base)).href
 }

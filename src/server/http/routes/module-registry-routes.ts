@@ -7,8 +7,10 @@ import {
 } from '../../../terraform/protocol/module-address.ts'
 import { buildModuleVersionsResponse } from '../../../terraform/protocol/module-registry.ts'
 import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
+import { ANY_VERSION, newestMatchingModuleVersion } from '../../../terraform/protocol/versions/version-constraint.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
+import { addressOrVersionNotFoundError } from '../../mirror/visibility/not-found-errors.ts'
 import { type LinkParts, toAbsoluteLink } from '../requests/base-url.ts'
 import { getCacheControlHeader, getCallerAccessView, signLinkForCaller } from '../requests/caller.ts'
 import {
@@ -46,14 +48,38 @@ export function createModuleRegistryRoutes(
     return sendMetadataResponse(context, { ...result, value: buildModuleVersionsResponse(result.value) })
   })
 
+  // Elsewhere, this path means a version's download at the default origin.
+  if (parts.isTransparent)
+    routes.get('/:hostname/:namespace/:name/:system/download', async (context) => {
+      const logContext = recordMatchedRoute(context)
+      const address = parseRequestedModule(context)
+      const view = getCallerAccessView(context)
+      const { value, outcome, reason } = await modules.listVersions(
+        view,
+        address,
+        createClientRequestContext(context, parts),
+      )
+      Object.assign(logContext, { outcome, error: reason })
+      const version = newestMatchingModuleVersion(value, ANY_VERSION)
+      if (version === undefined) {
+        const message = `${formatModuleAddress(address)} has only prereleases at this mirror; name a version`
+        throw addressOrVersionNotFoundError({ kind: 'module', address }, message)
+      }
+      return context.body(null, 302, {
+        Location: toAbsoluteLink(context, parts, `./${encodeURIComponent(version)}/download`),
+        'Cache-Control': getCacheControlHeader(context, 'document'),
+        'Terramirror-Cache': outcome,
+      })
+    })
+
   routes.get('/:hostname/:namespace/:name/:system/:version/download', async (context) => {
     const logContext = recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
-    const { value, outcome, reason } = await modules.locate(
-      getCallerAccessView(context),
-      id,
-      createClientRequestContext(context, parts),
-    )
+    const { value, outcome, reason } = await modules.locate(getCallerAccessView(context), id, {
+      ...createClientRequestContext(context, parts),
+      // Trivy skips a module if this response takes 5 seconds.
+      isImpatient: parts.isTransparent === true,
+    })
     const signed = signLinkForCaller(context, formatLinkScope(id, value.digest))
     logContext.outcome = outcome
     if (reason !== undefined) logContext.error = reason

@@ -52,7 +52,9 @@ export function createReleaseSiteRoutes(parts: ReleaseSiteRouteParts): Hono<Hono
   }
   routes.get('/*', async (context) => {
     const logContext = recordMatchedRoute(context)
-    const parsed = parseProgramReleasePath(context.req.path.slice(PROGRAM_RELEASES_ROUTE_PREFIX.length))
+    const path = context.req.path.slice(PROGRAM_RELEASES_ROUTE_PREFIX.length)
+    const isIndex = path === `${MIRRORED_PROGRAMS.terraform.site}index.json`
+    const parsed = parseProgramReleasePath(isIndex ? MIRRORED_PROGRAMS.terraform.site : path)
     if (parsed === undefined) throw notMirrored(context)
     const { program, version, filename } = parsed
     logContext.fields.program = formatProviderAddress(program.address)
@@ -65,6 +67,7 @@ export function createReleaseSiteRoutes(parts: ReleaseSiteRouteParts): Hono<Hono
       program.address,
       createClientRequestContext(context, parts),
     )
+    if (isIndex) return sendMetadataResponse(context, { ...result, value: programIndex(program, result.value) })
     return sendLinks(context, {
       ...result,
       value: result.value.map((each) => programReleaseDirectory(program, each)).reverse(),
@@ -109,6 +112,11 @@ async function serveRelease(
     return sendMetadataResponse(context, { ...result, value: versionIndex(program, version, platforms) })
   const archives = platforms.map((each) => programArchiveName(program, version, each))
   return sendLinks(context, { ...result, value: [sums, sums + program.signatureSuffixes[0], ...archives] })
+}
+
+/** HashiCorp's `index.json` for all versions. It lists no builds, which would take a request for each version. */
+function programIndex({ name }: MirroredProgram, versions: readonly Version[]) {
+  return { name, versions: Object.fromEntries(versions.map((version) => [version, { name, version }])) }
 }
 
 /** HashiCorp's `index.json` for one version. It keeps the vendor's URLs, because installers replace the host. */

@@ -21,8 +21,8 @@ import type { ModuleStore } from './module-store.ts'
 const FAILURE_TTL_MS = 10_000
 /** The maximum number of attempts to open an archive, which is fetched again if it was evicted in between. */
 const MAX_OPEN_ATTEMPTS = 3
-/** How long another mirror waits for an archive's digest. Its own client's deadline ends before ours does. */
-const MIRROR_DIGEST_WAIT_MS = 3_000
+/** How long an impatient caller waits for an archive's digest. Another mirror is one, because of its own client. */
+const SHORT_DIGEST_WAIT_MS = 3_000
 
 export interface ModuleArchiveCacheParts extends ModuleRefCheckerParts {
   readonly moduleStore: ModuleStore
@@ -294,9 +294,9 @@ export class ModuleArchiveCache {
 }
 
 /** Resolves when a caller should get a location without a digest, although its deadline has not passed. */
-async function whenLocationIsEnough({ delayed, located }: FetchProgress, { hops }: RequestContext): Promise<void> {
-  if (hops.length === 0) return await delayed.promise
-  const waited = delay(MIRROR_DIGEST_WAIT_MS, undefined, { ref: false })
+async function whenLocationIsEnough({ delayed, located }: FetchProgress, context: RequestContext): Promise<void> {
+  if (context.hops.length === 0 && !context.isImpatient) return await delayed.promise
+  const waited = delay(SHORT_DIGEST_WAIT_MS, undefined, { ref: false })
   await Promise.race([delayed.promise, Promise.all([located.promise, waited])])
 }
 
