@@ -22,9 +22,7 @@ export async function diagnoseTransparentHosts(context: DoctorContext, signal: A
       (found) => found.map(({ address }) => address),
       () => [],
     )
-  const own = isWildcardBindAddress(listen.host)
-    ? Object.values(networkInterfaces()).flatMap((addresses = []) => addresses.map(({ address }) => address))
-    : await resolve(listen.host)
+  const own = isWildcardBindAddress(listen.host) ? listOwnAddresses(listen.host) : await resolve(listen.host)
   const remedy =
     'Point it at the mirror in hostAliases, /etc/hosts or DNS, for IPv4 and IPv6. Ignore this if it leads there through a load balancer, or only on the runners.'
   const check = async (host: string): Promise<DoctorFinding> => {
@@ -35,4 +33,11 @@ export async function diagnoseTransparentHosts(context: DoctorContext, signal: A
     return report.warning(`${host} resolves to ${others.join(', ')}, where this mirror does not listen`, remedy)
   }
   return [...port, ...(await Promise.all(hosts.map(check)))]
+}
+
+/** The addresses that `0.0.0.0` or `::` stands for. */
+function listOwnAddresses(wildcard: string): string[] {
+  return Object.values(networkInterfaces())
+    .flatMap((addresses = []) => addresses)
+    .flatMap(({ address, family }) => (family === 'IPv4' || wildcard.includes(':') ? address : []))
 }

@@ -22,7 +22,7 @@ const documented = readCells(page)
 const measured = new Map<string, string>()
 const cells: Cells = (task, setup) => measured.get(task.title + setup) ?? documented(task, setup)
 
-describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git'))('compared with the origin', () => {
+describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'trivy', 'git'))('compared with the origin', () => {
   const clients = new Map(findClients().map((client) => [client.product, client]))
   const users = [...clients.values()].flatMap((client) => [false, true].map((hasToken) => ({ client, hasToken })))
   const testbed = new SetupsTestbed()
@@ -64,6 +64,10 @@ describe("the manual's table", () => {
     for (const task of TASKS.filter(({ ignoresCliConfig }) => !ignoresCliConfig))
       for (const setup of ['host', 'sidecar'] as const)
         expect(cells(task, setup), task.title).not.toMatch(/bypasses|differ/)
+  })
+
+  test('has no difference at all for real names', () => {
+    for (const task of TASKS) expect(cells(task, 'names'), task.title).toBe('works')
   })
 
   test('has a remedy for every difference, and for nothing else', () => {

@@ -1,3 +1,4 @@
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { CA_PATH_PLACEHOLDER } from '../../../src/terraform/protocol/client-configuration.ts'
 import type { TestLaptop } from '../../client/laptop.ts'
@@ -9,6 +10,8 @@ export interface Site {
   readonly mirror: TestMirror
   /** Its parent is `mirror`. */
   readonly sidecar: TestMirror
+  /** Where the sidecar serves the registries under their real names. */
+  readonly portByHost: Readonly<Record<string, number>>
   readonly token: string | undefined
   /** The output of `terramirror client-config`, for the user's client and token. */
   print(...flags: string[]): Promise<string>
@@ -18,10 +21,12 @@ export interface Setup {
   readonly title: string
   /** Comes before each command. */
   readonly wrapper?: readonly string[]
+  /** The names of the registries lead to the sidecar. */
+  readonly hasRealNames?: true
   connect(laptop: TestLaptop, site: Site): Promise<void>
 }
 
-export type SetupName = 'mirror' | 'host' | 'exec' | 'sidecar'
+export type SetupName = 'mirror' | 'host' | 'exec' | 'sidecar' | 'names'
 
 /** The columns of the table. */
 export const SETUPS: Record<SetupName, Setup> = {
@@ -36,13 +41,25 @@ export const SETUPS: Record<SetupName, Setup> = {
     title: 'sidecar',
     async connect({ env }, { sidecar }) {
       env.TF_CLI_CONFIG_FILE = join(sidecar.directory, 'client/cli.tfrc')
-      env.GIT_CONFIG_SYSTEM = join(sidecar.directory, 'client/gitconfig')
-      env.GIT_CONFIG_NOSYSTEM = undefined
+      useGitRules(env, sidecar)
+    },
+  },
+  names: {
+    title: 'real names',
+    hasRealNames: true,
+    async connect(laptop, { sidecar }) {
+      await laptop.write({ 'certs/ca.pem': await readFile(join(sidecar.directory, 'client/ca.pem'), 'utf8') })
+      useGitRules(laptop.env, sidecar)
     },
   },
 }
 
 export const SETUP_NAMES = Object.keys(SETUPS) as SetupName[]
+
+function useGitRules(env: TestLaptop['env'], sidecar: TestMirror): void {
+  env.GIT_CONFIG_SYSTEM = join(sidecar.directory, 'client/gitconfig')
+  env.GIT_CONFIG_NOSYSTEM = undefined
+}
 
 function savePrinted(...flags: string[]): Setup['connect'] {
   return async (laptop, { mirror, print }) => {

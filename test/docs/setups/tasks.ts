@@ -46,6 +46,8 @@ const prepend = (text: string) => (task: Task) => ({ ...task, script: `${text} $
 
 const INIT = '$TF init'
 const CACHED_INIT = 'terragrunt init --provider-cache'
+const TRIVY =
+  'trivy config --misconfig-scanners terraform --skip-check-update --skip-version-check --disable-telemetry .'
 
 const SWITCH: Remedy = { text: 'Use `host` blocks or `exec`.', setups: ['host', 'exec'] }
 const COMPLETE_LOCK: Remedy = {
@@ -57,11 +59,13 @@ const ADD_DIRECT: Remedy = {
   change: (task) => ({ ...task, flags: ['--direct'] }),
 }
 const PASS_TOKEN: Remedy = {
-  text: "The sidecar's `TF_CLI_CONFIG_FILE` hides the tokens of `terraform login`. Pass them as `TF_TOKEN_*` variables.",
+  text: "The sidecar's `TF_CLI_CONFIG_FILE` hides the tokens of `terraform login`. Pass them as `TF_TOKEN_*` variables, [keep your own CLI configuration](sidecar.md#keep-your-own-cli-configuration), or use real names.",
+  setups: ['names'],
   change: prepend(`TF_TOKEN_${PRIVATE_HOST.replaceAll('.', '_')}=$PRIVATE_TOKEN`),
 }
 const APPEND: Remedy = {
-  text: "Append the mirror's CLI configuration to the job's file.",
+  text: "Append the mirror's CLI configuration to the job's file, or use real names.",
+  setups: ['names'],
   change: prepend('cat "$(printenv TF_CLI_CONFIG_FILE || echo ~/.terraform.d/terramirror.tfrc)" >> own.tfrc;'),
 }
 const DROP_RULE: Remedy = { text: 'Remove your own `insteadOf` rule for that host, or use `exec`.', setups: ['exec'] }
@@ -71,14 +75,19 @@ const USE_EXEC: Remedy = {
 }
 const underExec = prepend(`${QUOTED_PROGRAM} exec --mirror "$SIDECAR" --`)
 const EXEC_AT_SIDECAR: Remedy = {
-  text: 'Run `terramirror exec --mirror http://127.0.0.1:8443/ -- terragrunt …`.',
+  text: 'Use real names, or run `terramirror exec --mirror http://127.0.0.1:8443/ -- terragrunt …`.',
+  setups: ['names'],
   change: underExec,
 }
 const withoutHost = (task: Task) => ({
   ...prepend('TG_TF_DEFAULT_REGISTRY_HOST=registry.terraform.io')(task),
   files: tfr(''),
 })
-const DROP_HOST = 'Write `tfr:///…`, set `TG_TF_DEFAULT_REGISTRY_HOST=HOST`, and use `exec`.'
+const DROP_HOST = 'Use real names. Or write `tfr:///…`, set `TG_TF_DEFAULT_REGISTRY_HOST=HOST`, and use `exec`.'
+const SCAN: Remedy = {
+  text: '**In an air gap, Trivy skips the module and exits with 0.** Use real names, or [run `init` first](#security-scanners).',
+  setups: ['names'],
+}
 const SET_PUBLIC_URL: Remedy = {
   text: "This fails only without `publicUrl`. Set it to the mirror's URL in the `host` blocks.",
   change: (task) => ({ ...task, hasPublicUrl: true }),
@@ -186,5 +195,14 @@ export const TASKS: readonly Task[] = [
       mirror: { text: 'Use `exec`, or `host` blocks with `publicUrl`.', setups: ['exec'] },
       host: SET_PUBLIC_URL,
     },
+  },
+  {
+    title: 'Trivy: a registry module',
+    script: `${TRIVY} | grep -om1 AWS-0107 > net.tf`,
+    files: (version) => ({
+      'main.tf': `module "net" {\n  source = "acme/net/aws//finding"\n  version = "${version}"\n}\n`,
+    }),
+    ignoresCliConfig: true,
+    remedies: { mirror: SCAN, host: SCAN, exec: SCAN, sidecar: SCAN },
   },
 ]

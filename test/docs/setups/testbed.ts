@@ -19,6 +19,16 @@ const PRIVATE_TOKEN = 'from-terraform-login'
 const TOKENS = { [PRIVATE_HOST]: PRIVATE_TOKEN, [MIRRORED_PRIVATE_HOST]: 'from-another-login' }
 /** Terragrunt's directories have names that depend on the path, so only the contents count. */
 const LIST_INSTALLED = `find -L . -type f '(' -name net.tf -o -name 'terraform-provider-*' ')' -exec cat {} + | sort -u`
+/** Trivy reports this as AWS-0107. */
+const OPEN_SSH = Buffer.from(`resource "aws_security_group" "open" {
+  ingress {
+    from_port   = 22
+    to_port     = 22
+    protocol    = "tcp"
+    cidr_blocks = ["0.0.0.0/0"]
+  }
+}
+`)
 
 export interface User {
   readonly client: Client
@@ -82,7 +92,8 @@ export class SetupsTestbed implements AsyncDisposable {
     via?: { setup: Setup; site: Site; blockedHosts: readonly string[] },
   ): Promise<Run> {
     const { origin } = await this.#getOrigin({ hasBanned: via !== undefined })
-    await using proxy = await startForwardProxy(origin.port, { blockedHosts: via?.blockedHosts ?? [] })
+    const portByHost = via?.setup.hasRealNames ? via.site.portByHost : {}
+    await using proxy = await startForwardProxy(origin.port, { blockedHosts: via?.blockedHosts ?? [], portByHost })
     await using laptop = await createLaptop(client, origin.caPem, proxy.port)
     const lock = task.locks && { [LOCK_FILE]: await this.#getLockFile(task.locks(version), client) }
     const cwd = await laptop.project({ ...task.files(version), ...lock })
@@ -120,7 +131,10 @@ export class SetupsTestbed implements AsyncDisposable {
         await testbed.publish(`net-${version}`, { 'net.tf': `# ${version}\n` })
         for (const host of version === BANNED ? REGISTRIES : [...REGISTRIES, PRIVATE_HOST]) {
           await testbed.origin.publish({ provider: `${host}/acme/widget`, version })
-          const { body } = await createZipArchive({ 'net.tf': Buffer.from(`# ${host} ${version}\n`) })
+          const { body } = await createZipArchive({
+            'net.tf': Buffer.from(`# ${host} ${version}\n`),
+            'finding/main.tf': OPEN_SSH,
+          })
           testbed.origin.page(host, `/net-${version}.zip`, { status: 200, headers: {}, body })
           const location = `https://${host}/net-${version}.zip`
           testbed.origin.publishModule({ module: `${host}/acme/net/aws`, version, location })
@@ -152,7 +166,7 @@ export class SetupsTestbed implements AsyncDisposable {
     return { ...servers, token, print }
   }
 
-  async #startServers(token: string | undefined, hasPublicUrl = false): Promise<Pick<Site, 'mirror' | 'sidecar'>> {
+  async #startServers(token: string | undefined, hasPublicUrl = false): Promise<Omit<Site, 'token' | 'print'>> {
     const testbed = await this.#getOrigin({ hasBanned: true })
     const { address, caPem } = testbed.origin
     const port = await freePort()
@@ -175,17 +189,20 @@ export class SetupsTestbed implements AsyncDisposable {
     this.#opened.use(mirror)
     const tokenFile = testbed.newPath()
     if (token) await writeFile(tokenFile, token)
+    const realPort = await freePort()
     const sidecar = await startMirror({
       origin: { hosts: [], address: '', caPem: mirror.caPem },
       config: {
         listen: { port: await freePort(), tls: 'off' },
         clientConfigDir: './client',
+        transparent: { hosts: REGISTRIES, listen: { port: realPort } },
         parent: { url: mirror.url, caFile: './origin-ca.pem', ...(token && { tokenFile }) },
         origins: Object.fromEntries(REGISTRIES.map((host) => [host, {}])),
         git: { [GIT_HOST]: { include } },
       },
     })
-    return { mirror, sidecar: this.#opened.use(sidecar) }
+    const portByHost = Object.fromEntries(REGISTRIES.map((host) => [host, realPort]))
+    return { mirror, sidecar: this.#opened.use(sidecar), portByHost }
   }
 
   #once<T>(key: object, start: () => Promise<T>): Promise<T> {
@@ -215,7 +232,9 @@ async function createLaptop(client: Client, caPem: string, proxyPort: number): P
     'certs/roots.pem': caPem,
   })
   Object.assign(laptop.env, {
-    PATH: [laptop.env.PATH, dirname(findPrograms('terragrunt')[0] ?? '')].join(delimiter),
+    PATH: [laptop.env.PATH, ...['terragrunt', 'trivy'].map((name) => dirname(findPrograms(name)[0] ?? ''))].join(
+      delimiter,
+    ),
     TF: getClientCommandName(client),
     TG_TF_PATH: getClientCommandName(client),
     TG_NON_INTERACTIVE: 'true',

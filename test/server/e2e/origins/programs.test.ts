@@ -92,6 +92,21 @@ describe('the mirrored vendor release sites', () => {
     )
   })
 
+  test('the index of all versions has only the allowed ones, and costs no request beyond the list', async () => {
+    await using other = await start({ policy: { versions: { terraform: '!= 1.5.7' } } })
+    const allowed = await listed(other)
+    const before = site.requests.length
+    const { headers, json } = await other.request(`${RELEASE_SITE_PATHS.terraform}index.json`)
+    expect(headers['content-type']).toBe('application/json')
+    expect(json()).toEqual({
+      name: 'terraform',
+      versions: Object.fromEntries(allowed.map((version) => [version, { name: 'terraform', version }])),
+    })
+    expect(allowed).toEqual(expect.not.arrayContaining(['1.5.7']))
+    expect(allowed).toContain('1.9.8')
+    expect(site.requests).toHaveLength(before)
+  })
+
   test('index.json has the format that hc-install needs, and cosign files are served unchanged', async () => {
     const index = await mirror.request(`${RELEASE_SITE_PATHS.terraform}1.9.8/index.json`)
     expect(index.headers['content-type']).toBe('application/json')
