@@ -49,6 +49,8 @@ export function createChartSchema(defaults: object): JsonSchema {
   const config = createConfigJsonSchema()
   // The chart supplies what these two sections require.
   for (const name of ['listen', 'shared']) dropRequired(config.properties?.[name])
+  // The mirror takes a single value for any list. The templates do that for this list.
+  Object.assign(config.properties?.transparent?.properties?.hosts ?? {}, { type: ['array', 'string'] })
   return { ...schema, properties: { ...schema.properties, config } }
 }
 

@@ -49,7 +49,7 @@ export function createConfigJsonSchema(): JsonSchema {
     const forms = listForms(schema)
     const takesHostList = !Array.isArray(Object(convertHostListsToMaps({ [name]: ['host'] }))[name])
     const hostList = { type: 'array', items: combine([{ type: 'string' }, ...forms.filter(isObject)]) }
-    return [name, describe(schema, takesHostList ? [...forms, hostList] : forms)]
+    return [name, describe(schema, takesHostList ? [...forms, hostList, { type: 'string' }] : forms)]
   })
   return { type: ['object', 'null'], additionalProperties: false, properties: Object.fromEntries(settings) }
 }

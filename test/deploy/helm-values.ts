@@ -28,6 +28,11 @@ export const seedJobValues = {
   mode: 'sidecar',
   sidecar: { ...job, seed: { persistentVolumeClaim: { claimName: 'terramirror-seed', readOnly: true } } },
 }
+export const transparent = { hosts: ['registry.terraform.io', 'registry.opentofu.org'] }
+export const realNamesParentValues = { ...parentJobValues, config: { ...parentJobValues.config, transparent } }
+export const realNamesSeedValues = { ...seedJobValues, config: { transparent } }
+/** A mirror for a subnet, whose DNS leads to the Service. */
+export const realNamesSubnetValues = { config: { mode: 'sealed', transparent } }
 
 /** Values that have the name of a field of the pod. */
 export const POD_SPEC_VALUES = {

@@ -29,6 +29,8 @@ commonLabels: {}
 # The mirror's configuration (docs/configuration.md), merged over the settings that the chart derives. It becomes a
 # ConfigMap, so refer to secrets with ${env:NAME} or ${file:PATH}. A change replaces the pods only if the mirror cannot
 # apply it with a reload.
+# With config.transparent, a sidecar's pod resolves the listed hosts to the mirror, and the runner trusts their CA.
+# In the other modes, the Service serves them on port 443 (80 with `tls: off`), and you point your DNS to it.
 config: {}
 
 tls:
@@ -105,6 +107,14 @@ sidecar:
     caConfigMapName: ""
   # A volume with exports, which becomes config.seed: { persistentVolumeClaim: { claimName: exports, readOnly: true } }.
   seed: {}
+  # Sets no TF_CLI_CONFIG_FILE, so the runner keeps its own CLI configuration and credentials. Each job must then run:
+  #   dir=${XDG_CONFIG_HOME:+$XDG_CONFIG_HOME/opentofu}
+  #   [ -d "$dir" ] && [ ! -d ~/.terraform.d ] || dir=~/.terraform.d
+  #   mkdir -p "$dir" && ln -sf /terramirror/cli.tfrc "$dir/terramirror.tfrc"
+  keepCliConfig: false
+  # Applies the git rules in every directory, which sources without `ref` and Terragrunt 1.1 need. Do not set it if the
+  # job's own checkout comes from a host in config.git.
+  gitconfigAll: false
   # The same as serviceAccount.name.
   serviceAccountName: ""
   # Your runner, as a Kubernetes container; `image` is required. The chart adds to its env and volumeMounts.

@@ -51,6 +51,10 @@ listen:
     names: [{{ include "terramirror.name" . }}, {{ $host }}, {{ $host }}.cluster.local]
   {{- end }}
 publicUrl: https://{{ $publicHost | default (printf "%s:%s" $host (include "terramirror.servicePort" .)) }}/
+{{- if .Values.config.transparent }}
+transparent:
+  listen: { host: 0.0.0.0, port: {{ include "terramirror.transparentPort" . }} }
+{{- end }}
 {{- end }}
 {{- if eq .Values.mode "fleet" }}
 {{- $size := divf (include "terramirror.gibibytes" .Values.fleet.cacheSize) 1.5 }}

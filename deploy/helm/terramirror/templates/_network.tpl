@@ -26,8 +26,8 @@
 {{- define "terramirror.origins" -}}
 {{- $origins := .Values.config.origins | default (list "registry.terraform.io" "registry.opentofu.org") }}
 {{- $hosts := list }}
-{{- /* A map by host, or a list of hosts and of such maps. */}}
-{{- range ternary (list $origins) $origins (kindIs "map" $origins) }}
+{{- /* A host, a map by host, or a list of both. */}}
+{{- range ternary $origins (list $origins) (kindIs "slice" $origins) }}
   {{- if kindIs "map" . }}{{ $hosts = concat $hosts (keys . | sortAlpha) }}{{ else }}{{ $hosts = append $hosts . }}{{ end }}
 {{- end }}
 {{- toJson $hosts }}

@@ -14,6 +14,9 @@ ports:
   {{- $admin := ternary .Values.config.admin dict (kindIs "map" .Values.config.admin) }}
   - { name: admin, containerPort: {{ ($admin.listen).port | int | default 8444 }} }
   {{- end }}
+  {{- if .Values.config.transparent }}
+  - { name: transparent, containerPort: {{ include "terramirror.transparentPort" . }} }
+  {{- end }}
 {{- end }}
 {{- range $name, $probe := include "terramirror.probes" . | fromYaml }}
   {{- $probe = include "terramirror.override" (list $ $name $probe) | fromJson }}
@@ -70,5 +73,6 @@ terminationGracePeriodSeconds: {{ include "terramirror.firstSet" (list .Values.t
 automountServiceAccountToken: {{ $automount }}
 {{- end }}
 {{- include "terramirror.fields" (dict "serviceAccountName" (include "terramirror.serviceAccount" . | fromJson).name) }}
-{{- include "terramirror.fields" (pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "affinity" "priorityClassName" "topologySpreadConstraints" "hostAliases" "dnsPolicy" "dnsConfig") }}
+{{- $fields := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "affinity" "priorityClassName" "topologySpreadConstraints" "dnsPolicy" "dnsConfig" }}
+{{- include "terramirror.fields" (set $fields "hostAliases" (include "terramirror.hostAliases" . | fromJsonArray)) }}
 {{- end }}

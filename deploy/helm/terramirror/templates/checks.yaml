@@ -61,6 +61,61 @@
 {{- if and $isPrivate (or (ne (toString $config.listen.host) "127.0.0.1") (not (has (toString $tls | lower) (list "off" "false")))) }}
   {{- fail "this sidecar serves only its own pod, over loopback: remove host and tls from config.listen" }}
 {{- end }}
+{{- if and (or ($values.sidecar).keepCliConfig ($values.sidecar).gitconfigAll) (not $isPrivate) }}
+  {{- fail "sidecar.keepCliConfig and sidecar.gitconfigAll need the generated files: use mode=sidecar with config.parent or a seed" }}
+{{- end }}
+
+{{- with $config.transparent }}
+  {{- $hosts := include "terramirror.transparentHosts" $ | fromJsonArray }}
+  {{- $address := toString (.listen).host }}
+  {{- $port := include "terramirror.transparentPort" $ | int }}
+  {{- $ownTls := include "terramirror.transparentTls" $ }}
+  {{- if and (eq $values.mode "sidecar") (not $isPrivate) }}
+    {{- fail "config.transparent needs a sidecar that does not contact the origins: set config.parent.url or sidecar.seed" }}
+  {{- end }}
+  {{- if not (or $config.parent $config.seed (regexMatch "^sealed$|[$]" (toString $config.mode | lower))) }}
+    {{- fail "with config.transparent, the mirror's requests to the origins could reach itself: set config.parent.url, a seed, or config.mode=sealed" }}
+  {{- end }}
+  {{- if or (hasKey $config "auth") (and $hasFiles $tls.clientCaFile) }}
+    {{- fail "clients send no credentials for the mirror to the real names: remove config.auth and config.listen.tls.clientCaFile, or set config.transparent in a second release whose parent is this mirror" }}
+  {{- end }}
+  {{- if has (($config.parent).url | default "" | lower | urlParse).hostname $hosts }}
+    {{- fail "the mirror would be its own parent: remove the host of config.parent.url from config.transparent.hosts" }}
+  {{- end }}
+  {{- $admin := ternary $config.admin dict (kindIs "map" $config.admin) }}
+  {{- if has $port (list ($config.listen.port | default 8443 | int) (($admin.listen).port | default 8444 | int)) }}
+    {{- fail (printf "config.transparent needs a port of its own, but config.listen or config.admin.listen uses %d too: change one of them" $port) }}
+  {{- end }}
+  {{- if $isPrivate }}
+    {{- if or (not (has $address (list "<nil>" "127.0.0.1"))) (ne $port 443) (eq $ownTls "off") }}
+      {{- fail "the runner connects to 127.0.0.1:443 with TLS: remove host, port and `tls: off` from config.transparent.listen" }}
+    {{- end }}
+    {{- range $hosts }}
+      {{- if not (regexMatch "^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$" .) }}
+        {{- fail (printf "hostAliases cannot contain %s: in config.transparent.hosts, write each name in ASCII, without a port, wildcard or placeholder" .) }}
+      {{- end }}
+    {{- end }}
+  {{- else }}
+    {{- if regexMatch "^(127[.]|::1$|localhost$)" $address }}
+      {{- fail "the Service cannot reach a loopback address: remove host from config.transparent.listen" }}
+    {{- end }}
+    {{- if eq (include "terramirror.transparentServicePort" $) (include "terramirror.servicePort" $) }}
+      {{- fail (printf "config.transparent uses port %s of the Service: set service.port to another port" (include "terramirror.servicePort" $)) }}
+    {{- end }}
+    {{- if and (eq $values.mode "fleet") (eq $ownTls "auto") }}
+      {{- fail "a fleet needs certFile and keyFile, or `off`, in config.transparent.listen.tls: otherwise each replica creates its own CA" }}
+    {{- end }}
+  {{- end }}
+  {{- $served := concat (include "terramirror.servedOrigins" $ | fromJsonArray) (keys ($config.git | default dict)) | join "|" | lower }}
+  {{- /* Only the mirror can check placeholders, Unicode names and the sites of programs. */}}
+  {{- if and (not (hasKey $config "programs")) (regexMatch "^[a-z0-9.:*|-]*$" (print $served (join "" $hosts))) }}
+    {{- range $hosts }}
+      {{- if not (regexMatch (printf "^(%s)$" ($served | replace "." "[.]" | replace "*" ".+")) (trimSuffix ":443" .)) }}
+        {{- fail (printf "config.transparent.hosts lists %s, which the mirror does not serve: add it to config.origins or config.git, or set config.programs for a release site" .) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 
 {{- if and (hasKey ($config.listen | default dict) "port") (eq (int $config.listen.port) 0) }}
   {{- fail "config.listen.port must be a fixed number, because the probes and the Service need it" }}

@@ -36,7 +36,7 @@ spec:
           labelSelector:
             matchLabels: {{ $selector }}
       {{- end }}
-      securityContext: {{ include "terramirror.podSecurityContext" . }}
+      securityContext: {{ include "terramirror.mirrorPodSecurityContext" . }}
       {{- with .Values.extraInitContainers }}
       initContainers: {{ toJson . }}
       {{- end }}

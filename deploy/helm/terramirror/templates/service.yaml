@@ -14,4 +14,7 @@ spec:
       port: {{ include "terramirror.servicePort" . }}
       targetPort: {{ $scheme }}
       {{- include "terramirror.fields" (pick $service "nodePort" "appProtocol") | indent 6 }}
+    {{- if .Values.config.transparent }}
+    - { name: transparent, port: {{ include "terramirror.transparentServicePort" . }}, targetPort: transparent }
+    {{- end }}
 {{- end }}

@@ -6,8 +6,10 @@
 {{- $parentSources := include "terramirror.parentSources" . }}
 {{- $selector := dict "app.kubernetes.io/name" $set.name }}
 {{- $volume := include "terramirror.unclaimedVolume" . }}
+{{- $ownVariables := list }}
+{{- range $set.runner.env }}{{ $ownVariables = append $ownVariables .name }}{{ end }}
 {{- /* The runner keeps its own user, so what a container can set goes on the mirror's container. */}}
-{{- $podContext := include "terramirror.podSecurityContext" . | fromJson }}
+{{- $podContext := include "terramirror.mirrorPodSecurityContext" . | fromJson }}
 {{- $user := pick $podContext "runAsUser" "runAsGroup" "runAsNonRoot" "seccompProfile" }}
 apiVersion: {{ if $isJob }}batch{{ else }}apps{{ end }}/v1
 kind: {{ $set.kind | default "StatefulSet" }}
@@ -60,8 +62,13 @@ spec:
         - {{ omit $set.runner "env" "volumeMounts" | toYaml | indent 10 | trim }}
           env:
             {{- if $isPrivate }}
+            {{- if and (not $set.keepCliConfig) (or (not .Values.config.transparent) (include "terramirror.needsHostBlocks" .)) }}
             - { name: TF_CLI_CONFIG_FILE, value: /terramirror/cli.tfrc }
-            - { name: GIT_CONFIG_SYSTEM, value: /terramirror/gitconfig }
+            {{- end }}
+            - { name: GIT_CONFIG_SYSTEM, value: /terramirror/gitconfig{{ if $set.gitconfigAll }}-all{{ end }} }
+            {{- if and (eq (include "terramirror.transparentTls" .) "auto") (not (has "SSL_CERT_DIR" $ownVariables)) }}
+            - { name: SSL_CERT_DIR, value: "/etc/ssl/certs:/terramirror" }
+            {{- end }}
             {{- else }}
             - { name: TF_CLI_CONFIG_FILE, value: /etc/terraform/terraformrc }
             - { name: SSL_CERT_FILE, value: /etc/terraform/ca-bundle.pem }
