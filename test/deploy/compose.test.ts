@@ -10,6 +10,7 @@ const read = (file: string) => readFileSync(join(DEPLOY_DIRECTORY, file), 'utf8'
 const compose = parse(read('compose.yaml'))
 const fleet = parse(read('compose-fleet/compose.yaml'), { merge: true })
 const sidecar = parse(read('compose-sidecar/compose.yaml'))
+const realNames = parse(read('compose-real-names/compose.yaml'))
 const { terramirror } = compose.services
 
 /** The schema declares a draft whose features it does not use, and has the `id` keyword of an older draft. */
@@ -18,7 +19,7 @@ const { $schema: _draft, ...schema } = composeSchema as Record<string, unknown>
 const ajv = new Ajv({ strict: false, allErrors: true, validateFormats: false })
 const validate = ajv.removeKeyword('id').compile(schema)
 
-it.each([compose, sidecar])('compose.yaml conforms to the compose-spec schema (%#)', (file) => {
+it.each([compose, sidecar, realNames])('compose.yaml conforms to the compose-spec schema (%#)', (file) => {
   validate(file)
   expect(validate.errors ?? []).toEqual([])
 })
@@ -51,6 +52,19 @@ it("the Compose fleet's replicas, bucket and load balancer have consistent setti
   expect(bucket.healthcheck.test).toContain(`s3.bucket.create -name ${shared?.bucket} `)
   expect(read('compose-fleet/Caddyfile')).toContain(`${new URL(publicUrl).host} {`)
   expect(read('compose-fleet/Caddyfile')).toContain(`dynamic a terramirror ${listen.port} `)
+})
+
+it.each(['parent', 'seed'])('the Compose variant for real names adds only those to the sidecar with a %s', (source) => {
+  const { transparent, ...config } = parse(read(`compose-real-names/${source}/config.yaml`))
+  expect(config).toEqual(parse(read(`compose-sidecar/${source}/config.yaml`)))
+  const expected = structuredClone(sidecar)
+  const { runner, terramirror: mirror } = expected.services
+  delete runner.environment.TF_CLI_CONFIG_FILE
+  runner.environment.SSL_CERT_DIR = '/etc/ssl/certs:/terramirror'
+  // Docker rejects extra_hosts for a container that joins the network of another.
+  mirror.extra_hosts = transparent.hosts.map((host: string) => `${host}:127.0.0.1`)
+  mirror.sysctls = { 'net.ipv4.ip_unprivileged_port_start': '443' }
+  expect(realNames).toEqual(expected)
 })
 
 it('the deployment files use the version in package.json', () => {

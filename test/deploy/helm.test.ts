@@ -13,6 +13,8 @@ import {
   ingress,
   POD_SPEC_VALUES,
   parentJobValues,
+  realNamesParentValues,
+  realNamesSeedValues,
   seedJobValues,
   serviceMonitor,
   sidecarValues,
@@ -36,7 +38,7 @@ function normalize(resources: KubernetesResource[]): Record<string, KubernetesRe
   const objects: KubernetesResource[] = JSON.parse(withoutHash, (key, value) => {
     if (HELM_KEYS.includes(key) || (key === 'annotations' && Object.keys(value).length === 0)) return undefined
     // Patches change their order.
-    if (key === 'volumes' || key === 'volumeMounts')
+    if (key === 'volumes' || key === 'volumeMounts' || key === 'env')
       return Object.groupBy(value, (each: KubernetesResource) => each.name)
     return key === 'config.yaml' ? parse(value) : value
   })
@@ -67,6 +69,8 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     [['overlays/ci-sidecar'], sidecarValues],
     [['sidecar/parent'], parentJobValues],
     [['sidecar/seed'], seedJobValues],
+    [['sidecar/real-names/parent'], realNamesParentValues],
+    [['sidecar/real-names/seed'], realNamesSeedValues],
     [['overlays/fleet'], { ...fleetValues, serviceMonitor }],
     [['base', 'gateway'], { gateway, serviceMonitor }],
   ])('renders the same objects as Kustomize does for %j', (directories, values) => {

@@ -7,6 +7,8 @@ import {
   gateway,
   httpRoute,
   parentJobValues,
+  realNamesParentValues,
+  realNamesSubnetValues,
   seedJobValues,
   sidecarValues,
 } from '../../deploy/helm-values.ts'
@@ -20,6 +22,7 @@ export function defineHelmChartTests(): void {
     ...FULL_VALUES_BY_MODE,
     parentJob: parentJobValues,
     seedJob: seedJobValues,
+    realNames: realNamesSubnetValues,
     gateway: { gateway, commonLabels: { team: 'platform' } },
     httpRoute: { ...fleetValues, httpRoute },
   }
@@ -51,9 +54,15 @@ export function defineHelmChartTests(): void {
     ),
   })
 
-  test
-    .runIf(hasHelm)
-    .each(Object.entries({ guide, online: sidecarValues, seed: seedJobValues, OpenShift: { ...guide, ...openShift } }))(
+  test.runIf(hasHelm).each(
+    Object.entries({
+      guide,
+      online: sidecarValues,
+      seed: seedJobValues,
+      'real names': realNamesParentValues,
+      OpenShift: { ...guide, ...openShift },
+    }),
+  )(
     "a restricted namespace admits the chart's %s sidecar once the runner has the guide's four fields",
     async (_, values) => {
       const sidecar = { ...values.sidecar, runner: { ...values.sidecar.runner, ...runner } }
@@ -62,13 +71,18 @@ export function defineHelmChartTests(): void {
     },
   )
 
-  test.each(['base', 'overlays/fleet', 'overlays/ci-sidecar', 'sidecar/parent', 'sidecar/seed'])(
-    'a restricted namespace admits the mirror of the kustomization %s',
-    async (directory) => {
-      const { spec } = getPodTemplate(renderKustomization(`kubernetes/${directory}`))
-      expect(await admit(secureRunner(spec))).toBe('accepted')
-    },
-  )
+  test.each([
+    'base',
+    'overlays/fleet',
+    'overlays/ci-sidecar',
+    'sidecar/parent',
+    'sidecar/seed',
+    'sidecar/real-names/parent',
+    'sidecar/real-names/seed',
+  ])('a restricted namespace admits the mirror of the kustomization %s', async (directory) => {
+    const { spec } = getPodTemplate(renderKustomization(`kubernetes/${directory}`))
+    expect(await admit(secureRunner(spec))).toBe('accepted')
+  })
 
   test("a restricted namespace admits the guide's sidecar lines", async () => {
     expect(await admit(secureRunner({ ...actions.template.spec, ...lines }))).toBe('accepted')

@@ -1,0 +1,13 @@
+# The Job of ../../parent, with the registries served under their real names. See docs/sidecar.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: ci
+resources:
+  - ../../parent
+components:
+  - ../pod
+configMapGenerator:
+  - name: terramirror-sidecar
+    behavior: replace
+    files:
+      - config.yaml

@@ -1,0 +1,15 @@
+seed: /seed
+# Accepts only exports that one of these public keys signed. Add the file to configMapGenerator in kustomization.yaml.
+#trustedExportKeys: [./export-keys.asc]
+# List git hosts, and any other registries, as on the exporting mirror.
+#git: { github.com: { include: ["acme/*"] } }
+
+# Must match the pod's hostAliases. Do not add a git host that the job clones from or pushes to.
+transparent:
+  hosts: [registry.terraform.io, registry.opentofu.org]
+
+# Only the runner can connect. The mirror writes the runner's configuration.
+listen: { host: 127.0.0.1, tls: "off" }
+clientConfigDir: /terramirror
+dataDir: /data
+log: { format: json }
