@@ -2,6 +2,7 @@ import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { rootCertificates } from 'node:tls'
 import { findPrograms } from '../clients.ts'
 import { hasPrograms, prefers, runsAsRoot } from '../prerequisites.ts'
 import { BASE_ENV, PROGRAM_ENTRY_POINT, shellQuote } from '../programs.ts'
@@ -16,6 +17,16 @@ export const PARENT_MIRROR_HOST = 'mirror.example.com'
 export const IMAGE_UID = 65532
 
 const ISOLATED_NETWORK_MODULE = new URL('../fixtures/isolated-network.ts', import.meta.url)
+
+/** A command that takes an address and a Unix socket, and forwards port 443. It prints a line when it is ready. */
+const RELAY = [
+  process.execPath,
+  '--input-type=module',
+  '-e',
+  `import { forwardConnections } from ${JSON.stringify(ISOLATED_NETWORK_MODULE)}
+  await forwardConnections({ host: process.argv[1], port: 443 }, { path: process.argv[2] })
+  console.log()`,
+]
 
 const NETWORK = `
 ip link set lo up
@@ -44,9 +55,16 @@ END`
 const IMAGE_FILES = {
   'opt/bin/terramirror': '#!/bin/sh\nexec node /app/dist/terramirror.js "$@"\n',
   'etc/passwd': `terramirror:x:${IMAGE_UID}:0::/data:/usr/sbin/nologin\n`,
-  'etc/hosts': `127.0.0.1 localhost\n${NEIGHBOR_IP} ${PARENT_MIRROR_HOST}\n`,
   'etc/resolv.conf': `nameserver ${NEIGHBOR_IP}\n`,
   'etc/gitconfig': '[user]\nname = From the image\n',
+  'etc/ssl/certs/ca-certificates.crt': `${rootCertificates[0]}\n`,
+}
+
+/** What all containers of a pod share. */
+export interface PodNetworkSettings {
+  readonly hostAliases: readonly { ip: string; hostnames: readonly string[] }[]
+  /** Only `net.*`, which applies to one network namespace. */
+  readonly sysctls: Readonly<Record<string, string>>
 }
 
 export interface SimulatedContainer {
@@ -63,7 +81,12 @@ export function canSimulatePods(): boolean {
 }
 
 /** `parentSocket` leads to the parent. Disposing of `opened` stops every process. */
-export async function startSimulatedPod(root: string, parentSocket: string, opened: AsyncDisposableStack) {
+export async function startSimulatedPod(
+  root: string,
+  parentSocket: string,
+  { hostAliases, sysctls }: PodNetworkSettings,
+  opened: AsyncDisposableStack,
+) {
   const start = (command: string, ...args: string[]) => {
     const child = spawn(command, args, { env: BASE_ENV })
     let output = ''
@@ -77,19 +100,23 @@ export async function startSimulatedPod(root: string, parentSocket: string, open
     await once(child.stdout, 'data')
     return String(child.pid)
   }
-  const relay = `import { forwardConnections } from ${JSON.stringify(ISOLATED_NETWORK_MODULE)}
-    await forwardConnections({ host: '0.0.0.0', port: 443 }, { path: process.argv[1] })
-    console.log()`
-  const neighbor = await openNetwork(process.execPath, '--input-type=module', '-e', relay, parentSocket)
+  const neighbor = await openNetwork(...RELAY, '0.0.0.0', parentSocket)
   const pod = await openNetwork('sh', '-c', 'echo; exec cat')
   const administer = (script: string) =>
     execFileSync('nsenter', ['-n', '-t', pod, 'sh', '-ec', script], { env: { ...BASE_ENV, NEIGHBOR_PID: neighbor } })
   administer(NETWORK)
-  writeFiles(root, IMAGE_FILES, 0o755)
+  for (const [name, value] of Object.entries(sysctls))
+    administer(`echo ${shellQuote(value)} > /proc/sys/net/${name.replace(/^net\./, '').replaceAll('.', '/')}`)
+  const aliases = hostAliases.map(({ ip, hostnames }) => `${ip} ${hostnames.join(' ')}\n`).join('')
+  const hosts = `127.0.0.1 localhost\n${NEIGHBOR_IP} ${PARENT_MIRROR_HOST}\n${aliases}`
+  writeFiles(root, { ...IMAGE_FILES, 'etc/hosts': hosts }, 0o755)
   return {
     /** Runs a script in a container, which can write only to its volumes. */
     run: (container: SimulatedContainer, script: string) =>
       start('nsenter', '-n', '-t', pod, 'unshare', '-m', 'sh', '-ec', formatContainerScript(root, container, script)),
+    /** Gives the runner one more server, at port 443 of a loopback address. */
+    forward: (address: string, socket: string) =>
+      once(start('nsenter', '-n', '-t', pod, ...RELAY, address, socket).child.stdout, 'data'),
     runInNeighbor: (...command: string[]) => start('nsenter', '-n', '-t', neighbor, ...command).ended,
     /** How many packets the sidecar has tried to send out of the pod. */
     packets: (to: 'parent' | 'other') =>
@@ -106,7 +133,8 @@ export function writeFiles(directory: string, files: Readonly<Record<string, str
 
 /** Every mount ends with the process, because it is in a private namespace. */
 function formatContainerScript(root: string, { user, env, mounts, cwd }: SimulatedContainer, script: string): string {
-  const programs = { node: process.execPath, terraform: findPrograms('terraform')[0], tofu: findPrograms('tofu')[0] }
+  const tools = ['terraform', 'tofu', 'terragrunt', 'trivy'].map((name) => [name, findPrograms(name)[0]])
+  const programs = [['node', process.execPath], ...tools.filter(([, path]) => path !== undefined)]
   const variables = Object.entries({ PATH: '/opt/bin:/usr/bin:/bin', ...env }).map((pair) => shellQuote(pair.join('=')))
   const bind = (source: string, target: string, mode: string) =>
     `mount --bind -o ${mode} ${shellQuote(source)} .${target}`
@@ -118,9 +146,7 @@ function formatContainerScript(root: string, { user, env, mounts, cwd }: Simulat
     'mount --rbind /proc proc',
     bind(dirname(dirname(PROGRAM_ENTRY_POINT)), '/app', 'ro'),
     bind(join(import.meta.dirname, '../../node_modules'), '/node_modules', 'ro'),
-    ...Object.entries(programs).map(
-      ([name, path = '']) => `: >> opt/bin/${name}; ${bind(path, `/opt/bin/${name}`, 'ro')}`,
-    ),
+    ...programs.map(([name, path = '']) => `: >> opt/bin/${name}; ${bind(path, `/opt/bin/${name}`, 'ro')}`),
     ...mounts.map(({ source, target, readOnly }) => bind(source, target, readOnly ? 'ro' : 'rw')),
     `exec chroot --userspec=${user} --groups= . env -i -C ${cwd} ${variables.join(' ')} sh -ec ${shellQuote(script)}`,
   ].join('\n')
