@@ -27,6 +27,7 @@ const LARGE = [
   'test/client/lock.slow.test.ts',
   'test/client/login.slow.test.ts',
   'test/client/prepare.slow.test.ts',
+  'test/deploy/real-names.test.ts',
   'test/docs/setups/setups.test.ts',
   'test/doctor/cli-config-check.slow.test.ts',
   'test/live/install-through-mirror.slow.test.ts',
