@@ -4,7 +4,8 @@
 services:
   runner:
     image: registry.example/your-terraform-runner:1
-    # Shares the mirror's loopback address and /etc/hosts. If the mirror's container restarts, the runner must restart too.
+    # Shares the mirror's loopback address and /etc/hosts.
+    # If the mirror's container restarts, the runner must restart too.
     network_mode: service:terramirror
     depends_on:
       terramirror: { condition: service_healthy }

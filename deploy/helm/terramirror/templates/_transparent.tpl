@@ -68,7 +68,7 @@
 {{- toJson $aliases }}
 {{- end }}
 
-{{/* The security context of the mirror's pod as JSON. NET_BIND_SERVICE would not let a non-root user open port 443. */}}
+{{/* As JSON. It adds the sysctl for a low port. NET_BIND_SERVICE is not enough for a non-root user. */}}
 {{- define "terramirror.mirrorPodSecurityContext" -}}
 {{- $context := include "terramirror.podSecurityContext" . | fromJson }}
 {{- $port := include "terramirror.transparentPort" . }}
