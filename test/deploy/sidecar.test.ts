@@ -14,10 +14,10 @@ import { getMirrorConfigText, getPodTemplate, hasHelm, renderChart } from './hel
 import { createVolume, type Deployment, readDeployFile, SimulatedOrchestrator } from './simulated-deployment.ts'
 import { canSimulatePods, NEIGHBOR_IP, PARENT_MIRROR_HOST, POD_IP } from './simulated-pod.ts'
 
-const [values, access, seedValues, sidecarLines, actionsValues, , openShift] = readDocsCodeBlocks(
-  'sidecar.md',
-  'yaml',
-).map((text) => parse(text))
+const readGuide = (heading: string) => readDocsCodeBlocks('sidecar.md', 'yaml', heading).map((text) => parse(text))
+const [values, access, seedValues] = readGuide('With a')
+const [sidecarLines, actionsValues, podAdditions, runnerAdditions] = readGuide('GitLab Runner')
+const [, openShift] = readGuide('Pod Security')
 const ORIGINS = { origins: [REGISTRY_HOST], git: { [REGISTRY_HOST]: { include: ['git/acme/*'] } } }
 const REPOSITORY = `https://${REGISTRY_HOST}/git/acme/leaf.git`
 const ROOT_MODULE = {
@@ -54,6 +54,13 @@ function fromRunnerLines(source: string): Deployment {
 function fromCompose(source: string): Deployment {
   return orchestrator.fromCompose('compose-sidecar', source, ORIGINS)
 }
+
+test.runIf(hasHelm)("the guide's additions for real names are what the chart adds", () => {
+  const config = { ...values.config, ...readGuide('Add real names')[0].config }
+  const { hostAliases, securityContext, containers } = getPodTemplate(renderChart({ ...values, config })).spec
+  expect(podAdditions).toEqual({ hostAliases, securityContext: { sysctls: securityContext.sysctls } })
+  expect(containers[0].env).toEqual(expect.arrayContaining(runnerAdditions))
+})
 
 test('the guide gives GitLab Runner the same variables and mounts as Actions Runner Controller', () => {
   const [, patch = ''] = readDocsCodeBlocks('sidecar.md', 'toml').join().split("'''")

@@ -43,9 +43,10 @@ export function defineHelmChartTests(): void {
     expect(await admit(getPodTemplate(renderChart(values)).spec)).toMatch(outcome)
   })
 
-  const [guide, , , lines, actions, restricted, openShift] = readDocsCodeBlocks('sidecar.md', 'yaml').map((text) =>
-    parse(text),
-  )
+  const readGuide = (heading: string) => readDocsCodeBlocks('sidecar.md', 'yaml', heading).map((text) => parse(text))
+  const [guide] = readGuide('With a parent')
+  const [lines, actions] = readGuide('GitLab Runner')
+  const [restricted, openShift] = readGuide('Pod Security')
   const { runner } = restricted.sidecar
   const secureRunner = (spec: KubernetesResource) => ({
     ...spec,
