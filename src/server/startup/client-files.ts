@@ -7,7 +7,12 @@ import { CA_CERTIFICATE_FILE } from '../../base/tls/stored-ca.ts'
 import type { Config } from '../../config/schema.ts'
 import { formatClientConfiguration } from '../../terraform/protocol/client-configuration.ts'
 import { formatGitClientConfiguration, formatGitFile } from '../../terraform/protocol/git-client-configuration.ts'
-import { listOwnerRules, MODULE_INSTALL_DIRECTORY_GLOBS } from '../../terraform/protocol/git-rules.ts'
+import { GIT_PROMISOR_SETTING, TERRAGRUNT_CHECKOUT_INCLUDE_KEYS } from '../../terraform/protocol/git-lazy-fetch.ts'
+import {
+  listGitUrlPrefixes,
+  listOwnerRules,
+  MODULE_INSTALL_DIRECTORY_GLOBS,
+} from '../../terraform/protocol/git-rules.ts'
 
 /** Both git files replace the system gitconfig. Git uses the first of two rules for a prefix, so this comes last. */
 const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
@@ -44,7 +49,17 @@ function formatFiles({ listen, origins, git, transparent, clientConfigDir = '' }
     'cli.tfrc': formatClientConfiguration({ ...common, door: 'host', direct: false, origins: Object.keys(origins) }),
     // Unlike Terraform, git sends loopback requests to a proxy.
     'git-rules': `${rules}[http "${common.baseUrl}"]\n\tproxy = ""\n`,
-    'git-module-rules': hostRules + formatGitFile(listOwnerRules(common.baseUrl, git)),
+    'git-promisor': formatGitFile([[GIT_PROMISOR_SETTING, 'true']]),
+    'git-terragrunt-rules': formatGitFile(
+      listGitUrlPrefixes(git).map(({ prefix }) => [
+        `includeIf.hasconfig:remote.*.url:${prefix}**.path`,
+        'git-promisor',
+      ]),
+    ),
+    'git-module-rules':
+      hostRules +
+      formatGitFile(listOwnerRules(common.baseUrl, git)) +
+      formatGitFile(TERRAGRUNT_CHECKOUT_INCLUDE_KEYS.map((key) => [key, 'git-terragrunt-rules'])),
     gitconfig: inModules + trust + SYSTEM_SETTINGS,
     'gitconfig-all': hostRules + inModules + trust + SYSTEM_SETTINGS,
   }
