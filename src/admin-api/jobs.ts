@@ -70,6 +70,9 @@ export const WarmCoverage = z.object({
   outdated: z.int().optional(),
   /** Like `notCovered`, for dependencies that are probably not needed. They do not fail `--strict`. */
   warnings: z.array(UncoveredDependency).optional(),
+  /** Git sources without a `ref`. They are covered, so this is only a note. Both keys are missing if there are none. */
+  withoutRef: z.array(z.object({ file: z.string(), line: z.int(), source: z.string() })).optional(),
+  withoutRefCount: z.int().optional(),
 })
 export type WarmCoverage = z.infer<typeof WarmCoverage>
 

@@ -3,6 +3,7 @@ import type { UncoveredDependency, WarmCoverage } from '../../admin-api/jobs.ts'
 /** Longer lists scroll the summary away. */
 const MAX_ROOTS = 30
 const MAX_GAPS = 50
+const MAX_WITHOUT_REF = 3
 
 /**
  * Formats the root modules that `warm` found, and what it did not cover. Empty if there are neither. Long lists are
@@ -10,8 +11,8 @@ const MAX_GAPS = 50
  */
 export function formatWarmCoverage(coverage: WarmCoverage | undefined, fullListCommand?: string): string {
   if (coverage === undefined) return ''
-  const { roots, rootCount, notCovered, notCoveredCount, warnings = [] } = coverage
-  if (rootCount + notCoveredCount + warnings.length === 0) return ''
+  const { roots, rootCount, notCovered, notCoveredCount, warnings = [], withoutRefCount = 0 } = coverage
+  if (rootCount + notCoveredCount + warnings.length + withoutRefCount === 0) return ''
   const shownRoots = roots.slice(0, fullListCommand === undefined ? undefined : MAX_ROOTS)
   const lines = [
     ...(rootCount === 0 ? [] : [`roots: ${rootCount}`]),
@@ -24,6 +25,7 @@ export function formatWarmCoverage(coverage: WarmCoverage | undefined, fullListC
     ...formatGaps(notCovered, notCoveredCount, fullListCommand),
     ...(warnings.length === 0 ? [] : ['warnings about what is probably not needed, which --strict ignores:']),
     ...formatGaps(warnings, warnings.length, fullListCommand),
+    ...formatSourcesWithoutRef(coverage, fullListCommand),
   ]
   return `${lines.join('\n')}\n`
 }
@@ -39,8 +41,23 @@ function formatGaps(
       `  ${file || '.'}${line === undefined ? '' : `:${line}`}: ${reason.replaceAll('\n', ' ')}`,
       `    ${remedy}`,
     ]),
-    ...(count > gaps.length
-      ? [`  and ${count - gaps.length} more${fullListCommand ? `: ${fullListCommand}` : ''}`]
-      : []),
+    ...formatRest(count - gaps.length, fullListCommand),
   ]
+}
+
+function formatSourcesWithoutRef(
+  { withoutRef = [], withoutRefCount = 0 }: WarmCoverage,
+  fullListCommand: string | undefined,
+): string[] {
+  if (withoutRefCount === 0) return []
+  const shown = withoutRef.slice(0, fullListCommand === undefined ? undefined : MAX_WITHOUT_REF)
+  return [
+    'note: beside a sidecar, init queries the git host for a source without a ref. Add a ref, or use gitconfig-all:',
+    ...shown.map(({ file, line, source }) => `  ${file}:${line}: ${source}`),
+    ...formatRest(withoutRefCount - shown.length, fullListCommand),
+  ]
+}
+
+function formatRest(count: number, fullListCommand: string | undefined): string[] {
+  return count > 0 ? [`  and ${count} more${fullListCommand ? `: ${fullListCommand}` : ''}`] : []
 }

@@ -41,6 +41,8 @@ const coverage = z.object({
   notMirrored: count.exactOptional(),
   outdated: count.exactOptional(),
   warnings: z.array(storedWarmCoverageGapSchema).exactOptional(),
+  withoutRef: z.array(z.object({ file: z.string(), line: count, source: z.string() })).exactOptional(),
+  withoutRefCount: count.exactOptional(),
 })
 /** A job, as it is stored. */
 export const storedJobSchema: z.ZodType<ReadonlyJob> = z.object({

@@ -55,6 +55,7 @@ export class WarmCoverageTracker {
   readonly #warnings = new Map<string, ReadonlyUncoveredDependency>()
   readonly #outdated = new Set<string>()
   readonly #pointerGaps = new Set<string>()
+  readonly #withoutRef = new Map<string, { file: string; line: number; source: string }>()
 
   constructor({ trees, notCovered }: Pick<ParsedWarmRequest, 'trees' | 'notCovered'>) {
     for (const tree of trees) {
@@ -108,6 +109,12 @@ export class WarmCoverageTracker {
     this.add({ file, ...(line > 0 && { line }), reason, remedy, isExtra })
   }
 
+  /** Notes a git source for which clients look up the default branch. */
+  addSourceWithoutRef(source: string, { file, line }: RequirementLocation): void {
+    const note = { file: file.slice(0, MAX_TEXT_LENGTH), line, source: source.slice(0, MAX_TEXT_LENGTH) }
+    if (file !== NO_WARM_REQUIREMENT_LOCATION.file) this.#withoutRef.set(`${file}:${line} ${source}`, note)
+  }
+
   add({ isExtra, isPointer, ...gap }: WarmCoverageGap & { readonly isPointer?: boolean }): void {
     const list = isExtra ? this.#warnings : this.#gaps
     const key = `${gap.file}:${gap.line} ${gap.reason}`
@@ -134,9 +141,8 @@ export class WarmCoverageTracker {
       if (origin.file !== NO_WARM_REQUIREMENT_LOCATION.file && !isHarmless)
         this.#addFailure(item, { ...origin, isExtra }, result)
     }
-    const gaps = [...this.#gaps.values()].sort(
-      (a, b) => a.file.localeCompare(b.file, 'en') || (a.line ?? 0) - (b.line ?? 0),
-    )
+    const gaps = sortByLocation(this.#gaps.values())
+    const withoutRef = sortByLocation(this.#withoutRef.values()).slice(0, MAX_LISTED)
     const warnings = [...this.#warnings].flatMap(([key, warning]) => (this.#gaps.has(key) ? [] : warning))
     return {
       roots: Array.from(this.#roots, ([path, clients]) => ({ path: path || '.', clients })).slice(0, MAX_LISTED),
@@ -148,6 +154,7 @@ export class WarmCoverageTracker {
       ...(notMirrored > 0 && { notMirrored }),
       ...(this.#outdated.size > 0 && { outdated: this.#outdated.size }),
       ...(warnings.length > 0 && { warnings: warnings.slice(0, MAX_LISTED) }),
+      ...(withoutRef.length > 0 && { withoutRef, withoutRefCount: this.#withoutRef.size }),
     }
   }
 
@@ -159,4 +166,8 @@ export class WarmCoverageTracker {
     const remedy = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? RETRY
     this.add({ file, line, item, reason: `${item}: ${reason}${code && ` (${code})`}`, remedy, isExtra })
   }
+}
+
+function sortByLocation<T extends Pick<ReadonlyUncoveredDependency, 'file' | 'line'>>(entries: Iterable<T>): T[] {
+  return [...entries].sort((a, b) => a.file.localeCompare(b.file, 'en') || (a.line ?? 0) - (b.line ?? 0))
 }

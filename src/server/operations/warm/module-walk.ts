@@ -205,6 +205,7 @@ export class ModuleCallWalker {
       const why = repositories ? 'which matches no `include` in the `git` section' : 'which clients fetch themselves'
       return this.#fail(source, step.origin, createNotMirroredFailure(`a git repository, ${why}`))
     }
+    if (repository.ref === undefined) work.coverage.addSourceWithoutRef(source, step.origin)
     const name = work.coverage.addRequirement(formatRepositoryAddress(address), step.origin)
     if (!(await getOrCompute(this.#cloned, name, () => work.repository(address)))) return []
     const location = work.coverage.addRequirement(nameOf(repository), step.origin)
