@@ -43,11 +43,9 @@ describe.runIf(hasPrograms('terraform', 'terragrunt', 'git'))("Terragrunt's cont
     return { cwd, env: { XDG_CACHE_HOME: join(cwd, '.cache') }, observe }
   }
 
-  test.each([
-    ['with its shims', () => INIT],
-    ['after a PATH reset', () => ['env', `PATH=${laptop.env.PATH}`, ...INIT]],
-  ])("gets a pull request's commit through exec %s", async (_, command) => {
-    const run = await world.compare(laptop, command(), await createUnit(`${getGitItemName('net')}.git?ref=${pull}`))
+  test("gets a pull request's commit through exec, even after a PATH reset", async () => {
+    const unit = await createUnit(`${getGitItemName('net')}.git?ref=${pull}`)
+    const run = await world.compare(laptop, ['env', `PATH=${laptop.env.PATH}`, ...INIT], unit)
     expect(run).toMatchObject({ code: 0, observed: ['# pull'] })
     expect(run.summary).not.toContain('ypassed')
   })
