@@ -45,10 +45,17 @@ function formatFiles({ listen, origins, git, transparent, clientConfigDir = '' }
   const caFile = JSON.stringify(join(clientConfigDir, CA_CERTIFICATE_FILE))
   const trust = formatGitFile(realNames.map((host) => [`http.https://${host}/.sslCAInfo`, caFile]))
   const hostRules = '[include]\n\tpath = git-rules\n'
+  // `acme/*` leaves out subgroups, which a job may fetch with its own rule. Only a condition can tell them apart, and
+  // git before 2.36 takes this one for false.
+  const oneLevelRules = listOwnerRules(common.baseUrl, git, '*')
+  const inOneLevel = oneLevelRules
+    .map(([, prefix]) => `[includeIf "hasconfig:remote.*.url:${prefix}*"]\n\tpath = git-owner-rules\n`)
+    .join('')
   return {
     'cli.tfrc': formatClientConfiguration({ ...common, door: 'host', direct: false, origins: Object.keys(origins) }),
     // Unlike Terraform, git sends loopback requests to a proxy.
     'git-rules': `${rules}[http "${common.baseUrl}"]\n\tproxy = ""\n`,
+    'git-owner-rules': formatGitFile(oneLevelRules),
     'git-promisor': formatGitFile([[GIT_PROMISOR_SETTING, 'true']]),
     'git-terragrunt-rules': formatGitFile(
       listGitUrlPrefixes(git).map(({ prefix }) => [
@@ -58,7 +65,8 @@ function formatFiles({ listen, origins, git, transparent, clientConfigDir = '' }
     ),
     'git-module-rules':
       hostRules +
-      formatGitFile(listOwnerRules(common.baseUrl, git)) +
+      formatGitFile(listOwnerRules(common.baseUrl, git, '**')) +
+      inOneLevel +
       formatGitFile(TERRAGRUNT_CHECKOUT_INCLUDE_KEYS.map((key) => [key, 'git-terragrunt-rules'])),
     gitconfig: inModules + trust + SYSTEM_SETTINGS,
     'gitconfig-all': hostRules + inModules + trust + SYSTEM_SETTINGS,

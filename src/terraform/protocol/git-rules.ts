@@ -65,18 +65,17 @@ export function listInsteadOfRules(baseUrl: string, hosts: MirroredGitHosts): Gi
 }
 
 /**
- * Repeats the fetch rules of `listInsteadOfRules` for each owner that `include` covers completely. The longest prefix
- * wins in git, so a job's rule that adds a token for its organization would override the rule for the host.
+ * Repeats the fetch rules of `listInsteadOfRules` for each owner that `include` names as `OWNER/` plus `wildcard`. The
+ * longest prefix wins in git, so a job's rule that adds a token for its organization would override the host's rule.
  */
-export function listOwnerRules(baseUrl: string, hosts: MirroredGitHosts): GitConfigEntry[] {
+export function listOwnerRules(baseUrl: string, hosts: MirroredGitHosts, wildcard: '*' | '**'): GitConfigEntry[] {
   const rules = listGitUrlPrefixes(hosts)
   return rules.flatMap(({ prefix, host, path }) => {
-    // At GitLab, `acme/*` leaves out the subgroups, which a job may fetch with its own rule.
-    const wholeOwner = host.includes('gitlab') ? /^([^*]+\/)\*\*$/ : /^([^*]+\/)\*\*?$/
     const start = gitSshPathPrefixToHttps(host, path)
     const longer = rules.filter((rule) => rule.prefix.length > prefix.length)
     return (hosts[host]?.include ?? [])
-      .flatMap((pattern) => wholeOwner.exec(encodeURI(pattern).replaceAll('%25', '%'))?.[1] ?? [])
+      .filter((pattern) => /^[^*]+\/(\*+)$/.exec(pattern)?.[1] === wildcard)
+      .map((pattern) => encodeURI(pattern.slice(0, -wildcard.length)).replaceAll('%25', '%'))
       .flatMap((owner) => (owner.startsWith(start) ? owner.slice(start.length) : []))
       .filter((rest) => !longer.some((rule) => (prefix + rest).startsWith(rule.prefix)))
       .map((rest): GitConfigEntry => [`url.${baseUrl}git/${host}/${path}${rest}.insteadOf`, prefix + rest])

@@ -36,7 +36,6 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
       aliases: [{ prefix: 'https://git.test/old/', path: 'deep/' }],
     },
     'all.test': { include: ['**'] },
-    'gitlab.test': { include: ['acme/*', 'deep/**'] },
     'dev.azure.com': { include: ['acme/**'] },
   }
   const JOB = 'https://job.test/'
@@ -64,7 +63,6 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
     ['https://git.test/A%20b', 'git.test/A%20b'],
     ['https://git.test/c%23d', 'git.test/c%23d'],
     ['ssh://git@git.test:7999/ops', 'git.test/scm/ops'],
-    ['https://gitlab.test/deep', 'gitlab.test/deep'],
     ['git@ssh.dev.azure.com:v3/acme', 'dev.azure.com/v3/acme'],
   ])('for %s leaves modules to the sidecar, and pushes to the host', async (prefix, path) => {
     const expected = [`http://127.0.0.1:8443/git/${path}/net`, `${prefix}/net`]
@@ -79,10 +77,16 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
     'git.test/Acme',
     'git.test/deep/sub',
     'all.test/acme',
-    'gitlab.test/acme',
   ])('for %s wins, because include does not name that whole owner', async (owner) => {
     const prefix = `https://${owner}`
     for (const rule of [prefix, `${prefix}/`]) expect((await resolve(prefix, rule, 'gitconfig'))?.[0]).toContain(JOB)
+  })
+
+  test('for an owner still fetches the subgroups that include leaves out', async () => {
+    for (const rule of ['https://git.test/acme', 'https://git.test/acme/'])
+      expect((await resolve('https://git.test/acme/sub', rule, 'gitconfig'))?.[0]).toContain(JOB)
+    const [url] = (await resolve('https://git.test/deep/sub', 'https://git.test/deep/', 'gitconfig')) ?? []
+    expect(url).toBe('http://127.0.0.1:8443/git/git.test/deep/sub/net')
   })
 
   test.each(['gitconfig', 'gitconfig-all'])('for an owner wins outside module directories with %s', async (file) => {
