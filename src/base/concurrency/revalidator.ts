@@ -22,6 +22,8 @@ export interface RevalidationRequest<T> {
   /** Ends the caller's wait with `timeoutError`. The refresh continues. */
   readonly deadline: AbortSignal
   readonly timeoutError: () => MirrorError
+  /** Replaces the grace period. True if the refresh, which is `ageMs` old, ends in time. */
+  readonly wait?: ((done: Promise<T>, ageMs: number) => Promise<boolean>) | undefined
 }
 
 export interface RevalidationResult<T> {
@@ -70,7 +72,10 @@ export class Revalidator<T> {
     const failure = this.#failures.get(key)
     if (failure !== undefined && isFresh(this.#now() - failure.at, backOffMs)) return stale(failure.error)
     const flight = this.#join(key, refresh)
-    const isInTime = flight.progress().get(graceMs) ?? settledWithin(flight.done, graceMs - flight.ageMs)
+    const isInTime =
+      refresh.wait?.(flight.done, flight.ageMs) ??
+      flight.progress().get(graceMs) ??
+      settledWithin(flight.done, graceMs - flight.ageMs)
     flight.progress().set(graceMs, isInTime)
     const done = isInTime.then((hasEnded) => (hasEnded ? flight.done : Promise.reject(refresh.timeoutError())))
     return await waitForResult({ ...flight, done }, refresh).catch(stale)

@@ -182,13 +182,12 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     if (cached && unwrapList(cached.value).isStale) times.freshForMs = Math.min(times.freshForMs, times.backOffMs)
     if (at < fromMs) times.freshForMs = 0
     if (cached && !isEnough(unwrapList(cached.value))) times.graceMs = times.deadlineMs - BUCKET_RESERVE_MS
-    const get = (graceMs = times.graceMs) =>
-      this.#revalidator.get(key, cached, { ...times, graceMs }, this.#refresh(address, context))
-    const first = await get()
-    // A parent that is up is only waiting for its origin, and its list may have a new ban.
-    const parent = first.reason?.is('UPSTREAM_TIMEOUT') ? this.#parts.sources?.parentOf?.(address.hostname) : undefined
-    const { value, ...result } =
-      parent && (await parent.responds()) ? await get(times.deadlineMs - PARENT_RESERVE_MS) : first
+    const parent = this.#parts.sources?.parentOf?.(address.hostname)
+    const limits = { graceMs: times.graceMs, maxMs: times.deadlineMs - PARENT_RESERVE_MS }
+    const { value, ...result } = await this.#revalidator.get(key, cached, times, {
+      ...this.#refresh(address, context),
+      wait: parent && ((done, ageMs) => parent.waitFor(done, { ...limits, ageMs })),
+    })
     const current = result.outcome === 'hit' && { isCurrent: createFreshnessCheck(at, times.freshForMs, now) }
     return { ...result, ...current, value: unwrapList(value) }
   }

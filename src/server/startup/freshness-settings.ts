@@ -15,8 +15,6 @@ const MAX_RELEASE_CHECK_MS = 24 * 3_600_000
 const RESPONSE_RESERVE_MS = 500
 /** Reading a directory is cheap, and people expect a new file to appear immediately. */
 const IN_HOUSE_FRESH_MS = 2_000
-/** Enough for a parent that has recovered, and short enough for a job with many providers. */
-const HANGING_PARENT_GRACE_MS = 200
 
 /** Implements `FreshnessSettingsLookup`. */
 export function getFreshnessSettings(
@@ -40,5 +38,6 @@ export function getFreshnessSettings(
   const parent = hostname === undefined ? undefined : sources.parentOf?.(hostname)
   if (parent === undefined) return times
   const lists = { freshForMs: config.freshness.versions, notFoundForMs: config.freshness.notFound }
-  return { ...times, lists, ...(parent.isHanging && { graceMs: HANGING_PARENT_GRACE_MS, isOriginFailing: true }) }
+  // Each request has already waited for its version list.
+  return { ...times, lists, ...(parent.isHanging && { graceMs: 0, isOriginFailing: true }) }
 }

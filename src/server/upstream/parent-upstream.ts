@@ -3,19 +3,24 @@ import type { UpstreamRequestContext } from './provider-upstream.ts'
 
 export type ParentRequestOptions = UpstreamRequestContext & Pick<UpstreamMetadataRequest, 'isProbe' | 'range'>
 
+export type ParentWaitTimes = Readonly<Record<'ageMs' | 'graceMs' | 'maxMs', number>>
+
 /** What a sidecar needs from its parent, besides the protocols of an origin. */
 export interface ParentMirror {
   readonly host: string
-  /** True for a short time after `responds` has failed, until the parent sends any response. */
+  /** True for a short time after `waitFor` got no response at all, until the parent sends one. */
   readonly isHanging: boolean
-  /** Tells a parent that waits for its origin from one that hangs. Takes up to 2 s, or no time if `isHanging`. */
-  responds(): Promise<boolean>
+  /**
+   * True if a refresh that is `ageMs` old ends in time. A silent parent gets `graceMs`. A parent that responds to a
+   * probe meanwhile is only waiting for its origin, and may have a new ban, so its refresh gets `maxMs`.
+   */
+  waitFor(refresh: Promise<unknown>, times: ParentWaitTimes): Promise<boolean>
   /**
    * Repeats `download` after a timeout, for as long as the parent responds to other requests. A parent sends nothing
    * until its own first download is verified. The token is read again before each attempt.
    * @throws MirrorError `UPSTREAM_TIMEOUT` after 15 minutes; any other error from `download`
    */
-  awaitDownload<T>(download: () => Promise<T>, signal: AbortSignal): Promise<T>
+  awaitDownload<T>(download: (signal: AbortSignal) => Promise<T>, signal: AbortSignal): Promise<T>
   /**
    * Fetches a path below the parent's URL.
    * @throws MirrorError for any status but 200 and 206

@@ -104,7 +104,7 @@ export class DownloadMetadataReader {
       completion = { at: now(), pauseMs, waited: settledWithin(releases.refresh(id, context), graceMs) }
       this.#completions.set(formatReleaseId(id), completion)
     }
-    await completion.waited
+    await settledWithin(completion.waited, context.deadline.remainingMs())
     return await releases.getPackage(id, context)
   }
 

@@ -140,7 +140,7 @@ export class ReleaseRevalidator {
   async fetchPackageMetadata(id: PackageId, context: RequestContext): Promise<ReleaseWithPlatformStatus> {
     const { hops, deadline, cancelSignal } = context
     const running = this.#running.get(formatReleaseId(id))
-    if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
+    if (running !== undefined) await settledWithin(running, this.#getGraceMs(id, context))
     const { release } = await this.#parts.providerStore.find(id)
     if (release?.platforms[formatPlatform(id.platform)] !== undefined) return toReleaseWithPlatformStatus(release)
     const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseRevalidationResult> => {
@@ -176,7 +176,7 @@ export class ReleaseRevalidator {
       (_, abandoned) => this.#confirm(id, { hops: context.hops, abandoned }),
       context.cancelSignal,
     )
-    if (!(await settledWithin(done, this.#parts.freshness().graceMs - ageMs))) return undefined
+    if (!(await settledWithin(done, this.#getGraceMs(id, context, ageMs)))) return undefined
     const known = await done.catch((error: unknown) => (isMirrorError(error) ? undefined : Promise.reject(error)))
     if (known !== 'contradicted') return known
     // Only the other platforms' metadata shows whether the fault affects one platform or the whole release.
@@ -187,6 +187,10 @@ export class ReleaseRevalidator {
         releaseToAwaitedOriginItem(id, this.#parts),
       )
     ).known
+  }
+
+  #getGraceMs({ address }: PackageId, { deadline }: RequestContext, ageMs = 0): number {
+    return Math.min(this.#parts.freshness(address.hostname).graceMs - ageMs, deadline.remainingMs())
   }
 
   async #confirm(id: PackageId, request: Omit<ReleaseFetchRequest, 'platformMetadata'>): Promise<Confirmation> {

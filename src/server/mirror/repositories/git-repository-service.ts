@@ -162,8 +162,8 @@ export class GitRepositoryService {
   async #waitForUpdate(done: Promise<unknown>, host: string, ageMs = 0): Promise<boolean> {
     const { sources, now } = this.#parts
     const parent = sources.parentOf?.(host)
+    if (parent) return parent.waitFor(done, { ageMs, graceMs: parent.isHanging ? 0 : SHORT_GRACE_MS, maxMs: GRACE_MS })
     if (await settledWithin(done, SHORT_GRACE_MS - ageMs)) return true
-    if (parent) return (await parent.responds()) && (await settledWithin(done, GRACE_MS - ageMs))
     const wasUnresponsive = isFresh(now() - (this.#unresponsiveAt.get(host) ?? -Infinity), UNRESPONSIVE_MS)
     return !wasUnresponsive && (await settledWithin(done, GRACE_MS - SHORT_GRACE_MS))
   }

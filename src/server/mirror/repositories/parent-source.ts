@@ -31,7 +31,7 @@ export function createParentRepositorySyncStrategy(
     freshForMs,
     async fetch(address, request, signal) {
       try {
-        const updated = await parent().awaitDownload(() => origin.fetch(address, request, signal), signal)
+        const updated = await parent().awaitDownload((limit) => origin.fetch(address, request, limit), signal)
         await cache.set(keyOf(address), OFFERED)
         return updated
       } catch (error) {

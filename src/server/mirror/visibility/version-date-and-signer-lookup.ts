@@ -133,8 +133,9 @@ export class VersionDateAndSignerLookup {
     let release = (await source.findReleases?.([item.version]))?.get(item.version)
     const isSealed = this.#parts.sources.isSealed(item.address.hostname)
     const dateFetch = required.age && !isSealed ? await this.#startDateFetch(item, context, isCached) : undefined
-    if (dateFetch !== undefined)
-      await settledWithin(dateFetch.done, (isCached ? GRACE_MS : MAX_WAIT_MS) - dateFetch.ageMs)
+    const graceMs = this.#parts.sources.parentOf?.(item.address.hostname)?.isHanging ? 0 : GRACE_MS
+    const waitMs = (isCached ? graceMs : MAX_WAIT_MS) - (dateFetch?.ageMs ?? 0)
+    if (dateFetch !== undefined) await settledWithin(dateFetch.done, Math.min(waitMs, context.deadline.remainingMs()))
     const dates = await this.#findDates(item)
     const needsSignature = required.signers || typeof dates.publishedAt(item.version) !== 'number'
     if (needsSignature && (release === undefined || (required.current && !isCached))) {

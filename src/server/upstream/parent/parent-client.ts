@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError, isRejectedByParent, MirrorError, NOT_FOUND_AT_ORIGIN_CODES } from '../../../base/errors.ts'
 import { parseJsonObject } from '../../../base/json.ts'
 import { CLIENT_PROFILE_PATH } from '../../../terraform/protocol/client-profile.ts'
@@ -9,13 +10,16 @@ import type {
   UpstreamMetadataRequest,
   UpstreamMetadataResponse,
 } from '../http-client.ts'
-import type { ParentMirror, ParentRequestOptions } from '../parent-upstream.ts'
+import type { ParentMirror, ParentRequestOptions, ParentWaitTimes } from '../parent-upstream.ts'
 import type { ArchiveDownloadStream } from '../provider-upstream.ts'
 import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import type { RotatingTokenFile } from './token-file.ts'
 
 const MAX_BYTES = 1_000_000
-const PROBE_MS = 2_000
+/** The part of a grace period after which the parent is probed. A fast parent has responded by then. */
+const PROBE_AFTER = 0.2
+/** Enough for a parent that has recovered, and short enough for a job with many providers. */
+const MIN_GRACE_MS = 200
 const HANGING_MS = 30_000
 /** As long as a mirror may take to fetch a module or a repository. */
 const DOWNLOAD_MINUTES = 15
@@ -37,6 +41,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
   readonly #client: OriginClient
   readonly #token: RotatingTokenFile | undefined
   #hangsUntil = 0
+  #responseCount = 0
   #probing: Promise<boolean> | undefined
 
   /** `client` must send the current value of `token`. */
@@ -51,13 +56,19 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     return performance.now() < this.#hangsUntil
   }
 
-  async responds(): Promise<boolean> {
-    this.#probing ??= this.#probe(AbortSignal.timeout(PROBE_MS)).then((isUp) => {
-      this.#probing = undefined
-      if (!isUp) this.#hangsUntil = performance.now() + HANGING_MS
-      return isUp
-    })
-    return !this.isHanging && (await this.#probing)
+  async waitFor(refresh: Promise<unknown>, { ageMs, maxMs, ...times }: ParentWaitTimes): Promise<boolean> {
+    const countBefore = this.#responseCount
+    const graceMs = Math.max(times.graceMs, MIN_GRACE_MS)
+    const inGrace = settledWithin(refresh, this.isHanging ? graceMs - ageMs : graceMs)
+    const inTime = settledWithin(refresh, Math.max(maxMs, graceMs) - ageMs)
+    if (await settledWithin(refresh, PROBE_AFTER * graceMs - ageMs)) return true
+    // The probe outlives the grace period, so that a distant parent's late response ends `isHanging`.
+    this.#probing ??= this.#probe().finally(() => (this.#probing = undefined))
+    await Promise.race([inGrace, this.#probing])
+    if (this.#responseCount === countBefore && (await inGrace)) return true
+    if (this.#responseCount > countBefore) return await inTime
+    this.#hangsUntil = performance.now() + HANGING_MS
+    return false
   }
 
   async fetchMetadata(request: UpstreamMetadataRequest): Promise<UpstreamMetadataResponse> {
@@ -66,6 +77,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     // The metadata of all platforms is fetched, but only a client's own platform belongs on the parent's wanted list.
     const response = await this.#client.fetchMetadata({ isProbe: DOWNLOAD_METADATA.test(url), ...request })
     this.#hangsUntil = 0
+    this.#responseCount++
     const { status } = response
     const isFailure = status === 404 && (VERSION_LIST.test(url) || readError(response) === undefined)
     if (isFailure || status === 401 || status === 403) throw this.#toError(response)
@@ -73,24 +85,27 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
   }
 
   openArchive(request: UpstreamArchiveRequest): Promise<ArchiveDownloadStream> {
-    return this.awaitDownload(() => this.#client.openArchive(request), request.signal)
+    return this.awaitDownload((signal) => this.#client.openArchive({ ...request, signal }), request.signal)
   }
 
-  async awaitDownload<T>(download: () => Promise<T>, signal: AbortSignal): Promise<T> {
-    const end = performance.now() + DOWNLOAD_MINUTES * 60_000
-    do {
+  async awaitDownload<T>(download: (signal: AbortSignal) => Promise<T>, cancel: AbortSignal): Promise<T> {
+    // Not `AbortSignal.timeout`, which would also cut off the body of an archive that is already arriving.
+    const limit = new AbortController()
+    const timer = setTimeout(() => limit.abort(), DOWNLOAD_MINUTES * 60_000)
+    using _timer = { [Symbol.dispose]: () => clearTimeout(timer) }
+    const signal = AbortSignal.any([cancel, limit.signal])
+    for (;;) {
       await this.#token?.refresh()
       try {
-        return await download()
+        return await download(signal)
       } catch (error) {
-        if (signal.aborted || !isWaitCutOff(error)) throw error
-        await sleep(DOWNLOAD_PAUSE_MS)
-        const limit = AbortSignal.timeout(METADATA_SERVING_DEADLINE_MS)
-        if (!(await this.#probe(AbortSignal.any([signal, limit])))) throw error
+        if (!signal.aborted && isWaitCutOff(error) && (await sleep(DOWNLOAD_PAUSE_MS).then(() => this.#probe(signal))))
+          continue
+        if (!limit.signal.aborted) throw error
+        const message = `the parent ${this.host} did not finish its download within ${DOWNLOAD_MINUTES} minutes; check its log, or warm the item there`
+        throw new MirrorError('UPSTREAM_TIMEOUT', message, { host: this.host })
       }
-    } while (performance.now() < end)
-    const message = `the parent ${this.host} did not finish its download within ${DOWNLOAD_MINUTES} minutes; check its log, or warm the item there`
-    throw new MirrorError('UPSTREAM_TIMEOUT', message, { host: this.host })
+    }
   }
 
   async get(path: string, request: ParentRequestOptions): Promise<Buffer> {
@@ -115,7 +130,8 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
   }
 
   /** The parent needs no origin for this request. */
-  #probe(signal: AbortSignal): Promise<boolean> {
+  #probe(...signals: AbortSignal[]): Promise<boolean> {
+    const signal = AbortSignal.any([...signals, AbortSignal.timeout(METADATA_SERVING_DEADLINE_MS)])
     return this.get(CLIENT_PROFILE_PATH, { signal, hops: [] }).then(() => true, isRejectedByParent)
   }
 

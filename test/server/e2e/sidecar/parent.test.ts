@@ -2,9 +2,10 @@ import { execFile } from 'node:child_process'
 import { rm, writeFile } from 'node:fs/promises'
 import type { ServerResponse } from 'node:http'
 import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { gunzipSync } from 'node:zlib'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { CURRENT_PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
 import { runDiagnostics } from '../../../../src/doctor/diagnostics.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../../src/terraform/protocol/diagnostic-request.ts'
@@ -14,7 +15,7 @@ import { gitClientEnv } from '../../../fixtures/git-client.ts'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { createZipArchive } from '../../../fixtures/origin/provider-archive.ts'
-import { fileReply } from '../../../fixtures/origin/reply.ts'
+import { fileReply, jsonReply } from '../../../fixtures/origin/reply.ts'
 import { publishModuleFiles } from '../../../fixtures/origin/sample-modules.ts'
 import { RELEASE_SITE_PATHS, startReleaseSite, type TestReleaseSite } from '../../../fixtures/release-site.ts'
 import { startReverseProxy } from '../../../fixtures/reverse-proxy.ts'
@@ -98,6 +99,18 @@ async function fill(sidecar: TestMirror): Promise<string[]> {
 async function served(mirror: TestMirror, paths: readonly string[]): Promise<string[]> {
   const responses = await Promise.all(paths.map((path) => mirror.request(path)))
   return paths.filter((_, index) => Number(responses[index]?.status) < 300)
+}
+
+/** From now on, the waits of the mirrors end only when the test advances the timers. */
+function stopTimers(): void {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
+  onTestFinished(() => void vi.useRealTimers())
+}
+
+/** Waits for `work` while the timers are stopped. Only those without a delay run. */
+async function withoutDelay<T>(work: Promise<T>): Promise<T> {
+  while (!(await Promise.race([work.then(() => true), setImmediate()]))) await vi.advanceTimersByTimeAsync(0)
+  return await work
 }
 
 describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
@@ -287,21 +300,50 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     for (const { json } of await responses) expect(json().error).toContain('localhost:')
   })
 
-  test('applies a ban although the parent is slow to send its list, and a git fetch is stuck', async () => {
-    const { sidecar, network, configureParent } = await startPair({}, { upstream: { metadataTimeout: '1m' } })
+  test('serves each kind of cached metadata after 1.5 seconds in total if the parent hangs', async () => {
+    const { sidecar, network } = await startPair({}, { upstream: { metadataTimeout: '4m' } })
+    const { index, version, download, location } = METADATA_PATHS
+    const details = download.replace(/\/download.*/, '')
+    testbed.origin.page(SHARED_REGISTRY_HOST, '/v1/providers/acme/widget/1.0.0', jsonReply(200, { version: '1.0.0' }))
+    const paths = [index, version, download, details, location, RELEASE_SITE_PATHS.terraform, program, refsOf('net')]
+    await fill(sidecar)
+    expect(await served(sidecar, paths)).toEqual(paths)
+    testbed.expire(600_000)
+    for (const path of paths) {
+      await sidecar.restart()
+      const arrival = Promise.withResolvers<void>()
+      network.fault = () => arrival.resolve() ?? true
+      stopTimers()
+      const response = served(sidecar, [path])
+      await withoutDelay(arrival.promise)
+      await vi.advanceTimersByTimeAsync(1_500)
+      expect(await withoutDelay(response)).toEqual([path])
+      vi.useRealTimers()
+    }
+  })
+
+  test('applies a ban although the parent is slow to send its list', async () => {
+    const { sidecar, network, configureParent } = await startPair({}, { upstream: { metadataTimeout: '4m' } })
     await fill(sidecar)
     await configureParent({ policy: BAN })
-    const lists: ServerResponse[] = []
-    network.fault = (path, outgoing) => {
-      if (path.endsWith('/versions')) return lists.push(outgoing)
-      if (path.endsWith('/v1/client')) {
-        network.fault = undefined
-        for (const each of lists) each.destroy()
-      }
-      return false
-    }
-    expect(await served(sidecar, [METADATA_PATHS.location])).toEqual([])
+    const arrival = Promise.withResolvers<ServerResponse>()
+    network.fault = (path, outgoing) => path.endsWith('/aws/versions') && (arrival.resolve(outgoing) ?? true)
+    stopTimers()
+    const response = served(sidecar, [METADATA_PATHS.location])
+    const list = await withoutDelay(arrival.promise)
+    network.fault = undefined
+    // Any response shows that the parent is up, and the test can wait for this one.
+    await withoutDelay(sidecar.request(METADATA_PATHS.index))
+    await vi.advanceTimersByTimeAsync(2_000)
+    vi.useRealTimers()
+    list.setHeader('content-type', 'application/json').end('{"modules":[{"versions":[{"version":"1.1.0"}]}]}')
+    expect(await response).toEqual([])
+  })
 
+  test('applies a ban although a git fetch is stuck', async () => {
+    const { sidecar, network, configureParent } = await startPair()
+    await fill(sidecar)
+    await configureParent({ policy: BAN })
     network.fault = () => true
     expect(await served(sidecar, [refsOf('net')])).toEqual([refsOf('net')])
     network.fault = undefined
