@@ -44,7 +44,8 @@ mode: online # online, or sealed for air-gapped networks: fetches nothing; serve
 #clientConfigDir: /terramirror # where a sidecar writes its runner's CLI and git configuration; needs listen.tls: off
 #transparent: # also serves downloads under the real names of their hosts; see docs/real-names.md
   #hosts: [registry.terraform.io, registry.opentofu.org] # hosts of origins, git or programs
-  #listen: { host: 127.0.0.1, port: 443, tls: auto } # auto creates a second CA; or off, or { certFile, keyFile }
+  # tls: auto, the default, creates a second CA. off is for an ingress that keeps the Host header.
+  #listen: { host: 127.0.0.1, port: 443, tls: { certFile: ./tls/names.crt, keyFile: ./tls/names.key } }
 # The origin for names without a host in commands, and for source addresses that begin with this
 # mirror's own host: rarely needed, see docs/configuration.md. Default: the origin if there is exactly one,
 # otherwise registry.terraform.io.

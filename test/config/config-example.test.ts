@@ -37,8 +37,10 @@ test('config.example.yaml lists every setting, and loads without warnings when u
   const seen = new Set<string>()
   // A sidecar's settings exclude many others.
   const variants = [0, 1, 2].flatMap((choice) => {
-    const { seed, parent, clientConfigDir, ...others } = parseDocument(uncommentSettings(text, choice)).toJS()
-    return [others, { seed }, { parent, clientConfigDir, listen: { tls: 'off' } }].map((settings) =>
+    const { seed, parent, clientConfigDir, transparent, ...others } = parseDocument(
+      uncommentSettings(text, choice),
+    ).toJS()
+    return [others, { seed, transparent }, { parent, clientConfigDir, listen: { tls: 'off' } }].map((settings) =>
       JSON.stringify(settings),
     )
   })
@@ -80,7 +82,7 @@ function hasCommentAbove(lines: string[], index: number): boolean {
 /** Deletes the `#` before every setting; of the alternatives for `tls` and `admin.listen`, one each is kept. */
 function uncommentSettings(example: string, choice: number): string {
   const lines = example.split('\n').map((line) => line.replace(/^( *)#(?=\S)/, '$1'))
-  const dropped = [/^ *tls:/, /^ +listen:/].flatMap((alternative) => {
+  const dropped = [/^ *tls:/, /^ +listen:(?!.*port: 443)/].flatMap((alternative) => {
     const found = lines.filter((line) => alternative.test(line))
     return found.filter((_, index) => index !== choice % found.length)
   })

@@ -91,6 +91,13 @@ function withRequiredSettings(config: unknown): unknown {
       git: { 'github.com': { include: ['acme/*'] } },
       policy,
     }
+  const { transparent } = config as { transparent?: { listen?: { tls?: object } } }
+  const ownTls = { certFile: './tls.crt', keyFile: './tls.key', ...transparent?.listen?.tls }
+  if (transparent !== undefined)
+    return {
+      mode: 'sealed',
+      transparent: { hosts: ['registry.terraform.io'], ...transparent, listen: { tls: ownTls } },
+    }
   const { shared } = config as { shared?: object }
   if (shared !== undefined) return { shared: { bucket: 'mirror', key: 'k'.repeat(64), ...shared } }
   if (tls === undefined || 'auto' in tls) return config
