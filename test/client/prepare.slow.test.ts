@@ -192,7 +192,10 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     })
     afterAll(() => laptop?.[Symbol.asyncDispose]())
 
-    test.each(CASES)(
+    // In CI, the clients take turns.
+    const turn = sampleClients(clients).indexOf(client)
+    const turns = process.env.HEAVY === undefined ? sampleClients(clients).length : 1
+    test.each(CASES.filter((_, index) => index % turns === turn % turns))(
       'preparing providers does not change the result of init for $name',
       async ({ lock, main = MAIN, args = [], code = 0, prepared }) => {
         const [plain, fast] = await Promise.all(
