@@ -33,6 +33,9 @@ export const INSTALLED_MODULE_CHECKOUT_GLOBS = [
   'terragrunt-cas-fetch-*',
 ]
 
+/** At these hosts, `OWNER/*` covers everything of that owner. */
+const HOSTS_WITHOUT_SUBGROUPS = ['github.com', 'bitbucket.org']
+
 /** An alternative URL prefix of a git host. It stands for `path` below `https://HOST/`. */
 export interface GitUrlAlias {
   readonly prefix: string
@@ -74,6 +77,7 @@ export function listOwnerRules(baseUrl: string, hosts: MirroredGitHosts, wildcar
     const start = gitSshPathPrefixToHttps(host, path)
     const longer = rules.filter((rule) => rule.prefix.length > prefix.length)
     return (hosts[host]?.include ?? [])
+      .map((pattern) => (HOSTS_WITHOUT_SUBGROUPS.includes(host) ? pattern.replace(/\/\*$/, '/**') : pattern))
       .filter((pattern) => /^[^*]+\/(\*+)$/.exec(pattern)?.[1] === wildcard)
       .map((pattern) => encodeURI(pattern.slice(0, -wildcard.length)).replaceAll('%25', '%'))
       .flatMap((owner) => (owner.startsWith(start) ? owner.slice(start.length) : []))

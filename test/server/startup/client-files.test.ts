@@ -35,10 +35,12 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
       include: ['acme/*', 'deep/**', 'part/tf-*', 'top/sub/*', 'scm/ops/*', 'old/team/*', 'A b/*', 'c%23d/*'],
       aliases: [{ prefix: 'https://git.test/old/', path: 'deep/' }],
     },
+    'github.com': { include: ['acme/*'] },
     'all.test': { include: ['**'] },
     'dev.azure.com': { include: ['acme/**'] },
   }
   const JOB = 'https://job.test/'
+  const STORE = 'store/git/0123456789abcdef/repo'
 
   /** Where git would fetch and push `PREFIX/net`, if the job has a rule for `rule`. Git connects to nothing. */
   async function resolve(prefix: string, rule: string, file: string, checkout = '.terraform/modules/m') {
@@ -50,6 +52,8 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
     const git = (...args: string[]) => execFileSync('git', args, { cwd, env, encoding: 'utf8', stdio: 'pipe' })
     git('init', '--template=', checkout)
     git('config', '--global', `url.${JOB}.insteadOf`, rule)
+    // Terragrunt's content store fetches by URL.
+    if (checkout === STORE) return [git('-C', checkout, 'ls-remote', '--get-url', `${prefix}/net`).trim()]
     git('-C', checkout, 'remote', 'add', 'origin', `${prefix}/net`)
     return git('-C', checkout, 'remote', '-v').match(/(?<=\t)\S+/g)
   }
@@ -80,6 +84,11 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
   ])('for %s wins, because include does not name that whole owner', async (owner) => {
     const prefix = `https://${owner}`
     for (const rule of [prefix, `${prefix}/`]) expect((await resolve(prefix, rule, 'gitconfig'))?.[0]).toContain(JOB)
+  })
+
+  test("for an owner at GitHub leaves Terragrunt's content store to the sidecar too", async () => {
+    const owner = 'https://github.com/acme'
+    expect(await resolve(owner, owner, 'gitconfig', STORE)).toEqual(['http://127.0.0.1:8443/git/github.com/acme/net'])
   })
 
   test('for an owner still fetches the subgroups that include leaves out', async () => {
