@@ -10,6 +10,8 @@ import {
 
 /** Both git files replace the system gitconfig. Git uses the first of two rules for a prefix, so this comes last. */
 const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
+/** Trivy clones git modules itself, and skips those that it cannot reach. */
+const DIRECTORY_GLOBS = [...MODULE_INSTALL_DIRECTORY_GLOBS, '.aqua/cache/']
 const HOST_RULES = '[include]\n\tpath = git-rules\n'
 
 /**
@@ -31,7 +33,7 @@ export function formatClientGitFiles(
   // `acme/*` leaves out subgroups, which a job may fetch with its own rule. Only a condition can tell them apart.
   const oneLevelRules = listOwnerRules(baseUrl, hosts, '*')
   const inModules = formatGitFile([
-    ...MODULE_INSTALL_DIRECTORY_GLOBS.map((glob) => [`includeIf.gitdir:**/${glob}.path`, 'git-module-rules'] as const),
+    ...DIRECTORY_GLOBS.map((glob) => [`includeIf.gitdir:**/${glob}.path`, 'git-module-rules'] as const),
     ...everywhere,
   ])
   return {

@@ -45,6 +45,8 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
     lines.push(`The CLI and git configuration for clients is in ${config.clientConfigDir}.`)
     return [...lines, ...operatorLines(config, server), ''].join('\n')
   }
+  // Its clients need no configuration, and the usual one would name the wrong CA.
+  if (config.transparent !== undefined) return [...lines, ...operatorLines(config, server), ''].join('\n')
   if (config.listen.tls === 'off' && config.publicUrl === undefined) {
     lines.push(
       'TLS is off: put a reverse proxy that terminates TLS in front of this port, and set publicUrl to its address.',

@@ -46,8 +46,9 @@ const prepend = (text: string) => (task: Task) => ({ ...task, script: `${text} $
 
 const INIT = '$TF init'
 const CACHED_INIT = 'terragrunt init --provider-cache'
-const TRIVY =
-  'trivy config --misconfig-scanners terraform --skip-check-update --skip-version-check --disable-telemetry .'
+/** Succeeds only if Trivy reports the module's finding. */
+const SCAN_SCRIPT =
+  'trivy config --misconfig-scanners terraform --skip-check-update --skip-version-check --disable-telemetry . | grep -om1 AWS-0107 > net.tf'
 
 const SWITCH: Remedy = { text: 'Use `host` blocks or `exec`.', setups: ['host', 'exec'] }
 const COMPLETE_LOCK: Remedy = {
@@ -198,11 +199,16 @@ export const TASKS: readonly Task[] = [
   },
   {
     title: 'Trivy: a registry module',
-    script: `${TRIVY} | grep -om1 AWS-0107 > net.tf`,
+    script: SCAN_SCRIPT,
     files: (version) => ({
       'main.tf': `module "net" {\n  source = "acme/net/aws//finding"\n  version = "${version}"\n}\n`,
     }),
     ignoresCliConfig: true,
     remedies: { mirror: SCAN, host: SCAN, exec: SCAN, sidecar: SCAN },
+  },
+  {
+    title: 'Trivy: a git module',
+    script: SCAN_SCRIPT,
+    files: (version) => call(repository(version).replace('?', '//finding?')),
   },
 ]

@@ -128,7 +128,7 @@ export class SetupsTestbed implements AsyncDisposable {
       const options = { hosts: [...MIRRORED_HOSTS, PRIVATE_HOST], tokens: TOKENS }
       const testbed = this.#opened.use(await GitTestbed.open(options))
       for (const version of [OLD, ALLOWED, ...(hasBanned ? [BANNED] : [])]) {
-        await testbed.publish(`net-${version}`, { 'net.tf': `# ${version}\n` })
+        await testbed.publish(`net-${version}`, { 'net.tf': `# ${version}\n`, 'finding/main.tf': `${OPEN_SSH}` })
         for (const host of version === BANNED ? REGISTRIES : [...REGISTRIES, PRIVATE_HOST]) {
           await testbed.origin.publish({ provider: `${host}/acme/widget`, version })
           const { body } = await createZipArchive({

@@ -32,6 +32,10 @@ const PLAIN = { listen: { port: 0, tls: 'off' } }
 let running: InProcessTestMirror
 
 const tls = (more: object) => ({ listen: { port: 0, tls: { certFile: CERT, keyFile: KEY, ...more } } })
+const transparent = (more: object) => ({
+  mode: 'sealed',
+  transparent: { hosts: origin.hosts, listen: { tls: { certFile: CERT, keyFile: KEY, ...more } } },
+})
 const host = (more: object) => ({ hosts: { 'git.example.test': { sshKeyFile: KEY, knownHostsFile: KEY, ...more } } })
 const inHouse = (more: object) => ({ origins: { 'tf.example.test': { filesystem: 'releases', ...more } } })
 const identity = (more: object) => ({
@@ -45,6 +49,8 @@ const PARSED: Row[] = [
   ['listen.tls.certFile', 'a start', (certFile) => tls({ certFile })],
   ['listen.tls.keyFile', 'a start', (keyFile) => tls({ keyFile })],
   ['listen.tls.clientCaFile', 'a start', (clientCaFile) => tls({ clientCaFile })],
+  ['transparent.listen.tls.certFile', 'a start', (certFile) => transparent({ certFile })],
+  ['transparent.listen.tls.keyFile', 'a start', (keyFile) => transparent({ keyFile })],
   ['parent.caFile', 'a start', (caFile) => ({ parent: { url, caFile } })],
   ['parent.tokenFile', 'a start', (tokenFile) => ({ parent: { url, tokenFile } })],
   ['upstream.caFile', BOTH, (caFile) => ({ upstream: { caFile } })],
@@ -76,7 +82,7 @@ const UNPARSED: Row[] = [
 const OTHER_PATHS = ['dataDir', 'stateDir', 'clientConfigDir', 'admin.listen.socket', 'origins.*.filesystem']
 
 beforeAll(async () => {
-  const { cert, key } = await ca.issue(['localhost'])
+  const { cert, key } = await ca.issue(['localhost', ...origin.hosts])
   const jwks = JSON.stringify({ keys: [createPublicKey(key).export({ format: 'jwk' })] })
   for (const [file, text] of Object.entries({ [CERT]: cert, [KEY]: key, [JWKS]: jwks, [GARBAGE]: '<html> Not found' }))
     await writeFile(file, text, { mode: 0o600 })

@@ -22,6 +22,11 @@ async function notice(set: string[], started: Partial<StartNoticeServerInfo> = {
 }
 
 describe('the startup notice', () => {
+  it('names only the CA of the real names, if the mirror serves those', async () => {
+    const text = await notice(['mode=sealed', 'dataDir=/data', 'transparent.hosts=registry.terraform.io'])
+    expect(text.match(/\S+\.pem/g)).toEqual(['/data/transparent/trust/ca.pem'])
+  })
+
   it.each(['bash', 'sh'])(
     'the printed setup works when pasted into %s, even in a directory with spaces and quotes',
     async (shell) => {
