@@ -6,9 +6,6 @@ import { listGitUrlPrefixes } from '../../terraform/protocol/git-rules.ts'
 /** Git sends the secret in a header, because other users can read its URL in the process arguments. */
 export const GIT_FORWARDER_SECRET_HEADER = 'terramirror-forwarder'
 
-/** Git and a sidecar write `true`, so this spelling tells the remote helper that the setting comes from `exec`. */
-export const OWN_PROMISOR_VALUE = 'on'
-
 /** URLs that begin with `prefix` may be served below `target`. */
 export interface GitRewriteRoute {
   readonly prefix: string

@@ -2,7 +2,6 @@ import { chmod, writeFile } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { GIT_PROMISOR_SETTING, TERRAGRUNT_CHECKOUT_INCLUDE_KEYS } from '../../terraform/protocol/git-lazy-fetch.ts'
 import {
   INSTALLED_MODULE_CHECKOUT_GLOBS,
   MODULE_INSTALL_DIRECTORY_GLOBS,
@@ -19,7 +18,6 @@ import {
   type GitForwardingSettings,
   isGitProtocolAllowed,
   listCatchAllGitRewriteRoutes,
-  OWN_PROMISOR_VALUE,
   parseGitConfigList,
   readGitOutput,
 } from './git-configuration.ts'
@@ -49,7 +47,7 @@ export async function writeGitRemoteHelperRules(
   if (routes.length === 0) return {}
   if (findGitVersionProblem(readGitOutput(['version'], env))) return {}
   if (!isGitProtocolAllowed(HELPER_NAME, readUserConfiguration(env), env)) return {}
-  const { gitHelperFile, gitStoreFile, gitPromisorFile, gitSettingsFile } = session
+  const { gitHelperFile, gitStoreFile, gitSettingsFile } = session
   const program = [process.execPath, fileURLToPath(HELPER), gitSettingsFile].map(shellQuote).join(' ')
   const rules = [
     formatGitSetting('remote.origin.vcs', HELPER_NAME),
@@ -59,15 +57,12 @@ export async function writeGitRemoteHelperRules(
       `!run() { eval "$(NODE_OPTIONS= ${program} $PPID "$@" </dev/null)"; }; run`,
     ),
     formatGitSetting(includeKey(TERRAGRUNT_STORE_GLOB), gitStoreFile),
-    ...TERRAGRUNT_CHECKOUT_INCLUDE_KEYS.map((key) => formatGitSetting(key, gitPromisorFile)),
   ]
   // The store fetches by URL. The helper hands protocols other than http and ssh back to git, which would loop.
   const storeRules = routes
     .filter(({ prefix }) => /^(?:https?:|ssh:|[^/]*@)/.test(prefix))
     .map(({ prefix }) => formatGitSetting(`url.${HELPER_NAME}::${prefix}.insteadOf`, prefix))
-  const promisor = [formatGitSetting(GIT_PROMISOR_SETTING, OWN_PROMISOR_VALUE)]
-  const files = { [gitHelperFile]: rules, [gitStoreFile]: storeRules, [gitPromisorFile]: promisor }
-  for (const [file, lines] of Object.entries(files)) {
+  for (const [file, lines] of Object.entries({ [gitHelperFile]: rules, [gitStoreFile]: storeRules })) {
     await writeFile(file, lines.join(''), { flag: 'wx', mode: 0o644 })
     await chmod(file, 0o644)
   }

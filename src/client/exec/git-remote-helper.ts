@@ -2,13 +2,11 @@ import { execFileSync } from 'node:child_process'
 import { readFileSync, statSync } from 'node:fs'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { GIT_PROMISOR_SETTING } from '../../terraform/protocol/git-lazy-fetch.ts'
 import {
   appendGitConfigParameters,
   GIT_FORWARDER_SECRET_HEADER,
   type GitForwardingSettings,
   isGitProtocolAllowed,
-  OWN_PROMISOR_VALUE,
   parseGitConfigList,
   readGitOutput,
 } from './git-configuration.ts'
@@ -51,7 +49,6 @@ const url =
     : readGitOutput(['--git-dir=/dev/null', 'ls-remote', '--get-url', '--', given], env).trimEnd()
 const user = parseGitConfigList(readGitOutput(['config', '--list', '--null'], env))
 const values = new Map(user)
-const caller = parseGitArguments(readParentCommand(aliasPid).slice(1))
 
 process.stdout.write(((await connectToForwarder()) ?? connectToHost()).join('\n'))
 
@@ -71,14 +68,8 @@ async function connectToForwarder(): Promise<string[] | undefined> {
 
 /** A remote helper must choose its connection before git tells it whether to fetch or to push. */
 function isDownload(): boolean {
-  const { command, args } = caller
+  const { command, args } = parseGitArguments(readParentCommand(aliasPid).slice(1))
   return (command === 'clone' || command === 'fetch') && !needsUnmirroredRefs(command, args)
-}
-
-/** Whether git requests a missing object only because of the setting from `exec`. */
-function isOwnLazyFetch(): boolean {
-  const promisors = user.filter(([key]) => key === GIT_PROMISOR_SETTING).map(([, value]) => value)
-  return promisors.join() === OWN_PROMISOR_VALUE && caller.args.join(' ').includes('--filter=blob:none --stdin')
 }
 
 /** Empty if the system does not expose it. */
@@ -100,8 +91,6 @@ function readParentCommand(pid: string): string[] {
 function connectToHost(): string[] {
   // Git passes the name of a remote that has no URL. Connecting to that would start this program again.
   if (url === 'origin') return [`echo 'fatal: this repository has no remote "origin"' >&2; exit 128`]
-  // GitHub would also serve the commit of a stranger's fork, which git alone would not have requested.
-  if (isOwnLazyFetch()) return [`echo 'fatal: the commit is on no branch or tag' >&2; exit 128`]
   const [, scheme] = /^([\w+.-]+):\/\//.exec(url) ?? []
   if (scheme === 'http' || scheme === 'https') return [startHelper(scheme, url)]
 

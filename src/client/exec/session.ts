@@ -21,7 +21,6 @@ const DIRECTORY_PREFIX = 'terramirror-session-'
 const SETTINGS_FILE = 'session.json'
 const HELPER_SUFFIX = '.gitconfig'
 const STORE_SUFFIX = '.store.gitconfig'
-const PROMISOR_SUFFIX = '.promisor.gitconfig'
 const LOCK_LIMIT_MS = 10_000
 /** More than the resolution of any file system's timestamps. */
 const BACKDATE_MS = 10_000
@@ -128,11 +127,6 @@ export class ExecSession {
     return this.directory + STORE_SUFFIX
   }
 
-  /** The part of those rules that applies only in Terragrunt's clones. */
-  get gitPromisorFile(): string {
-    return this.directory + PROMISOR_SUFFIX
-  }
-
   /** Exists only if there are shims. */
   get gitSettingsFile(): string {
     return join(this.directory, 'git.json')
@@ -211,6 +205,6 @@ async function removeIfAbandoned(directory: string): Promise<void> {
 
 /** A failure must not replace the exit code of the command. */
 async function remove(directory: string): Promise<void> {
-  for (const suffix of [HELPER_SUFFIX, STORE_SUFFIX, PROMISOR_SUFFIX, ''])
-    await rm(directory + suffix, { recursive: true, force: true, maxRetries: 2 }).catch(() => undefined)
+  for (const path of [directory + HELPER_SUFFIX, directory + STORE_SUFFIX, directory])
+    await rm(path, { recursive: true, force: true, maxRetries: 2 }).catch(() => undefined)
 }

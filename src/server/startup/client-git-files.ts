@@ -1,8 +1,6 @@
 import { formatGitClientConfiguration, formatGitFile } from '../../terraform/protocol/git-client-configuration.ts'
-import { GIT_PROMISOR_SETTING, TERRAGRUNT_CHECKOUT_INCLUDE_KEYS } from '../../terraform/protocol/git-lazy-fetch.ts'
 import {
   type GitConfigEntry,
-  listGitUrlPrefixes,
   listOwnerRules,
   type MirroredGitHosts,
   MODULE_INSTALL_DIRECTORY_GLOBS,
@@ -30,8 +28,12 @@ export function formatClientGitFiles(
     hosts,
     hasPrivateCa: false,
   })
-  // `acme/*` leaves out subgroups, which a job may fetch with its own rule. Only a condition can tell them apart.
+  // `acme/*` leaves out subgroups, which a job may fetch with its own rule. Only a condition can tell them apart,
+  // and git before 2.36 takes it for false.
   const oneLevelRules = listOwnerRules(baseUrl, hosts, '*')
+  const inOneLevel = oneLevelRules.flatMap(([, prefix]) =>
+    ['*', '*/'].map((name) => [`includeIf.hasconfig:remote.*.url:${prefix}${name}.path`, 'git-owner-rules'] as const),
+  )
   const inModules = formatGitFile([
     ...DIRECTORY_GLOBS.map((glob) => [`includeIf.gitdir:**/${glob}.path`, 'git-module-rules'] as const),
     ...everywhere,
@@ -40,23 +42,8 @@ export function formatClientGitFiles(
     // Unlike Terraform, git sends loopback requests to a proxy.
     'git-rules': `${rules}[http "${baseUrl}"]\n\tproxy = ""\n`,
     'git-owner-rules': formatGitFile(oneLevelRules),
-    'git-promisor': formatGitFile([[GIT_PROMISOR_SETTING, 'true']]),
-    'git-terragrunt-rules': formatGitFile(
-      listGitUrlPrefixes(hosts).map(({ prefix }) => includeForRemote(`${prefix}**`, 'git-promisor')),
-    ),
-    'git-module-rules':
-      HOST_RULES +
-      formatGitFile([
-        ...listOwnerRules(baseUrl, hosts, '**'),
-        ...oneLevelRules.map(([, prefix]) => includeForRemote(`${prefix}*`, 'git-owner-rules')),
-        ...TERRAGRUNT_CHECKOUT_INCLUDE_KEYS.map((key) => [key, 'git-terragrunt-rules'] as const),
-      ]),
+    'git-module-rules': HOST_RULES + formatGitFile([...listOwnerRules(baseUrl, hosts, '**'), ...inOneLevel]),
     gitconfig: inModules + SYSTEM_SETTINGS,
     'gitconfig-all': HOST_RULES + inModules + SYSTEM_SETTINGS,
   }
-}
-
-/** Git before 2.36 takes this condition for false. */
-function includeForRemote(urlGlob: string, file: string): GitConfigEntry {
-  return [`includeIf.hasconfig:remote.*.url:${urlGlob}.path`, file]
 }

@@ -66,8 +66,8 @@ describe("the manual's table", () => {
         expect(cells(task, setup), task.title).not.toMatch(/bypasses|differ/)
   })
 
-  test('has no difference at all for real names', () => {
-    for (const task of TASKS) expect(cells(task, 'names'), task.title).toBe('works')
+  test('has no silent difference for real names, whatever the task reads', () => {
+    for (const task of TASKS) expect(cells(task, 'names'), task.title).toMatch(/^(?:works|fails)$/)
   })
 
   test('has a remedy for every difference, and for nothing else', () => {

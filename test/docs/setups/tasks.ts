@@ -37,7 +37,8 @@ const provider = (version: string, source = 'acme/widget') => ({
 })
 const call = (source: string) => ({ 'main.tf': `module "net" {\n  source = "${source}"\n}\n` })
 const unit = (source: string) => ({ 'terragrunt.hcl': `terraform {\n  source = "${source}"\n}\n` })
-const repository = (version: string) => `git::https://${GIT_HOST}/git/acme/net-${version}.git?ref=v1.0.0`
+const repository = (version: string, ref = 'v1.0.0') =>
+  `git::https://${GIT_HOST}/git/acme/net-${version}.git?ref=${ref}`
 const tfr = (host: string) => (version: string) => unit(`tfr://${host}/acme/net/aws?version=${version}`)
 const mirroredProvider = (version: string) => provider(version, `${MIRRORED_PRIVATE_HOST}/acme/widget`)
 const newestProvider = () => ({ ...provider('>= 0.9.0'), 'terragrunt.hcl': '' })
@@ -85,6 +86,10 @@ const withoutHost = (task: Task) => ({
   files: tfr(''),
 })
 const DROP_HOST = 'Use real names. Or write `tfr:///…`, set `TG_TF_DEFAULT_REGISTRY_HOST=HOST`, and use `exec`.'
+const NAME_REF: Remedy = {
+  text: "Name the pull request's ref, as in `?ref=refs/pull/7/head`.",
+  change: (task) => ({ ...task, files: (version) => unit(repository(version, 'refs/pull/7/head')) }),
+}
 const SCAN: Remedy = {
   text: '**In an air gap, Trivy skips the module and exits with 0.** Use real names, or [run `init` first](#security-scanners).',
   setups: ['names'],
@@ -170,6 +175,12 @@ export const TASKS: readonly Task[] = [
     title: "Terragrunt's content store: a git source",
     script: 'TG_EXPERIMENT=cas terragrunt init',
     files: (version) => unit(repository(version)),
+  },
+  {
+    title: "Terragrunt's content store: a commit that is only in a pull request",
+    script: 'TG_EXPERIMENT=cas terragrunt init',
+    files: (version) => unit(repository(version, `\${get_env("PULL_COMMIT")}`)),
+    remedies: Object.fromEntries(['mirror', 'host', 'exec', 'sidecar', 'names'].map((setup) => [setup, NAME_REF])),
   },
   {
     title: "Terragrunt's provider cache: a provider",

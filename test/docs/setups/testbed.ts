@@ -47,6 +47,7 @@ interface Run {
 /** An origin, and mirrors that ban its newest versions. The oracle is an origin that never had those versions. */
 export class SetupsTestbed implements AsyncDisposable {
   readonly #opened = new AsyncDisposableStack()
+  readonly #pullCommits = new Map<string, string>()
   readonly #started = new Map<string, Promise<unknown>>()
 
   /** Runs a task with the origin blocked, and again with the origin reachable. `output` explains the verdict. */
@@ -98,7 +99,8 @@ export class SetupsTestbed implements AsyncDisposable {
     const lock = task.locks && { [LOCK_FILE]: await this.#getLockFile(task.locks(version), client) }
     const cwd = await laptop.project({ ...task.files(version), ...lock })
     await via?.setup.connect(laptop, via.site)
-    const env = { SIDECAR: via?.site.sidecar.url, PRIVATE_TOKEN }
+    const PULL_COMMIT = this.#pullCommits.get(`${via !== undefined} ${version}`) ?? 'main'
+    const env = { SIDECAR: via?.site.sidecar.url, PRIVATE_TOKEN, PULL_COMMIT }
     const run = (...command: string[]) =>
       waitForProcessResult(laptop.start(['timeout', '100', ...command], { cwd, env }))
     const { code, stdout, stderr } = await run(...(via?.setup.wrapper ?? []), 'sh', '-ec', task.script)
@@ -128,7 +130,13 @@ export class SetupsTestbed implements AsyncDisposable {
       const options = { hosts: [...MIRRORED_HOSTS, PRIVATE_HOST], tokens: TOKENS }
       const testbed = this.#opened.use(await GitTestbed.open(options))
       for (const version of [OLD, ALLOWED, ...(hasBanned ? [BANNED] : [])]) {
-        await testbed.publish(`net-${version}`, { 'net.tf': `# ${version}\n`, 'finding/main.tf': `${OPEN_SSH}` })
+        const repository = await testbed.publish(`net-${version}`, {
+          'net.tf': `# ${version}\n`,
+          'finding/main.tf': `${OPEN_SSH}`,
+        })
+        const commit = repository.git('commit-tree', 'HEAD^{tree}', '-p', 'HEAD', '-m', 'A pull request')
+        repository.git('update-ref', 'refs/pull/7/head', commit)
+        this.#pullCommits.set(`${hasBanned} ${version}`, commit)
         for (const host of version === BANNED ? REGISTRIES : [...REGISTRIES, PRIVATE_HOST]) {
           await testbed.origin.publish({ provider: `${host}/acme/widget`, version })
           const { body } = await createZipArchive({
