@@ -49,8 +49,10 @@ export async function diagnoseResponsesAtBaseUrl(
 }
 
 /** The base URL, or else the URL of the mirror that runs on this machine. */
-export function findClientFacingUrl({ config: { listen }, baseUrl, isRunning }: DoctorContext): URL | undefined {
-  if (baseUrl !== undefined) return baseUrl
+export function findClientFacingUrl({ config, baseUrl, isRunning }: DoctorContext): URL | undefined {
+  const { listen, transparent } = config
+  // Clients of the real names do not use the main listener, and need not trust its CA.
+  if (baseUrl !== undefined || transparent !== undefined) return baseUrl
   const isLocal = ['127.0.0.1', '::1', '0.0.0.0', '::', 'localhost'].includes(listen.host)
   if (!isRunning || listen.tls === 'off' || listen.port === 0 || !isLocal || 'certFile' in listen.tls) return undefined
   return new URL(`https://localhost:${listen.port}/`)

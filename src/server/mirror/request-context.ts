@@ -2,6 +2,9 @@ import { createDeadline, type Deadline } from '../../base/concurrency/deadline.t
 import type { MirrorError } from '../../base/errors.ts'
 import { METADATA_SERVING_DEADLINE_MS } from '../../terraform/protocol/metadata-timeout.ts'
 
+/** See `RequestContext.isImpatient`. */
+export const IMPATIENT_WAIT_MS = 3_000
+
 /** The deadline, hops and options of the request that a use case is serving. */
 export interface RequestContext {
   /** When the caller must have a response. Work that others may want continues after it. */
@@ -12,7 +15,7 @@ export interface RequestContext {
   readonly cancelSignal?: AbortSignal
   /** The caller only checks the mirror, and installs nothing. */
   readonly isProbe?: boolean
-  /** The caller may give up before the deadline. */
+  /** The caller gives up before the deadline, so it gets a usable response after `IMPATIENT_WAIT_MS` if there is one. */
   readonly isImpatient?: boolean
   /** A version list from before this time is fetched again, even if it is fresh. Milliseconds since 1970. */
   readonly listedSince?: number

@@ -18,7 +18,7 @@ import type { UpstreamRequestContext } from '../upstream/provider-upstream.ts'
 import type { ForegroundOriginFetchCounter } from './client-fetch-tracker.ts'
 import { createFreshnessCheck, type FreshnessSettingsLookup, withGraceForAge } from './freshness.ts'
 import { createDeadlineBoundRevalidation, toAwaitedItem } from './origin-wait.ts'
-import type { RequestContext, ValueWithCacheOutcome } from './request-context.ts'
+import { IMPATIENT_WAIT_MS, type RequestContext, type ValueWithCacheOutcome } from './request-context.ts'
 import { deserializeMirrorError, serializeMirrorError } from './stored-error.ts'
 import type { AllowedUpstreamSources } from './upstreams.ts'
 
@@ -183,10 +183,11 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     if (at < fromMs) times.freshForMs = 0
     if (cached && !isEnough(unwrapList(cached.value))) times.graceMs = times.deadlineMs - BUCKET_RESERVE_MS
     const parent = this.#parts.sources?.parentOf?.(address.hostname)
-    const limits = { graceMs: times.graceMs, maxMs: times.deadlineMs - PARENT_RESERVE_MS }
+    const maxMs = context.isImpatient ? IMPATIENT_WAIT_MS : times.deadlineMs - PARENT_RESERVE_MS
+    if (context.isImpatient) times.graceMs = Math.min(times.graceMs, maxMs)
     const { value, ...result } = await this.#revalidator.get(key, cached, times, {
       ...this.#refresh(address, context),
-      wait: parent && ((done, ageMs) => parent.waitFor(done, { ...limits, ageMs })),
+      wait: parent && ((done, ageMs) => parent.waitFor(done, { graceMs: times.graceMs, maxMs, ageMs })),
     })
     const current = result.outcome === 'hit' && { isCurrent: createFreshnessCheck(at, times.freshForMs, now) }
     return { ...result, ...current, value: unwrapList(value) }

@@ -86,10 +86,7 @@ const withoutHost = (task: Task) => ({
   files: tfr(''),
 })
 const DROP_HOST = 'Use real names. Or write `tfr:///…`, set `TG_TF_DEFAULT_REGISTRY_HOST=HOST`, and use `exec`.'
-const NAME_REF: Remedy = {
-  text: "Name the pull request's ref, as in `?ref=refs/pull/7/head`.",
-  change: (task) => ({ ...task, files: (version) => unit(repository(version, 'refs/pull/7/head')) }),
-}
+const ADD_REF: Remedy = { text: 'Give the commit a branch or a tag.' }
 const SCAN: Remedy = {
   text: '**In an air gap, Trivy skips the module and exits with 0.** Use real names, or [run `init` first](#security-scanners).',
   setups: ['names'],
@@ -180,7 +177,7 @@ export const TASKS: readonly Task[] = [
     title: "Terragrunt's content store: a commit that is only in a pull request",
     script: 'TG_EXPERIMENT=cas terragrunt init',
     files: (version) => unit(repository(version, `\${get_env("PULL_COMMIT")}`)),
-    remedies: Object.fromEntries(['mirror', 'host', 'exec', 'sidecar', 'names'].map((setup) => [setup, NAME_REF])),
+    remedies: Object.fromEntries(['mirror', 'host', 'exec', 'sidecar', 'names'].map((setup) => [setup, ADD_REF])),
   },
   {
     title: "Terragrunt's provider cache: a provider",

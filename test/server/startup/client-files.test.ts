@@ -43,7 +43,7 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
   const STORE = 'store/git/0123456789abcdef/repo'
 
   /** Where git would fetch and push `PREFIX/net`, if the job has a rule for `rule`. Git connects to nothing. */
-  async function resolve(prefix: string, rule: string, file: string, checkout = '.terraform/modules/m') {
+  async function resolve(prefix: string, rule: string, file: string, checkout = '.terraform/modules/m', name = 'net') {
     await using directory = await mkdtempDisposable(join(tmpdir(), 'test-git-rules-'))
     const cwd = directory.path
     const set = [`clientConfigDir=${cwd}`, 'listen.tls=off', `git=${JSON.stringify(HOSTS)}`]
@@ -54,7 +54,7 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
     git('config', '--global', `url.${JOB}.insteadOf`, rule)
     // Terragrunt's content store fetches by URL.
     if (checkout === STORE) return [git('-C', checkout, 'ls-remote', '--get-url', `${prefix}/net`).trim()]
-    git('-C', checkout, 'remote', 'add', 'origin', `${prefix}/net`)
+    git('-C', checkout, 'remote', 'add', 'origin', `${prefix}/${name}`)
     return git('-C', checkout, 'remote', '-v').match(/(?<=\t)\S+/g)
   }
 
@@ -84,6 +84,11 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
   ])('for %s wins, because include does not name that whole owner', async (owner) => {
     const prefix = `https://${owner}`
     for (const rule of [prefix, `${prefix}/`]) expect((await resolve(prefix, rule, 'gitconfig'))?.[0]).toContain(JOB)
+  })
+
+  test('for an owner leaves a source with a final slash to the sidecar', async () => {
+    const owner = 'https://git.test/acme'
+    expect((await resolve(owner, owner, 'gitconfig', undefined, 'net/'))?.[0]).toContain('http://127.0.0.1:8443/')
   })
 
   test("for an owner at GitHub leaves Terragrunt's content store to the sidecar too", async () => {

@@ -7,6 +7,7 @@ import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnosti
 import { HOPS_HEADER, parseHopsHeader } from '../../../terraform/protocol/hops.ts'
 import type { RequestContext } from '../../mirror/request-context.ts'
 import type { HonoNodeEnv } from './request-log-context.ts'
+import { isTrivyUserAgent } from './user-agent.ts'
 
 /** Clients have no timeout for a module archive, so this is the longest that fetching one may take. */
 const MODULE_ARCHIVE_TIMEOUT_MS = 15 * 60_000
@@ -28,7 +29,8 @@ export function createClientRequestContext(
 ): RequestContext {
   const hops = parseHopsHeader(context.req.header(HOPS_HEADER))
   const isProbe = context.req.header(DIAGNOSTIC_REQUEST_HEADER) !== undefined
-  if (!hops.includes(instanceId)) return { deadline: createDeadline(deadlineMs()), hops, isProbe }
+  const isImpatient = isTrivyUserAgent(context.req.header('user-agent'))
+  if (!hops.includes(instanceId)) return { deadline: createDeadline(deadlineMs()), hops, isProbe, isImpatient }
   throw new MirrorError(
     'MIRROR_LOOP',
     `the mirrors form a loop: ${[...hops, instanceId].join(' -> ')}; correct the origins of one of them`,

@@ -34,6 +34,11 @@ export function isGoUserAgent(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('Go-http-client/') === true
 }
 
+/** True for Trivy, which waits 5 seconds for a module's versions or location, and then skips the module. */
+export function isTrivyUserAgent(userAgent: string | undefined): boolean {
+  return userAgent?.startsWith('trivy/') === true
+}
+
 /** True for git, which prints the body of an error only if it is plain text. */
 export function isGitUserAgent(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('git/') === true

@@ -75,11 +75,11 @@ export function createModuleRegistryRoutes(
   routes.get('/:hostname/:namespace/:name/:system/:version/download', async (context) => {
     const logContext = recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
-    const { value, outcome, reason } = await modules.locate(getCallerAccessView(context), id, {
-      ...createClientRequestContext(context, parts),
-      // Trivy skips a module if this response takes 5 seconds.
-      isImpatient: parts.isTransparent === true,
-    })
+    const { value, outcome, reason } = await modules.locate(
+      getCallerAccessView(context),
+      id,
+      createClientRequestContext(context, parts),
+    )
     const signed = signLinkForCaller(context, formatLinkScope(id, value.digest))
     logContext.outcome = outcome
     if (reason !== undefined) logContext.error = reason

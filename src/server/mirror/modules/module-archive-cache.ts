@@ -9,7 +9,12 @@ import { formatModuleAddress } from '../../../terraform/protocol/module-address.
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { BlobStore, OpenBlobHandle } from '../../store/blob-store.ts'
-import type { CacheOutcome, RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
+import {
+  type CacheOutcome,
+  IMPATIENT_WAIT_MS,
+  type RequestContext,
+  type ValueWithCacheOutcome,
+} from '../request-context.ts'
 import { notCachedError } from '../upstreams.ts'
 import type { ModuleFetchRequest } from './module-fetcher.ts'
 import type { FleetModuleSync, ModuleOriginFetchSteps } from './module-fleet.ts'
@@ -21,8 +26,6 @@ import type { ModuleStore } from './module-store.ts'
 const FAILURE_TTL_MS = 10_000
 /** The maximum number of attempts to open an archive, which is fetched again if it was evicted in between. */
 const MAX_OPEN_ATTEMPTS = 3
-/** How long an impatient caller waits for an archive's digest. Another mirror is one, because of its own client. */
-const SHORT_DIGEST_WAIT_MS = 3_000
 
 export interface ModuleArchiveCacheParts extends ModuleRefCheckerParts {
   readonly moduleStore: ModuleStore
@@ -295,8 +298,9 @@ export class ModuleArchiveCache {
 
 /** Resolves when a caller should get a location without a digest, although its deadline has not passed. */
 async function whenLocationIsEnough({ delayed, located }: FetchProgress, context: RequestContext): Promise<void> {
+  // Another mirror is impatient too, because its own client's deadline ends before ours does.
   if (context.hops.length === 0 && !context.isImpatient) return await delayed.promise
-  const waited = delay(SHORT_DIGEST_WAIT_MS, undefined, { ref: false })
+  const waited = delay(IMPATIENT_WAIT_MS, undefined, { ref: false })
   await Promise.race([delayed.promise, Promise.all([located.promise, waited])])
 }
 

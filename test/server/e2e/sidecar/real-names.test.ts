@@ -34,11 +34,15 @@ const HOSTS = [REGISTRY_HOST, OTHER, RELEASES, KEY_HOST]
 const MODULES = `${REGISTRY_HOST}/v1/modules/acme`
 const DISCOVERY = `${REGISTRY_HOST}/.well-known/terraform.json`
 const run = promisify(execFile)
+/** The limit only ends a failing test. Its sidecar would otherwise wait for minutes. */
+const asTrivy = () => ({ headers: { 'user-agent': 'trivy/0.70.0' }, signal: AbortSignal.timeout(30_000) })
 
 const shared = new AsyncDisposableStack()
 let testbed: GitTestbed
 let site: TestReleaseSite
 let proxy: TestReverseProxy
+/** The parent does not respond to these requests. */
+let heldPath: RegExp | undefined
 let sidecar: Awaited<ReturnType<typeof start>>
 
 /** `get` requests `HOST/PATH` as if that name resolved to the mirror. */
@@ -107,7 +111,8 @@ describe.runIf(hasPrograms('git', 'curl', 'openssl'))('a sidecar with real names
     await testbed.publish('net')
     const policy = { versions: { [`${REGISTRY_HOST}/acme/net/aws`]: '!= 2.0.0' } }
     const parent = shared.use(await testbed.start({ listen: { port: 0, tls: 'off' }, programs: site.programs, policy }))
-    proxy = shared.use(await startReverseProxy({ prefix: '', target: parent.url }))
+    const intercept = (path: string) => heldPath?.test(path) === true
+    proxy = shared.use(await startReverseProxy({ prefix: '', target: parent.url, intercept }))
     sidecar = shared.use(await start())
   })
   afterAll(() => shared.disposeAsync())
@@ -146,9 +151,19 @@ describe.runIf(hasPrograms('git', 'curl', 'openssl'))('a sidecar with real names
     const patient = await startForTest({ upstream: { metadataTimeout: '2m' } })
     const held = Promise.withResolvers<void>()
     testbed.origin.fault({ when: ({ url }) => url === '/slow.zip' }, { until: held.promise })
-    const signal = AbortSignal.timeout(60_000)
-    const { headers } = await patient.get(`${MODULES}/slow/aws/1.0.0/download`, { signal }).finally(held.resolve)
+    const { headers } = await patient.get(`${MODULES}/slow/aws/1.0.0/download`, asTrivy()).finally(held.resolve)
     expect((await patient.get(String(headers['x-terraform-get']))).status).toBe(200)
+  })
+
+  test('sends Trivy the cached versions while the parent waits for its origin', async () => {
+    const patient = await startForTest({ upstream: { metadataTimeout: '2m' }, freshness: { versions: '0s' } })
+    const versions = `${MODULES}/net/aws/versions`
+    await patient.get(versions)
+    heldPath = /\/versions$/
+    onTestFinished(() => {
+      heldPath = undefined
+    })
+    expect((await patient.get(versions, asTrivy())).headers['terramirror-cache']).toBe('stale')
   })
 
   test("serves Terraform's release site and its key", async () => {
