@@ -15,7 +15,7 @@ export interface RequestContext {
   readonly cancelSignal?: AbortSignal
   /** The caller only checks the mirror, and installs nothing. */
   readonly isProbe?: boolean
-  /** The caller gives up before the deadline, so it gets a usable response after `IMPATIENT_WAIT_MS` if there is one. */
+  /** The caller gives up before the deadline. It gets any usable response after `IMPATIENT_WAIT_MS`. */
   readonly isImpatient?: boolean
   /** A version list from before this time is fetched again, even if it is fresh. Milliseconds since 1970. */
   readonly listedSince?: number
