@@ -75,9 +75,9 @@ export function validateTransparentSettings(config: TransparentSettings, report:
       matchConfiguredOrigin(Object.keys(config.origins), host) !== undefined ||
       Object.hasOwn(config.git, host) ||
       (config.programs && PROGRAM_SITE_HOSTS.includes(host))
-    const section = PROGRAM_SITE_HOSTS.includes(host) ? '"programs: {}"' : 'it to "origins" or "git"'
+    const remedy = 'add it to "origins" or "git", or add "programs: {}" for a release site'
     if (host === parentHost)
       report(['transparent', 'hosts'], `${host} is the host of parent.url, which must not lead here; remove it`)
-    else if (!isServed) report(['transparent', 'hosts'], `this mirror does not serve ${host}; add ${section}`)
+    else if (!isServed) report(['transparent', 'hosts'], `this mirror does not serve ${host}; ${remedy}`)
   }
 }

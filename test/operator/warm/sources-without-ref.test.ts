@@ -16,7 +16,7 @@ test.runIf(findGitHttpBackend())('warm notes git sources without a ref, and stil
     'a/main.tf': formatModuleCalls({ leaf: { source: `${LEAF}?depth=1` } }),
     'b/terragrunt.hcl': `terraform {\n  source = "${LEAF}"\n}\n`,
     'c/main.tf': formatModuleCalls({ first: { source: OUTER }, second: { source: OUTER } }),
-    'd/main.tf': formatModuleCalls({ leaf: { source: LEAF } }),
+    'd/main.tf': formatModuleCalls({ leaf: { source: `${LEAF}?sshkey=s3cret` } }),
   })
   const warm = (...args: string[]) => runAdminCommand(mirror, 'warm', '--strict', ...args)
 
@@ -26,6 +26,7 @@ test.runIf(findGitHttpBackend())('warm notes git sources without a ref, and stil
   expect(stderr).not.toContain('incomplete')
 
   const { coverage } = JSON.parse((await warm(directory.path, '--json')).stdout)
+  expect(stdout + JSON.stringify(coverage)).not.toContain('s3cret')
   expect(coverage.withoutRefCount).toBe(4)
   expect(coverage.withoutRef.map(({ file }: { file: string }) => file)).toEqual([
     'a/main.tf',
