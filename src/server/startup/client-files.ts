@@ -32,5 +32,7 @@ function formatFiles({ listen, origins, git, transparent, clientConfigDir = '' }
   const realNames = transparent?.listen.tls === 'auto' ? transparent.hosts.filter((host) => host in git) : []
   const caFile = JSON.stringify(join(clientConfigDir, CA_CERTIFICATE_FILE))
   const trust = realNames.map((host) => [`http.https://${host}/.sslCAInfo`, caFile] as const)
-  return { 'cli.tfrc': formatClientConfiguration(cli), ...formatClientGitFiles(baseUrl, git, trust) }
+  // Trivy silently skips a module that the sidecar lacks, so its clones are redirected only along with the registries.
+  const trivy = transparent ? [['includeIf.gitdir:**/.aqua/cache/.path', 'git-module-rules'] as const] : []
+  return { 'cli.tfrc': formatClientConfiguration(cli), ...formatClientGitFiles(baseUrl, git, [...trust, ...trivy]) }
 }

@@ -8,18 +8,16 @@ import {
 
 /** Both git files replace the system gitconfig. Git uses the first of two rules for a prefix, so this comes last. */
 const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
-/** Trivy clones git modules itself, and skips those that it cannot reach. */
-const DIRECTORY_GLOBS = [...MODULE_INSTALL_DIRECTORY_GLOBS, '.aqua/cache/']
 const HOST_RULES = '[include]\n\tpath = git-rules\n'
 
 /**
- * A sidecar's `gitconfig` and `gitconfig-all`, after the files that they include, by name. `everywhere` applies in
- * every directory.
+ * A sidecar's `gitconfig` and `gitconfig-all`, after the files that they include, by name. Both also get the
+ * settings in `more`.
  */
 export function formatClientGitFiles(
   baseUrl: string,
   hosts: MirroredGitHosts,
-  everywhere: readonly GitConfigEntry[],
+  more: readonly GitConfigEntry[],
 ): Record<string, string> {
   const rules = formatGitClientConfiguration({
     client: 'terraform',
@@ -35,8 +33,8 @@ export function formatClientGitFiles(
     ['*', '*/'].map((name) => [`includeIf.hasconfig:remote.*.url:${prefix}${name}.path`, 'git-owner-rules'] as const),
   )
   const inModules = formatGitFile([
-    ...DIRECTORY_GLOBS.map((glob) => [`includeIf.gitdir:**/${glob}.path`, 'git-module-rules'] as const),
-    ...everywhere,
+    ...MODULE_INSTALL_DIRECTORY_GLOBS.map((glob) => [`includeIf.gitdir:**/${glob}.path`, 'git-module-rules'] as const),
+    ...more,
   ])
   return {
     // Unlike Terraform, git sends loopback requests to a proxy.

@@ -10,7 +10,8 @@ export interface Site {
   readonly mirror: TestMirror
   /** Its parent is `mirror`. */
   readonly sidecar: TestMirror
-  /** Where the sidecar serves the registries under their real names. */
+  /** Another such sidecar, which serves the registries under their real names at `portByHost`. */
+  readonly transparent: TestMirror
   readonly portByHost: Readonly<Record<string, number>>
   readonly token: string | undefined
   /** The output of `terramirror client-config`, for the user's client and token. */
@@ -47,9 +48,9 @@ export const SETUPS: Record<SetupName, Setup> = {
   names: {
     title: 'real names',
     hasRealNames: true,
-    async connect(laptop, { sidecar }) {
-      await laptop.write({ 'certs/ca.pem': await readFile(join(sidecar.directory, 'client/ca.pem'), 'utf8') })
-      useGitRules(laptop.env, sidecar)
+    async connect(laptop, { transparent }) {
+      await laptop.write({ 'certs/ca.pem': await readFile(join(transparent.directory, 'client/ca.pem'), 'utf8') })
+      useGitRules(laptop.env, transparent)
     },
   },
 }

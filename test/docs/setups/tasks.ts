@@ -218,5 +218,7 @@ export const TASKS: readonly Task[] = [
     title: 'Trivy: a git module',
     script: SCAN_SCRIPT,
     files: (version) => call(repository(version).replace('?', '//finding?')),
+    ignoresCliConfig: true,
+    remedies: { sidecar: SCAN },
   },
 ]

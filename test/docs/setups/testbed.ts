@@ -198,19 +198,24 @@ export class SetupsTestbed implements AsyncDisposable {
     const tokenFile = testbed.newPath()
     if (token) await writeFile(tokenFile, token)
     const realPort = await freePort()
-    const sidecar = await startMirror({
-      origin: { hosts: [], address: '', caPem: mirror.caPem },
-      config: {
-        listen: { port: await freePort(), tls: 'off' },
-        clientConfigDir: './client',
-        transparent: { hosts: REGISTRIES, listen: { port: realPort } },
-        parent: { url: mirror.url, caFile: './origin-ca.pem', ...(token && { tokenFile }) },
-        origins: Object.fromEntries(REGISTRIES.map((host) => [host, {}])),
-        git: { [GIT_HOST]: { include } },
-      },
-    })
+    const startSidecar = async (more: object) =>
+      this.#opened.use(
+        await startMirror({
+          origin: { hosts: [], address: '', caPem: mirror.caPem },
+          config: {
+            listen: { port: await freePort(), tls: 'off' },
+            clientConfigDir: './client',
+            ...more,
+            parent: { url: mirror.url, caFile: './origin-ca.pem', ...(token && { tokenFile }) },
+            origins: Object.fromEntries(REGISTRIES.map((host) => [host, {}])),
+            git: { [GIT_HOST]: { include } },
+          },
+        }),
+      )
+    const sidecar = await startSidecar({})
+    const transparent = await startSidecar({ transparent: { hosts: REGISTRIES, listen: { port: realPort } } })
     const portByHost = Object.fromEntries(REGISTRIES.map((host) => [host, realPort]))
-    return { mirror, sidecar: this.#opened.use(sidecar), portByHost }
+    return { mirror, sidecar, transparent, portByHost }
   }
 
   #once<T>(key: object, start: () => Promise<T>): Promise<T> {
