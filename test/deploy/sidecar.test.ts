@@ -18,7 +18,7 @@ const readGuide = (heading: string) => readDocsCodeBlocks('sidecar.md', 'yaml', 
 const [values, access, seedValues] = readGuide('With a')
 const [sidecarLines, actionsValues, podAdditions, runnerAdditions] = readGuide('GitLab Runner')
 const [, openShift] = readGuide('Pod Security')
-const ORIGINS = { origins: [REGISTRY_HOST], git: { [REGISTRY_HOST]: { include: ['git/acme/*'] } } }
+const ORIGINS = { origins: [REGISTRY_HOST], git: { [REGISTRY_HOST]: { include: ['git/acme/**'] } } }
 const REPOSITORY = `https://${REGISTRY_HOST}/git/acme/leaf.git`
 const ROOT_MODULE = {
   'versions.tf': formatProviderRequirement('widget'),

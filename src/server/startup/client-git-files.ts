@@ -26,12 +26,6 @@ export function formatClientGitFiles(
     hosts,
     hasPrivateCa: false,
   })
-  // `acme/*` leaves out subgroups, which a job may fetch with its own rule. Only a condition can tell them apart,
-  // and git before 2.36 takes it for false.
-  const oneLevelRules = listOwnerRules(baseUrl, hosts, '*')
-  const inOneLevel = oneLevelRules.flatMap(([, prefix]) =>
-    ['*', '*/'].map((name) => [`includeIf.hasconfig:remote.*.url:${prefix}${name}.path`, 'git-owner-rules'] as const),
-  )
   const inModules = formatGitFile([
     ...MODULE_INSTALL_DIRECTORY_GLOBS.map((glob) => [`includeIf.gitdir:**/${glob}.path`, 'git-module-rules'] as const),
     ...more,
@@ -39,8 +33,7 @@ export function formatClientGitFiles(
   return {
     // Unlike Terraform, git sends loopback requests to a proxy.
     'git-rules': `${rules}[http "${baseUrl}"]\n\tproxy = ""\n`,
-    'git-owner-rules': formatGitFile(oneLevelRules),
-    'git-module-rules': HOST_RULES + formatGitFile([...listOwnerRules(baseUrl, hosts, '**'), ...inOneLevel]),
+    'git-module-rules': HOST_RULES + formatGitFile(listOwnerRules(baseUrl, hosts)),
     gitconfig: inModules + SYSTEM_SETTINGS,
     'gitconfig-all': HOST_RULES + inModules + SYSTEM_SETTINGS,
   }

@@ -33,7 +33,10 @@ export const INSTALLED_MODULE_CHECKOUT_GLOBS = [
   'terragrunt-cas-fetch-*',
 ]
 
-/** At these hosts, `OWNER/*` covers everything of that owner. */
+/**
+ * At these hosts, `OWNER/*` covers everything of that owner. Elsewhere, a job may fetch subgroups with its own rule.
+ * `includeIf.hasconfig` could tell them apart, but makes git fail if any other conditional file names a remote.
+ */
 const HOSTS_WITHOUT_SUBGROUPS = ['github.com', 'bitbucket.org']
 
 /** An alternative URL prefix of a git host. It stands for `path` below `https://HOST/`. */
@@ -68,18 +71,18 @@ export function listInsteadOfRules(baseUrl: string, hosts: MirroredGitHosts): Gi
 }
 
 /**
- * Repeats the fetch rules of `listInsteadOfRules` for each owner that `include` names as `OWNER/` plus `wildcard`. The
- * longest prefix wins in git, so a job's rule that adds a token for its organization would override the host's rule.
+ * Repeats the fetch rules of `listInsteadOfRules` for each owner that `include` covers whole. The longest prefix wins in
+ * git, so a job's rule that adds a token for its organization would override the host's rule.
  */
-export function listOwnerRules(baseUrl: string, hosts: MirroredGitHosts, wildcard: '*' | '**'): GitConfigEntry[] {
+export function listOwnerRules(baseUrl: string, hosts: MirroredGitHosts): GitConfigEntry[] {
   const rules = listGitUrlPrefixes(hosts)
   return rules.flatMap(({ prefix, host, path }) => {
     const start = gitSshPathPrefixToHttps(host, path)
     const longer = rules.filter((rule) => rule.prefix.length > prefix.length)
     return (hosts[host]?.include ?? [])
       .map((pattern) => (HOSTS_WITHOUT_SUBGROUPS.includes(host) ? pattern.replace(/\/\*$/, '/**') : pattern))
-      .filter((pattern) => /^[^*]+\/(\*+)$/.exec(pattern)?.[1] === wildcard)
-      .map((pattern) => encodeURI(pattern.slice(0, -wildcard.length)).replaceAll('%25', '%'))
+      .filter((pattern) => /^[^*]+\/\*\*$/.test(pattern))
+      .map((pattern) => encodeURI(pattern.slice(0, -2)).replaceAll('%25', '%'))
       .flatMap((owner) => (owner.startsWith(start) ? owner.slice(start.length) : []))
       .filter((rest) => !longer.some((rule) => (prefix + rest).startsWith(rule.prefix)))
       .map((rest): GitConfigEntry => [`url.${baseUrl}git/${host}/${path}${rest}.insteadOf`, prefix + rest])

@@ -32,7 +32,9 @@ test.each([
 describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
   const HOSTS = {
     'git.test': {
-      include: ['acme/*', 'deep/**', 'part/tf-*', 'top/sub/*', 'scm/ops/*', 'old/team/*', 'A b/*', 'c%23d/*'],
+      include: ['acme', 'deep', 'top/sub', 'scm/ops', 'old/team', 'A b', 'c%23d']
+        .map((owner) => `${owner}/**`)
+        .concat('part/tf-*', 'flat/*'),
       aliases: [{ prefix: 'https://git.test/old/', path: 'deep/' }],
     },
     'github.com': { include: ['acme/*'] },
@@ -52,10 +54,13 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
     const git = (...args: string[]) => execFileSync('git', args, { cwd, env, encoding: 'utf8', stdio: 'pipe' })
     git('init', '--template=', checkout)
     git('config', '--global', `url.${JOB}.insteadOf`, rule)
+    // Git rejects such a file as soon as any other file has a condition on remote URLs.
+    git('config', '--file', 'remotes', 'remote.upstream.url', JOB)
+    git('config', '--global', 'includeIf.gitdir:**.path', join(cwd, 'remotes'))
     // Terragrunt's content store fetches by URL.
     if (checkout === STORE) return [git('-C', checkout, 'ls-remote', '--get-url', `${prefix}/net`).trim()]
     git('-C', checkout, 'remote', 'add', 'origin', `${prefix}/${name}`)
-    return git('-C', checkout, 'remote', '-v').match(/(?<=\t)\S+/g)
+    return git('-C', checkout, 'remote', '-v').match(/(?<=origin\t)\S+/g)
   }
 
   test.each([
@@ -76,6 +81,7 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
 
   test.each([
     'git.test/part',
+    'git.test/flat',
     'git.test/top',
     'git.test/acme-labs',
     'git.test/Acme',
@@ -86,19 +92,14 @@ describe.runIf(hasPrograms('git'))("a job's own git rule", () => {
     for (const rule of [prefix, `${prefix}/`]) expect((await resolve(prefix, rule, 'gitconfig'))?.[0]).toContain(JOB)
   })
 
-  test('for an owner leaves a source with a final slash to the sidecar', async () => {
-    const owner = 'https://git.test/acme'
-    expect((await resolve(owner, owner, 'gitconfig', undefined, 'net/'))?.[0]).toContain('http://127.0.0.1:8443/')
-  })
-
   test("for an owner at GitHub leaves Terragrunt's content store to the sidecar too", async () => {
     const owner = 'https://github.com/acme'
     expect(await resolve(owner, owner, 'gitconfig', STORE)).toEqual(['http://127.0.0.1:8443/git/github.com/acme/net'])
   })
 
   test('for an owner still fetches the subgroups that include leaves out', async () => {
-    for (const rule of ['https://git.test/acme', 'https://git.test/acme/'])
-      expect((await resolve('https://git.test/acme/sub', rule, 'gitconfig'))?.[0]).toContain(JOB)
+    for (const rule of ['https://git.test/flat', 'https://git.test/flat/'])
+      expect((await resolve('https://git.test/flat/sub', rule, 'gitconfig'))?.[0]).toContain(JOB)
     const [url] = (await resolve('https://git.test/deep/sub', 'https://git.test/deep/', 'gitconfig')) ?? []
     expect(url).toBe('http://127.0.0.1:8443/git/git.test/deep/sub/net')
   })
