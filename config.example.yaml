@@ -37,6 +37,7 @@ mode: online # online, or sealed for air-gapped networks: fetches nothing; serve
 #trustedExportKeys: [./export-keys.asc] # one must sign each import and seed; OpenPGP files or armored keys
 # A sidecar in an air-gapped subnet has either a seed or a parent; see docs/sidecar.md.
 #seed: /seed # an export, or a directory of exports, to import before the mirror is ready; implies mode: sealed
+#seedInPlace: false # leaves each archive in the seed until it is first used
 #parent: # another Terramirror, from which everything is fetched
   #url: https://mirror.example.com/ # the parent's URL
   #caFile: ./parent-ca.pem # trusted in addition to the public roots

@@ -155,6 +155,11 @@ export function createConfigSectionsSchema(directory: string) {
       description: 'An export, or a directory of exports, that a [sidecar](sidecar.md) imports before it is ready.',
       example: '/seed',
     }),
+    seedInPlace: booleanSettingSchema()
+      .prefault(false)
+      .describe(
+        'Leaves each archive [in the seed](sidecar.md#with-a-seed) until it is first used, instead of copying all at the start.',
+      ),
     trustedExportKeys: trustedExportKeysSchema(directory),
     parent: parentSectionSchema(path)
       .exactOptional()

@@ -18,7 +18,8 @@ export function parentSectionSchema(path: FilePathSchema) {
   })
 }
 
-interface SidecarSettings extends Partial<Record<'seed' | 'parent' | 'clientConfigDir' | 'mode' | 'shared', unknown>> {
+interface SidecarSettings
+  extends Partial<Record<'seed' | 'seedInPlace' | 'parent' | 'clientConfigDir' | 'mode' | 'shared', unknown>> {
   readonly listen: { readonly host: string; readonly port: number; readonly tls: unknown }
 }
 
@@ -30,9 +31,11 @@ export function validateSidecarSettings(config: SidecarSettings, report: ReportC
       ['clientConfigDir'],
       'is for clients on this machine; set "listen: { host: 127.0.0.1, tls: off }", with a fixed port',
     )
+  if (config.seedInPlace && !config.seed && !config.shared)
+    report(['seedInPlace'], 'needs "seed"; set both, or neither')
   const conflicts = [
     ['seed', config.parent, 'parent, because a mirror with a seed fetches nothing; remove one of them'],
-
+    ['seedInPlace', config.shared, 'shared, because the bucket needs every archive; remove it'],
     [
       'seed',
       config.shared,

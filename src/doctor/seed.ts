@@ -6,6 +6,7 @@ import { pluralize } from '../base/plural.ts'
 import { describeSkippedSeedItems, skipsSeedItem, suggestOriginAndGitSettings } from '../config/unlisted-sources.ts'
 import { prepareExportVerification } from '../server/startup/signed-export.ts'
 import { unpackExportArchive } from '../server/store/disk/export-archive.ts'
+import { indexExport } from '../server/store/disk/export-index.ts'
 import { recordFilePath } from '../server/store/disk/record-path.ts'
 import {
   findImportedSeedFile,
@@ -25,7 +26,7 @@ const RETRY = 'Correct that. If the mirror does not retry by itself, send SIGHUP
 
 /**
  * Whether the seed is imported. Each file's signature is verified. New files are also checked for damage and unlisted
- * hosts. Items are not verified.
+ * hosts, and files in place for damage. Items are not verified.
  */
 export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSignal): Promise<DoctorFinding[]> {
   const { config, isRunning, otherUser } = context
@@ -85,7 +86,9 @@ async function inspect(seed: string, record: SeedImportRecord, { config, now }: 
     try {
       const file = await statSeedFile(path)
       const read = () => readSeedFile(file, signal)
-      const known = await findImportedSeedFile(record, file, read)
+      const index = config.seedInPlace ? await indexExport(file, signal) : undefined
+      const known = await findImportedSeedFile(record, file, read, index)
+      if (known?.inPlace) for await (const _ of readAddresses(read()));
       if (known) {
         for (const address of known.skipped ?? []) addresses.add(address)
         if (known.skipped?.some((address) => !skipsSeedItem(config, address))) newPaths.push(path)

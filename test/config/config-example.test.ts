@@ -37,11 +37,11 @@ test('config.example.yaml lists every setting, and loads without warnings when u
   const seen = new Set<string>()
   // A sidecar's settings exclude many others.
   const variants = [0, 1, 2].flatMap((choice) => {
-    const { seed, parent, clientConfigDir, transparent, ...others } = parseDocument(
+    const { seed, seedInPlace, parent, clientConfigDir, transparent, ...others } = parseDocument(
       uncommentSettings(text, choice),
     ).toJS()
-    return [others, { seed, transparent }, { parent, clientConfigDir, listen: { tls: 'off' } }].map((settings) =>
-      JSON.stringify(settings),
+    return [others, { seed, seedInPlace, transparent }, { parent, clientConfigDir, listen: { tls: 'off' } }].map(
+      (settings) => JSON.stringify(settings),
     )
   })
   for (const variant of variants) {

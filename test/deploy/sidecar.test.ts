@@ -41,7 +41,12 @@ function fromChart(source: string, more = {}): Deployment {
   const resources = renderChart(
     source === 'parent'
       ? { ...values, ...more, config: { ...values.config, ...ORIGINS } }
-      : { ...values, ...more, sidecar: { ...values.sidecar, parent: {}, ...seedValues.sidecar }, config: ORIGINS },
+      : {
+          ...values,
+          ...more,
+          sidecar: { ...values.sidecar, parent: {}, ...seedValues.sidecar },
+          config: { ...ORIGINS, ...seedValues.config },
+        },
   )
   return orchestrator.fromPod(getPodTemplate(resources).spec, getMirrorConfigText(resources))
 }

@@ -1,9 +1,10 @@
 import type { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { extract as createExtract, pack as createPack, type Pack } from 'tar-stream'
+import { extract as createExtract, pack as createPack, type Header, type Pack } from 'tar-stream'
 import { isMirrorError } from '../errors.ts'
 
 const NO_TIME = new Date(0)
+export const TAR_BLOCK_BYTES = 512
 
 export interface TarInputFile {
   readonly name: string
@@ -80,8 +81,7 @@ export async function* readTarEntries(
   try {
     for await (const entry of extract) {
       const content = withMappedErrors(entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>, mapError)
-      const { name, type, size = 0 } = entry.header
-      yield { name, isFile: type === 'file', isDirectory: type === 'directory', size, content }
+      yield { ...describe(entry.header), content }
       while ((await content.next()).done !== true);
     }
     await reading
@@ -91,6 +91,36 @@ export async function* readTarEntries(
   } finally {
     extract.destroy()
   }
+}
+
+/** `length` is the size of the header itself, including a long name. */
+export type TarHeader = Omit<TarEntry, 'content'> & { readonly length: number }
+
+export function startsWithTarHeader(bytes: Buffer): boolean {
+  return bytes.toString('latin1', 257, 262) === 'ustar'
+}
+
+/**
+ * The first header in `bytes`, or undefined at the end of a tar.
+ * @throws `toError(cause)` if it is damaged or incomplete
+ */
+export function parseTarHeader(bytes: Buffer, toError: (cause: unknown) => Error): Promise<TarHeader | undefined> {
+  return new Promise((resolve, reject) => {
+    const extract = createExtract()
+    extract.on('entry', (header, content) => {
+      resolve({ ...describe(header), length: content.offset + TAR_BLOCK_BYTES })
+      content.on('error', () => undefined)
+      extract.destroy()
+    })
+    extract.on('error', (error) => reject(toError(error)))
+    extract.on('finish', () => resolve(undefined))
+    extract.end(bytes)
+  })
+}
+
+function describe({ name, type, size = 0 }: Header): Omit<TarEntry, 'content'> {
+  const isDirectory = type === 'directory'
+  return { name, isFile: type === 'file', isDirectory, size: isDirectory ? 0 : size }
 }
 
 /** Hides `return` of the iterator: if the reader of one file stopped early, it would end the whole archive. */

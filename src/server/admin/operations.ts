@@ -38,6 +38,7 @@ import type { RepositoryListingFilter } from '../operations/repositories/reposit
 import type { PreparedExport } from '../operations/transfer/export.ts'
 import type { ExportImpactReport } from '../operations/transfer/export-impact-report.ts'
 import type { ExportSelection } from '../operations/transfer/export-selection.ts'
+import type { ExportEntries } from '../operations/transfer/exported-item.ts'
 
 /**
  * The operations that the admin app needs, which `src/server/startup/admin-operations.ts` assembles from the use cases.
@@ -154,6 +155,11 @@ export interface AdminOperations {
         readonly onVerified?: (signer: ExportSigner) => void
         /** Selects the items of an export. The others are only checked for damage, and are not in the result. */
         readonly only?: (address: string) => boolean
+        /**
+         * The entries of a complete export that stays in place. `archive` is then read only to verify its signature,
+         * perhaps several times.
+         */
+        readonly inPlace?: ExportEntries | undefined
       },
     ): Promise<ExportImpactReport & { readonly items: ImportItemResult[]; readonly signer?: ExportSigner }>
   }

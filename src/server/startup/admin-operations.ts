@@ -87,6 +87,7 @@ export function createAdminOperations(
   const verify = new VerifyJobHandler({
     ...parts,
     records: dataDirectory.records,
+    checked: mirror.seedArchives ?? mirror.checked,
     restorer,
     rate: () => config.verify.rate,
     observer: metrics.storage,

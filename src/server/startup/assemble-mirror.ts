@@ -38,6 +38,7 @@ export async function assembleMirror(options: ServerOptions) {
 
   async function closeCache(): Promise<void> {
     await Promise.all([useCases.providers.close(), useCases.uncompressed?.idle(), useCases.modules.idle()])
+    await infrastructure.seedArchives?.idle()
     await inventory.close()
     await usage.close()
   }

@@ -4,7 +4,6 @@ import { isDeepStrictEqual } from 'node:util'
 import { formatExportSigner, type ImportItemResult } from '../../admin-api/transfer.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { pluralize } from '../../base/plural.ts'
 import { describeSkippedSeedItems, skipsSeedItem, suggestOriginAndGitSettings } from '../../config/unlisted-sources.ts'
 import { nextPoll, type ReloadCause } from '../../config/watch.ts'
 import {
@@ -16,27 +15,27 @@ import type { AdminOperations } from '../admin/operations.ts'
 import { getAddressFromItemName } from '../operations/activity/name-query.ts'
 import { isJobItemSuccessful } from '../operations/jobs/job-items.ts'
 import { unpackExportArchive } from '../store/disk/export-archive.ts'
+import { indexExport } from '../store/disk/export-index.ts'
 import {
   findImportedSeedFile,
   listSeedFiles,
   readSeedFile,
   SEED_RECORD_KEY,
-  type SeedFile,
   SeedImportRecord,
   seedImportError,
   stampSeedFiles,
   statSeedFile,
 } from '../store/disk/seed-files.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
+import { logSeedProgress, summarizeImportReasons } from './seed-log.ts'
 
 const POLL_MS = 1_000
-const PROGRESS_MS = 5_000
-/** How many different reasons are reported for one file. */
-const MAX_REASONS = 5
 /** A purge cannot help a mirror that does not start, or the next pod with an empty cache. */
 const REPLACE_SEED =
   'a purge does not help if an older export in the seed has the first copy. In that case, replace the whole seed with one new full export, and start with an empty cache'
 const NO_ITEMS = 'it has no items. Warm the online mirror, and export again'
+const COMPRESSED = 'copied the whole seed file, because it is compressed; decompress it to let seedInPlace apply'
+const LOST = 'these items are no longer served, because their seed file was removed or replaced before they were used'
 const LATER_FAILURE = 'could not import the seed; the mirror serves what it has, and tries again at the next reload'
 
 type FileResult = { readonly rejected?: ImportItemResult[]; readonly skipped?: string[] }
@@ -145,6 +144,7 @@ export class SeedImporter {
     const names = ignored.filter((name) => !signatures.includes(name))
     if (!isPoll && names.length > 0)
       log.warn({ names: names.slice(0, 20) }, 'ignoring entries of the seed that are not exports')
+    await this.#mirror.seedArchives?.scan()
     const unlisted = new Set<string>()
     const unserved = new Set<string>()
     for (const path of paths) {
@@ -153,11 +153,13 @@ export class SeedImporter {
         this.#attempts.set(path, { stamp, result: this.#importFile(path, record, signal) })
       const { rejected = [], skipped = [] } = (await this.#attempts.get(path)?.result.catch(report(path))) ?? {}
       for (const address of skipped) unserved.add(address)
-      problems.push(...summarize(rejected).map((text) => `${path}: rejected ${text}`))
+      problems.push(...summarizeImportReasons(rejected).map((text) => `${path}: rejected ${text}`))
       if (rejected.some(({ code }) => code === 'RELEASE_CHANGED')) problems.push(`${path}: ${REPLACE_SEED}`)
       for (const { item } of rejected.filter(({ code }) => code === 'ORIGIN_NOT_ALLOWED'))
         unlisted.add(getAddressFromItemName(item))
     }
+    // A file that is still being copied may have the archives of the one that it replaces.
+    if (problems.length === 0 && paths.every((path) => this.#stamps.get(path))) await this.#dropLost(record, signal)
     const lines = suggestOriginAndGitSettings(config, unlisted)
     if (lines.length > 0)
       problems.push(
@@ -176,14 +178,16 @@ export class SeedImporter {
   async #importFile(path: string, record: SeedImportRecord, signal: AbortSignal): Promise<FileResult> {
     const { config, log } = this.#mirror
     const file = await statSeedFile(path)
-    const known = await findImportedSeedFile(record, file, () =>
-      this.#read(file, 'checking whether a seed file is new', signal),
-    )
+    const found = config.seedInPlace ? await indexExport(file, signal) : undefined
+    const read = (message: string, onChunk?: (chunk: Buffer) => void) =>
+      logSeedProgress(readSeedFile(file, signal), { file, message, log, onChunk })
+    const known = await findImportedSeedFile(record, file, () => read('checking whether a seed file is new'), found)
+    const index = known && !known.inPlace ? undefined : found
     if (known !== undefined) {
       known.stamp = file.stamp
       const { skipped = [] } = known
       if (skipped.every((address) => skipsSeedItem(config, address))) return { skipped }
-    } else if (record.hasSucceeded && this.#isWatched && config.trustedExportKeys === undefined) {
+    } else if (!index && record.hasSucceeded && this.#isWatched && config.trustedExportKeys === undefined) {
       // A stalled copy would be imported in part. Verifying a signature includes this check.
       for await (const _ of unpackExportArchive(readSeedFile(file, signal)));
     }
@@ -194,23 +198,24 @@ export class SeedImporter {
       return !skipped.has(address)
     }
     const hash = createHash('sha256')
-    let size = 0
-    const bytes = this.#read(file, 'importing a seed file', signal, (chunk) => {
-      hash.update(chunk)
-      size += chunk.length
-    })
-    const options = { layout: 'export', signature: await this.#readSignature(path), only } as const
+    const bytes = index
+      ? { [Symbol.asyncIterator]: () => logSeedProgress(index.read(), { file, message: 'verifying a seed file', log }) }
+      : read('importing a seed file', (chunk) => hash.update(chunk))
+    const signature = await this.#readSignature(path)
+    const options = { layout: 'export', signature, only, inPlace: index?.entries() } as const
     const { items, changes = [], gaps = [], signer } = await this.#imports.importArchive(bytes, signal, options)
     signal.throwIfAborted()
+    if (config.seedInPlace && !found) log.warn({ file: path }, COMPRESSED)
     for (const change of changes) log.info({ file: path }, change)
     for (const { reason } of gaps) log.warn({ file: path }, `gap: ${reason}`)
-    for (const note of summarize(items.filter((item) => isJobItemSuccessful(item) && item.reason)))
+    for (const note of summarizeImportReasons(items.filter((item) => isJobItemSuccessful(item) && item.reason)))
       log.warn({ file: path }, note)
     const rejected = items.filter((item) => !isJobItemSuccessful(item))
     if (rejected.length > 0) return { rejected, skipped: [...skipped] }
-    const imported = { sha256: hash.digest('hex'), size, items: items.length }
+    const sha256 = index?.sha256 ?? hash.digest('hex')
+    const imported = { size: file.size, items: items.length, ...(index ? { inPlace: true } : { sha256 }) }
     if (known) Object.assign(known, { items: known.items + items.length, skipped: [...skipped] })
-    else record.files.push({ ...imported, stamp: file.stamp, skipped: [...skipped] })
+    else record.files.push({ ...imported, sha256, stamp: file.stamp, skipped: [...skipped] })
     await this.#save(record)
     log.info({ file: path, ...imported, signer: signer && formatExportSigner(signer) }, 'imported a seed file')
     return { skipped: [...skipped] }
@@ -225,42 +230,31 @@ export class SeedImporter {
     return undefined
   }
 
-  /** Reads a file, and logs the progress. */
-  async *#read(file: SeedFile, message: string, signal: AbortSignal, onChunk?: (chunk: Buffer) => void) {
-    const { path, size } = file
-    let position = 0
-    const show = () =>
-      this.#mirror.log.info({ file: path, size, percent: Math.floor((100 * position) / (size || 1)) }, message)
-    show()
-    using _timer = setInterval(show, PROGRESS_MS).unref()
-    for await (const chunk of readSeedFile(file, signal)) {
-      position += chunk.length
-      onChunk?.(chunk)
-      yield chunk
+  /** Removes the items whose archives were left in files that are gone, and forgets those files. Pinned items stay. */
+  async #dropLost(record: SeedImportRecord, signal: AbortSignal): Promise<void> {
+    const { seedArchives, inventory, blobs, sources, removal, log } = this.#mirror
+    if (seedArchives === undefined && !record.files.some(({ inPlace }) => inPlace)) return
+    const { indexed = [], hasFailed } = (await seedArchives?.scan()) ?? {}
+    if (hasFailed) return
+    await inventory.whenComplete(signal)
+    const lost: string[] = []
+    for (const item of inventory.all()) {
+      if (sources.canFetch(item.name.replace(/\/.*/, '')) || (await blobs.stat(item.digest))) continue
+      await removal.remove(item, 'purged')
+      lost.push(item.name)
     }
+    if (lost.length > 0) log.warn({ count: lost.length, items: lost.slice(0, 100) }, LOST)
+    record.files = record.files.filter(({ inPlace, sha256 }) => !inPlace || indexed.includes(sha256))
   }
 
   /** A full disk must not stop a mirror that has its items, or hide why an import failed. */
   async #save(record: SeedImportRecord): Promise<void> {
     const { dataDirectory, log } = this.#mirror
-    const { files = [], partial } = Object.groupBy(record.files, ({ skipped }) =>
-      skipped?.length ? 'partial' : 'files',
+    const { files = [], partial } = Object.groupBy(record.files, ({ skipped, inPlace }) =>
+      inPlace || skipped?.length ? 'partial' : 'files',
     )
     await dataDirectory.records
       .put(SEED_RECORD_KEY, { ...record, files, partial })
       .catch((err: unknown) => log.warn({ err }, 'could not record the seed, so its files may be imported again'))
   }
-}
-
-/** One line for each reason, because thousands of items can share one. */
-function summarize(items: readonly ImportItemResult[]): string[] {
-  const groups = [...Map.groupBy(items, ({ reason }) => reason)]
-  const lines = groups
-    .slice(0, MAX_REASONS)
-    .map(
-      ([reason, [first, ...others]]) =>
-        `${first?.item}${others.length > 0 ? ` and ${others.length} more` : ''}: ${reason}`,
-    )
-  const rest = groups.slice(MAX_REASONS).flatMap(([, alike]) => alike)
-  return rest.length === 0 ? lines : [...lines, pluralize(rest.length, 'more item')]
 }

@@ -61,7 +61,7 @@ export async function prepareExportVerification(
   { trustedExportKeys, verification }: Pick<Config, 'trustedExportKeys' | 'verification'>,
   { layout, signature }: { layout: 'export' | 'mirror'; signature: Uint8Array | undefined },
   now: Date,
-): Promise<((read: Read) => Promise<ExportSigner>) | undefined> {
+): Promise<((read: Read, options?: { isComplete: boolean }) => Promise<ExportSigner>) | undefined> {
   if (trustedExportKeys === undefined) {
     if (signature === undefined) return undefined
     throw unverifiedExportError(
@@ -81,8 +81,8 @@ export async function prepareExportVerification(
   // Clocks in an air gap drift, and a signature from the future gives its signer nothing.
   const rules = { now, expiredKeys: verification.expiredKeys, clockToleranceMs: Number.POSITIVE_INFINITY }
   const eligible = await findEligibleSignatures(packets.slice(0, MAX_SIGNATURE_PACKETS), keys, rules)
-  return (read) =>
-    verify(read, eligible).catch((error: unknown) => {
+  return (read, options) =>
+    verify(read, eligible, options?.isComplete).catch((error: unknown) => {
       throw isMirrorError(error) && error.is('REQUEST_INVALID') ? unverifiedExportError(error.message, error) : error
     })
 }
@@ -125,13 +125,13 @@ async function checkEligibility(candidate: SignerCandidate, rules: OpenPgpSignat
   return { fingerprint: fingerprint.toUpperCase(), userId, signedAt, keyExpired }
 }
 
-async function verify(read: Read, eligible: readonly EligibleSignature[]): Promise<ExportSigner> {
+async function verify(read: Read, eligible: readonly EligibleSignature[], isComplete = false): Promise<ExportSigner> {
   const faults = new Set<string>()
   for (const each of eligible) {
     const mismatch = await findStreamSignatureError(decompressExport(read()), each)
     if (mismatch === undefined) {
       // An export that was cut off before it was signed would otherwise be imported in part.
-      for await (const _ of unpackExportArchive(read()));
+      if (!isComplete) for await (const _ of unpackExportArchive(read()));
       return each.signer
     }
     faults.add(`signed at ${each.signer.signedAt}: ${getErrorMessage(mismatch).slice(0, 100)}`)

@@ -22,12 +22,14 @@ import { PackageHashCache } from '../mirror/providers/package-hash-cache.ts'
 import { ProviderItemRecordStore } from '../mirror/providers/provider-item-records.ts'
 import { ProviderStore } from '../mirror/providers/provider-store.ts'
 import { BlobHoldTracker } from '../store/blob-holds.ts'
+import type { BlobStore } from '../store/blob-store.ts'
 import { type DataDirectory, findEnclosingDataDirectory, openDataDirectory } from '../store/disk/data-directory.ts'
 import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../store/disk/file-systems.ts'
 import { openServerStateDirectory } from '../store/disk/state-directory.ts'
 import { EvictionSafeBlobStore } from '../store/eviction-safe-blob-store.ts'
 import type { InstanceStateStore } from '../store/state-store.ts'
 import { VerifyingBlobStore } from '../store/verifying-blob-store.ts'
+import { SeedBlobStore } from './seed-blob-store.ts'
 import type { ServerOptions } from './server-options.ts'
 
 interface StorageParts extends ServerOptions {
@@ -84,7 +86,7 @@ export type ServerDiskStorage = Awaited<ReturnType<typeof openServerDiskStorage>
  * @throws MirrorError `STORAGE_FAILED`
  */
 export async function openItemCache(parts: StorageParts & ServerDiskStorage, opened: AsyncDisposableStack) {
-  const { dataDirectory, state, checked, space, pins, metrics, shutdown, now, log } = parts
+  const { config, dataDirectory, state, checked, space, pins, metrics, shutdown, now, log } = parts
   const { records, deleteQuarantined } = dataDirectory
   const usage = new ItemUsageTracker({ journal: opened.use(await state.journal('usage')), now, log })
   const inventory = new CacheInventory({
@@ -116,7 +118,9 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     log,
   })
   await derived.load()
-  const blobs = new EvictionSafeBlobStore(checked, holds)
+  const path = config.seedInPlace ? config.seed : undefined
+  const seedArchives = path ? new SeedBlobStore({ path, checked, holds, inventory, shutdown, log }) : undefined
+  const blobs: BlobStore = seedArchives ?? new EvictionSafeBlobStore(checked, holds)
   const providerStore = new ProviderStore(records, inventory, log)
   const moduleStore = new ModuleStore({ records, inventory, holds, log })
   const itemRecords = Object.values({
@@ -142,6 +146,8 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
   )
   return {
     blobs,
+    /** Undefined without `seedInPlace`. */
+    seedArchives,
     derived,
     holds,
     usage,

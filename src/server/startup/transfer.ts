@@ -8,6 +8,7 @@ import { stripPlatformFromName, toLastImportTimeKey } from '../cache/inventory/i
 import { spoolImportToDisk } from '../cache/space/import-spool.ts'
 import type { LostFileRestorer } from '../operations/maintenance/lost-file-restorer.ts'
 import { CacheExporter } from '../operations/transfer/export.ts'
+import type { ExportEntries } from '../operations/transfer/exported-item.ts'
 import { CacheImporter } from '../operations/transfer/import.ts'
 import { ImportImpactReporter } from '../operations/transfer/import-impact.ts'
 import {
@@ -56,11 +57,12 @@ export function createExportImportOperations(
     layout: 'export' | 'mirror',
     signal: AbortSignal,
     only?: (address: string) => boolean,
+    inPlace?: ExportEntries,
   ) => {
     runningImports += 1
     using _running = { [Symbol.dispose]: () => void runningImports-- }
     const impactReporter = new ImportImpactReporter({ ...parts, records: state.records, listAvailable }, signal)
-    const { exports, directories } = createImporters(mirror, impactReporter)
+    const { exports, directories } = createImporters(mirror, impactReporter, inPlace)
     const items = await (layout === 'export'
       ? exports.importArchive(mirror.view, archive, signal, only)
       : directories.importFiles(mirror.view, readTarEntries(archive, damagedMirrorDirectoryTarError), signal))
@@ -80,10 +82,14 @@ export function createExportImportOperations(
       pack: packExportArchive,
     }),
     import: {
-      async importArchive(archive, cancelSignal, { layout, signature, onVerified, only }) {
+      async importArchive(archive, cancelSignal, { layout, signature, onVerified, only, inPlace }) {
         const signal = AbortSignal.any([cancelSignal, shutdown])
         const verify = await prepareExportVerification(config, { layout, signature }, new Date(mirror.now()))
-        if (verify === undefined) return await runImport(archive, layout, signal, only)
+        if (verify === undefined) return await runImport(archive, layout, signal, only, inPlace)
+        if (inPlace !== undefined) {
+          const signer = await verify(() => archive, { isComplete: true })
+          return { ...(await runImport(archive, layout, signal, only, inPlace)), signer }
+        }
         // The copy is what is verified and imported, so that the source cannot change in between.
         await using copy = await spoolImportToDisk(archive, spoolParts, signal)
         const signer = await verify(copy.read)
@@ -97,12 +103,13 @@ export function createExportImportOperations(
 /**
  * Creates the importers for one export or `providers mirror` directory. A reload can change the next import's limits.
  */
-function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactReporter) {
+function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactReporter, inPlace?: ExportEntries) {
   const { config, inHouse, access, git } = mirror
   const beforeVersion = async (item: ItemVersion): Promise<void> => {
     await inHouse.assertImportable(item)
     mirror.usage.touch(toLastImportTimeKey(stripPlatformFromName(formatItemName(item))), 0)
-    await impactReporter.beforeVersion(item)
+    // Comparing two versions of a module would copy both from the seed.
+    if (inPlace === undefined || item.kind !== 'module') await impactReporter.beforeVersion(item)
   }
   const exports = new CacheImporter({
     ...mirror,
@@ -116,7 +123,7 @@ function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactRe
     },
     recordReleaseDate: (...date) => access.recordReleaseDate(...date),
     lacksReleaseDate: (id) => access.lacksReleaseDate(id),
-    unpack: unpackExportArchive,
+    unpack: (archive) => inPlace ?? unpackExportArchive(archive),
   })
   const maxArchiveBytes = config.archives.maxArchiveSize
   return {

@@ -34,7 +34,7 @@ export type MirrorUseCases = Awaited<ReturnType<typeof createMirrorUseCases>>
 
 /** Creates the use cases of providers and modules. `onList` learns of each new version list. */
 export async function createMirrorUseCases(infrastructure: MirrorInfrastructure, onList: OnList) {
-  const { config, fleetStore, sources, workspaces } = infrastructure
+  const { config, fleetStore, sources, workspaces, seedArchives } = infrastructure
   // Only a fleet loads the code for buckets.
   const fleet: FleetServices | undefined =
     fleetStore &&
@@ -59,6 +59,7 @@ export async function createMirrorUseCases(infrastructure: MirrorInfrastructure,
       ...providers,
       upstreamFor: sources.providers,
       maxArchiveBytes: () => config.archives.maxArchiveSize,
+      findUnsafeEntry: findZipSafetyProblem,
     }),
     module: createModuleOperations({
       ...infrastructure,
@@ -69,6 +70,7 @@ export async function createMirrorUseCases(infrastructure: MirrorInfrastructure,
         unpackModulePackedByOtherMirror(packed, { workspaces, limits: getModuleSizeLimits(config) }, signal),
     }),
   }
+  if (seedArchives !== undefined) seedArchives.mirror = { kinds, sources }
   return { ...providers, ...modules, kinds, fleet }
 }
 
@@ -126,6 +128,7 @@ function createProviders(
     releases,
     fleet: fleet.archives,
     findUnsafeEntry: findZipSafetyProblem,
+    seedArchives: infrastructure.seedArchives,
     delivery: config.archives.delivery,
   })
   const downloads = new DownloadMetadataReader({ ...common, releases, signer: sources.signer, fleet: fleet.releases })
@@ -154,6 +157,7 @@ function createModules(
   onlyCopies: OnlyCopyTracker,
 ) {
   const { blobs, holds, moduleStore, usage, sources, clientWork, metrics, shutdown, now, log } = infrastructure
+  const { seedArchives } = infrastructure
   const { freshness } = lists
   const common = {
     moduleStore,
@@ -170,7 +174,7 @@ function createModules(
   const moduleRecorder = new ModuleRecorder({ ...common, holds })
   const observer = metrics.verification
   const fetcher = new ModuleFetcher({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })
-  const moduleArchives = new ModuleArchiveCache({ ...common, fetcher, clientWork })
+  const moduleArchives = new ModuleArchiveCache({ ...common, fetcher, clientWork, seedArchives })
   const modules = new ModuleService({ lists: moduleLists, archives: moduleArchives, usage, sources })
   return { modules, moduleLists, moduleArchives, moduleRecorder }
 }

@@ -19,6 +19,8 @@ export type ExportEntry =
       readonly size: number
       /** Can only be read before the next entry is requested. Unread bytes are skipped. */
       readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>
+      /** An item's archive is then only recorded, and checked when it is first used. */
+      readonly isInPlace?: boolean
     }
 
 /** @throws MirrorError `REQUEST_INVALID`, which calls the text `name` */
@@ -50,8 +52,13 @@ export function unsupportedImportFileError(reason: string): MirrorError<'REQUEST
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
 }
 
-/** @throws MirrorError `REQUEST_INVALID` */
-export async function assertExportBlobIntact({ digest, bytes }: Extract<ExportEntry, { kind: 'blob' }>): Promise<void> {
+/**
+ * Does not read a blob that is in place.
+ * @throws MirrorError `REQUEST_INVALID`
+ */
+export async function assertExportBlobIntact(blob: Extract<ExportEntry, { kind: 'blob' }>): Promise<void> {
+  const { digest, bytes, isInPlace } = blob
+  if (isInPlace) return
   const hash = createHash('sha256')
   for await (const chunk of bytes) hash.update(chunk)
   if (hash.digest('hex') !== digest) throw invalidExportError(`the file ${digest} in it is damaged`)

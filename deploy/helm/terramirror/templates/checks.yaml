@@ -49,6 +49,9 @@
 {{- if and $config.shared (or $config.seed $config.parent) }}
   {{- fail "a fleet cannot have a parent or a seed: remove config.shared, and use mode=sidecar or mode=standalone" }}
 {{- end }}
+{{- if and (eq (toString $config.seedInPlace) "true") (not $config.seed) }}
+  {{- fail "config.seedInPlace needs a seed: set sidecar.seed or config.seed, or remove it" }}
+{{- end }}
 {{- if and $config.seed $config.parent }}
   {{- fail "a mirror with a seed fetches nothing: remove either config.parent or the seed" }}
 {{- end }}

@@ -9,6 +9,7 @@ import { formatModuleAddress } from '../../../terraform/protocol/module-address.
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { BlobStore, OpenBlobHandle } from '../../store/blob-store.ts'
+import type { SeedArchives } from '../../store/seed-archives.ts'
 import {
   type CacheOutcome,
   IMPATIENT_WAIT_MS,
@@ -31,6 +32,7 @@ export interface ModuleArchiveCacheParts extends ModuleRefCheckerParts {
   readonly moduleStore: ModuleStore
   readonly blobs: BlobStore
   readonly fleet: FleetModuleSync
+  readonly seedArchives?: SeedArchives | undefined
 }
 
 /** Where clients get a module version. */
@@ -219,6 +221,7 @@ export class ModuleArchiveCache {
     { untilDelayed = false } = {},
   ): Promise<ValueWithCacheOutcome<CachedModuleSnapshot> | PendingFetch> {
     const name = formatModuleVersionId(id)
+    await this.#copyFromSeed(id, context)
     const cached = await this.find(id)
     const { fleet, sources } = this.#parts
     if (cached !== undefined) {
@@ -258,6 +261,14 @@ export class ModuleArchiveCache {
       return { progress: progress(), outcome }
     }
     return { value: (await awaitUnlessAborted(done, context.cancelSignal)).state, outcome }
+  }
+
+  /** Clients print the error of a location, but not that of an archive. If the copy takes long, the archive waits. */
+  async #copyFromSeed(id: ModuleVersionId, { deadline }: RequestContext): Promise<void> {
+    const { seedArchives, moduleStore } = this.#parts
+    const record = seedArchives && (await moduleStore.find(id))
+    const copy = record && seedArchives?.copy(record.state.digest)
+    if (copy && (await settledWithin(copy, Math.min(IMPATIENT_WAIT_MS, deadline.remainingMs())))) await copy
   }
 
   /** With `expected`, only the archive with this digest. */

@@ -67,8 +67,8 @@ export class ModuleRecorder {
     { open, source, subfolder }: ModuleRecorderInput,
     { checkContent, signal }: { checkContent: ModuleContentCheck; signal: AbortSignal },
   ): Promise<PackedModuleArchive> {
-    const { moduleStore, blobs, holds, now, log } = this.#parts
-    const epoch = moduleStore.epochOf(id)
+    const { blobs, holds, now, log } = this.#parts
+    const assertWanted = this.#watchForPurge(id)
     // Before the tree is opened: if the disk is full, nothing is downloaded for it.
     await using incoming = await blobs.create()
     await using tree = await open()
@@ -95,10 +95,17 @@ export class ModuleRecorder {
       subfolder,
       cachedAt: new Date(now()).toISOString(),
     }
-    const assertWanted = (): void => {
-      if (!epoch.isCurrent) throw purgedDuringFetchError(formatModuleVersionId(id))
-    }
     return Object.assign(held.move(), { state, assertWanted })
+  }
+
+  /**
+   * Like `pack`, for an archive that stays in a seed file.
+   * @throws any error from `checkContent`
+   */
+  adopt(id: ModuleVersionId, exported: CachedModuleSnapshot, checkContent: ModuleContentCheck): PackedModuleArchive {
+    checkContent(exported)
+    const state = { ...exported, cachedAt: new Date(this.#parts.now()).toISOString() }
+    return Object.assign(new AsyncDisposableStack(), { state, assertWanted: this.#watchForPurge(id) })
   }
 
   /**
@@ -131,6 +138,13 @@ export class ModuleRecorder {
     }
     await version.save(record)
     return record
+  }
+
+  #watchForPurge(id: ModuleVersionId): PackedModuleArchive['assertWanted'] {
+    const epoch = this.#parts.moduleStore.epochOf(id)
+    return () => {
+      if (!epoch.isCurrent) throw purgedDuringFetchError(formatModuleVersionId(id))
+    }
   }
 }
 

@@ -6,19 +6,25 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
 import { isBlobIntact, type OpenBlobHandle } from '../../store/blob-store.ts'
+import type { SeedArchives } from '../../store/seed-archives.ts'
 import type { ArchiveDownloadStream } from '../../upstream/provider-upstream.ts'
 import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
 import type { CacheOutcome, RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { notCachedError } from '../upstreams.ts'
-import { archiveVanishedError } from './archive-download.ts'
-import { fetchAndCacheArchive, type ProviderArchiveFetchParts, verifyAndStoreArchive } from './archive-fetch.ts'
+import { archiveVanishedError, assertDigest } from './archive-download.ts'
+import {
+  fetchAndCacheArchive,
+  type ProviderArchiveFetchParts,
+  recordArchive,
+  verifyAndStoreArchive,
+} from './archive-fetch.ts'
 import { ArchiveRejectionCache, type ArchiveRejectionsToForget } from './archive-rejection-cache.ts'
 import {
   type DownloadByteCount,
   InProgressArchiveDownload,
   type InProgressArchiveReader,
 } from './in-progress-archive.ts'
-import type { ProviderArchiveRecord } from './release-record.ts'
+import type { ProviderArchiveRecord, ReleasePackage } from './release-record.ts'
 
 /** How often the progress of a download is reported. */
 const PROGRESS_MS = 250
@@ -46,6 +52,7 @@ export interface GetProviderArchiveOptions {
 export interface ProviderArchiveCacheParts extends ProviderArchiveFetchParts {
   /** Counts the downloads that clients wait for. */
   readonly clientWork?: ForegroundOriginFetchCounter
+  readonly seedArchives?: SeedArchives | undefined
 }
 
 /** The archives of packages: from the cache, or fetched once for all callers and verified before use. */
@@ -114,7 +121,10 @@ export class ProviderArchiveCache {
     { context, onProgress, onSize, publish = false }: GetProviderArchiveOptions,
   ): Promise<ValueWithCacheOutcome<ProviderArchiveRecord>> {
     const cached = await (publish ? this.findShared(id, context) : this.find(id))
-    if (cached !== undefined) return { value: cached, outcome: 'hit' }
+    if (cached !== undefined) {
+      await this.#parts.seedArchives?.copy(cached.digest)
+      return { value: cached, outcome: 'hit' }
+    }
     const flight = this.#fetch(id, context)
     if (onSize !== undefined) flight.progress().sizeListeners.add(onSize)
     const timer = setInterval(() => onProgress?.(flight.progress().arrived), PROGRESS_MS)
@@ -140,11 +150,29 @@ export class ProviderArchiveCache {
     const cached = await this.findShared(id)
     if (cached !== undefined && (await isBlobIntact(this.#parts.blobs, cached.digest)))
       return { value: cached, outcome: 'hit' }
-    const { release } = await this.#parts.providerStore.find(id)
-    const published = release?.platforms[formatPlatform(id.platform)]
     const mayReuse = async () => true
     const source = { open, mayReuse, progress: new InProgressArchiveDownload(), signal: this.#parts.shutdown }
-    const record = published && (await verifyAndStoreArchive(id, published, source, this.#parts))
+    return await this.#import(id, (published) => verifyAndStoreArchive(id, published, source, this.#parts))
+  }
+
+  /**
+   * Like `accept`, but only records an archive that stays in a seed file.
+   * @throws MirrorError `CHECKSUM_MISSING`, `CHECKSUM_MISMATCH`, `STORAGE_*`
+   */
+  async acceptInPlace(id: PackageId, { digest, size }: { digest: string; size: number }) {
+    return await this.#import(id, (published) => {
+      assertDigest(formatPackageId(id), published, digest)
+      return recordArchive(id, { published, size }, this.#parts)
+    })
+  }
+
+  async #import(
+    id: PackageId,
+    store: (published: ReleasePackage) => Promise<ProviderArchiveRecord | undefined>,
+  ): Promise<ValueWithCacheOutcome<ProviderArchiveRecord>> {
+    const { release } = await this.#parts.providerStore.find(id)
+    const published = release?.platforms[formatPlatform(id.platform)]
+    const record = published && (await store(published))
     const name = formatPackageId(id)
     if (record === undefined) {
       const message = `no recorded release has the checksum of ${name}; if it was just purged or replaced, try again`
@@ -211,6 +239,7 @@ export class ProviderArchiveCache {
 
   async #openCached(id: PackageId): Promise<ValueWithCacheOutcome<OpenBlobHandle> | undefined> {
     const record = await this.#findRecord(id)
+    if (record !== undefined) await this.#parts.seedArchives?.copy(record.digest)
     const blob = record && (await this.#parts.blobs.open(record.digest))
     return blob && { value: blob, outcome: 'hit' }
   }

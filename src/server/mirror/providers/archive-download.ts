@@ -122,7 +122,7 @@ function canStreamEarly({ authentication }: ReleasePackage, { delivery }: Archiv
 }
 
 /** @throws MirrorError `CHECKSUM_MISMATCH` unless the archive has the published digest */
-function assertDigest(name: string, { digest, filename, archiveUrl }: ReleasePackage, actual: string): void {
+export function assertDigest(name: string, { digest, filename, archiveUrl }: ReleasePackage, actual: string): void {
   if (actual === digest) return
   const upstreamUrl = redactUrl(archiveUrl)
   throw new MirrorError(
@@ -137,15 +137,21 @@ function assertDigest(name: string, { digest, filename, archiveUrl }: ReleasePac
  * archive must at least be safe to unpack.
  * @throws MirrorError `ARCHIVE_UNSAFE`, `STORAGE_FAILED`
  */
-async function assertSafe(
-  name: string,
-  { authentication, archiveUrl, digest, filename }: ReleasePackage,
-  { blobs, findUnsafeEntry }: ArchiveDownloadParts,
-): Promise<void> {
-  if (authentication.rule === 'signed-checksums') return
-  await using file = await blobs.localFile(digest)
+async function assertSafe(name: string, published: ReleasePackage, parts: ArchiveDownloadParts): Promise<void> {
+  if (published.authentication.rule === 'signed-checksums') return
+  await using file = await parts.blobs.localFile(published.digest)
   if (file === undefined) throw archiveVanishedError(name)
-  const reason = await findUnsafeEntry(file.path).catch((error: unknown) => {
+  await assertZipSafe(name, published, file.path, parts)
+}
+
+/** @throws MirrorError `ARCHIVE_UNSAFE`, `STORAGE_FAILED` */
+export async function assertZipSafe(
+  name: string,
+  { archiveUrl, filename }: Pick<ReleasePackage, 'archiveUrl' | 'filename'>,
+  path: string,
+  { findUnsafeEntry }: Pick<ArchiveDownloadParts, 'findUnsafeEntry'>,
+): Promise<void> {
+  const reason = await findUnsafeEntry(path).catch((error: unknown) => {
     throw new MirrorError('STORAGE_FAILED', `${name} cannot be read from the store`, { operation: 'read' }, error)
   })
   if (reason === undefined) return

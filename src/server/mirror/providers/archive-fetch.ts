@@ -150,7 +150,7 @@ async function tryDownload(
 }
 
 /** Freezes the version, and then records the archive. Undefined if the recorded release no longer has its digest. */
-async function recordArchive(
+export async function recordArchive(
   id: PackageId,
   { published, size }: { published: ReleasePackage; size: number },
   { providerStore, releases, now }: ProviderArchiveFetchParts,

@@ -9,6 +9,7 @@ import type { RequestContext } from '../../mirror/request-context.ts'
 import type { OriginVersionList } from '../../mirror/version-list-cache.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
 import type { VersionMetadataSource } from '../../mirror/visibility/version-date-and-signer-lookup.ts'
+import type { SeedArchive } from '../../store/seed-archives.ts'
 import type { VersionCacheExplanation } from '../maintenance/explanation-summary.ts'
 import type { NewReleasePrefetchResult } from '../prefetch/prefetch.ts'
 import type { ImportRecordReader, ItemToExport } from '../transfer/exported-item.ts'
@@ -40,6 +41,11 @@ export interface ProviderOrModuleOperations extends VersionMetadataSource {
   findRecorded(version: Version): Promise<{ id: ItemVersion; digests: Sha256[] }[]>
   /** Fetches lost files again: the archive of an item, or without a platform the signed checksums of a release. */
   restore(part: VersionAndPlatform, cancelSignal: AbortSignal): Promise<void>
+  /**
+   * Stores the archive of an item that was imported in place, with the checks of an import.
+   * @throws MirrorError `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `MODULE_INVALID`, `STORAGE_*`; the errors of `archive`
+   */
+  copyFromSeed(part: VersionAndPlatform, archive: SeedArchive, signal: AbortSignal): Promise<void>
   /** Fetches what policies need to check an item before it is prefetched. */
   preparePrefetch?(part: VersionAndPlatform, context: RequestContext): Promise<void>
   /** See `NewReleasePrefetchSource.fetch`. */

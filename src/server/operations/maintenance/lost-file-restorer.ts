@@ -33,7 +33,8 @@ export class LostFileRestorer {
    */
   async restore({ digest, use }: CachedFile, signal: AbortSignal): Promise<FileRestoreResult> {
     const { sources, blobs, removal } = this.#parts
-    if (!sources.canFetch(use.id.address.hostname)) {
+    // A seed that was left in place may still have it.
+    if (!sources.canFetch(use.id.address.hostname) && (await blobs.stat(digest)) === undefined) {
       return { restored: false, isGone: false, reason: 'this mirror is sealed: import it again' }
     }
     try {

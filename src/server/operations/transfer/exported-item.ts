@@ -12,6 +12,7 @@ import type { BackgroundJobItemOutcome, JobItemResult } from '../jobs/job.ts'
  * kind, and its content gives its address.
  */
 
+export type ExportEntries = AsyncIterable<ExportEntry>
 export type ExportRecordEntry = Extract<ExportEntry, { kind: 'record' }>
 export type ExportBlobEntry = Extract<ExportEntry, { kind: 'blob' }>
 

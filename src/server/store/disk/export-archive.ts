@@ -50,13 +50,21 @@ function textFile(name: string, line: string): TarInputFile {
  * @throws MirrorError `REQUEST_INVALID`, after the last complete entry, if `archive` is not an export, is damaged or is
  *   truncated; the errors of `archive`
  */
-export async function* unpackExportArchive(
-  archive: AsyncIterable<Uint8Array>,
+export function unpackExportArchive(archive: AsyncIterable<Uint8Array>): AsyncGenerator<ExportEntry, void, undefined> {
+  return readExportEntries(readTarEntries(decompressExport(archive), damagedExportError))
+}
+
+export function damagedExportError(cause?: unknown): Error {
+  return invalidExportError('it is damaged or incomplete', cause)
+}
+
+/** @throws the same errors as `unpackExportArchive` */
+export async function* readExportEntries(
+  tar: Iterable<TarEntry> | AsyncIterable<TarEntry>,
 ): AsyncGenerator<ExportEntry, void, undefined> {
-  const damaged = (cause: unknown): Error => invalidExportError('it is damaged or incomplete', cause)
   let isComplete = false
   let isFirst = true
-  for await (const { name, isFile, isDirectory, size, content } of readTarEntries(decompressExport(archive), damaged)) {
+  for await (const { name, isFile, isDirectory, size, content } of tar) {
     if (isFirst && isFile) {
       assertStartsExport(name)
       isFirst = false

@@ -2,11 +2,10 @@ import { isMirrorError } from '../../../base/errors.ts'
 import { ByteReader } from '../../../base/files/byte-reader.ts'
 import { decompress, startsWithGzipOrZstd } from '../../../base/files/decompress.ts'
 import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../../base/files/expansion-limit.ts'
+import { startsWithTarHeader, TAR_BLOCK_BYTES } from '../../../base/files/tar.ts'
 import { invalidExportError, unsupportedImportFileError } from '../export-entry.ts'
 
 const undo = (what: string, command: string): string => `${what}. Run "${command}", and import the result`
-/** The size of a tar header. */
-const HEAD_BYTES = 512
 /** Where a disc image has its signature. */
 const VOLUME_OFFSET = 32_769
 
@@ -50,8 +49,8 @@ export async function* decompressExport(file: AsyncIterable<Uint8Array>): AsyncG
   using outer = new ByteReader(file)
   using inner = (await startsWithGzipOrZstd(outer)) ? new ByteReader(expand(outer)) : undefined
   const reader = inner ?? outer
-  const head = await reader.peek(HEAD_BYTES)
-  if (head.toString('latin1', 257, 262) === 'ustar') return yield* reader.read()
+  const head = await reader.peek(TAR_BLOCK_BYTES)
+  if (startsWithTarHeader(head)) return yield* reader.read()
   const subject = inner === undefined ? 'it' : 'after decompression, it'
   const wrapper = await findWrapper(reader)
   if (wrapper !== undefined) throw unsupportedImportFileError(`${subject} is ${wrapper}`)
@@ -62,7 +61,7 @@ export async function* decompressExport(file: AsyncIterable<Uint8Array>): AsyncG
 async function findWrapper(reader: ByteReader): Promise<string | undefined> {
   if (await startsWithGzipOrZstd(reader))
     return 'still compressed with gzip or zstd. Decompress it, and import the result'
-  const head = await reader.peek(HEAD_BYTES)
+  const head = await reader.peek(TAR_BLOCK_BYTES)
   const matches = (signature: string | RegExp): boolean =>
     typeof signature === 'string' ? head.indexOf(signature) === 0 : signature.test(head.toString('hex'))
   const found = WRAPPERS.find(([signatures]) => signatures.some(matches))

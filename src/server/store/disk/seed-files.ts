@@ -24,6 +24,8 @@ const ImportedFile = z.object({
   stamp: z.string().optional(),
   /** The addresses that a sidecar did not serve. */
   skipped: z.array(z.string()).optional(),
+  /** Its archives were not copied, and `sha256` is that of its `ExportIndex`. */
+  inPlace: z.boolean().optional(),
 })
 type ImportedFile = z.infer<typeof ImportedFile>
 
@@ -33,7 +35,7 @@ export const SeedImportRecord = z
     /** Whether all files of a seed were imported at least once. */
     hasSucceeded: z.boolean(),
     files: z.array(ImportedFile),
-    /** Files with skipped items are stored apart, so that version 1.0 does not take them for imported. */
+    /** Files with skipped items or in place are stored apart, so that version 1.0 does not take them for imported. */
     partial: z.array(ImportedFile).default([]),
     /** Why the last attempt failed. */
     problems: z.array(z.string()),
@@ -47,6 +49,8 @@ export interface SeedFile {
   readonly size: number
   /** Changes whenever the content does. Undefined if the file system cannot promise that. */
   readonly stamp: string | undefined
+  /** Changes with the content as far as the file system shows it. */
+  readonly version: string
 }
 
 /**
@@ -100,14 +104,19 @@ export async function statSeedFile(path: string): Promise<SeedFile> {
   if (!stats.isFile())
     throw seedImportError('it is not a regular file. Replace it with a file from "terramirror export"')
   // Image builders use a fixed mtime. In formats such as SquashFS, they also fix the ctime, at a whole second.
-  const stamp = stats.ctimeNs % 1_000_000_000n === 0n ? undefined : `${stats.ino}:${stats.mtimeNs}:${stats.ctimeNs}`
-  return { path, size: Number(stats.size), stamp }
+  const stamp = `${stats.ino}:${stats.mtimeNs}:${stats.ctimeNs}`
+  const isReliable = stats.ctimeNs % 1_000_000_000n !== 0n
+  return { path, size: Number(stats.size), stamp: isReliable ? stamp : undefined, version: `${stamp}:${stats.size}` }
 }
 
 /** @throws MirrorError `CONFIGURATION`; the reason of `signal` */
-export async function* readSeedFile({ path }: SeedFile, signal?: AbortSignal): AsyncGenerator<Buffer> {
+export async function* readSeedFile(
+  { path }: SeedFile,
+  signal?: AbortSignal,
+  range?: { start: number; end: number },
+): AsyncGenerator<Buffer> {
   try {
-    yield* createReadStream(path, { highWaterMark: READ_BYTES, signal })
+    yield* createReadStream(path, { highWaterMark: READ_BYTES, signal, ...range })
   } catch (error) {
     signal?.throwIfAborted()
     failToRead(error)
@@ -116,14 +125,18 @@ export async function* readSeedFile({ path }: SeedFile, signal?: AbortSignal): A
 
 /**
  * Finds the imported file with the same content. Calls `read` only if the size and the stamp are inconclusive.
+ * A file that was left in place counts only with an `index`, so that it is imported once `seedInPlace` is off.
  * @throws the errors of `read`
  */
 export async function findImportedSeedFile(
   { files }: SeedImportRecord,
   file: SeedFile,
   read: () => AsyncIterable<Uint8Array>,
+  index: { readonly sha256: string } | undefined,
 ): Promise<ImportedFile | undefined> {
-  const candidates = files.filter(({ size }) => size === file.size)
+  const indexed = files.find(({ inPlace, sha256 }) => inPlace && sha256 === index?.sha256)
+  if (indexed !== undefined) return indexed
+  const candidates = files.filter(({ inPlace, size }) => !inPlace && size === file.size)
   const untouched = candidates.find(({ stamp }) => stamp !== undefined && stamp === file.stamp)
   if (untouched !== undefined || candidates.length === 0) return untouched
   const hash = createHash('sha256')

@@ -1,28 +1,19 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, readFile, rename, rm, symlink, utimes, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { runDiagnostics } from '../../../../src/doctor/diagnostics.ts'
 import { packExportArchive } from '../../../../src/server/store/disk/export-archive.ts'
 import { freePort } from '../../../fixtures/free-port.ts'
 import { GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
-import {
-  type InProcessTestMirror,
-  MIRROR_PROCESS_ENV,
-  prepareMirrorDirectory,
-  spawnMirror,
-  startMirror,
-  type TestMirror,
-} from '../../../fixtures/mirror-fixture.ts'
+import { MIRROR_PROCESS_ENV, spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { PROGRAM } from '../../../programs.ts'
-
-type Files = Record<string, Buffer | string>
+import { prepareSeededMirror, type SeedFiles } from './seeded-mirror.ts'
 
 let testbed: GitTestbed
 /** Exports of the provider `acme/one`, of `acme/two`, of both with a repository, and of nothing. */
@@ -51,48 +42,8 @@ beforeAll(async () => {
 })
 afterAll(() => testbed[Symbol.asyncDispose]())
 
-/** A directory with a configuration and a seed. */
-async function createSidecar(files: Files, config: Record<string, unknown> = {}) {
-  const directory = testbed.newPath()
-  const { config: settings = {} } = testbed.options({ seed: './seed', listen: { port: 0, tls: 'off' }, ...config })
-  const options = { origin: testbed.origin, config: settings, directory }
-  const pathOf = (name: string) => join(directory, 'seed', name)
-  const write = async (more: Files) => {
-    for (const [name, content] of Object.entries(more)) {
-      await mkdir(dirname(pathOf(name)), { recursive: true })
-      await writeFile(pathOf(name), content)
-      // As in an image.
-      await utimes(pathOf(name), 0, 0)
-    }
-  }
-  await prepareMirrorDirectory(options)
-  await write(files)
-  return {
-    folder: directory,
-    options,
-    pathOf,
-    write,
-    start: () => startMirror(options),
-    async reload(mirror: InProcessTestMirror) {
-      mirror.clearLog()
-      await mirror.reload(settings)
-      await expect.poll(() => mirror.logText).toMatch(/the seed is imported|could not import the seed/)
-    },
-    async doctor() {
-      const findings = await runDiagnostics({
-        file: join(directory, 'config.yaml'),
-        set: [],
-        cwd: directory,
-        env: {},
-        isOffline: true,
-        providers: [],
-      })
-      return findings
-        .flatMap(({ check, verdict, text, remedy }) => (check === 'seed' ? `${verdict}: ${text} ${remedy}` : []))
-        .join('\n')
-    },
-  }
-}
+const createSidecar = (files: SeedFiles, config?: Record<string, unknown>) =>
+  prepareSeededMirror(testbed, files, config)
 
 async function listServed(mirror: TestMirror): Promise<string[]> {
   const served: string[] = []
@@ -134,7 +85,7 @@ describe('the first start with a seed', () => {
     expect(await sidecar.doctor()).toMatch(/^ok: .* is imported \(3 exports\)/)
   })
 
-  test.each<[string, () => Files, RegExp]>([
+  test.each<[string, () => SeedFiles, RegExp]>([
     ['is missing', () => ({}), /seed: it does not exist/],
     ['has no export', () => ({ 'nested/a.tar': one }), /has no export \(found: nested\)/],
     ['has no items', () => ({ 'a.tar': empty }), /has no items/],

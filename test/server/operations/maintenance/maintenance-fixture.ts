@@ -33,8 +33,15 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
   const sources = { isSealed: () => isSealed, canFetch: () => !isSealed }
   const checked = { checkedAt: () => clock.nowMs - 60_000 }
   const common = { sources, blobs, checked, removal, upstreamFor: () => undefined, now: clock.now }
+  const notUsed = () => Promise.reject(new Error('these tests import nothing'))
   const kinds: OperationsByItemKind = {
-    provider: createProviderOperations({ ...parts, ...common, maxArchiveBytes: () => 1e9 }),
+    provider: createProviderOperations({
+      ...parts,
+      ...common,
+      maxArchiveBytes: () => 1e9,
+      workspaces: { create: notUsed },
+      findUnsafeEntry: notUsed,
+    }),
     module: createModuleOperations({
       ...common,
       moduleStore,
@@ -42,7 +49,7 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
       moduleArchives,
       moduleRecorder: module.recorder,
       calls: { read: async () => null },
-      openPackedModule: () => Promise.reject(new Error('these tests import nothing')),
+      openPackedModule: notUsed,
     }),
   }
   const refresh = new CachedItemRefresher({

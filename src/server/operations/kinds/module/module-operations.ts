@@ -9,6 +9,7 @@ import type { ItemKindOperations, ProviderOrModuleOperations } from '../kind.ts'
 import { type ExplainModuleAvailabilityParts, explainModuleAvailability } from './explain-module.ts'
 import { readModuleListingRows } from './module-rows.ts'
 import {
+  copyModuleFromSeed,
   createModuleImportReader,
   exportModule,
   findModuleImportProblem,
@@ -70,6 +71,8 @@ function createAddressOperations(address: ModuleAddress, parts: ModuleOperations
     async restore({ version }, cancelSignal) {
       await archives.get({ address, version }, { ...createInternalRequestContext(RESTORE_MS), cancelSignal })
     },
+    copyFromSeed: ({ version }, { bytes }, signal) =>
+      copyModuleFromSeed({ address, version }, { bytes, signal }, parts),
     prefetch: ({ version }, { shutdown }) =>
       archives.get({ address, version }, createBackgroundRequestContext(shutdown, PREFETCH_MS)),
     findImportProblem: (version) => findModuleImportProblem({ address, version }, parts),

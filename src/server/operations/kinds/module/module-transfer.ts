@@ -2,14 +2,14 @@ import { isDeepStrictEqual } from 'node:util'
 import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../../../base/files/expansion-limit.ts'
 import { parseModuleAddressText } from '../../../../terraform/protocol/module-address.ts'
 import type { ModuleVersionId } from '../../../cache/item-name.ts'
-import { assertModuleUnchanged, type FetchedModuleDigests } from '../../../mirror/modules/module-change.ts'
+import { assertModuleUnchanged, type ModuleContentCheck } from '../../../mirror/modules/module-change.ts'
 import type { FleetModuleSync } from '../../../mirror/modules/module-fleet.ts'
 import {
   type CachedModuleSnapshot,
   listCachedModuleSnapshots,
   ModuleRecord,
 } from '../../../mirror/modules/module-record.ts'
-import type { ModuleRecorder } from '../../../mirror/modules/module-recorder.ts'
+import type { ModuleRecorder, PackedModuleArchive } from '../../../mirror/modules/module-recorder.ts'
 import { getModuleRecordKey, type ModuleStore } from '../../../mirror/modules/module-store.ts'
 import { assertOriginAllowed, type CallerAccessView } from '../../../mirror/view.ts'
 import { type BlobStore, isBlobIntact } from '../../../store/blob-store.ts'
@@ -35,7 +35,7 @@ export type PackedModuleOpener = (
 export interface ModuleTransferParts {
   readonly moduleStore: ModuleStore
   readonly moduleRecorder: ModuleRecorder
-  readonly blobs: Pick<BlobStore, 'open'>
+  readonly blobs: Pick<BlobStore, 'open' | 'stat'>
   readonly openPackedModule: PackedModuleOpener
   readonly sharedModules?: Pick<FleetModuleSync, 'find'> | undefined
 }
@@ -71,38 +71,70 @@ export function createModuleImportReader(
       address,
       version,
       digest: state.digest,
-      importArchive: ({ bytes }) => importModule(record, { ...run, bytes }, parts),
+      importArchive: (archive) => importModule(record, { ...run, ...archive }, parts),
     }
   }
 }
 
 async function importModule(
   record: ModuleRecord,
-  { view, signal, bytes }: { view: CallerAccessView; signal: AbortSignal; bytes: ExportBlobEntry['bytes'] },
-  { moduleStore, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
+  { view, signal, size, bytes, isInPlace }: { view: CallerAccessView; signal: AbortSignal } & ExportBlobEntry,
+  parts: ModuleTransferParts,
 ): Promise<BackgroundJobItemOutcome> {
+  const { moduleStore, moduleRecorder, blobs } = parts
   const { version, spelling, tieOrder, state: exported } = record
   const id: ModuleVersionId = { address: parseModuleAddressText(record.address), version }
   assertOriginAllowed(view, id.address.hostname)
   const cached = await moduleStore.find(id)
-  const isStored = cached !== undefined && (await isBlobIntact(blobs, cached.state.digest))
+  const isStored =
+    cached && (await (isInPlace ? blobs.stat(cached.state.digest) : isBlobIntact(blobs, cached.state.digest)))
   if (isStored && (cached.state.tarDigest === exported.tarDigest || isOutdated(exported, cached))) return 'held'
   const before = cached ?? (await moduleStore.findIncludingRemoved(id))
-  const verify = (offered: FetchedModuleDigests): void => {
-    const { tarDigest: expected, source: filename } = exported
-    if (offered.tarDigest !== expected)
-      throw exportChecksumMismatchError({ filename, expected, actual: offered.tarDigest })
-    if (before !== undefined) assertModuleUnchanged(id, before.state, offered)
-  }
-  const { source, subfolder, revision } = exported
-  const open = (): Promise<ModuleFileTree> => openPackedModule({ bytes, revision }, signal)
-  await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { checkContent: verify, signal })
+  const checkChange: ModuleContentCheck = (offered) => before && assertModuleUnchanged(id, before.state, offered)
+  await using packed = isInPlace
+    ? moduleRecorder.adopt(id, { ...exported, size }, checkChange)
+    : await repack(id, exported, { bytes, signal, checkChange }, parts)
   const state = { ...packed.state, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
   const change = { spelling, tieOrder, before, earlier: listCachedModuleSnapshots(before) }
   const recorded = await moduleRecorder.record(id, { ...packed, state }, change)
   // Another replica may have been first.
   assertModuleUnchanged(id, recorded.state, state)
   return 'done'
+}
+
+/** Implements `ProviderOrModuleOperations.copyFromSeed`. */
+export async function copyModuleFromSeed(
+  id: ModuleVersionId,
+  source: { bytes: ExportBlobEntry['bytes']; signal: AbortSignal },
+  parts: ModuleTransferParts,
+): Promise<void> {
+  const before = await parts.moduleStore.find(id)
+  if (before === undefined) return
+  await using packed = await repack(id, before.state, source, parts)
+  // Another compressor gives other bytes for the same files.
+  if (packed.state.digest === before.state.digest) return
+  const state = { ...packed.state, fetchedAt: before.state.fetchedAt }
+  await parts.moduleRecorder.record(id, { ...packed, state }, { ...before, before })
+}
+
+/** Packs the files of an exported archive again. They must be those that its record names. */
+function repack(
+  id: ModuleVersionId,
+  { source, subfolder, revision, tarDigest: expected }: CachedModuleSnapshot,
+  {
+    bytes,
+    signal,
+    checkChange,
+  }: { bytes: ExportBlobEntry['bytes']; signal: AbortSignal; checkChange?: ModuleContentCheck },
+  { moduleRecorder, openPackedModule }: ModuleTransferParts,
+): Promise<PackedModuleArchive> {
+  const checkContent: ModuleContentCheck = (offered) => {
+    if (offered.tarDigest !== expected)
+      throw exportChecksumMismatchError({ filename: source, expected, actual: offered.tarDigest })
+    checkChange?.(offered)
+  }
+  const open = (): Promise<ModuleFileTree> => openPackedModule({ bytes, revision }, signal)
+  return moduleRecorder.pack(id, { open, source, subfolder }, { checkContent, signal })
 }
 
 /** True for an earlier state of a branch. An old export must not replace a newer state. */

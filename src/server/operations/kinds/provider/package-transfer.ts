@@ -161,17 +161,24 @@ async function restoreVerificationFiles(
 
 async function importPackage(
   record: ProviderArchiveRecord,
-  { size, bytes }: ExportBlobEntry,
+  { digest, size, bytes, isInPlace }: ExportBlobEntry,
   { archives, maxArchiveBytes }: PackageTransferParts,
 ): Promise<BackgroundJobItemOutcome> {
   const address = parseProviderAddressText(record.address)
   const id: PackageId = { address, version: record.version, platform: parsePlatform(record.platform) }
-  const open = async (): Promise<ArchiveDownloadStream> => {
+  const assertSize = (): void => {
     if (size > maxArchiveBytes()) throw tooLarge(id, record, maxArchiveBytes())
+  }
+  const open = async (): Promise<ArchiveDownloadStream> => {
+    assertSize()
     return toStream(size, bytes)
   }
   try {
-    return (await archives.accept(id, open)).outcome === 'hit' ? 'held' : 'done'
+    if (!isInPlace) return (await archives.accept(id, open)).outcome === 'hit' ? 'held' : 'done'
+    if (await archives.find(id)) return 'held'
+    assertSize()
+    await archives.acceptInPlace(id, { digest, size })
+    return 'done'
   } catch (error) {
     // The original message blames the origin, but the export is damaged.
     if (isMirrorError(error) && error.is('CHECKSUM_MISMATCH')) throw exportChecksumMismatchError(error.fields, error)

@@ -16,8 +16,9 @@ import { type ExplainReleaseParts, explainRelease, explainSignatureRequirement }
 import { readPackageListingRows } from './package-rows.ts'
 import { createPackageImportReader, exportPackage, type PackageTransferParts } from './package-transfer.ts'
 import { refreshRelease } from './refresh-release.ts'
+import { copyPackageFromSeed, type SeedCopyParts } from './seed-copy.ts'
 
-export interface ProviderOperationsParts extends ExplainReleaseParts, PackageTransferParts {
+export interface ProviderOperationsParts extends ExplainReleaseParts, PackageTransferParts, SeedCopyParts {
   readonly providerLists: ProviderVersionLister
   readonly releases: ProviderReleaseCache
   readonly archives: ProviderArchiveCache
@@ -86,6 +87,7 @@ function createAddressOperations(address: ProviderAddress, parts: ProviderOperat
       const { reason } = await releases.refresh({ address, version }, context)
       if (reason !== undefined) throw reason
     },
+    copyFromSeed: (part, archive) => copyPackageFromSeed(packageOf(part), archive, parts),
     // This records the release, without which policies cannot check its signer.
     preparePrefetch: async (part, context) => void (await archives.getDigest(packageOf(part), context)),
     prefetch: (part, options) => prefetchPackage(packageOf(part), options, archives),
