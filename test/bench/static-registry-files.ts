@@ -42,7 +42,8 @@ export class StaticRegistryFiles {
       key: await createOriginSigningKey(),
     })
     await mkdir(join(directory, 'releases'), { recursive: true })
-    await files.#write('.well-known/terraform.json', JSON.stringify({ 'providers.v1': '/v1/providers/' }))
+    const services = { 'providers.v1': '/v1/providers/', 'modules.v1': '/v1/modules/' }
+    await files.#write('.well-known/terraform.json', JSON.stringify(services))
     return files
   }
 
@@ -74,6 +75,17 @@ export class StaticRegistryFiles {
       await this.#writeAll(String(document.download_url), body.read(0, body.size))
     }
     return release
+  }
+
+  /** Writes version 1.0.0 of a module, `NAMESPACE/NAME/SYSTEM`. */
+  async publishModule(module: string, zip: Uint8Array): Promise<void> {
+    const location = `/modules/${module}.zip`
+    await this.#write(location, zip)
+    await this.#write(
+      `v1/modules/${module}/versions`,
+      JSON.stringify({ modules: [{ versions: [{ version: '1.0.0' }] }] }),
+    )
+    await this.#write(`v1/modules/${module}/1.0.0/download`, JSON.stringify({ location }))
   }
 
   async #writeAll(path: string, chunks: AsyncIterable<Buffer>): Promise<void> {
