@@ -131,6 +131,7 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     records,
     blobs,
     hasher: new PackageHasher(),
+    isOnDemand: (parts.config.seed ?? parts.config.parent) !== undefined && !parts.config.archives.uncompressed,
     isInUse: (digest) => holds.isHeld(digest),
     log,
   })

@@ -112,8 +112,8 @@ export function createNetworkMirrorRoutes(
 }
 
 /**
- * Caches a release's archives for the most likely platforms, because `h1:` hashes are computed from archives. Waits as
- * long as the client can, and lets slower downloads continue. A failure surfaces when the metadata is requested.
+ * Computes the `h1:` hashes of a release's cached archives, and downloads those of the most likely platforms for that.
+ * Waits as long as the client can, and lets slower work continue. A failure surfaces when the metadata is requested.
  */
 async function ensureH1(
   providers: ProviderService,
@@ -123,10 +123,11 @@ async function ensureH1(
 ): Promise<void> {
   const { value: packages } = await providers.listPackages(view, id, context)
   const missing = packages.filter(({ hashes }) => !hashes.some((hash) => hash.startsWith('h1:')))
-  const likely = missing.filter(({ platform }) => LIKELY_PLATFORMS.includes(formatPlatform(platform)))
-  const work = likely.map(async ({ platform }) => {
-    const { value: archive } = await providers.getArchive(view, { ...id, platform }, { context })
-    await providers.hashArchive(archive)
+  const work = missing.map(async ({ platform }) => {
+    const archive = LIKELY_PLATFORMS.includes(formatPlatform(platform))
+      ? (await providers.getArchive(view, { ...id, platform }, { context })).value
+      : await providers.findArchive(view, { ...id, platform })
+    if (archive !== undefined) await providers.hashArchive(archive)
   })
   await settledWithin(Promise.allSettled(work), context.deadline.remainingMs() - RESERVE_MS)
 }

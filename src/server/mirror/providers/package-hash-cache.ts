@@ -26,6 +26,7 @@ export class PackageHashCache {
   readonly #log: Log
   readonly #known = new LRUCache<string, Promise<PackageHashRecord | undefined>>({ max: 20_000 })
   readonly #running = new Map<string, Promise<void>>()
+  readonly #isOnDemand: boolean
   readonly #isInUse: ((digest: Sha256) => boolean) | undefined
   /** Computations that no one waits for, each with the function that ends its delay. */
   readonly #delayed = new Map<Sha256, () => void>()
@@ -35,9 +36,12 @@ export class PackageHashCache {
     records: RecordStore
     blobs: BlobStore
     hasher: ZipHasher
+    /** Makes `ensure` skip an archive unless there is a declared `h1:` to check. */
+    isOnDemand?: boolean
     isInUse?: (digest: Sha256) => boolean
     log: Log
   }) {
+    this.#isOnDemand = parts.isOnDemand ?? false
     this.#isInUse = parts.isInUse
     this.#records = parts.records
     this.#blobs = parts.blobs
@@ -55,8 +59,13 @@ export class PackageHashCache {
    * unsigned hashes. A mismatch with them is logged.
    */
   ensure(digest: Sha256, declared: readonly PackageHash[], name: string): void {
+    const claimed = declared.filter((hash) => hash.startsWith('h1:'))
+    if (!this.#isOnDemand || claimed.length > 0) this.#start(digest, claimed, name)
+  }
+
+  #start(digest: Sha256, claimed: readonly PackageHash[], name: string): void {
     if (this.#closed || this.#running.has(digest)) return
-    const work = this.#compute(digest, declared, name)
+    const work = this.#compute(digest, claimed, name)
       .catch((error: unknown) =>
         this.#log.warn({ archive: name, err: error }, 'could not compute the h1 of an archive'),
       )
@@ -80,7 +89,7 @@ export class PackageHashCache {
   async get(digest: Sha256, name: string): Promise<readonly PackageHash[]> {
     const known = await this.find(digest)
     if (known !== undefined) return known
-    this.ensure(digest, [], name)
+    this.#start(digest, [], name)
     this.#delayed.get(digest)?.()
     await this.#running.get(digest)
     return (await this.find(digest)) ?? []
@@ -107,7 +116,7 @@ export class PackageHashCache {
     this.#delayed.delete(digest)
   }
 
-  async #compute(digest: Sha256, declared: readonly PackageHash[], name: string): Promise<void> {
+  async #compute(digest: Sha256, claimed: readonly PackageHash[], name: string): Promise<void> {
     if (this.#isInUse?.(digest)) await this.#delay(digest)
     if (this.#closed || (await this.#find(digest)) !== undefined) return
     await using file = await this.#blobs.localFile(digest)
@@ -119,7 +128,6 @@ export class PackageHashCache {
     this.#known.set(digest, Promise.resolve(record))
     await this.#records.put(['hashes', digest], record)
     if (reason !== undefined) this.#log.warn({ archive: name, reason }, 'an archive has no h1')
-    const claimed = declared.filter((hash) => hash.startsWith('h1:'))
     const contradicted = hashes.length > 0 && claimed.some((hash) => !hashes.includes(hash))
     if (contradicted) {
       this.#log.error({ archive: name, claimed, computed: hashes }, 'ignored an incorrect h1 hash from an origin')
