@@ -4,7 +4,7 @@ import { PROJECT_ROOT_URL } from './base/runtime/project-root.ts'
 import { CLIENT_SIDE_SUBCOMMANDS } from './client/commands/client-commands.ts'
 import { addClientConfigCommand } from './client/commands/client-config.ts'
 import { findDefaultMirrorUrl } from './client/login/default-mirror.ts'
-import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from './command-line/config-options.ts'
+import { addConfigCliOptions, type ConfigCliOptions } from './command-line/config-options.ts'
 import { groupCommandsInHelp, HELP_LAYOUT } from './command-line/help.ts'
 import { addLazyCommands } from './command-line/lazy-commands.ts'
 import { findNearestWord } from './config/nearest-word.ts'
@@ -110,13 +110,7 @@ function addServerCommands(program: Command, serve: ProgramParts['serve']): void
 
   addConfigCliOptions(program.command('healthcheck'))
     .description('exit with 0 if the mirror on this machine is healthy, else 1')
-    .action(async (options: ConfigCliOptions) => {
-      const { findLocalHealthzProblem } = await import('./server/startup/health-check.ts')
-      const problem = await findLocalHealthzProblem(await loadConfigFromOptions(options))
-      if (problem === undefined) return
-      process.stderr.write(`terramirror: ${problem}\n`)
-      process.exitCode = 1
-    })
+    .action(async (options: ConfigCliOptions) => (await import('./healthcheck.ts')).runHealthcheck(options))
 }
 
 /** A setting without its option comes from `npm start --set …`: npm keeps options for itself. */

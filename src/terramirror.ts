@@ -47,6 +47,11 @@ async function start(): Promise<void> {
     const directory = findCacheDirectory()
     if (directory !== undefined) nodeModule.enableCompileCache(directory)
   }
+  if (process.argv[2] === 'healthcheck') {
+    const { parseHealthcheckOptions, runHealthcheck } = await import('./healthcheck.ts')
+    const options = parseHealthcheckOptions(process.argv.slice(3))
+    if (options !== undefined) return await runHealthcheck(options)
+  }
   await (process.argv[2] === 'exec-client' ? import('./client/exec/exec-client.ts') : import('./main.ts'))
 }
 

@@ -8,9 +8,10 @@ const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const SHARED = ['command-line', 'config', 'admin-api', 'terraform', 'base']
 /** What each entry of `src/` may import. */
 const PARTS: Readonly<Record<string, readonly string[]>> = {
-  'terramirror.ts': ['main.ts', 'client', 'base'],
+  'terramirror.ts': ['main.ts', 'healthcheck.ts', 'client', 'base'],
+  'healthcheck.ts': ['server', 'command-line'],
   'main.ts': ['program.ts', 'server', ...SHARED],
-  'program.ts': ['server', 'client', 'operator', 'doctor', 'gateway', ...SHARED],
+  'program.ts': ['healthcheck.ts', 'server', 'client', 'operator', 'doctor', 'gateway', ...SHARED],
   server: ['config', 'admin-api', 'terraform', 'base'],
   client: ['server', ...SHARED],
   operator: ['client', ...SHARED],

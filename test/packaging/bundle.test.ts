@@ -259,6 +259,34 @@ describe('healthcheck', () => {
     }
   })
 
+  test('loads neither the other commands nor the server', async () => {
+    const hook = `import { registerHooks } from 'node:module'
+      registerHooks({ load: (url, context, next) => (console.log(url), next(url, context)) })`
+    const args = ['--import', `data:text/javascript,${encodeURIComponent(hook)}`, main, 'healthcheck']
+    const settings = ['--set', 'listen.tls=off', '--set', `listen.port=${await freePort()}`]
+    const { stdout, stderr } = await run(process.execPath, [...args, ...settings], { env: MIRROR_PROCESS_ENV }).catch(
+      (error: { stdout: string; stderr: string }) => error,
+    )
+    expect(stderr).toContain('does not respond: ECONNREFUSED')
+    const maps = stdout.match(/^file:.*/gm)?.map((url) => readFile(new URL(`${url}.map`), 'utf8').catch(() => '{}'))
+    const sources = (await Promise.all(maps ?? [])).flatMap((map) => JSON.parse(map).sources ?? []).join('\n')
+    const libraries = new Set(sources.match(/(?<=node_modules\/)[^/]+/g))
+    expect(libraries).toEqual(new Set(['zod', 'yaml', 'semver', 'fastest-levenshtein']))
+    expect(sources.match(/src\/(?:server|client|operator|doctor|gateway)\/.*/g)).toEqual([
+      'src/server/startup/health-check.ts',
+    ])
+  })
+
+  test('reports an invalid setting with exit code 1, and a usage error with 2', async () => {
+    const config = join(directory, 'invalid.yaml')
+    await writeFile(config, 'listen: { port: many }\n')
+    expect(await check(config)).toEqual({ code: 1, stderr: expect.stringMatching(/^terramirror: .*listen\.port/s) })
+    expect(await check(config, '--port')).toEqual({
+      code: 2,
+      stderr: expect.stringContaining("unknown option '--port'"),
+    })
+  })
+
   test.runIf(runsAsRoot())('any local user can run healthcheck, but needs the token for admin commands', async () => {
     await using mirror = await spawnMirror({ origin, program: [process.execPath, main] })
     await chmod(mirror.directory, 0o755)

@@ -1,0 +1,29 @@
+import { parseArgs } from 'node:util'
+import { z } from 'zod'
+import { type ConfigCliOptions, loadConfigFromOptions } from './command-line/config-options.ts'
+import { printCommandFailure } from './command-line/report-failure.ts'
+import { findLocalHealthzProblem } from './server/startup/health-check.ts'
+
+/** Undefined for `--help` and for usage errors, which need the whole command line. */
+export function parseHealthcheckOptions(args: string[]): ConfigCliOptions | undefined {
+  try {
+    const options = { config: { type: 'string' }, set: { type: 'string', multiple: true } } as const
+    return { set: [], ...parseArgs({ args, options }).values }
+  } catch {
+    return undefined
+  }
+}
+
+/** `terramirror healthcheck`. Probes run it every few seconds, so it starts without loading the other commands. */
+export async function runHealthcheck(options: ConfigCliOptions): Promise<void> {
+  // Compiling a schema costs more than parsing one document without that.
+  z.config({ jitless: true })
+  try {
+    const problem = await findLocalHealthzProblem(await loadConfigFromOptions(options))
+    if (problem === undefined) return
+    process.stderr.write(`terramirror: ${problem}\n`)
+  } catch (error) {
+    printCommandFailure(error)
+  }
+  process.exitCode = 1
+}
