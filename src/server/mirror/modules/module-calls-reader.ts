@@ -22,6 +22,7 @@ import { type LfsPointer, LfsPointerFinder } from './lfs-pointers.ts'
 import {
   currentCachedModuleCallsSchema,
   type ModuleDependencySummary,
+  ModuleWalksRecord,
   summarizeModuleDependencies,
 } from './module-calls.ts'
 import type { ModuleRecord } from './module-record.ts'
@@ -39,6 +40,8 @@ export interface CachedModuleHclFiles extends SourceDirectory {
   readonly published: readonly string[]
   /** All directories with configuration files, relative to its root. */
   readonly directories: readonly string[]
+  /** Of all configuration files, in characters. */
+  readonly length: number
   readonly pointers?: readonly LfsPointer[]
 }
 
@@ -96,13 +99,27 @@ export class ModuleCallsReader {
     return this.#summarize(toModuleFiles(texts, formatModuleVersionId(id), ''))
   }
 
+  /** @throws MirrorError `STORAGE_FAILED` */
+  async readWalks(digest: Sha256): Promise<ModuleWalksRecord> {
+    const stored = await this.#parts.records.get(['walks', digest])
+    return ModuleWalksRecord.safeParse(stored).data ?? { format: 1, directories: {}, walks: {} }
+  }
+
+  /** Never rejects, because the record only saves time. */
+  async writeWalks(digest: Sha256, record: ModuleWalksRecord): Promise<void> {
+    const { records, log } = this.#parts
+    await records
+      .put(['walks', digest], record)
+      .catch((err) => log.warn({ digest, err }, 'could not record what a module calls'))
+  }
+
   /**
    * Deletes the records for an archive. Earlier versions also wrote `tofu-calls`.
    * @throws MirrorError `STORAGE_FAILED`
    */
   async forget(digest: Sha256): Promise<void> {
     this.#known.delete(digest)
-    for (const kind of ['calls', 'tofu-calls']) await this.#parts.records.delete([kind, digest])
+    for (const kind of ['calls', 'tofu-calls', 'walks']) await this.#parts.records.delete([kind, digest])
   }
 
   async #load(record: ModuleRecord): Promise<ModuleDependencySummary | null> {
@@ -141,5 +158,6 @@ function toModuleFiles(
   const all = [...new Set([...texts.keys()].map(getSourceTreeParentPath))]
   const submodules = all.filter((each) => getSourceTreeParentPath(each) === joinSourceTreePath(path, 'modules'))
   const directories = all.map((each) => posix.relative(`/${path}`, `/${each}`)).filter((each) => !each.startsWith('..'))
-  return { tree, path, published: [path, ...submodules], directories }
+  const length = [...texts.values()].reduce<number>((sum, text = '') => sum + text.length, 0)
+  return { tree, path, published: [path, ...submodules], directories, length }
 }

@@ -32,6 +32,23 @@ export const cachedModuleCallsRecordSchema = z.union([
   z.object({ format: z.literal(1) }),
 ])
 
+const walkSchema = z.object({
+  calls: z.array(z.object({ address: z.string(), version: z.string(), directory: z.string().optional() })),
+  /** For each call, the version and files that it led to. Null if no version was available. */
+  found: z.array(z.string().nullable()),
+  /** Addresses and constraints. */
+  providers: z.array(z.tuple([z.string(), z.string()])),
+  problems: z.array(z.string()),
+})
+
+/** What transfers have read from an archive. Raise `format` if a change in `terraform/hcl` changes these results. */
+export const ModuleWalksRecord = z.object({
+  format: z.literal(1),
+  directories: z.record(z.string(), z.array(z.string()).readonly()),
+  walks: z.record(z.string(), walkSchema),
+})
+export type ModuleWalksRecord = z.infer<typeof ModuleWalksRecord>
+
 /** Combines the requirements of several directories, each of which can be called on its own. */
 export function summarizeModuleDependencies(entries: readonly InitRequirements[]): ModuleDependencySummary {
   const modules: Dependency[] = []

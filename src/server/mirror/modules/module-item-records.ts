@@ -12,14 +12,18 @@ import type {
 } from '../../cache/inventory/item-records.ts'
 import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import { cachedModuleCallsRecordSchema } from './module-calls.ts'
+import { cachedModuleCallsRecordSchema, ModuleWalksRecord } from './module-calls.ts'
 import { listCachedModuleSnapshots, ModuleRecord, toCachedModuleItem } from './module-record.ts'
 import type { ModuleStore } from './module-store.ts'
 
 export class ModuleItemRecordStore implements ItemRecordStore, ItemRecordSchemas {
   readonly kind = 'module'
   readonly schemas = { 'modules/*/*/*/*/*': ModuleRecord }
-  readonly derivedSchemas = { calls: cachedModuleCallsRecordSchema, 'tofu-calls': cachedModuleCallsRecordSchema }
+  readonly derivedSchemas = {
+    calls: cachedModuleCallsRecordSchema,
+    'tofu-calls': cachedModuleCallsRecordSchema,
+    walks: ModuleWalksRecord,
+  }
   readonly #moduleStore: ModuleStore
 
   constructor(moduleStore: ModuleStore) {

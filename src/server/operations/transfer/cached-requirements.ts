@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
 import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
 import { getOrCompute } from '../../../base/get-or-compute.ts'
@@ -8,16 +9,20 @@ import { createRequirementScan } from '../../../terraform/hcl/requirement-scan.t
 import { getSourceTreeParentPath, joinSourceTreePath } from '../../../terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
+import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import {
   formatRepositoryAddress,
   parseRepositoryModuleCall,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { DEFAULT_GIT_REF } from '../../../terraform/protocol/warm-source.ts'
-import type { ModuleVersionId } from '../../cache/item-name.ts'
-import type { CachedModuleHclFiles } from '../../mirror/modules/module-calls-reader.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
+import type { ModuleWalksRecord } from '../../mirror/modules/module-calls.ts'
+import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
@@ -30,14 +35,19 @@ import type { RepositoryOperations } from '../repositories/repository-operations
 import type { WantedListEntry } from '../wanted/wanted-entry.ts'
 import { WarmCoverageTracker } from '../warm/coverage.ts'
 import { ModuleCallWalker, type ModuleCallWalkerParts } from '../warm/module-walk.ts'
+import { keepModulesOpen } from '../warm/open-modules.ts'
 import type { JobItemFailure } from '../warm/outcomes.ts'
 import type { ModuleToWarm, RepositoryToWarm } from '../warm/parsed-warm-request.ts'
-import { intersectVersionConstraintsToWarm, type VersionConstraintToWarm } from '../warm/requested-version.ts'
+import {
+  intersectVersionConstraintsToWarm,
+  parseVersionConstraintToWarm,
+  type VersionConstraintToWarm,
+} from '../warm/requested-version.ts'
 import type { WarmItemProcessor } from '../warm/warm-item-processor.ts'
 import { WarmedGitRefTracker } from '../warm/warmed-refs.ts'
 import type { SealedMirrorVersionIndex } from './available-versions.ts'
 
-/** How many modules and commits keep their parsed files in memory. */
+/** How many commits keep their parsed files in memory. */
 const MAX_OPEN = 50
 
 /** Something that another transfer can bring. `version` is a constraint or a ref. */
@@ -66,7 +76,8 @@ interface ReadOptions {
   readonly earlier?: VersionsBeforeImport | undefined
 }
 
-export interface CachedRequirementsReaderParts extends Pick<ModuleCallWalkerParts, 'calls'> {
+export interface CachedRequirementsReaderParts {
+  readonly calls: Pick<ModuleCallsReader, 'open' | 'readWalks' | 'writeWalks'>
   readonly modules: Pick<ModuleService, 'find' | 'get'>
   /** Undefined if no git repositories are served. */
   readonly repositories?: RepositoryOperations | undefined
@@ -80,12 +91,16 @@ export class CachedRequirementsReader {
   readonly #parts: CachedRequirementsReaderParts
   readonly #available: SealedMirrorVersionIndex
   readonly #signal: AbortSignal
-  readonly #modules = new LRUCache<string, Promise<CachedModuleHclFiles | null | undefined>>({ max: MAX_OPEN })
+  readonly #modules: ModuleCallWalkerParts['calls']
+  /** A walk is recorded with the same records that it has read, even if a module is replaced meanwhile. */
+  readonly #records = new Map<string, Promise<ModuleRecord | undefined>>()
+  readonly #unsaved = new Map<Sha256, ModuleWalksRecord>()
   readonly #commits = new LRUCache<string, Promise<CommitConfigFiles>>({ max: MAX_OPEN })
   readonly #refs = new Map<string, Promise<GitRefLookupResult | undefined>>()
 
   constructor(parts: CachedRequirementsReaderParts, available: SealedMirrorVersionIndex, signal: AbortSignal) {
     this.#parts = parts
+    this.#modules = keepModulesOpen(parts.calls)
     this.#available = available
     this.#signal = signal
   }
@@ -96,7 +111,15 @@ export class CachedRequirementsReader {
    */
   async listDirectories(id: ModuleVersionId, digest: string): Promise<readonly string[]> {
     const record = await this.#findRecord(id, digest)
-    return (record && (await this.#open(record)))?.directories ?? []
+    if (record === undefined) return []
+    const stored = await this.#readWalks(record)
+    const key = `//${record.state.subfolder}`
+    if (stored.directories[key]) return stored.directories[key]
+    const files = await this.#modules.open(record)
+    if (!files) return []
+    stored.directories[key] = files.directories
+    this.#unsaved.set(record.state.digest, stored)
+    return files.directories
   }
 
   /**
@@ -122,13 +145,58 @@ export class CachedRequirementsReader {
     return [...new Set(directories)]
   }
 
-  /** @throws the reason of the signal */
+  /**
+   * Reuses an earlier result for a registry module, as long as every call still leads to the same files.
+   * @throws the reason of the signal
+   */
   async read(module: ModuleToWarm | RepositoryToWarm, options: ReadOptions): Promise<ModuleCallRequirements> {
+    const record = 'wanted' in module ? await this.#resolve(toDependency(module), options) : undefined
+    if (record === undefined) return await this.#walk(module, options)
+    const stored = await this.#readWalks(record)
+    const key = `${record.address} ${record.version} //${module.subfolder} ${options.client}`
+    const identify = (calls: readonly MissingDependency[]) =>
+      Array.fromAsync(calls, async (call) => {
+        const found = await this.#resolve(call, options)
+        return found ? `${found.version} ${found.state.digest} //${found.state.subfolder}` : null
+      })
+    const known = stored.walks[key]
+    if (known && isDeepStrictEqual(known.found, await identify(known.calls))) {
+      const providers = known.providers.map(
+        ([name, text]) => [name, parseVersionConstraintToWarm(text, 'provider')] as const,
+      )
+      const missing = known.calls.filter((_, index) => known.found[index] === null)
+      return { providers: new Map(providers), missing, failures: new Map(), problems: known.problems }
+    }
+    const { calls, ...result } = await this.#walk(module, options)
+    if (calls === undefined) return result
+    const providers = Array.from(result.providers, ([name, { text }]): [string, string] => [name, text])
+    stored.walks[key] = { calls, found: await identify(calls), providers, problems: [...result.problems] }
+    this.#unsaved.set(record.state.digest, stored)
+    return result
+  }
+
+  /** Records the new results for later transfers. Never rejects. */
+  async save(): Promise<void> {
+    for (const [digest, record] of this.#unsaved) await this.#parts.calls.writeWalks(digest, record)
+    this.#unsaved.clear()
+  }
+
+  async #readWalks({ state: { digest } }: ModuleRecord): Promise<ModuleWalksRecord> {
+    return this.#unsaved.get(digest) ?? (await this.#parts.calls.readWalks(digest))
+  }
+
+  /** `calls` are the registry calls that were visited. Undefined if the result also depends on git, or on a failure. */
+  async #walk(
+    module: ModuleToWarm | RepositoryToWarm,
+    options: ReadOptions,
+  ): Promise<ModuleCallRequirements & { readonly calls: MissingDependency[] | undefined }> {
     const { client, state } = options
     const { defaultOrigin, log } = this.#parts
     const signal = this.#signal
     const missing: MissingDependency[] = []
+    const calls: MissingDependency[] = []
     const failures = new Map<string, JobItemFailure>()
+    let usesGit = false
     const work: WarmItemProcessor = {
       signal,
       log,
@@ -136,11 +204,14 @@ export class CachedRequirementsReader {
       refs: new WarmedGitRefTracker(),
       each: (items, visit) => forEachConcurrently(items, { concurrency: 1, signal }, visit),
       recordFailure: (item, failure) => void (failure.code === 'NOT_CACHED' || failures.set(item, failure)),
-      repository: async () => true,
+      repository: async () => {
+        usesGit = true
+        return true
+      },
       module: (id) => this.#findRecord(id, state),
       packages: async () => undefined,
     }
-    const parts = this.#walkParts(module, options, missing)
+    const parts = this.#walkParts(module, options, { missing, calls })
     const trees = await new ModuleCallWalker(parts, { work, follows: true, needsLfs: true }).walk([
       { module, reading: createRequirementScan({ client, defaultOrigin, signal }) },
     ])
@@ -152,26 +223,32 @@ export class CachedRequirementsReader {
           intersectVersionConstraintsToWarm(wanted),
         ]),
       ),
+      calls: usesGit || failures.size > 0 ? undefined : calls,
       missing,
       failures,
       problems: work.coverage.report(new Map()).notCovered.map(({ reason }) => reason),
     }
   }
 
-  #walkParts(top: object, { state, earlier }: ReadOptions, missing: MissingDependency[]): ModuleCallWalkerParts {
+  #walkParts(
+    top: object,
+    options: ReadOptions,
+    { missing, calls }: Record<'missing' | 'calls', MissingDependency[]>,
+  ): ModuleCallWalkerParts {
+    const { state, earlier } = options
     const { repositories } = this.#parts
     const failAsMissing = (item: MissingDependency): never => {
       missing.push(item)
       throw notCachedError(item.address)
     }
     return {
-      calls: { open: (record) => this.#open(record) },
+      // Git LFS pointers are no gap: `init` succeeds, and no transfer could bring the files.
+      calls: { open: (record) => this.#modules.open(record).then((files) => files && { ...files, pointers: [] }) },
       versionResolver: {
-        module: async ({ address: parsed, wanted, subfolder }) => {
-          const address = formatModuleAddress(parsed)
-          const matching = this.#available.versionsOf(address, wanted.constraint)
-          const newest = matching.findLast((version) => earlier?.get(address)?.has(version)) ?? matching.at(-1)
-          return newest ?? failAsMissing({ address, version: wanted.text, directory: subfolder })
+        module: async (module) => {
+          const call = toDependency(module)
+          calls.push(call)
+          return this.#choose(call, options) ?? failAsMissing(call)
         },
       },
       repositories: repositories && {
@@ -195,12 +272,25 @@ export class CachedRequirementsReader {
     }
   }
 
+  #choose({ address, version = '' }: MissingDependency, { earlier }: ReadOptions): Version | undefined {
+    const matching = this.#available.versionsOf(address, parseVersionConstraintToWarm(version, 'module').constraint)
+    return matching.findLast((each) => earlier?.get(address)?.has(each)) ?? matching.at(-1)
+  }
+
+  async #resolve(call: MissingDependency, options: ReadOptions): Promise<ModuleRecord | undefined> {
+    const version = this.#choose(call, options)
+    const address = parseFullItemAddress(call.address).address as ModuleAddress
+    return version && (await this.#findRecord({ address, version }, options.state))
+  }
+
   /** The module may be only in a fleet's bucket, or in an in-house directory. */
   async #findRecord(id: ModuleVersionId, digest: string | undefined): Promise<ModuleRecord | undefined> {
     const { modules, view } = this.#parts
-    if ((await modules.find(view, id)) === undefined)
-      await modules.get(view, id, createBackgroundRequestContext(this.#signal))
-    const record = await modules.find(view, id)
+    const record = await getOrCompute(this.#records, formatModuleVersionId(id), async () => {
+      if ((await modules.find(view, id)) === undefined)
+        await modules.get(view, id, createBackgroundRequestContext(this.#signal))
+      return await modules.find(view, id)
+    })
     return record && { ...record, state: record.earlier.find((state) => state.digest === digest) ?? record.state }
   }
 
@@ -210,11 +300,8 @@ export class CachedRequirementsReader {
       Promise.reject(repositoryNotServedError(address))
     return getOrCompute(this.#commits, `${formatRepositoryAddress(address)} ${commit}`, open)
   }
+}
 
-  #open(record: ModuleRecord): Promise<CachedModuleHclFiles | null | undefined> {
-    return getOrCompute(this.#modules, `${record.address} ${record.version} ${record.state.digest}`, () =>
-      // Git LFS pointers are no gap: `init` succeeds, and no transfer could bring the files.
-      this.#parts.calls.open(record).then((files) => files && { ...files, pointers: [] }),
-    )
-  }
+function toDependency({ address, wanted, subfolder }: ModuleToWarm): MissingDependency {
+  return { address: formatModuleAddress(address), version: wanted.text, directory: subfolder }
 }

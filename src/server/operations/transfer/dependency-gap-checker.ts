@@ -87,6 +87,8 @@ export class ExportDependencyGapChecker {
       if (!aborted) this.#parts.log.warn({ address, to, err }, 'could not check what a transfer changes')
       const cause = aborted ? EXPORT_GAP_CHECK_TIMEOUT_MESSAGE : toJobItemFailure(err).reason
       return [{ kind: 'unchecked', reason: formatExportGapCheckFailure(describe(change, to), cause) }]
+    } finally {
+      await this.#requirements.save()
     }
   }
 

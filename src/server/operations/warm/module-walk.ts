@@ -25,6 +25,7 @@ import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.t
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { resolveModuleCallTarget } from './call-target.ts'
 import { NO_WARM_REQUIREMENT_LOCATION } from './coverage.ts'
+import { keepModulesOpen } from './open-modules.ts'
 import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
 import type { ModuleToWarm, RepositoryToWarm, WarmCallTreeRoot } from './parsed-warm-request.ts'
 import { CallTreeProviders } from './tree-providers.ts'
@@ -34,8 +35,10 @@ import { explainWhyInitCannotInstallGitRef } from './warmed-refs.ts'
 
 /** Limit for nested remote calls; real configurations stay far below it. */
 const MAX_DEPTH = 10
-/** How many modules and commits keep their parsed files in memory for further calls. */
+/** How many commits keep their parsed files in memory for further calls. */
 const MAX_OPEN = 250
+/** A call keeps its caller's files in memory, so the calls that one batch finds are visited before any others. */
+const BATCH_SIZE = 32
 const LFS_REMEDY =
   'For clients that cannot reach the host, commit those files without LFS, or if the module does not need them, set GIT_LFS_SKIP_SMUDGE=1 there and pass it to warm DIR with --env.'
 
@@ -63,7 +66,7 @@ interface Step {
 
 type Caller = Pick<Step, 'reading' | 'providers' | 'chain'>
 
-/** Fetches modules, reads their files, and follows their calls level by level. */
+/** Fetches modules, reads their files, and follows their calls. */
 export class ModuleCallWalker {
   readonly #parts: ModuleCallWalkerParts
   readonly #work: WarmItemProcessor
@@ -74,7 +77,7 @@ export class ModuleCallWalker {
   readonly #fetched = new Map<string, Promise<ModuleRecord | undefined>>()
   readonly #cloned = new Map<string, Promise<boolean>>()
   readonly #found = new Map<string, ReturnType<RepositoryOperations['findCommit']>>()
-  readonly #modules = new LRUCache<string, Promise<CachedModuleHclFiles | null | undefined>>({ max: MAX_OPEN })
+  readonly #modules: ModuleCallWalkerParts['calls']
   readonly #commits = new LRUCache<string, Promise<CommitConfigFiles>>({ max: MAX_OPEN })
 
   /** `follows`: whether to fetch what modules call, too. */
@@ -83,6 +86,7 @@ export class ModuleCallWalker {
     { work, follows, needsLfs }: { work: WarmItemProcessor; follows: boolean; needsLfs: boolean },
   ) {
     this.#parts = parts
+    this.#modules = keepModulesOpen(parts.calls)
     this.#work = work
     this.#follows = follows
     this.#needsLfs = needsLfs
@@ -108,8 +112,8 @@ export class ModuleCallWalker {
     })
     while (steps.length > 0) {
       const next: Step[][] = []
-      await this.#work.each(steps, async (step) => void next.push(await this.#visit(step)))
-      steps = next.flat()
+      await this.#work.each(steps.splice(0, BATCH_SIZE), async (step) => void next.push(await this.#visit(step)))
+      steps = [...next.flat(), ...steps]
     }
     return [...growing.map(({ providers }) => providers), ...this.#separate]
   }
@@ -145,7 +149,7 @@ export class ModuleCallWalker {
 
   async #visitModule(step: Step, module: ModuleToWarm): Promise<Step[]> {
     const { address, subfolder } = module
-    const { versionResolver, calls } = this.#parts
+    const { versionResolver } = this.#parts
     const work = this.#work
     const request = work.coverage.addRequirement(nameOf(module), step.origin)
     const choose = () => runWarmStepOrRecordFailure(work, request, () => versionResolver.module(module, work))
@@ -154,7 +158,7 @@ export class ModuleCallWalker {
     const name = work.coverage.addRequirement(formatModuleVersionId({ address, version }), step.origin)
     const record = await getOrCompute(this.#fetched, name, () => work.module({ address, version }))
     if (record === undefined) return []
-    const open = () => getOrCompute(this.#modules, name, () => calls.open(record))
+    const open = () => this.#modules.open(record)
     if (!this.#follows) {
       // The module is cached, so it must not fail because its files cannot be read.
       const files = await open().catch(() => undefined)

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
 import { getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../../fixtures/module-client.ts'
@@ -138,6 +139,49 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
       for (const mirror of [airGap.online, airGap.sealed]) expect(await listWanted(line, mirror)).toEqual([line])
     },
   )
+
+  /** Caches 1.0.0, which needs nothing, and 1.1.0 without what it needs. */
+  async function cacheUpgrade(name: string, text: string): Promise<void> {
+    await airGap.run('warm', await publishModule(name, '1.0.0', { 'main.tf': '' }))
+    await airGap.run('warm', '--no-follow-modules', await publishModule(name, '1.1.0', { 'main.tf': text }))
+  }
+
+  async function listGaps(name: string): Promise<string[]> {
+    return (await airGap.run('export', airGap.testbed.newPath(), `acme/${name}/aws`)).match(/gap: .*/g) ?? []
+  }
+
+  test('a later export reports the same gaps without parsing the modules again, also after a restart', async () => {
+    await cacheUpgrade(
+      'again',
+      formatProviderRequirement('absent', '~> 1.2') + call(`${REGISTRY_HOST}/acme/absent/aws//db`, '~> 2'),
+    )
+    const gaps = await listGaps('again')
+    expect(gaps.join()).toMatch(/acme\/absent\/aws >= 2\.0\.0.*acme\/absent ~> 1\.2/)
+    await airGap.online.restart()
+    const open = vi.spyOn(ModuleCallsReader.prototype, 'open')
+    onTestFinished(() => open.mockRestore())
+    expect(await listGaps('again')).toEqual(gaps)
+    expect(open).not.toHaveBeenCalled()
+  })
+
+  test('a later export notices that a called module has arrived, or has a newer version', async () => {
+    await cacheUpgrade('outer', call(`${REGISTRY_HOST}/acme/inner/aws`))
+    expect(await listGaps('outer')).toEqual([expect.stringContaining('acme/inner/aws latest')])
+    await airGap.run('warm', await publishModule('inner', '1.0.0', { 'main.tf': '' }))
+    expect(await listGaps('outer')).toEqual([])
+    const needy = { 'main.tf': formatProviderRequirement('late') }
+    await airGap.run('warm', '--no-follow-modules', await publishModule('inner', '1.1.0', needy))
+    expect(await listGaps('outer')).toEqual([expect.stringContaining('acme/late')])
+  })
+
+  test('a later export notices that a called repository has arrived', async () => {
+    const source = `${getGitItemName('called')}.git?ref=v1.0.0`
+    await airGap.testbed.publish('called')
+    await cacheUpgrade('caller', call(source))
+    expect(await listGaps('caller')).toEqual([expect.stringContaining('acme/called')])
+    await airGap.run('warm', `--module=${source}`)
+    expect(await listGaps('caller')).toEqual([])
+  })
 
   test("missing dependencies are ignored in a module's examples, new directories and never-working directories", async () => {
     const old = { 'main.tf': '', 'examples/main.tf': '', 'unused/main.tf': formatProviderRequirement('first') }
