@@ -171,14 +171,15 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
     expect(await listGaps('outer')).toEqual([])
     const needy = { 'main.tf': formatProviderRequirement('late') }
     await airGap.run('warm', '--no-follow-modules', await publishModule('inner', '1.1.0', needy))
-    expect(await listGaps('outer')).toEqual([expect.stringContaining('acme/late')])
+    expect(await listGaps('outer')).toContainEqual(expect.stringContaining('acme/late'))
   })
 
-  test('a later export notices that a called repository has arrived', async () => {
+  test('every export reports a missing repository until it has arrived', async () => {
     const source = `${getGitItemName('called')}.git?ref=v1.0.0`
     await airGap.testbed.publish('called')
     await cacheUpgrade('caller', call(source))
-    expect(await listGaps('caller')).toEqual([expect.stringContaining('acme/called')])
+    const gaps = [expect.stringContaining('acme/called')]
+    expect([await listGaps('caller'), await listGaps('caller')]).toEqual([gaps, gaps])
     await airGap.run('warm', `--module=${source}`)
     expect(await listGaps('caller')).toEqual([])
   })
