@@ -106,10 +106,10 @@ export class AdminClient {
    * @throws AdminApiUnreachableError if the connection breaks
    */
   async download(
-    { path, query = {} }: Pick<AdminRequest<z.ZodType>, 'path' | 'query'>,
+    target: Pick<AdminRequest<z.ZodType>, 'method' | 'path' | 'query' | 'body'>,
     signal: AbortSignal,
   ): Promise<{ readonly headers: IncomingHttpHeaders; readonly body: AsyncIterable<Uint8Array> }> {
-    const request = { path, query, schema: z.never() }
+    const request = { ...target, schema: z.never() }
     const response = await this.#send(request, { signal, idleTimeoutMs: TRANSFER_IDLE_TIMEOUT_MS, accept: '*/*' })
     if (response.statusCode !== 200) return await this.#read(response, request)
     return { headers: response.headers, body: this.#streamBody(response) }

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { unescape as unescapeText } from 'node:querystring'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
+import type { PreviousExportItem } from '../../admin-api/incremental-export.ts'
 import { MirrorStatistics } from '../../admin-api/inventory.ts'
 import { formatExportSigner } from '../../admin-api/transfer.ts'
 import { pluralize } from '../../base/plural.ts'
@@ -21,9 +22,11 @@ import {
   warnOfLeftoverExportSignatures,
 } from '../transfer/export-signing.ts'
 import { type ExportOutputWriter, openOutputFileOrStdout } from '../transfer/output.ts'
+import { readPreviousExport } from '../transfer/previous-export.ts'
 
 /** If the tar goes to one of these, the summary must not go to standard output. */
 const STANDARD_OUTPUT = ['-', '/dev/stdout', '/dev/fd/1']
+const COMPRESSED_NAME = /\.(?:t?gz|t?zst|zstd|t?xz|bz2|lz4|zip)$/i
 
 const NOTES = `
 A name with a host is a prefix, so registry.terraform.io/hashicorp/aws also selects awscc.
@@ -35,6 +38,7 @@ const EXAMPLES = [
   'terramirror export aws.tar hashicorp/aws                               one provider or module',
   'terramirror export hashicorp.tar registry.terraform.io/hashicorp/      names with this prefix',
   'terramirror export release.tar --pins release                          what a pin set includes',
+  'terramirror export week-2.tar --pins release --after week-1.tar        what has changed since that export',
   'terramirror export week.tar --since 14d                                what was cached in the last two weeks',
   'terramirror export mirror.tar --sign-key export-key.asc                also writes the signature mirror.tar.asc',
   'terramirror export ./providers --layout mirror                         a directory for filesystem_mirror or a web server',
@@ -45,9 +49,15 @@ interface Options extends AdminCommandOptions, ExportSigningOptions {
   readonly layout: 'export' | 'mirror'
   readonly pins?: string
   readonly since?: string
+  readonly after?: string
   readonly replica: boolean
   readonly quiet: boolean
   readonly strict: boolean
+}
+
+interface ExportRequest {
+  readonly query: AdminQueryParams
+  readonly after: readonly PreviousExportItem[] | undefined
 }
 
 /** `terramirror export`: writes what is cached to one file for another mirror. */
@@ -58,6 +68,7 @@ export function defineExportCommand(command: Command): void {
       .argument('[item...]', 'one item (hashicorp/aws 5.100.0) or a name prefix (registry.terraform.io/hashicorp/)')
       .option('--pins <set>', 'only what this pin set includes')
       .option('--since <time>', 'only what was cached since then, e.g. 2026-12-01 or 14d', parseSince)
+      .option('--after <file>', 'omit the unchanged items that this earlier export contains or omits')
       .addOption(
         new Option(
           '--layout <name>',
@@ -82,39 +93,53 @@ async function exportTo(command: Command, file: string, options: Options & { arg
   // Older mirrors have no `layout` parameter, and an export does not need it.
   const layout = options.layout === 'mirror' ? 'mirror' : undefined
   const isPiped = STANDARD_OUTPUT.includes(file)
-  if (isPiped && layout) throw cliUsageError('--layout mirror writes a directory: give its path')
-  if (isPiped && json) throw cliUsageError('--json uses standard output, so write the tar to a file')
-  if (isPiped && process.stdout.isTTY) throw cliUsageError('cannot write a tar to a terminal: name a file, or pipe it')
-  if (layout && options.signKey !== undefined)
-    throw cliUsageError('a directory cannot be signed; leave out --layout mirror')
+  checkDestination(file, options)
   const output: ExportOutputWriter = layout
     ? (bytes) => unpackProviderMirrorDirectory(file, bytes)
     : await openOutputFileOrStdout(isPiped ? '-' : file)
   const signing = await prepareExportSigning(isPiped ? '-' : file, options)
   const write = signing?.wrapWriter(output) ?? output
+  const after = options.after === undefined ? undefined : await readPreviousExport(options.after, file)
   const client = await createAdminClient(command, options)
   const prefix = await resolveItemNamePrefix(client, args, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
-  const { items, bytes, sha256 } = await receive(client, { query, write, quiet, strict })
+  const { items, omitted, bytes, sha256 } = await receive(client, { query, after, write, quiet, strict })
   if (!isPiped && !layout) await warnOfLeftoverExportSignatures(file, signing?.file)
   const signed = signing && { signature: signing.file, signer: signing.signer }
-  if (json) return await printJson({ file, items, bytes, ...(layout ? {} : { sha256 }), ...signed })
+  if (json)
+    return await printJson({ file, items, ...(after && { omitted }), bytes, ...(layout ? {} : { sha256 }), ...signed })
   const summary = layout
     ? `exported ${pluralize(items, 'archive')} to ${file}, ${prettyBytes(bytes)}`
-    : `exported ${pluralize(items, 'item')}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
+    : `exported ${pluralize(items, 'item')}${after ? ` (${omitted} omitted)` : ''}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
   const text = signing ? `${summary}\nsigned by ${formatExportSigner(signing.signer)} in ${signing.file}` : summary
   await (isPiped ? printNotice(text) : print(`${text}\n`))
+}
+
+function checkDestination(file: string, options: Options): void {
+  const [isPiped, isDirectory] = [STANDARD_OUTPUT.includes(file), options.layout === 'mirror']
+  if (isPiped && isDirectory) throw cliUsageError('--layout mirror writes a directory: give its path')
+  if (isPiped && options.json) throw cliUsageError('--json uses standard output, so write the tar to a file')
+  if (isPiped && process.stdout.isTTY) throw cliUsageError('cannot write a tar to a terminal: name a file, or pipe it')
+  if (isDirectory && options.signKey !== undefined)
+    throw cliUsageError('a directory cannot be signed; leave out --layout mirror')
+  if (isDirectory && options.after !== undefined)
+    throw cliUsageError('a directory cannot list omitted items; leave out --after or --layout mirror')
+  if (!isDirectory && COMPRESSED_NAME.test(file))
+    printNotice(
+      `${file} will be a plain tar despite its name, because export does not compress; name it .tar, and compress it afterward`,
+    )
 }
 
 function receive(
   client: AdminClient,
   {
     query,
+    after,
     write,
     quiet,
     strict,
-  }: { query: AdminQueryParams; write: ExportOutputWriter; quiet: boolean; strict: boolean },
-): Promise<{ items: number; bytes: number; sha256: string }> {
+  }: ExportRequest & { write: ExportOutputWriter; quiet: boolean; strict: boolean },
+): Promise<{ items: number; omitted: number; bytes: number; sha256: string }> {
   // A response that is not read to its end would keep the process waiting for it.
   const cancel = new AbortController()
   const hash = createHash('sha256')
@@ -122,8 +147,10 @@ function receive(
   return withTransferProgress(
     { what: 'exporting', quiet, ifInterrupted: 'nothing was exported' },
     async (trackProgress, signal) => {
-      const { headers, body } = await download(client, query, AbortSignal.any([signal, cancel.signal]))
-      const [items = 0, total = 0] = ['items', 'bytes'].map((name) => Number(headers[`terramirror-${name}`]))
+      const { headers, body } = await download(client, { query, after }, AbortSignal.any([signal, cancel.signal]))
+      const [items = 0, omitted = 0, total = 0] = ['items', 'omitted', 'bytes'].map((name) =>
+        Number(headers[`terramirror-${name}`]),
+      )
       const warning = headers['terramirror-warning']
       if (typeof warning === 'string') printNotice(unescapeText(warning).trimEnd())
       if (items === 0) throw noMatchError(query)
@@ -136,7 +163,7 @@ function receive(
         }
       }
       await write(measured())
-      return { items, bytes, sha256: hash.digest('hex') }
+      return { items, omitted, bytes, sha256: hash.digest('hex') }
     },
   ).finally(() => cancel.abort())
 }
@@ -145,10 +172,18 @@ function receive(
  * An older mirror has no `scope`, and exports only its own directory. On a replica, that must not be mistaken for the
  * whole fleet.
  */
-async function download(client: AdminClient, { scope, ...query }: AdminQueryParams, signal: AbortSignal) {
+async function download(
+  client: AdminClient,
+  { query: { scope, ...query }, after }: ExportRequest,
+  signal: AbortSignal,
+) {
   try {
-    return await client.download({ path: ['export'], query: { scope, ...query } }, signal)
+    const request = after
+      ? ({ method: 'POST', path: ['export', 'incremental'], body: { after } } as const)
+      : { path: ['export'] }
+    return await client.download({ ...request, query: { scope, ...query } }, signal)
   } catch (error) {
+    if (after && error instanceof MirrorTooOldError) throw new MirrorTooOldError(client.name, ['--after'])
     if (!(error instanceof MirrorTooOldError) || error.unknown.join() !== 'query.scope') throw error
     if (
       scope === 'fleet' &&

@@ -31,6 +31,8 @@ import { createWantedRoutes } from './wanted-routes.ts'
 import { createWarmRoutes } from './warm-routes.ts'
 
 const PUBLISH_PATH = `${ADMIN_API_BASE_PATH}/publish`
+/** It changes nothing, and is a POST only because it needs a body. */
+const INCREMENTAL_EXPORT_PATH = `${ADMIN_API_BASE_PATH}/export/incremental`
 
 export interface AdminAppParts extends AdminOperations {
   readonly audit: AuditLog
@@ -56,7 +58,7 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminHonoEnv> 
   app.use(except([`${ADMIN_API_BASE_PATH}/import`, PUBLISH_PATH], limitRequestBodies()))
   app.use(PUBLISH_PATH, limitConcurrentAdminTransfers('uploads to publish', 2))
   app.use(`${ADMIN_API_BASE_PATH}/import`, limitConcurrentAdminTransfers('imports', 2))
-  app.use(`${ADMIN_API_BASE_PATH}/export`, limitConcurrentAdminTransfers('exports', 4))
+  app.use(`${ADMIN_API_BASE_PATH}/export/*`, limitConcurrentAdminTransfers('exports', 4))
   for (const routes of [
     createJobRoutes({ ...parts, base: ADMIN_API_BASE_PATH }),
     createWarmRoutes({ ...parts, base: ADMIN_API_BASE_PATH }),
@@ -96,7 +98,7 @@ export function listAdminRoutes(app: OpenAPIHono<AdminHonoEnv>): readonly string
 
 const recordRoute: MiddlewareHandler<AdminHonoEnv> = async (context, next) => {
   const { method, path } = context.req
-  const isChange = method !== 'GET' && method !== 'HEAD'
+  const isChange = method !== 'GET' && method !== 'HEAD' && path !== INCREMENTAL_EXPORT_PATH
   const change: AuditedChange = { target: path.slice(ADMIN_API_BASE_PATH.length + 1), isChange }
   context.set('change', change)
   // Use the last match. The earlier matches are middleware for every path.

@@ -39,7 +39,7 @@ export function createAuditMiddleware({
     const { incoming } = context.env
     const { change, route } = context.var
     const action = findAction(context.req.method, route)
-    if (action === undefined || !(change.isChange || action === 'export')) return
+    if (action === undefined || !(change.isChange || action.startsWith('export'))) return
     const { id, error } = getRequestLogContext(incoming)
     const code = error === undefined ? undefined : isMirrorError(error) ? error.code : 'UNEXPECTED'
     const { status } = context.res

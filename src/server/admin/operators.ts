@@ -11,8 +11,8 @@ export interface AdminOperator {
   /** The name in the log and the audit: that of the token, or the person or project in a JWT. */
   readonly name: string
   /**
-   * `metrics` allows only `/metrics`, and `publish` only `/publish`. `read` allows GET and HEAD. `write` allows
-   * everything.
+   * `metrics` allows only `/metrics`, and `publish` only `/publish`. `read` allows GET, HEAD and exports.
+   * `write` allows everything.
    */
   readonly role: 'metrics' | 'read' | 'write' | 'publish'
   /** What the role `publish` may publish. */

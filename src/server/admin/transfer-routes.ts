@@ -3,6 +3,7 @@ import { ReadableStream } from 'node:stream/web'
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import type { Context } from 'hono'
 import { z } from 'zod'
+import { IncrementalExportRequest } from '../../admin-api/incremental-export.ts'
 import {
   ExportQuery,
   formatExportSigner,
@@ -11,11 +12,18 @@ import {
   SIGNED_IMPORT_TIMEOUT_MS,
 } from '../../admin-api/transfer.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
+import type { ExportSelection } from '../operations/transfer/export-selection.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
-import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, OPENAPI_ERROR_RESPONSE } from './route.ts'
+import {
+  createEmptyAdminRouter,
+  defineAdminRoute,
+  defineJsonBody,
+  defineJsonResponse,
+  OPENAPI_ERROR_RESPONSE,
+} from './route.ts'
 
 const TAR = 'application/x-tar'
 /** Reverse proxies often allow only 4 kB of headers. */
@@ -38,6 +46,7 @@ const exporting = defineAdminRoute({
         'Terramirror-Items': z
           .string()
           .meta({ description: 'How many packages, modules and repositories it contains.' }),
+        'Terramirror-Omitted': z.string().optional().meta({ description: 'How many unchanged items it only lists.' }),
         'Terramirror-Bytes': z
           .string()
           .meta({ description: 'The size of their archives; the tar is a little larger.' }),
@@ -55,6 +64,15 @@ const exporting = defineAdminRoute({
   },
 })
 
+const exportingIncrement = defineAdminRoute({
+  ...exporting,
+  method: 'post',
+  path: '/export/incremental',
+  operationId: 'exportIncremental',
+  summary: 'Exports like `GET /export`, but omits the unchanged items of an earlier export. The role `read` is enough.',
+  request: { query: ExportQuery.omit({ layout: true }), body: defineJsonBody(IncrementalExportRequest) },
+})
+
 const importing = defineAdminRoute({
   method: 'post',
   path: '/import',
@@ -70,8 +88,10 @@ const importing = defineAdminRoute({
 /** Transfers between mirrors: `/export`, `/import`. */
 export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' | 'import'>): OpenAPIHono<AdminHonoEnv> {
   const routes = createEmptyAdminRouter()
-  routes.openapi(exporting, async (context) => {
-    const { since, ...selection } = context.req.valid('query')
+  const sendExport = async (
+    context: Context<AdminHonoEnv>,
+    { since, ...selection }: Omit<ExportSelection, 'since'> & { since?: string | undefined },
+  ) => {
     const { raw } = context.req
     const prepared = await parts.export.prepare(
       { ...selection, since: since === undefined ? undefined : Date.parse(since) },
@@ -84,12 +104,17 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
       headers: {
         'Content-Type': TAR,
         'Terramirror-Items': String(prepared.items),
+        ...(selection.after && { 'Terramirror-Omitted': String(prepared.omitted) }),
         'Terramirror-Bytes': String(prepared.bytes),
         'Terramirror-Gaps': String(prepared.gaps),
         ...(prepared.warnings.length > 0 && { 'Terramirror-Warning': formatWarnings(prepared.warnings) }),
       },
     })
-  })
+  }
+  routes.openapi(exporting, (context) => sendExport(context, context.req.valid('query')))
+  routes.openapi(exportingIncrement, (context) =>
+    sendExport(context, { ...context.req.valid('query'), ...context.req.valid('json') }),
+  )
   routes.openapi(importing, async (context) => {
     const { incoming } = context.env
     const { change } = context.var

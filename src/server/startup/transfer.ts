@@ -5,7 +5,9 @@ import { formatItemName, type ItemVersion } from '../../terraform/protocol/item-
 import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { stripPlatformFromName, toLastImportTimeKey } from '../cache/inventory/import-times.ts'
+import type { ModuleVersionId } from '../cache/item-name.ts'
 import { spoolImportToDisk } from '../cache/space/import-spool.ts'
+import { getAddressFromItemName } from '../operations/activity/name-query.ts'
 import type { LostFileRestorer } from '../operations/maintenance/lost-file-restorer.ts'
 import { CacheExporter } from '../operations/transfer/export.ts'
 import type { ExportEntries } from '../operations/transfer/exported-item.ts'
@@ -38,18 +40,19 @@ export function createExportImportOperations(
     repositories: git?.operations,
     defaultOrigin: config.defaultOrigin,
     clientView: () => access.views.get(undefined),
+    readModule: async (id: ModuleVersionId) => (await fleet?.modules.find(id)) ?? (await mirror.moduleStore.read(id)),
   }
   const spoolParts = {
     workspaces: mirror.dataDirectory.workspaces,
     ledger: mirror.space.ledger,
     mayEvict: fleet !== undefined,
   }
-  const listAvailable = async (cancelSignal: AbortSignal): Promise<string[]> => {
+  const listAvailable = async (cancelSignal: AbortSignal) => {
     const signal = AbortSignal.any([cancelSignal, AbortSignal.timeout(INVENTORY_MS)])
     await inventory.whenComplete(signal)
     const shared = await fleet?.inventory.contents(signal)
     const published = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
-    return [...inventory.all(), ...(shared?.items ?? []), ...published.items].map(({ name }) => name)
+    return [...inventory.all(), ...(shared?.items ?? []), ...published.items]
   }
   let runningImports = 0
   const runImport = async (
@@ -120,6 +123,12 @@ function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactRe
         await impactReporter.beforeRefs(formatRepositoryAddress(address))
         return await git.operations.import(address, bundle)
       },
+    },
+    onOmitted(items, only) {
+      for (const item of items.filter(({ name }) => only?.(getAddressFromItemName(name)) !== false)) {
+        impactReporter.addOmitted(item)
+        mirror.usage.touch(toLastImportTimeKey(stripPlatformFromName(item.name)), 0)
+      }
     },
     recordReleaseDate: (...date) => access.recordReleaseDate(...date),
     lacksReleaseDate: (id) => access.lacksReleaseDate(id),

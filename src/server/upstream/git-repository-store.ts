@@ -76,8 +76,16 @@ export interface PinnedRefsForExport {
 /** `isInClone` is false if a new clone cannot check it out, such as a pull request's ref or a commit on no branch. */
 export type GitRefLookupResult = ResolvedGitRef & { readonly isInClone: boolean }
 
+/** The refs of a bundle. */
+export interface GitBundleRefs extends Pick<GitBundleInfo, 'head' | 'seenAt' | 'refDates'> {
+  /** The commits of `HEAD` and of all refs, by their full names. */
+  readonly refs: Readonly<Record<string, string>>
+  /** Identifies the refs and the default branch. The bytes of two bundles can differ even so. */
+  readonly refsDigest: string
+}
+
 /** A bundle in a temporary file. Disposing deletes the file. */
-export interface TemporaryGitBundle extends GitBundleInfo, AsyncDisposable {
+export interface TemporaryGitBundle extends GitBundleInfo, GitBundleRefs, AsyncDisposable {
   read(): AsyncIterable<Uint8Array>
 }
 
@@ -172,6 +180,12 @@ export interface GitRepositoryStore {
     signal: AbortSignal,
     pinned?: PinnedRefsForExport,
   ): Promise<TemporaryGitBundle | undefined>
+  /** The refs that `export` would bundle. */
+  readExportRefs(
+    address: RepositoryAddress,
+    signal: AbortSignal,
+    pinned?: PinnedRefsForExport,
+  ): Promise<GitBundleRefs | undefined>
   /** The subset of `commits` that the copy has, even if no ref leads to them. */
   findCommits(address: RepositoryAddress, commits: readonly string[], signal: AbortSignal): Promise<Set<string>>
   /** The paths of the files and submodules that differ between two commits. */

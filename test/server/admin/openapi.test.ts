@@ -129,6 +129,7 @@ describe('responses and the OpenAPI document', () => {
       'DELETE /admin/api/v1/wanted',
       'DELETE /admin/api/v1/pins/{name}',
       'GET /admin/api/v1/export',
+      'POST /admin/api/v1/export/incremental',
     ])
   })
 

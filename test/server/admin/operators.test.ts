@@ -20,7 +20,7 @@ afterEach(() => server[Symbol.asyncDispose]())
 const statusWith = async (token: string | null) => (await server.request('/stats', { token })).status
 
 test('every mutating route denies the read role before it runs any operation', async () => {
-  const changes = listAdminRoutes(server.app).filter((route) => !route.startsWith('GET '))
+  const changes = listAdminRoutes(server.app).filter((route) => !/^GET |\/export\//.test(route))
   expect(changes.length).toBeGreaterThan(10)
   for (const route of changes) {
     const [method = '', path = ''] = route.replaceAll(/:\w+/g, 'a').split(' ')
@@ -47,6 +47,12 @@ test('the audit log records who exported what', async () => {
   await server.request('/export?pins=production', { token: 'secret-of-bob' })
   const target = expect.stringMatching(/^\d+ items with pins=production$/)
   expect(await server.audit()).toMatchObject([{ who: 'bob', action: 'export', target, result: 'done' }])
+})
+
+test('the read role may export incrementally, which the audit log records', async () => {
+  const request = { method: 'POST', token: 'secret-of-bob', body: { after: [] } }
+  expect((await server.request('/export/incremental', request)).status).toBe(200)
+  expect(await server.audit()).toMatchObject([{ who: 'bob', action: 'exportIncremental', result: 'done' }])
 })
 
 test('the audit log and the request log name the operator, but never the token', async () => {

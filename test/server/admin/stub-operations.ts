@@ -186,7 +186,11 @@ export function createStubAdminOperations(): AdminOperations & { readonly calls:
     },
     export: {
       prepare: async (selection) =>
-        recordCall('export', { items: 1, bytes: 100, warnings: [], gaps: 0, archive: () => sampleTar() }, selection),
+        recordCall(
+          'export',
+          { items: 1, bytes: 100, warnings: [], omitted: 0, gaps: 0, archive: () => sampleTar() },
+          selection,
+        ),
     },
     import: {
       importArchive: async (archive) => {

@@ -25,14 +25,17 @@ const BundleRecord = z.object({
     .optional(),
   seenAt: z.int().positive().optional(),
   refDates: z.record(z.string(), z.int().positive()).optional(),
+  refsDigest: z.string().optional(),
 })
 
 /** The record of a repository's bundle in an export. */
 export function createGitBundleExportRecord(
   { name, address }: NamedRepositoryCopy,
-  { digest, head, seenAt, refDates }: TemporaryGitBundle,
+  { digest, head, seenAt, refDates, refsDigest }: TemporaryGitBundle,
 ): ItemToExport {
-  const record = { format: 1, address: name, digest, head, seenAt, refDates } satisfies z.input<typeof BundleRecord>
+  const record = { format: 1, address: name, digest, head, seenAt, refDates, refsDigest } satisfies z.input<
+    typeof BundleRecord
+  >
   return { key: [BUNDLES, address.host, ...address.path.split('/')], record, digest }
 }
 

@@ -14,7 +14,7 @@ import { readCachedRefs, readIfRepositoryCached } from './cached-refs.ts'
 import { explainRepository, explainUnservedRepository } from './repository-explanation.ts'
 import { listRepositories, repositoryNotCachedError } from './repository-listing.ts'
 import { refreshRepository } from './repository-refresh.ts'
-import { exportRepository, findPinnedRefsToExport, importRepository } from './repository-transfer.ts'
+import { exportRepository, findPinnedRefsToExport, importRepository, readExportRefs } from './repository-transfer.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 /** What operators and jobs do with repositories. */
@@ -55,6 +55,7 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     warm: withResolvedAddress(warmRepository),
     findOutage: withResolvedAddress(findOutage, { isLookup: true }),
     findExportedRefs: findPinnedRefsToExport.bind(undefined, parts),
+    readExportRefs: withResolvedAddress(readExportRefs),
     readRefs: withResolvedAddress(readCachedRefs),
     findCachedCommit: withResolvedAddress(({ gitStore }, address, ref: string | undefined, signal: AbortSignal) =>
       readIfRepositoryCached(parts, address, () => gitStore.resolve(address, ref, signal)),

@@ -2,8 +2,14 @@ import { MirrorError } from '../../../base/errors.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
-import type { IncomingGitBundle, PinnedRefsForExport, TemporaryGitBundle } from '../../upstream/git-repository-store.ts'
+import type {
+  GitBundleRefs,
+  IncomingGitBundle,
+  PinnedRefsForExport,
+  TemporaryGitBundle,
+} from '../../upstream/git-repository-store.ts'
 import type { JobItemResult } from '../jobs/job.ts'
+import { readIfRepositoryCached } from './cached-refs.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 const MAX_NAMED = 5
@@ -44,6 +50,22 @@ export async function findPinnedRefsToExport(
   if (gone === undefined) return { set, own, all: all.filter(({ commit }) => present.has(commit)) }
   const message = `${name} no longer has commit ${gone.commit}, which the pin set ${set} records, and could not fetch it; run warm with --pin ${set} again`
   throw new MirrorError('NOT_CACHED', message, { item: name })
+}
+
+/**
+ * What the bundle of a repository would have. Undefined if it is not cached, or has no commits.
+ * @throws MirrorError `STORAGE_*`, `BUCKET_*`
+ */
+export async function readExportRefs(
+  parts: RepositoryParts,
+  address: RepositoryAddress,
+  signal: AbortSignal,
+  copy?: RepositoryToExport,
+): Promise<GitBundleRefs | undefined> {
+  return await readIfRepositoryCached(parts, address, async () => {
+    if (copy?.isNewerInBucket) await parts.updates.restore(address)
+    return await parts.gitStore.readExportRefs(address, signal, copy?.pinned)
+  })
 }
 
 /** Fetches a copy again if it was damaged or evicted. */

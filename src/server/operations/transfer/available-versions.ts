@@ -44,7 +44,7 @@ export class SealedMirrorVersionIndex {
   /** Oldest first. Without a constraint, all except pre-releases, which no root chooses by itself. */
   versionsOf(address: string, constraint: VersionConstraint = ANY_VERSION): Version[] {
     const allowed = getOrCompute(this.#allowed, address, () =>
-      sortVersions(this.#addresses.get(address)?.keys() ?? []).filter((version) => !this.#isBanned(address, version)),
+      sortVersions(this.#addresses.get(address)?.keys() ?? []).filter((version) => !this.isBanned(address, version)),
     )
     return allowed.filter((version) => satisfiesConstraint(version, constraint))
   }
@@ -54,7 +54,7 @@ export class SealedMirrorVersionIndex {
     return new Set(versions.flatMap((version) => this.#addresses.get(address)?.get(version) ?? []))
   }
 
-  #isBanned(address: string, version: Version): boolean {
+  isBanned(address: string, version: Version): boolean {
     const filter = this.#view?.filter
     if (filter === undefined) return false
     const item = parseFullItemAddress(address)

@@ -14,7 +14,7 @@ export interface ExportImpactFinding {
   /** `notice`: nothing is missing. `unchecked`: the effect is unknown. */
   readonly kind: 'gap' | 'notice' | 'unchecked'
   /** What would close the gap. */
-  readonly missing?: MissingDependency
+  readonly missing?: Omit<MissingDependency, 'version'> & { readonly version: string | undefined }
 }
 
 /**

@@ -1,3 +1,4 @@
+import type { PreviousExportItem } from '../../../admin-api/incremental-export.ts'
 import { getCoveringPinKeys, toPinKey } from '../../cache/pins/pinned-item.ts'
 import type { PinSetRecord } from '../../cache/pins/pinned-set.ts'
 
@@ -24,6 +25,8 @@ export interface ExportSelection {
    * because the export caches it, and a copied file can have any date.
    */
   readonly since?: number | undefined
+  /** Omits these items if they are unchanged, and lists them instead. */
+  readonly after?: readonly PreviousExportItem[] | undefined
 }
 
 export function matchesNamePrefix(name: string, prefix: string): boolean {

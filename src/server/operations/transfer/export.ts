@@ -22,6 +22,7 @@ import { type ExportImpactInput, type ExportImpactParts, predictExportImpact } f
 import { type ExportSelection, listUncachedPinWarnings, matchesNamePrefix } from './export-selection.ts'
 import { toExportEntries } from './exported-item.ts'
 import { toMirrorDirectoryFiles, warnOfNonProviders } from './mirror-directory-export.ts'
+import { findUnchangedItems } from './unchanged-items.ts'
 import { warnOfUnimportableItems } from './unimportable-items.ts'
 
 /** An unreadable record must not prevent the export of all others. */
@@ -31,6 +32,8 @@ const ORIGIN_WAIT_MS = 60_000
 /** An export that is ready to be written. */
 export interface PreparedExport {
   readonly items: number
+  /** How many more items it only lists, because of `after`. */
+  readonly omitted: number
   /** The size of all archives. Checksums and signatures add a little. */
   readonly bytes: number
   /** One sentence for each item or origin that had to be left out, and for each change that clients will notice. */
@@ -106,20 +109,25 @@ export class CacheExporter {
     const isProvider = ({ id }: SelectedItem) => toPackageId(id) && !findMirroredProgramByHost(id.address.hostname)
     const matching = await this.#select(selection, all)
     const selected = matching.filter((each) => !isMirror || isProvider(each))
-    const items = await this.#fetchLost(selected, warnings, signal)
+    const present = await this.#fetchLost(selected, warnings, signal)
     const set = selection.pins === undefined ? undefined : this.#parts.pins.get(selection.pins)
     if (set !== undefined) warnings.push(...listUncachedPinWarnings(set, selection.prefix, cached))
     warnings.push(...(await this.#explainEarlierPins(selection, all, shared?.copies)))
-    const copies: RepositoryToExport[] = []
+    const held: RepositoryToExport[] = []
     const repositories = await this.#selectRepositories(selection, shared?.copies)
     for (const copy of isMirror ? [] : repositories) {
-      copies.push(set === undefined ? copy : await this.#withPinnedRefs(copy, set.name, { signal, limit }))
+      held.push(set === undefined ? copy : await this.#withPinnedRefs(copy, set.name, { signal, limit }))
     }
+    const { unchanged, omitted } = await findUnchangedItems(present, held, selection, this.#parts, limit)
+    const isNew = ({ name }: { name: string }) => !unchanged.has(name)
     const report = await predictExportImpact(
-      { ...this.#guessOtherMirror(selection, items, all), copies },
+      { ...this.#guessOtherMirror(selection, present.filter(isNew), all), copies: held.filter(isNew) },
       this.#parts,
       limit,
     )
+    const listed = new Set(omitted.flat().map(({ name }) => name))
+    const items = present.filter(({ name }) => !listed.has(name))
+    const copies = held.filter(({ name }) => !listed.has(name))
     const gaps = warnings.length + report.gaps.length
     warnings.push(
       ...report.gaps.map(({ reason, wanted }) => `gap: ${reason}${wanted ? ` (wanted: ${wanted})` : ''}`),
@@ -133,12 +141,13 @@ export class CacheExporter {
       warnings.push(`the export is empty: ${'problem' in found ? found.problem : 'no item matches all filters'}`)
     return {
       items: items.length + copies.length,
+      omitted: listed.size,
       bytes: items.reduce((sum, { size }) => sum + size, 0) + copies.reduce((sum, { bytes }) => sum + bytes, 0),
       warnings,
       gaps,
       archive: () => {
         const exported = streamItemsForExport(this.#parts, items, copies, signal)
-        return isMirror ? packTar(toMirrorDirectoryFiles(exported, hashes)) : pack(toExportEntries(exported))
+        return isMirror ? packTar(toMirrorDirectoryFiles(exported, hashes)) : pack(toExportEntries(exported, omitted))
       },
     }
   }

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { PreviousExportItem } from '../../../admin-api/incremental-export.ts'
 import { type ErrorFieldsByCode, MirrorError } from '../../../base/errors.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
@@ -62,13 +63,27 @@ export type ImportRecordReader = (
 /** An extra key of a record in an export. Versions of the program that do not know it ignore it. */
 const Dated = z.object({ releasedAt: z.number().positive().max(Date.UTC(9999)) })
 
-/** @throws any error from `items` */
+/** An item that an export omits because an earlier export has it. `refs` is as in `GitBundleRefs`. */
+const OmittedItem = PreviousExportItem.extend({
+  refs: z.record(z.string(), z.string().regex(/^[0-9a-f]{40,64}$/)).optional(),
+  refDates: z.record(z.string(), z.number()).optional(),
+})
+export type OmittedItem = z.infer<typeof OmittedItem>
+/** Another extra key, because older releases reject a new kind of record. */
+const Omitting = z.object({ omitted: z.array(OmittedItem).default([]) })
+
+/**
+ * Adds one list of `omitted` to each of the first items.
+ * @throws any error from `items`
+ */
 export async function* toExportEntries(
   items: AsyncIterable<ExportedItem>,
+  omitted: readonly (readonly OmittedItem[])[] = [],
 ): AsyncGenerator<ExportEntry, void, undefined> {
+  let index = 0
   for await (const { before = [], key, record, releasedAt, digest, size, bytes } of items) {
     yield* before
-    yield { kind: 'record', key, document: { ...record, releasedAt } }
+    yield { kind: 'record', key, document: { ...record, releasedAt, omitted: omitted[index++] } }
     yield { kind: 'blob', digest, size, bytes }
   }
 }
@@ -79,7 +94,7 @@ export async function* toExportEntries(
  */
 export async function* parseExportEntries(entries: AsyncIterable<ExportEntry>, readers: readonly ImportRecordReader[]) {
   let collector: ImportVerificationFileCollector | undefined
-  let next: (ItemToImport & Partial<z.infer<typeof Dated>>) | undefined
+  let next: (ItemToImport & Partial<z.infer<typeof Dated>> & z.infer<typeof Omitting>) | undefined
   for await (const entry of entries) {
     if (next !== undefined) {
       if (entry.kind !== 'blob' || entry.digest !== next.digest) throw missingArchiveError(next)
@@ -88,7 +103,7 @@ export async function* parseExportEntries(entries: AsyncIterable<ExportEntry>, r
     } else if (entry.kind === 'record') {
       const read = readRecord(entry, readers)
       if ('collect' in read) collector = read
-      else next = { ...read, ...Dated.safeParse(entry.document).data }
+      else next = { ...read, ...Dated.safeParse(entry.document).data, ...parseExportRecord(entry, Omitting) }
     } else if (!(await collector?.collect(entry))) {
       throw invalidExportError(`the blob ${entry.digest} does not belong to any record before it`)
     }

@@ -1,10 +1,12 @@
 import { z } from 'zod'
+import { MAX_PREVIOUS_ITEMS } from '../../../admin-api/incremental-export.ts'
 import { ExportDependencyGap, type ImportItemResult } from '../../../admin-api/transfer.ts'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { formatItemAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../../cache/item-name.ts'
 import { sha256Hex } from '../../store/digest.ts'
+import { invalidExportError } from '../../store/export-entry.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import { getAddressFromItemName } from '../activity/name-query.ts'
 import { isJobItemSuccessful } from '../jobs/job-items.ts'
@@ -21,11 +23,13 @@ import {
   type ExportImpactReportParts,
   mergeExportImpactReports,
 } from './export-impact-report.ts'
+import type { OmittedItem } from './exported-item.ts'
 import {
   assessImportedRefImpact,
   assessImportedVersionImpact,
   explainNewerVersionLacksPlatform,
 } from './import-changes.ts'
+import { findOmittedItemGaps, type OmittedItemGapParts } from './omitted-item-gaps.ts'
 
 const REVIEWS = 'import-reviews'
 
@@ -45,11 +49,11 @@ const Review = z.object({
 })
 type Review = z.infer<typeof Review>
 
-export interface ImportImpactReporterParts extends ExportImpactReportParts {
+export interface ImportImpactReporterParts extends ExportImpactReportParts, Pick<OmittedItemGapParts, 'readModule'> {
   /** The records of this instance. Everything below `import-reviews` belongs to this class. */
   readonly records: RecordStore
-  /** The names of all items that clients can get without an origin. */
-  readonly listAvailable: (signal: AbortSignal) => Promise<string[]>
+  /** All items that clients can get without an origin. */
+  readonly listAvailable: (signal: AbortSignal) => Promise<{ readonly name: string; readonly digest?: string }[]>
 }
 
 /**
@@ -60,7 +64,8 @@ export class ImportImpactReporter {
   readonly #parts: ImportImpactReporterParts
   readonly #signal: AbortSignal
   readonly #reviews = new Map<string, Review>()
-  #before: Promise<{ names: string[]; available: SealedMirrorVersionIndex }> | undefined
+  readonly #omitted: OmittedItem[] = []
+  #before: Promise<{ digests: Map<string, string | undefined>; available: SealedMirrorVersionIndex }> | undefined
 
   constructor(parts: ImportImpactReporterParts, signal: AbortSignal) {
     this.#parts = parts
@@ -91,19 +96,26 @@ export class ImportImpactReporter {
     if (review.before === undefined) await this.#begin(review, [...(await this.#readRefs(review).catch(() => []))])
   }
 
+  /** @throws MirrorError `REQUEST_INVALID` */
+  addOmitted(item: OmittedItem): void {
+    if (this.#omitted.push(item) > MAX_PREVIOUS_ITEMS) throw invalidExportError('it lists too many omitted items')
+  }
+
   /** Compares, and adds the gaps to the wanted list. Never rejects, because the import itself has succeeded. */
   async finish(items: readonly ImportItemResult[]): Promise<ExportImpactReport> {
     const limit = startExportGapCheckTimeout(this.#signal)
     try {
-      const { names, available: before } = await this.#listBefore()
+      const { digests, available: before } = await this.#listBefore()
       const imported = items.filter(isJobItemSuccessful).map(({ item }) => item)
-      const available = new SealedMirrorVersionIndex([...names, ...imported], this.#parts.clientView())
+      const available = new SealedMirrorVersionIndex([...digests.keys(), ...imported], this.#parts.clientView())
       const changes = (
         await Array.fromAsync(withEventLoopYields(imported), (name) =>
           explainNewerVersionLacksPlatform(name, before, available),
         )
       ).flat()
-      return mergeExportImpactReports([...(await this.#compareAll(available, limit)), { changes, gaps: [] }])
+      const lacking = await findOmittedItemGaps(this.#omitted, { digests, available }, this.#parts, limit)
+      const omitted = buildExportImpactReport(lacking, 'import', this.#parts)
+      return mergeExportImpactReports([omitted, ...(await this.#compareAll(available, limit)), { changes, gaps: [] }])
     } catch (err) {
       this.#parts.log.warn({ err }, 'could not check what an import changes')
       return {
@@ -171,12 +183,12 @@ export class ImportImpactReporter {
     await saving.catch((err: unknown) => log.warn({ address, err }, 'could not record what an import changes'))
   }
 
-  #listBefore(): Promise<{ names: string[]; available: SealedMirrorVersionIndex }> {
+  #listBefore() {
     const { listAvailable, clientView } = this.#parts
-    this.#before ??= listAvailable(this.#signal).then((names) => ({
-      names,
-      available: new SealedMirrorVersionIndex(names, clientView()),
-    }))
+    this.#before ??= listAvailable(this.#signal).then((items) => {
+      const digests = new Map(items.map(({ name, digest }) => [name, digest]))
+      return { digests, available: new SealedMirrorVersionIndex(digests.keys(), clientView()) }
+    })
     return this.#before
   }
 

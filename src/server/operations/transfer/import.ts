@@ -8,7 +8,7 @@ import type { OperationsByItemKind } from '../kinds/kind.ts'
 import { createGitBundleImportReader } from '../repositories/bundle-record.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
-import { parseExportEntries } from './exported-item.ts'
+import { type OmittedItem, parseExportEntries } from './exported-item.ts'
 
 export interface CacheImporterParts {
   readonly kinds: OperationsByItemKind
@@ -17,6 +17,7 @@ export interface CacheImporterParts {
   /** Records the time from which a version's age counts. */
   readonly recordReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
   readonly lacksReleaseDate?: (item: ItemVersion) => Promise<boolean>
+  readonly onOmitted?: (items: readonly OmittedItem[], only?: (address: string) => boolean) => void
   /**
    * Called before a version is cached.
    * @throws MirrorError why it must not be cached here
@@ -67,6 +68,7 @@ export class CacheImporter {
     ]
     for await (const item of parseExportEntries(unpack(archive), readers)) {
       signal.throwIfAborted()
+      this.#parts.onOmitted?.(item.omitted, only)
       const name = [item.address, item.version, item.platform].filter((word) => word !== undefined).join(' ')
       if (name.length > MAX_NAME_LENGTH)
         throw invalidExportError(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)

@@ -8,6 +8,7 @@ import { parseRepositoryAddress, type RepositoryAddress } from '../../../terrafo
 import type { GitFetcher } from '../git/git-fetcher.ts'
 import type {
   CommitTree,
+  GitBundleRefs,
   GitRefLookupResult,
   GitRepositoryStore,
   IncomingGitBundle,
@@ -23,7 +24,13 @@ import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
 import { BareRepositoryCleaner } from './bare-repository-cleaner.ts'
 import { cloneBareRepository, type GitRemoteWithRefs, updateBareRepository } from './bare-repository-update.ts'
-import { createGitBundle, mergeBundleAndLocalRefs, translateGitBundleErrors, unpackGitBundle } from './bundles.ts'
+import {
+  createGitBundle,
+  mergeBundleAndLocalRefs,
+  planGitBundle,
+  translateGitBundleErrors,
+  unpackGitBundle,
+} from './bundles.ts'
 import { openCommitTree } from './commit-tree.ts'
 import {
   createLocalGitRunner,
@@ -212,6 +219,16 @@ export class BareRepositoryStore implements GitRepositoryStore {
     if (bundle === undefined) return undefined
     const resources = opened.move()
     return { ...bundle, [Symbol.asyncDispose]: () => resources.disposeAsync() }
+  }
+
+  readExportRefs(
+    address: RepositoryAddress,
+    signal: AbortSignal,
+    refs?: PinnedRefsForExport,
+  ): Promise<GitBundleRefs | undefined> {
+    const copy = this.#getDirectory(address)
+    const pinned = { own: [], all: [], ...refs, commits: this.#parts.getPinnedCommits(address) }
+    return planGitBundle(createLocalGitRunner(copy, signal), copy, pinned)
   }
 
   async commits(address: RepositoryAddress, signal: AbortSignal): Promise<ReadonlyMap<string, string>> {

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -10,6 +11,7 @@ import { detectGitObjectFormat } from '../git/git-refs.ts'
 import type { GitCommandRunner } from '../git/git-session.ts'
 import type {
   GitBundleInfo,
+  GitBundleRefs,
   IncomingGitBundle,
   PinnedRefsForExport,
   TemporaryGitBundle,
@@ -37,16 +39,18 @@ interface UnpackedBundle extends Omit<GitRemoteWithRefs, 'pinned'> {
   readonly fetchedById: ReadonlyMap<string, string>
 }
 
+type PinnedRefsAndCommits = PinnedRefsForExport & { readonly commits: readonly string[] }
+
 /**
- * Writes the bundle of a copy into the directory of `git`. Clones of the bundle have all `commits` that the copy has.
- * Undefined if the copy has no refs.
+ * Chooses the refs for the bundle of a copy, so that its clones have all `commits` that the copy has. `bundled` has
+ * the object of each ref. Undefined if the copy has no refs.
  * @throws GitFailed
  */
-export async function createGitBundle(
+export async function planGitBundle(
   git: GitCommandRunner,
   copy: string,
-  { commits, ...pinned }: PinnedRefsForExport & { readonly commits: readonly string[] },
-): Promise<Omit<TemporaryGitBundle, keyof AsyncDisposable> | undefined> {
+  { commits, ...pinned }: PinnedRefsAndCommits,
+): Promise<(GitBundleRefs & { readonly bundled: [string, string][] }) | undefined> {
   const date = await readRefsFetchTime(copy)
   const listing = await runGitShowRef(git, copy)
   const { refs, ...dates } = computePinnedExportRefs(
@@ -58,7 +62,24 @@ export async function createGitBundle(
   if (objects.size === 0) return undefined
   const tags = await planTagsForUnreachableCommits(git, copy, { commits, tips: objects.values() })
   const bundled = [...objects, ...tags, ...parseRefsOfCommitsFetchedById(listing)]
+  const peeled = Object.fromEntries([...bundled, ...mapRefsToObjectIds(refs, 'commit')])
+  const HEAD = peeled[refs.head ?? '']
+  const refsDigest = hash('sha256', [refs.head, ...bundled.map(String).sort()].join('\n'))
+  return { bundled, refs: { ...peeled, ...(HEAD && { HEAD }) }, refsDigest, head: refs.head, ...dates }
+}
 
+/**
+ * Writes the bundle that `planGitBundle` describes into the directory of `git`.
+ * @throws GitFailed
+ */
+export async function createGitBundle(
+  git: GitCommandRunner,
+  copy: string,
+  pinned: PinnedRefsAndCommits,
+): Promise<Omit<TemporaryGitBundle, keyof AsyncDisposable> | undefined> {
+  const plan = await planGitBundle(git, copy, pinned)
+  if (plan === undefined) return undefined
+  const { bundled, ...refs } = plan
   // This repository borrows the objects of the copy, so that no update can change its refs.
   const cwd = await initRepository(git, bundled[0]?.[1])
   await writeFile(join(cwd, 'objects/info/alternates'), join(copy, 'objects'))
@@ -68,8 +89,7 @@ export async function createGitBundle(
   return {
     digest: await computeStreamSha256(createReadStream(file)),
     size: (await stat(file)).size,
-    head: refs.head,
-    ...dates,
+    ...refs,
     read: () => createReadStream(file),
   }
 }

@@ -10,6 +10,8 @@ import type { PromisedRoot, RootOnPlatform } from './teams.ts'
 export interface ExportTransfer {
   readonly name: string
   readonly file: string
+  /** The files that it follows with `--after`, oldest first. */
+  readonly earlier: readonly string[]
   /** Empty unless this is the export of a pin set. */
   readonly promised: readonly PromisedRoot[]
 }
@@ -33,6 +35,8 @@ export class AirGappedSite {
   readonly #testbed: GitTestbed
   readonly #journal: SimulationLog
   readonly #gapsSoFar: string[] = []
+  readonly #importedFiles = new Set<string>()
+  #lacksOmittedStack = false
   #attempts = new Map<string, InitAttempt>()
 
   constructor(sealed: TestMirror, testbed: GitTestbed, journal: SimulationLog) {
@@ -58,8 +62,9 @@ export class AirGappedSite {
     this.#attempts = new Map(attempts.map((attempt) => [attempt.use.name, attempt]))
   }
 
-  /** After the newest transfer, each of its roots installs the commit that `warm` read. */
+  /** After the newest transfer, each of its roots installs the commit that `warm` read, unless that was lost. */
   checkCommits({ promised }: ExportTransfer): void {
+    if (this.#lacksOmittedStack) return
     for (const { name, serial } of promised.filter((each) => each.serial !== undefined)) {
       const installed = this.#attempts.get(name)?.serial
       if (installed === serial) this.#journal.count('warmed commit is installed')
@@ -88,12 +93,18 @@ export class AirGappedSite {
     }
   }
 
-  async #import({ name, file }: ExportTransfer): Promise<Notices> {
+  async #import({ name, file, earlier }: ExportTransfer): Promise<Notices> {
     const { code, stdout, stderr } = await runAdminCommand(this.#sealed, 'import', file, '--json', '--quiet')
     if (code !== 0) throw new Error(`the import of ${name} failed: ${stdout}${stderr}`)
     const result: { changes?: string[]; gaps?: { reason: string; wanted?: string }[] } = JSON.parse(stdout)
     const { changes = [], gaps = [] } = result
     this.#journal.record('import', name, ...changes, ...gaps.map(({ reason }) => `gap: ${reason}`))
+    const omitted = gaps.map(({ reason }) => reason).filter((reason) => reason.startsWith('the export omits'))
+    if (omitted.length > 0 && earlier.every((each) => this.#importedFiles.has(each)))
+      this.#journal.violate(`no file before ${name} is lost, but its import has gaps`, ...omitted)
+    else if (omitted.length > 0) this.#journal.count('lost week is reported')
+    this.#importedFiles.add(file)
+    this.#lacksOmittedStack = someLineHasAllWords([getGitItemName('stack')], omitted)
     // A reason also names items that are there, such as the previous choice.
     const lines = gaps.map(({ reason, wanted }) => wanted ?? reason)
     this.#gapsSoFar.push(...lines)
@@ -122,12 +133,12 @@ export class AirGappedSite {
     else this.#journal.violate(`${name} gets another commit without notice`)
   }
 
-  /** A newer item from another transfer may break the root, if an import announced it. The export alone must work. */
-  async #checkPromise({ file }: ExportTransfer, attempt: InitAttempt, { changes }: Notices): Promise<void> {
+  /** A newer item from another transfer may break the root, if an import announced it. Its chain alone must work. */
+  async #checkPromise({ file, earlier }: ExportTransfer, attempt: InitAttempt, { changes }: Notices): Promise<void> {
     const { use, error } = attempt
     if (error === undefined) return this.#journal.count('promise is kept')
     await using empty = await startSealed(this.#testbed)
-    await runAdminCommand(empty, 'import', file)
+    await runAdminCommand(empty, 'import', ...earlier, file)
     const [alone] = await initRootModules(empty, [use])
     const warnings = [...this.#gapsSoFar, ...changes.filter((line) => line.includes(use.platform))]
     const unnamed = parseMissingItems(attempt).find((item) => !someLineHasAllWords(item, warnings))

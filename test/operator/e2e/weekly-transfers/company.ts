@@ -30,6 +30,8 @@ export interface SimulationEnvironment {
   readonly internet: SimulatedOrigins
   readonly random: SeededRandom
   readonly journal: SimulationLog
+  /** Whether each export follows the previous one of its set with `--after`. */
+  readonly isIncremental: boolean
 }
 
 /** The teams, and what they do at the online mirror. */
@@ -37,6 +39,7 @@ export class SimulatedCompany {
   readonly teams: SimulatedTeam[] = []
   readonly #world: SimulationEnvironment
   readonly #drawKind: () => ModuleSourceStyle
+  readonly #lastExports = new Map<string | undefined, ExportTransfer>()
   #roots = 0
   #exports = 0
 
@@ -135,11 +138,15 @@ export class SimulatedCompany {
 
   /** Exports a pin set, or the whole cache. Only a set that is missing or empty may fail. */
   async export(set?: string, promised: readonly PromisedRoot[] = []): Promise<ExportTransfer | undefined> {
-    const { testbed, online, journal } = this.#world
+    const { testbed, online, journal, isIncremental } = this.#world
     const [name, file] = [`#${++this.#exports} of ${set ?? 'the whole cache'}`, testbed.newPath()]
-    const { code, stderr } = await runAdminCommand(online, 'export', file, '--quiet', ...(set ? ['--pins', set] : []))
+    // The guide exports the wanted list in full.
+    const previous = isIncremental && set !== 'wanted' ? this.#lastExports.get(set) : undefined
+    const flags = [...(set ? ['--pins', set] : []), ...(previous ? ['--after', previous.file] : [])]
+    const { code, stderr } = await runAdminCommand(online, 'export', file, '--quiet', ...flags)
     journal.record(set ? 'pins are exported' : 'cache is exported', name, stderr)
-    if (code === 0) return { name, file, promised }
+    const transfer = { name, file, promised, earlier: previous ? [...previous.earlier, previous.file] : [] }
+    if (code === 0) return this.#lastExports.set(set, transfer).get(set)
     if (promised.length > 0 || !/no pin set|nothing that is cached/.test(stderr))
       journal.violate(`export ${name} failed`)
     return undefined

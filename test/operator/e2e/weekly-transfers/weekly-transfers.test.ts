@@ -11,6 +11,7 @@ import { BROKEN_EXAMPLES, MODULE_SOURCE_STYLES } from './teams.ts'
 const { HEAVY, SEED } = process.env
 const WEEKS = HEAVY ? 52 : 6
 const SEEDS = SEED ? [Number(SEED)] : HEAVY ? [1, 2, 3] : [1]
+const RUNS = SEEDS.flatMap((seed) => (HEAVY ? ['full', 'incremental'] : ['full']).map((kind) => [kind, seed] as const))
 
 /** Every run must include these events. If a change to the simulation loses one in the short run, try other seeds. */
 const EXPECTED = [
@@ -30,9 +31,9 @@ const EXPECTED = [
   'round trip repairs',
 ]
 
-test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(SEEDS)(
-  `in ${WEEKS} weeks of air-gap transfers, no import breaks a root module without a warning (SEED=%i)`,
-  async (seed) => {
+test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(RUNS)(
+  `in ${WEEKS} weeks of %s air-gap transfers, no import breaks a root module without a warning (SEED=%i)`,
+  async (kind, seed) => {
     const [random, journal] = [createSeededRandom(seed), new SimulationLog()]
     vi.useFakeTimers({ toFake: ['Date'], shouldAdvanceTime: true })
     onTestFinished(() => {
@@ -43,12 +44,14 @@ test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(SEEDS)(
     await using testbed = await GitTestbed.open()
     await using online = await testbed.start()
     await using sealed = await testbed.start({ mode: 'sealed' })
-    const world = { testbed, online, random, journal, internet: new SimulatedOrigins(testbed, random) }
+    const isIncremental = kind === 'incremental'
+    const world = { testbed, online, random, journal, isIncremental, internet: new SimulatedOrigins(testbed, random) }
 
     await new WeeklyTransferSimulation(world, new AirGappedSite(sealed, testbed, journal)).run(WEEKS)
 
     expect(journal.violations).toEqual([])
     expect(EXPECTED.filter((event) => !journal.counts[event])).toEqual([])
+    expect('lost week is reported' in journal.counts).toBe(isIncremental)
     expect(journal.counts['promise is kept']).toBeGreaterThan(WEEKS)
     expect(journal.counts['root still works']).toBeGreaterThan(5 * WEEKS)
   },

@@ -1,0 +1,73 @@
+import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
+import { dispatchByItemKind, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
+import type { ExportContentParts } from './export-content.ts'
+import type { ExportSelection } from './export-selection.ts'
+import type { OmittedItem } from './exported-item.ts'
+
+/** Every release rejects a record of more than 4 MB. */
+const MAX_LIST_BYTES = 3_000_000
+
+type Parts = Pick<ExportContentParts, 'kinds' | 'repositories'> & { readonly inventory: Pick<CacheInventory, 'get'> }
+type Item = { readonly id: ItemVersion; readonly name: string; readonly size: number; readonly digest?: string }
+
+/**
+ * Compares a selection with the previous export. An item counts as changed if it cannot be compared, or not before
+ * `limit`. Each list of `omitted` needs the record of an exported item, so the smallest `unchanged` items may be in
+ * no list.
+ */
+export async function findUnchangedItems(
+  items: readonly Item[],
+  copies: readonly RepositoryToExport[],
+  { after }: ExportSelection,
+  parts: Parts,
+  limit: AbortSignal,
+): Promise<{ unchanged: Set<string>; omitted: OmittedItem[][] }> {
+  if (after === undefined) return { unchanged: new Set(), omitted: [] }
+  const previous = new Map(after.map((item) => [item.name, item]))
+  const found: { entry: OmittedItem; size: number }[] = []
+  let changed = 0
+  for await (const { id, name, size, digest = parts.inventory.get(name)?.digest } of withEventLoopYields(items)) {
+    const entry = previous.get(name)
+    const isSame = entry !== undefined && entry.digest === digest
+    if (isSame && !(entry.isUnsigned && (await isSigned(id, parts).catch(() => true)))) found.push({ entry, size })
+    else changed += 1
+  }
+  for (const copy of copies) {
+    if (limit.aborted) break
+    const state = await parts.repositories?.readExportRefs(copy.address, limit, copy).catch(() => undefined)
+    // It may have no commits, and so no record.
+    if (state === undefined) continue
+    const { refsDigest: digest, refs, seenAt, refDates } = state
+    if (previous.get(copy.name)?.digest !== digest) changed += 1
+    else found.push({ entry: { name: copy.name, digest, refs, seenAt, refDates }, size: copy.bytes })
+  }
+  const entries = found.sort((a, b) => b.size - a.size).map(({ entry }) => entry)
+  return { unchanged: new Set(entries.map(({ name }) => name)), omitted: splitIntoLists(entries, changed) }
+}
+
+async function isSigned(id: ItemVersion, { kinds }: Parts): Promise<boolean> {
+  const release = (await dispatchByItemKind(kinds, id).findReleases?.([id.version]))?.get(id.version)
+  return (id.platform && release?.platforms[formatPlatform(id.platform)]?.authentication.rule) === 'signed-checksums'
+}
+
+/** Drops entries from the end until there are enough `records` for the lists, because each dropped item adds one. */
+function splitIntoLists(entries: readonly OmittedItem[], records: number): OmittedItem[][] {
+  const lists: OmittedItem[][] = []
+  let free = 0
+  for (const entry of entries) {
+    // With the indentation that it has in a record.
+    const bytes = Buffer.byteLength(JSON.stringify([[entry]], null, 2))
+    if (bytes > MAX_LIST_BYTES) continue
+    if (bytes > free) lists.push([])
+    free = (bytes > free ? MAX_LIST_BYTES : free) - bytes
+    lists.at(-1)?.push(entry)
+  }
+  for (let count = records + entries.length - lists.flat().length; count < lists.length; count++) {
+    lists.at(-1)?.pop()
+    if (lists.at(-1)?.length === 0) lists.pop()
+  }
+  return lists
+}
