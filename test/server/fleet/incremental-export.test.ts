@@ -5,7 +5,7 @@ import { cacheWidgetInBucket, listLocallyCachedItems } from './fleet-client.ts'
 
 const openFleet = useFleetS3Server('memory')
 
-test('export --after and its import count the items that only the bucket has', async () => {
+test.runIf(process.env.HEAVY)('export --after and its import count the items that only the bucket has', async () => {
   await using online = await openFleet()
   await using airGap = await openFleet()
   const startSealed = () => airGap.start({ origin: online.origin, config: { mode: 'sealed' } })

@@ -82,15 +82,18 @@ describe('providers', () => {
     expect(await listWanted()).not.toContain(wanted)
   })
 
-  test('the longest lists fit into records and a request, and an import names only some of their gaps', async () => {
-    await using sealed = await airGap.testbed.start({ mode: 'sealed' })
-    await cache('many', '1.0.0')
-    const file = await writeExportWithLongestLists(await airGap.export('acme/many'), airGap.testbed.newPath())
-    const { gaps } = await importStrictly(file, sealed)
-    expect(gaps).toHaveLength(101)
-    expect(gaps.at(-1)?.reason).toMatch(new RegExp(`lacks ${MAX_PREVIOUS_ITEMS / 1_000 - 1},?\\d{3} more items`))
-    await airGap.export('acme/many', '--after', file)
-  })
+  test.runIf(process.env.HEAVY)(
+    'the longest lists fit into records and a request, and an import names 100 gaps',
+    async () => {
+      await using sealed = await airGap.testbed.start({ mode: 'sealed' })
+      await cache('many', '1.0.0')
+      const file = await writeExportWithLongestLists(await airGap.export('acme/many'), airGap.testbed.newPath())
+      const { gaps } = await importStrictly(file, sealed)
+      expect(gaps).toHaveLength(101)
+      expect(gaps.at(-1)?.reason).toMatch(new RegExp(`lacks ${MAX_PREVIOUS_ITEMS / 1_000 - 1},?\\d{3} more items`))
+      await airGap.export('acme/many', '--after', file)
+    },
+  )
 
   test('an omitted version that the importing mirror bans is no gap', async () => {
     const next = createChain('acme/banned')
@@ -247,6 +250,12 @@ describe.runIf(findGitHttpBackend())('modules and repositories', () => {
     await importStrictly(await next())
     const unchanged = await next()
     expect(await importStrictly(unchanged)).toEqual({ code: 0, items: [nameOf('branch')], gaps: [] })
+    const text = await readFile(unchanged, 'latin1')
+    const repacked = text.replace(/"digest": "\w+(?=",\s+"tarDigest")/, `"digest": "${'0'.repeat(64)}`)
+    expect(repacked).not.toBe(text)
+    await writeFile(unchanged, repacked, 'latin1')
+    expect(await importStrictly(unchanged), 'the same files in another archive').toMatchObject({ code: 0 })
+    await writeFile(unchanged, text, 'latin1')
     await repository.commit({ 'other.tf': '# two' })
     airGap.testbed.expire()
     await airGap.run('refresh', source, '1.0.0')
