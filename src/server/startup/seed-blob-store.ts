@@ -12,7 +12,7 @@ import type { AllowedUpstreamSources } from '../mirror/upstreams.ts'
 import type { OperationsByItemKind } from '../operations/kinds/kind.ts'
 import type { BlobHoldTracker } from '../store/blob-holds.ts'
 import type { BlobStat, OpenBlobHandle } from '../store/blob-store.ts'
-import { type ByteRange, type ExportIndex, indexExport, readExportRange } from '../store/disk/export-index.ts'
+import { type ExportIndex, type ExportRange, indexExport, readExportRange } from '../store/disk/export-index.ts'
 import { listSeedFiles, type SeedFile, statSeedFile } from '../store/disk/seed-files.ts'
 import { EvictionSafeBlobStore } from '../store/eviction-safe-blob-store.ts'
 import type { SeedArchives } from '../store/seed-archives.ts'
@@ -127,7 +127,7 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
     })
   }
 
-  #locate(digest: string): (ByteRange & { readonly file: SeedFile })[] {
+  #locate(digest: string): (ExportRange & { readonly file: SeedFile })[] {
     return this.#files.flatMap((file) => {
       const range = file.archives.get(digest)
       return range === undefined ? [] : { ...range, file }
@@ -137,7 +137,7 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
   /** Tries each file that has the archive. `bytes` throws instead of ending if the archive is damaged. */
   async #withArchive(
     digest: string,
-    use: (item: CachedItem, found: ByteRange & { file: SeedFile }, bytes: AsyncIterable<Buffer>) => Promise<void>,
+    use: (item: CachedItem, found: ExportRange & { file: SeedFile }, bytes: AsyncIterable<Buffer>) => Promise<void>,
   ): Promise<void> {
     const { path, inventory, shutdown } = this.#parts
     await inventory.whenComplete(shutdown)

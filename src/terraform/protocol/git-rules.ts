@@ -71,8 +71,8 @@ export function listInsteadOfRules(baseUrl: string, hosts: MirroredGitHosts): Gi
 }
 
 /**
- * Repeats the fetch rules of `listInsteadOfRules` for each owner that `include` covers whole. The longest prefix wins in
- * git, so a job's rule that adds a token for its organization would override the host's rule.
+ * Repeats the fetch rules of `listInsteadOfRules` for each owner that `include` covers whole. The longest prefix wins
+ * in git, so a job's rule that adds a token for its organization would override the host's rule.
  */
 export function listOwnerRules(baseUrl: string, hosts: MirroredGitHosts): GitConfigEntry[] {
   const rules = listGitUrlPrefixes(hosts)

@@ -153,7 +153,7 @@ export class CachedRequirementsReader {
     const record = 'wanted' in module ? await this.#resolve(toDependency(module), options) : undefined
     if (record === undefined) return await this.#walk(module, options)
     const stored = await this.#readWalks(record)
-    const key = `${record.address} ${record.version} //${module.subfolder} ${options.client}`
+    const key = `${record.address} ${record.version} //${module.subfolder} ${options.client} ${this.#parts.defaultOrigin}`
     const identify = (calls: readonly MissingDependency[]) =>
       Array.fromAsync(calls, async (call) => {
         const found = await this.#resolve(call, options)

@@ -15,18 +15,18 @@ export interface ExportIndex {
   /** Of the headers and records, which name the digest of each blob. */
   readonly sha256: string
   /** Where the archive of each item is, by digest. */
-  readonly archives: ReadonlyMap<string, ByteRange>
+  readonly archives: ReadonlyMap<string, ExportRange>
   entries(): AsyncIterable<ExportEntry>
   /** The whole file, with the headers and records of `entries` even if the file has changed since. */
   read(): AsyncIterable<Buffer>
 }
 
-export interface ByteRange {
+export interface ExportRange {
   readonly start: number
   readonly size: number
 }
 
-interface Member extends TarHeader, ByteRange {
+interface Member extends TarHeader, ExportRange {
   /** Where its header starts in the file. */
   readonly position: number
   /** Its header and, unless it is a blob, its content. */
@@ -83,7 +83,7 @@ export async function indexExport(file: SeedFile, signal: AbortSignal): Promise<
 }
 
 /** @throws MirrorError `REQUEST_INVALID` if the file ends earlier, `CONFIGURATION`; the reason of `signal` */
-export async function* readExportRange(file: SeedFile, { start, size }: ByteRange, signal: AbortSignal) {
+export async function* readExportRange(file: SeedFile, { start, size }: ExportRange, signal: AbortSignal) {
   let missing = size
   for await (const chunk of size > 0 ? readSeedFile(file, signal, { start, end: start + size - 1 }) : []) {
     missing -= chunk.length
