@@ -46,6 +46,7 @@ describe('defaults', () => {
       },
       policies: {},
       strictAccess: false,
+      seedInPlace: false,
       sessionLifetime: 12 * 3_600_000,
       accessWarnings: [],
       dataDir: join(directory, 'data'),
