@@ -20,6 +20,7 @@ import { assertExportBlobIntact } from '../server/store/export-entry.ts'
 import { findDetachedExportSignatureFiles, readDetachedExportSignatures } from '../terraform/verify/signature-files.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
+import { findSeedChainGaps } from './seed-chain.ts'
 
 const report = createDoctorFindingFactory('seed')
 const RETRY = 'Correct that. If the mirror does not retry by itself, send SIGHUP or restart it.'
@@ -41,6 +42,16 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
   const skipped = new Set([...addresses].filter((address) => skipsSeedItem(config, address)))
   const maySkip = skipped.size > 0 && (!isEmpty || skipped.size < addresses.size)
   const notes = maySkip ? [report.warning(...describeSkippedSeedItems(config, skipped))] : []
+  // A file that cannot be read is among the findings.
+  const gaps = await findSeedChainGaps(paths, signal).catch(() => [])
+  const [gap, ...more] = gaps.filter((name) => !skipsSeedItem(config, name.replace(/ .*/, '')))
+  if (gap !== undefined)
+    notes.push(
+      report.warning(
+        `an export from --after omits ${gap}${more.length > 0 ? ` and ${more.length} more` : ''}, which no file of the seed has`,
+        'Add the earlier exports, or replace all with a full export.',
+      ),
+    )
   for (const line of maySkip ? [] : suggestOriginAndGitSettings(config, addresses))
     findings.push(
       report.problem('the seed has items that this configuration does not serve', `Add this to it: ${line}`),

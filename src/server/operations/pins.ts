@@ -29,6 +29,8 @@ import type { RepositoryOperations } from './repositories/repository-operations.
 const ITEMS_PER_BATCH = 5_000
 /** How long a request waits for the inventory to load. After that, the counts can be too low. */
 const INVENTORY_MS = 30_000
+/** How long a request waits for pinned archives to be copied from a seed. The copying then continues. */
+const SEED_COPY_MS = 20_000
 /** Includes the codes for checksums and signatures that an origin did not deliver. */
 const UPSTREAM_ERROR = /^(?:UPSTREAM_|PARENT_DENIED|CHECKSUMS_INVALID|SIGNATURE_MISSING)/
 
@@ -43,6 +45,7 @@ export interface PinSetOperationsParts {
     get(id: string): ReadonlyJob | Promise<ReadonlyJob>
     itemsOf(id: string): Promise<readonly ReadonlyJobItem[]>
   }
+  readonly seedArchives?: { copyPinned(): Promise<void> } | undefined
   readonly defaultHost: Hostname
   readonly readLockFile: (
     text: string,
@@ -166,7 +169,10 @@ export class PinSetOperations {
   }
 
   async #change(name: string, change: PinSetUpdateFunction): Promise<DeepReadonly<PinSet>> {
-    return await this.#describeSet(await (this.#parts.fleet ?? this.#parts.sets).put(name, change))
+    const { fleet, sets, seedArchives } = this.#parts
+    const set = await (fleet ?? sets).put(name, change)
+    if (seedArchives !== undefined) await settledWithin(seedArchives.copyPinned(), SEED_COPY_MS)
+    return await this.#describeSet(set)
   }
 
   async #lockedItems(texts: readonly string[]): Promise<string[]> {

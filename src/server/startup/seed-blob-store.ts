@@ -8,6 +8,7 @@ import { parseSha256OrThrow } from '../../terraform/protocol/package-hash.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { CacheInventory } from '../cache/inventory/inventory.ts'
 import { parseItemName } from '../cache/item-name.ts'
+import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import type { AllowedUpstreamSources } from '../mirror/upstreams.ts'
 import type { OperationsByItemKind } from '../operations/kinds/kind.ts'
 import type { BlobHoldTracker } from '../store/blob-holds.ts'
@@ -26,6 +27,7 @@ export interface SeedBlobStoreParts {
   readonly checked: VerifyingBlobStore
   readonly holds: BlobHoldTracker
   readonly inventory: CacheInventory
+  readonly pins: Pick<PinSetStore, 'isPinned'>
   readonly shutdown: AbortSignal
   readonly log: Log
 }
@@ -74,7 +76,9 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
   override async stat(digest: string): Promise<BlobStat | undefined> {
     const stored = await super.stat(digest)
     const [found] = stored === undefined && this.#parts.holds.isUsed(digest) ? this.#locate(digest) : []
-    return found ? { digest, size: found.size, diskBytes: 0, modifiedAt: 0, fingerprint: found.file.path } : stored
+    return found
+      ? { digest, size: found.size, diskBytes: 0, modifiedAt: 0, fingerprint: '', seedFile: found.file.path }
+      : stored
   }
 
   override async open(digest: string): Promise<OpenBlobHandle | undefined> {
@@ -113,6 +117,13 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
       result = { verdict: 'sound', size }
     })
     return result
+  }
+
+  /** A pinned item must outlive its seed file. Logs each archive that cannot be copied. */
+  async copyPinned(): Promise<void> {
+    const { inventory, pins, shutdown } = this.#parts
+    await inventory.whenComplete(shutdown)
+    for (const { name, digest } of inventory.all()) if (pins.isPinned(name)) await this.#tryCopy(digest)
   }
 
   idle(): Promise<void> {

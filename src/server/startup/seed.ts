@@ -99,8 +99,9 @@ export class SeedImporter {
         const isAtRest = (path: string) => [seen.get(path), before.get(path)].includes(now.get(path))
         this.#stamps = new Map(Array.from(now, ([path, stamp]) => [path, isAtRest(path) ? stamp : '']))
         seen = now
-        const hasFiles = [...this.#stamps.values()].some(Boolean)
-        if (hasFiles && !isDeepStrictEqual(this.#stamps, before)) await this.#importAgain(true)
+        // With archives in place, it matters that all files are gone.
+        const matters = this.#mirror.config.seedInPlace || [...this.#stamps.values()].some(Boolean)
+        if (matters && !isDeepStrictEqual(this.#stamps, before)) await this.#importAgain(true)
       })
     }
   }
@@ -158,8 +159,10 @@ export class SeedImporter {
       for (const { item } of rejected.filter(({ code }) => code === 'ORIGIN_NOT_ALLOWED'))
         unlisted.add(getAddressFromItemName(item))
     }
+    await this.#mirror.seedArchives?.copyPinned()
     // A file that is still being copied may have the archives of the one that it replaces.
-    if (problems.length === 0 && paths.every((path) => this.#stamps.get(path))) await this.#dropLost(record, signal)
+    if (problems.length === 0 && paths.every((path) => this.#stamps.get(path)))
+      problems.push(...(await this.#dropLost(record, signal)))
     const lines = suggestOriginAndGitSettings(config, unlisted)
     if (lines.length > 0)
       problems.push(
@@ -230,12 +233,15 @@ export class SeedImporter {
     return undefined
   }
 
-  /** Removes the items whose archives were left in files that are gone, and forgets those files. Pinned items stay. */
-  async #dropLost(record: SeedImportRecord, signal: AbortSignal): Promise<void> {
+  /**
+   * Removes the items whose archives were left in files that are gone, and forgets those files. Returns a problem for
+   * the pinned items among them, which stay.
+   */
+  async #dropLost(record: SeedImportRecord, signal: AbortSignal): Promise<string[]> {
     const { seedArchives, inventory, blobs, sources, removal, log } = this.#mirror
-    if (seedArchives === undefined && !record.files.some(({ inPlace }) => inPlace)) return
+    if (seedArchives === undefined && !record.files.some(({ inPlace }) => inPlace)) return []
     const { indexed = [], hasFailed } = (await seedArchives?.scan()) ?? {}
-    if (hasFailed) return
+    if (hasFailed) return []
     await inventory.whenComplete(signal)
     const lost: string[] = []
     for (const item of inventory.all()) {
@@ -243,8 +249,12 @@ export class SeedImporter {
       await removal.remove(item, 'purged')
       lost.push(item.name)
     }
-    if (lost.length > 0) log.warn({ count: lost.length, items: lost.slice(0, 100) }, LOST)
+    const [pinned, removed] = [lost.filter((name) => inventory.has(name)), lost.filter((name) => !inventory.has(name))]
+    if (removed.length > 0) log.warn({ count: removed.length, items: removed.slice(0, 100) }, LOST)
     record.files = record.files.filter(({ inPlace, sha256 }) => !inPlace || indexed.includes(sha256))
+    return pinned
+      .slice(0, 5)
+      .map((name) => `${this.#path}: no file has the pinned ${name}; restore that file, or unpin it`)
   }
 
   /** A full disk must not stop a mirror that has its items, or hide why an import failed. */

@@ -119,7 +119,7 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
   })
   await derived.load()
   const path = config.seedInPlace ? config.seed : undefined
-  const seedArchives = path ? new SeedBlobStore({ path, checked, holds, inventory, shutdown, log }) : undefined
+  const seedArchives = path ? new SeedBlobStore({ path, checked, holds, inventory, pins, shutdown, log }) : undefined
   const blobs: BlobStore = seedArchives ?? new EvictionSafeBlobStore(checked, holds)
   const providerStore = new ProviderStore(records, inventory, log)
   const moduleStore = new ModuleStore({ records, inventory, holds, log })

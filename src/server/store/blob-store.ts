@@ -12,6 +12,8 @@ export interface BlobStat {
   readonly modifiedAt: number
   /** Changes whenever another program changes the file in a way that the file system shows. */
   readonly fingerprint: string
+  /** Set if `seedInPlace` has left the blob in this file so far. */
+  readonly seedFile?: string
 }
 
 /** Reads bytes by their position. The opener disposes of it. */

@@ -4,6 +4,7 @@ import { gzipSync, zstdCompressSync } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { MAX_PREVIOUS_ITEMS } from '../../../../src/admin-api/incremental-export.ts'
 import { packTar } from '../../../../src/base/files/tar.ts'
+import { runDiagnostics } from '../../../../src/doctor/diagnostics.ts'
 import { freePort } from '../../../fixtures/free-port.ts'
 import { getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -170,7 +171,7 @@ describe('providers', () => {
     expect(JSON.parse(stdout).removed).toEqual([nameOf('aging')])
   })
 
-  test('a seed warns if it lacks a part of the chain, unless it does not serve those items', async () => {
+  test('the log and doctor warn if a seed lacks a part of the chain, unless it does not serve those items', async () => {
     const { testbed } = airGap
     await using online = await testbed.start()
     const [first, second, seed] = [testbed.newPath(), testbed.newPath(), testbed.newPath()]
@@ -183,11 +184,19 @@ describe('providers', () => {
       const listen = { host: '127.0.0.1', port: await freePort(), tls: 'off' }
       const settings = { seed, git: {}, clientConfigDir: testbed.newPath(), listen }
       await using sidecar = await testbed.start(settings)
-      return sidecar.logLines.map(({ msg }) => String(msg)).filter((message) => message.startsWith('gap:'))
+      const findings = await runDiagnostics({
+        set: [],
+        cwd: sidecar.directory,
+        env: {},
+        isOffline: true,
+        providers: [],
+      })
+      const texts = [...sidecar.logLines.map(({ msg }) => String(msg)), ...findings.map(({ text }) => text)]
+      return texts.filter((text) => text.includes(' omits '))
     }
     await mkdir(seed)
     await symlink(second, join(seed, 'week-10.tar'))
-    expect(await listGaps()).toEqual([expect.stringContaining(nameOf('seeded'))])
+    expect(await listGaps()).toEqual([1, 2].map(() => expect.stringContaining(nameOf('seeded'))))
     await symlink(first, join(seed, 'week-9.tar'))
     expect(await listGaps()).toEqual([])
   })

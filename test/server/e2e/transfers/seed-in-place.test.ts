@@ -245,6 +245,19 @@ describe('after the start', () => {
     expect(await listServed(mirror)).toEqual(['one', 'two', 'unsigned'])
   })
 
+  test('a pinned item outlives its file, and is a failure of the seed if it could not be copied', async () => {
+    const sidecar = await createSidecar({ 'a.tar': one, 'b.tar': damage(two), 'c.tar': net1 })
+    await using mirror = await sidecar.start()
+    const explain = async () => (await runAdminCommand(mirror, 'explain', `${REGISTRY_HOST}/acme/one`, '1.0.0')).stdout
+    expect(await explain()).toContain('a.tar')
+    await runAdminCommand(mirror, 'pin', 'set', 'kept', `${REGISTRY_HOST}/acme/one`, `${REGISTRY_HOST}/acme/two`)
+    expect(await explain()).not.toContain('a.tar')
+    for (const name of ['a.tar', 'b.tar']) await rm(sidecar.pathOf(name))
+    await sidecar.reload(mirror)
+    expect((await requestZip(mirror, 'one')).body).toEqual(zips.get('one'))
+    expect(await sidecar.doctor()).toMatch(/^problem: .*no file has the pinned \S+acme\/two/)
+  })
+
   test('a missing volume is an outage that removes nothing', async () => {
     const sidecar = await createSidecar({ 'a.tar': one })
     await using mirror = await sidecar.start()
@@ -256,13 +269,15 @@ describe('after the start', () => {
     expect(await listServed(mirror)).toEqual(['one'])
   })
 
-  test('a sidecar notices a removed file without a signal', async () => {
+  test('a sidecar notices removed files without a signal', async () => {
     const config = { clientConfigDir: './client', listen: { port: await freePort(), tls: 'off' } }
     const sidecar = await createSidecar({ 'a.tar': one, 'b.tar': two, 'notes/README': 'x' }, config)
     await using mirror = await sidecar.start()
     await rm(sidecar.pathOf('a.tar'))
     await expect.poll(() => mirror.logText).toContain('no longer served')
     expect(await listServed(mirror)).toEqual(['two'])
+    await rm(sidecar.pathOf('b.tar'))
+    await expect.poll(() => mirror.metrics()).toContain('\nterramirror_seed_failed 1')
   })
 
   test('turning the setting off copies the seed, and drops the items of files that are gone', async () => {

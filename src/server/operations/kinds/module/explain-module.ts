@@ -50,7 +50,12 @@ async function explainModuleRecord(
   return [
     { about: 'release', verdict: 'ok', text: `It came from ${source}, ${from}.`, at: cachedAt },
     stat?.size === size
-      ? { about: 'archive', verdict: 'ok', text: `Cached, ${size} bytes.`, at: cachedAt }
+      ? {
+          about: 'archive',
+          verdict: 'ok',
+          text: `${stat.seedFile ? `Still in ${stat.seedFile}` : 'Cached'}, ${size} bytes.`,
+          at: cachedAt,
+        }
       : {
           about: 'archive',
           verdict: 'damaged',

@@ -129,7 +129,7 @@ async function explainArchive(
   const checkedAt = checked.checkedAt(digest)
   const check =
     checkedAt === undefined ? 'not verified since the start' : `verified ${describeTimeAgo(checkedAt, now())}`
-  const text = `Cached, ${size} bytes, ${check}.`
+  const text = `${stat.seedFile ? `Still in ${stat.seedFile}` : 'Cached'}, ${size} bytes, ${check}.`
   return [
     {
       ...topic,
