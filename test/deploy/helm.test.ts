@@ -298,6 +298,7 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     ['config.listen.trustedProxies', { ingress, config: { auth: {}, listen: { tls: false } } }],
     ['serviceMonitor.tokenSecretName', { serviceMonitor, config: { auth: {} } }],
     ['config.admin', { serviceMonitor: { enabled: true, tokenSecretName: 'a' }, config: { admin: false } }],
+    ['config.seedInPlace', { config: { seedInPlace: true } }],
   ])('rejects values that cannot work, and names %s', (key, values) => {
     expect(() => renderChart(values)).toThrow(key)
   })

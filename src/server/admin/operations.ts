@@ -154,7 +154,7 @@ export interface AdminOperations {
         /** Called before anything is imported, so that a failed import has a signer too. */
         readonly onVerified?: (signer: ExportSigner) => void
         /** Selects the items of an export. The others are only checked for damage, and are not in the result. */
-        readonly only?: (address: string) => boolean
+        readonly only?: (address: string, name?: string) => boolean
         /**
          * The entries of a complete export that stays in place. `archive` is then read only to verify its signature,
          * perhaps several times.

@@ -132,6 +132,7 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
 
   /** To the readers of a store, a damaged archive is a missing one. */
   async #tryCopy(digest: string): Promise<void> {
+    if (this.#locate(digest).length === 0) return
     await this.copy(digest).catch((err: unknown) => {
       this.#parts.shutdown.throwIfAborted()
       this.#parts.log.error({ err }, 'could not copy an archive from the seed')

@@ -27,6 +27,7 @@ import {
   statSeedFile,
 } from '../store/disk/seed-files.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
+import { dropLostSeedItems } from './lost-seed-items.ts'
 import { logSeedProgress, summarizeImportReasons } from './seed-log.ts'
 
 const POLL_MS = 1_000
@@ -34,8 +35,8 @@ const POLL_MS = 1_000
 const REPLACE_SEED =
   'a purge does not help if an older export in the seed has the first copy. In that case, replace the whole seed with one new full export, and start with an empty cache'
 const NO_ITEMS = 'it has no items. Warm the online mirror, and export again'
-const COMPRESSED = 'copied the whole seed file, because it is compressed; decompress it to let seedInPlace apply'
-const LOST = 'these items are no longer served, because their seed file was removed or replaced before they were used'
+const COMPRESSED =
+  'copied the whole seed file, because it is compressed or padded; seedInPlace needs the tar that export wrote'
 const LATER_FAILURE = 'could not import the seed; the mirror serves what it has, and tries again at the next reload'
 
 type FileResult = { readonly rejected?: ImportItemResult[]; readonly skipped?: string[] }
@@ -161,8 +162,12 @@ export class SeedImporter {
     }
     await this.#mirror.seedArchives?.copyPinned()
     // A file that is still being copied may have the archives of the one that it replaces.
-    if (problems.length === 0 && paths.every((path) => this.#stamps.get(path)))
-      problems.push(...(await this.#dropLost(record, signal)))
+    if (problems.length === 0 && paths.every((path) => this.#stamps.get(path))) {
+      const importAgain = async (names: ReadonlySet<string>) => {
+        for (const path of paths) await this.#importFile(path, record, signal, names)
+      }
+      await dropLostSeedItems(this.#mirror, record, importAgain, signal).catch(report(this.#path))
+    }
     const lines = suggestOriginAndGitSettings(config, unlisted)
     if (lines.length > 0)
       problems.push(
@@ -177,8 +182,16 @@ export class SeedImporter {
     return problems
   }
 
-  /** Adds the file to `record`, unless an item is rejected. Of a known file, it imports only skipped items. */
-  async #importFile(path: string, record: SeedImportRecord, signal: AbortSignal): Promise<FileResult> {
+  /**
+   * Adds the file to `record`, unless an item is rejected.
+   * Of a known file, it imports only skipped items, and those named in `again`.
+   */
+  async #importFile(
+    path: string,
+    record: SeedImportRecord,
+    signal: AbortSignal,
+    again?: ReadonlySet<string>,
+  ): Promise<FileResult> {
     const { config, log } = this.#mirror
     const file = await statSeedFile(path)
     const found = config.seedInPlace ? await indexExport(file, signal) : undefined
@@ -189,13 +202,14 @@ export class SeedImporter {
     if (known !== undefined) {
       known.stamp = file.stamp
       const { skipped = [] } = known
-      if (skipped.every((address) => skipsSeedItem(config, address))) return { skipped }
+      if (!(again && index) && skipped.every((address) => skipsSeedItem(config, address))) return { skipped }
     } else if (!index && record.hasSucceeded && this.#isWatched && config.trustedExportKeys === undefined) {
       // A stalled copy would be imported in part. Verifying a signature includes this check.
       for await (const _ of unpackExportArchive(readSeedFile(file, signal)));
     }
     const skipped = new Set<string>()
-    const only = (address: string): boolean => {
+    const only = (address: string, name?: string): boolean => {
+      if (name !== undefined && again?.has(name)) return true
       if (known && !known.skipped?.includes(address)) return false
       if (skipsSeedItem(config, address)) skipped.add(address)
       return !skipped.has(address)
@@ -231,30 +245,6 @@ export class SeedImporter {
     if (files.length > 0)
       log.warn({ files }, 'not verifying the signature of a seed file, because trustedExportKeys is not set')
     return undefined
-  }
-
-  /**
-   * Removes the items whose archives were left in files that are gone, and forgets those files. Returns a problem for
-   * the pinned items among them, which stay.
-   */
-  async #dropLost(record: SeedImportRecord, signal: AbortSignal): Promise<string[]> {
-    const { seedArchives, inventory, blobs, sources, removal, log } = this.#mirror
-    if (seedArchives === undefined && !record.files.some(({ inPlace }) => inPlace)) return []
-    const { indexed = [], hasFailed } = (await seedArchives?.scan()) ?? {}
-    if (hasFailed) return []
-    await inventory.whenComplete(signal)
-    const lost: string[] = []
-    for (const item of inventory.all()) {
-      if (sources.canFetch(item.name.replace(/\/.*/, '')) || (await blobs.stat(item.digest))) continue
-      await removal.remove(item, 'purged')
-      lost.push(item.name)
-    }
-    const [pinned, removed] = [lost.filter((name) => inventory.has(name)), lost.filter((name) => !inventory.has(name))]
-    if (removed.length > 0) log.warn({ count: removed.length, items: removed.slice(0, 100) }, LOST)
-    record.files = record.files.filter(({ inPlace, sha256 }) => !inPlace || indexed.includes(sha256))
-    return pinned
-      .slice(0, 5)
-      .map((name) => `${this.#path}: no file has the pinned ${name}; restore that file, or unpin it`)
   }
 
   /** A full disk must not stop a mirror that has its items, or hide why an import failed. */

@@ -59,7 +59,7 @@ export function createExportImportOperations(
     archive: AsyncIterable<Uint8Array>,
     layout: 'export' | 'mirror',
     signal: AbortSignal,
-    only?: (address: string) => boolean,
+    only?: (address: string, name?: string) => boolean,
     inPlace?: ExportEntries,
   ) => {
     runningImports += 1

@@ -58,7 +58,7 @@ export class CacheImporter {
     view: CallerAccessView,
     archive: AsyncIterable<Uint8Array>,
     signal: AbortSignal,
-    only?: (address: string) => boolean,
+    only?: (address: string, name?: string) => boolean,
   ): Promise<ImportItemResult[]> {
     const imported: ImportItemResult[] = []
     const { kinds, repositories, unpack } = this.#parts
@@ -72,7 +72,7 @@ export class CacheImporter {
       const name = [item.address, item.version, item.platform].filter((word) => word !== undefined).join(' ')
       if (name.length > MAX_NAME_LENGTH)
         throw invalidExportError(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)
-      if (only?.(item.address) === false) {
+      if (only?.(item.address, name) === false) {
         await assertExportBlobIntact(item.archive)
         continue
       }

@@ -7,6 +7,8 @@ import { readSeedFile, type SeedFile } from './seed-files.ts'
 
 /** Enough for a header with the longest name. */
 const WINDOW_BYTES = 16 * TAR_BLOCK_BYTES
+/** GNU tar pads the two closing blocks to a multiple of 20. */
+const MAX_PADDING_BYTES = 22 * TAR_BLOCK_BYTES
 /** Headers and records stay in memory. That is room for about 4,000 provider versions. */
 const MAX_KEPT_BYTES = 100_000_000
 
@@ -34,7 +36,7 @@ interface Member extends TarHeader, ExportRange {
 }
 
 /**
- * Seeks through an export. Undefined if the file is not an uncompressed tar.
+ * Seeks through an export. Undefined if the file is not one uncompressed tar.
  * @throws MirrorError `REQUEST_INVALID` if it is not a complete export, `CONFIGURATION`; the reason of `signal`
  */
 export async function indexExport(file: SeedFile, signal: AbortSignal): Promise<ExportIndex | undefined> {
@@ -44,6 +46,8 @@ export async function indexExport(file: SeedFile, signal: AbortSignal): Promise<
     const window = await buffer(read(position, Math.min(WINDOW_BYTES, file.size - position)))
     if (position === 0 && !startsWithTarHeader(window)) return undefined
     const header = await parseTarHeader(window, damagedExportError)
+    // Another export may follow a long run of zeros.
+    if (header === undefined && file.size - position > MAX_PADDING_BYTES) return undefined
     if (header === undefined) break
     const start = position + header.length
     const next = start + Math.ceil(header.size / TAR_BLOCK_BYTES) * TAR_BLOCK_BYTES

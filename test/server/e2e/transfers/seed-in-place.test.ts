@@ -117,8 +117,11 @@ describe('a seed in place', () => {
     expect(await sidecar.doctor()).toMatch(/^ok: .* is imported \(3 exports\)/)
   })
 
-  test('copies a compressed export at the start, and says so', async () => {
-    const sidecar = await createSidecar({ 'a.tgz': gzipSync(one), 'b.tar': two })
+  test.each([
+    ['is compressed', () => gzipSync(one)],
+    ['follows the padding of another', () => Buffer.concat([two, Buffer.alloc(10_240), one])],
+  ])('copies an export that %s at the start, and says so', async (_name, file) => {
+    const sidecar = await createSidecar({ 'a.tgz': file(), 'b.tar': two })
     await using mirror = await sidecar.start()
     await rm(sidecar.pathOf('a.tgz'))
     expect(await listServed(mirror)).toEqual(['one', 'two'])
@@ -243,6 +246,18 @@ describe('after the start', () => {
     await sidecar.write({ 'a.tar': all })
     await sidecar.reload(mirror)
     expect(await listServed(mirror)).toEqual(['one', 'two', 'unsigned'])
+  })
+
+  test('a module survives the removal of its file if another file has it in another archive', async () => {
+    const other = await replaceArchive(net1, (archive) => gzipSync(gunzipSync(archive), { level: 0 }))
+    const sidecar = await createSidecar({ 'a.tar': other, 'b.tar': all })
+    await using mirror = await sidecar.start()
+    await runAdminCommand(mirror, 'purge', `${REGISTRY_HOST}/${NET}`, '1.1.0', '--yes')
+    await rm(sidecar.pathOf('a.tar'))
+    await sidecar.reload(mirror)
+    expect(mirror.logText).not.toContain('no longer served')
+    expect((await requestModuleVersions(mirror, NET)).json().modules[0].versions).toMatchObject([{ version: '1.0.0' }])
+    expect(await fetchModuleFiles(mirror, NET, '1.0.0')).toHaveProperty(['main.tf'])
   })
 
   test('a pinned item outlives its file, and is a failure of the seed if it could not be copied', async () => {

@@ -1,0 +1,37 @@
+import { detectItemKind } from '../../terraform/protocol/item-address.ts'
+import { type SeedImportRecord, seedImportError } from '../store/disk/seed-files.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
+
+const LOST = 'these items are no longer served, because their seed file was removed or replaced before they were used'
+
+/**
+ * Removes the items whose archives were left in seed files that are gone, and takes those files out of `record`.
+ * `importAgain` imports the named items from the remaining files.
+ * @throws MirrorError `CONFIGURATION` if a pin keeps such an item, `STORAGE_*`; the errors of `importAgain`
+ */
+export async function dropLostSeedItems(
+  { seedArchives, inventory, blobs, sources, removal, log }: AssembledMirror,
+  record: SeedImportRecord,
+  importAgain: (names: ReadonlySet<string>) => Promise<void>,
+  signal: AbortSignal,
+): Promise<void> {
+  if (seedArchives === undefined && !record.files.some(({ inPlace }) => inPlace)) return
+  const { indexed = [], hasFailed } = (await seedArchives?.scan()) ?? {}
+  if (hasFailed) return
+  // First, so that a file that returns after a failure below counts as new.
+  record.files = record.files.filter(({ inPlace, sha256 }) => !inPlace || indexed.includes(sha256))
+  await inventory.whenComplete(signal)
+  const [removed, pinned]: [string[], string[]] = [[], []]
+  for (const item of inventory.all()) {
+    if (sources.canFetch(item.name.replace(/\/.*/, '')) || (await blobs.stat(item.digest))) continue
+    await removal.remove(item, 'purged')
+    ;(inventory.has(item.name) ? pinned : removed).push(item.name)
+  }
+  // Another file may have an earlier state of a branch, or the same files in another archive.
+  const modules = removed.filter((name) => detectItemKind(name) === 'module')
+  if (modules.length > 0) await importAgain(new Set(modules))
+  const items = removed.filter((name) => !inventory.has(name))
+  if (items.length > 0) log.warn({ count: items.length, items: items.slice(0, 100) }, LOST)
+  if (pinned.length > 0)
+    throw seedImportError(`no file has the pinned ${pinned.slice(0, 5).join(', ')}. Restore the file, or unpin them`)
+}
