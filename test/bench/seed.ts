@@ -93,7 +93,7 @@ async function createSeed(testbed: BenchEnvironment, bytes: number, privateKey: 
   {
     await using online = await testbed.startMirror({ tls: false, dataDir, config: { admin } })
     for (let count = 0; count * zip.length < bytes; count++) {
-      const [provider, module] = [`seed/big${count}`, `seed/module${count}/aws`]
+      const [provider, module] = [`seed/big${count}`, `seed${bytes}/module${count}/aws`]
       // A zip comment of one byte makes each archive a different blob.
       const archive = () => Buffer.concat([zip.subarray(0, -2), Buffer.from([1, 0, count])])
       await testbed.publishOnce({ provider, version: '1.0.0', platforms: ['linux_amd64'], archive })
