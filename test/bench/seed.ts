@@ -25,7 +25,7 @@ const SEED_GIGABYTES = [0.5, 5]
 const MODULE_FILES = 120
 
 const METHOD = `Time from process start until a mirror with an empty data directory has imported its \`seed\` and serves. A seed is one uncompressed export in the page
-cache. For each signed provider of 45 MB, it has one module with ${MODULE_FILES} files and 1 MB. Hashing is \`openssl sha256\` of the same file.`
+cache. For each signed provider of 45 MB, it has one module with ${MODULE_FILES} files and 1 MB. Hashing is \`openssl sha256\` of the same file. The signature uses the slower SHA-512.`
 
 /** How long a sidecar takes to import its seed, with and without `seedInPlace`. */
 export async function measureSeedImport(testbed: BenchEnvironment): Promise<BenchReportSection> {
