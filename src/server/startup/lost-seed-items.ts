@@ -29,9 +29,14 @@ export async function dropLostSeedItems(
   }
   // Another file may have an earlier state of a branch, or the same files in another archive.
   const modules = removed.filter((name) => detectItemKind(name) === 'module')
-  if (modules.length > 0) await importAgain(new Set(modules))
-  const items = removed.filter((name) => !inventory.has(name))
-  if (items.length > 0) log.warn({ count: items.length, items: items.slice(0, 100) }, LOST)
+  try {
+    if (modules.length > 0) await importAgain(new Set(modules))
+  } finally {
+    const { gone = [], kept } = Object.groupBy(removed, (name) => (inventory.has(name) ? 'kept' : 'gone'))
+    if (gone.length > 0) log.warn({ count: gone.length, items: gone.slice(0, 100) }, LOST)
+    if (kept)
+      log.warn({ items: kept.slice(0, 100) }, 'these modules now come from another seed file, which may be older')
+  }
   if (pinned.length > 0)
     throw seedImportError(`no file has the pinned ${pinned.slice(0, 5).join(', ')}. Restore the file, or unpin them`)
 }

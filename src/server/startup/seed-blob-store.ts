@@ -157,7 +157,7 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
     if (item === undefined) return
     await this.scan()
     let failure: unknown
-    for (const found of this.#locate(digest)) {
+    for (const found of this.#locate(digest).filter(({ size }) => size === item.size)) {
       try {
         return await use(item, found, verified(readExportRange(found.file, found, shutdown), digest, item.name))
       } catch (error) {

@@ -202,7 +202,7 @@ export class SeedImporter {
     if (known !== undefined) {
       known.stamp = file.stamp
       const { skipped = [] } = known
-      if (!(again && index) && skipped.every((address) => skipsSeedItem(config, address))) return { skipped }
+      if (!again && skipped.every((address) => skipsSeedItem(config, address))) return { skipped }
     } else if (!index && record.hasSucceeded && this.#isWatched && config.trustedExportKeys === undefined) {
       // A stalled copy would be imported in part. Verifying a signature includes this check.
       for await (const _ of unpackExportArchive(readSeedFile(file, signal)));
@@ -222,7 +222,7 @@ export class SeedImporter {
     const options = { layout: 'export', signature, only, inPlace: index?.entries() } as const
     const { items, changes = [], gaps = [], signer } = await this.#imports.importArchive(bytes, signal, options)
     signal.throwIfAborted()
-    if (config.seedInPlace && !found) log.warn({ file: path }, COMPRESSED)
+    if (config.seedInPlace && !found && !known) log.warn({ file: path }, COMPRESSED)
     for (const change of changes) log.info({ file: path }, change)
     for (const { reason } of gaps) log.warn({ file: path }, `gap: ${reason}`)
     for (const note of summarizeImportReasons(items.filter((item) => isJobItemSuccessful(item) && item.reason)))

@@ -260,6 +260,26 @@ describe('after the start', () => {
     expect(await fetchModuleFiles(mirror, NET, '1.0.0')).toHaveProperty(['main.tf'])
   })
 
+  test.each(['a.tar', 'a.tgz'])('a branch returns to its state in %s if the later file is removed', async (name) => {
+    const asBranch = async function* (file: Buffer): AsyncGenerator<ExportEntry> {
+      for await (const entry of unpackExportArchive(toStream([file]))) {
+        if (entry.kind === 'record') {
+          const record = Object.assign(Object(entry.document), { version: '1.0.0', spelling: '1.0.0' })
+          record.state.revision = { kind: 'commit', commit: record.state.digest, moving: true }
+        }
+        yield entry
+      }
+    }
+    const pack = (file: Buffer) => buffer(packExportArchive(asBranch(file)))
+    const earlier = name === 'a.tar' ? await pack(net1) : gzipSync(await pack(net1))
+    const sidecar = await createSidecar({ [name]: earlier, 'b.tar': await pack(net2) })
+    await using mirror = await sidecar.start()
+    await rm(sidecar.pathOf('b.tar'))
+    await sidecar.reload(mirror)
+    expect(mirror.logText).toContain('now come from another seed file')
+    expect(await fetchModuleFiles(mirror, NET, '1.0.0')).toEqual({ 'main.tf': '# 1.0.0\n' })
+  })
+
   test('a pinned item outlives its file, and is a failure of the seed if it could not be copied', async () => {
     const sidecar = await createSidecar({ 'a.tar': one, 'b.tar': damage(two), 'c.tar': net1 })
     await using mirror = await sidecar.start()
