@@ -64,11 +64,13 @@ describe('the examples in docs/admin-api.md', () => {
         .map((method) => `${method} ${path}`)
     })
     expect(missing).toEqual([
+      'POST /admin/api/v1/export/incremental',
       'POST /admin/api/v1/publish',
       'GET /admin/api/v1/unpublish',
       'POST /admin/api/v1/unpublish',
       'GET /admin/api/v1/openapi.json',
     ])
+    expect(page).toContain('`POST /export/incremental`')
     expect(page).toContain('`POST /publish?')
     expect(page).toContain('`POST /unpublish?')
     expect(page).toContain('`GET /openapi.json`')
