@@ -27,11 +27,10 @@ export const parentJobValues = {
 export const seedJobValues = {
   mode: 'sidecar',
   sidecar: { ...job, seed: { persistentVolumeClaim: { claimName: 'terramirror-seed', readOnly: true } } },
-  config: { seedInPlace: true },
 }
 export const transparent = { hosts: ['registry.terraform.io', 'registry.opentofu.org'] }
 export const realNamesParentValues = { ...parentJobValues, config: { ...parentJobValues.config, transparent } }
-export const realNamesSeedValues = { ...seedJobValues, config: { ...seedJobValues.config, transparent } }
+export const realNamesSeedValues = { ...seedJobValues, config: { seedInPlace: true, transparent } }
 /** A mirror for a subnet, whose DNS leads to the Service. */
 export const realNamesSubnetValues = { config: { mode: 'sealed', transparent } }
 

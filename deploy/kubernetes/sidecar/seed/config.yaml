@@ -1,6 +1,6 @@
 seed: /seed
-# Copies only the archives that the job installs.
-seedInPlace: true
+# Recommended: copies only the archives that the job installs. Damage then fails the init, not the start.
+#seedInPlace: true
 # Accepts only exports that one of these public keys signed. Add the file to configMapGenerator in kustomization.yaml.
 #trustedExportKeys: [./export-keys.asc]
 # List git hosts, and any other registries, as on the exporting mirror.
