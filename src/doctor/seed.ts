@@ -42,8 +42,11 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
   const skipped = new Set([...addresses].filter((address) => skipsSeedItem(config, address)))
   const maySkip = skipped.size > 0 && (!isEmpty || skipped.size < addresses.size)
   const notes = maySkip ? [report.warning(...describeSkippedSeedItems(config, skipped))] : []
-  // A file that cannot be read is among the findings.
-  const gaps = await findSeedChainGaps(paths, signal).catch(() => [])
+  const gaps = await findSeedChainGaps(paths, signal).catch((error: unknown) => {
+    // Any other finding already names the file that cannot be read.
+    if (findings.length === 0) notes.push(report.skipped(`could not look for omitted items: ${getErrorMessage(error)}`))
+    return []
+  })
   const [gap, ...more] = gaps.filter((name) => !skipsSeedItem(config, name.replace(/ .*/, '')))
   if (gap !== undefined)
     notes.push(
