@@ -3,7 +3,7 @@ import { type AuditLogLine, AuditPage, AuditQuery } from '../../admin-api/audit.
 import type { AdminHonoEnv } from './admin-env.ts'
 import { searchAuditLog } from './audit-search.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
-import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, OPENAPI_ERROR_RESPONSE } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
 
 const list = defineAdminRoute({
   method: 'get',
@@ -12,7 +12,7 @@ const list = defineAdminRoute({
   summary: 'Who changed or exported what, the most recent first. In a fleet, at this replica.',
   tags: ['stock'],
   request: { query: AuditQuery },
-  responses: { 200: defineJsonResponse(AuditPage, 'A page of the audit log.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(AuditPage, 'A page of the audit log.') },
 })
 
 /** The audit log: `/audit`. */

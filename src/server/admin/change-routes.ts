@@ -19,15 +19,7 @@ import { toErrorResponseBody } from '../http/responses/error-response.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { splitVersionFromAddress } from './named-item.ts'
 import type { AdminOperations } from './operations.ts'
-import {
-  asMutable,
-  createEmptyAdminRouter,
-  defineAdminRoute,
-  defineJsonBody,
-  defineJsonResponse,
-  emptyQuerySchema,
-  OPENAPI_ERROR_RESPONSE,
-} from './route.ts'
+import { asMutable, createEmptyAdminRouter, defineAdminRoute, defineJsonBody, defineJsonResponse } from './route.ts'
 
 const MAX_TARGET_LENGTH = 700
 const segment = z.string().min(1).max(300)
@@ -49,7 +41,7 @@ function purgeRoute<Path extends string, Params extends z.ZodObject>(
     summary: `Removes ${what} from the cache. Pinned items are kept and listed.`,
     tags: ['changes'],
     request: { params, query: PurgeQuery },
-    responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.'), default: OPENAPI_ERROR_RESPONSE },
+    responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.') },
   })
 }
 
@@ -80,14 +72,13 @@ const refresh = defineAdminRoute({
   summary:
     'Queries the origin again now. This is the only way to replace a version that was republished with different content.',
   tags: ['changes'],
-  request: { query: emptyQuerySchema, body: defineJsonBody(RefreshRequest) },
+  request: { body: defineJsonBody(RefreshRequest) },
   responses: {
     200: defineJsonResponse(RefreshResult, 'The result of the refresh.'),
     409: defineJsonResponse(
       RefreshConflict,
       'The origin offers different content, and `accept` was not given: nothing is replaced.',
     ),
-    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 

@@ -19,14 +19,7 @@ import type { AdminHonoEnv } from './admin-env.ts'
 import { splitVersionFromAddress } from './named-item.ts'
 import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
-import {
-  asMutable,
-  createEmptyAdminRouter,
-  defineAdminRoute,
-  defineJsonResponse,
-  emptyQuerySchema,
-  OPENAPI_ERROR_RESPONSE,
-} from './route.ts'
+import { asMutable, createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
 
 const tags = ['stock']
 
@@ -37,7 +30,7 @@ const packages = defineAdminRoute({
   summary: 'The cached archives of providers, by name.',
   tags,
   request: { query: CachedPackageListQuery },
-  responses: { 200: defineJsonResponse(CachedPackagePage, 'A page of packages.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(CachedPackagePage, 'A page of packages.') },
 })
 
 const modules = defineAdminRoute({
@@ -47,7 +40,7 @@ const modules = defineAdminRoute({
   summary: 'The cached versions of modules, by name.',
   tags,
   request: { query: CachedModuleListQuery },
-  responses: { 200: defineJsonResponse(CachedModulePage, 'A page of modules.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(CachedModulePage, 'A page of modules.') },
 })
 
 const lists = { provider: packages, module: modules } satisfies Record<ItemKind, object>
@@ -59,7 +52,7 @@ const statistics = defineAdminRoute({
   summary: 'Cache size, usage, and the traffic saved.',
   tags,
   request: { query: MirrorStatisticsQuery },
-  responses: { 200: defineJsonResponse(MirrorStatistics, 'The statistics.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(MirrorStatistics, 'The statistics.') },
 })
 
 const origins = defineAdminRoute({
@@ -68,8 +61,7 @@ const origins = defineAdminRoute({
   operationId: 'listOrigins',
   summary: 'The configured origins, and their health.',
   tags,
-  request: { query: emptyQuerySchema },
-  responses: { 200: defineJsonResponse(OriginStateList, 'All origins.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(OriginStateList, 'All origins.') },
 })
 
 const explain = defineAdminRoute({
@@ -79,7 +71,7 @@ const explain = defineAdminRoute({
   summary: 'Explains whether and why clients can use a provider, module or git repository. Contacts no origin.',
   tags,
   request: { query: ExplainQuery },
-  responses: { 200: defineJsonResponse(ExplainResult, 'The findings.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(ExplainResult, 'The findings.') },
 })
 
 const hidden = defineAdminRoute({
@@ -89,7 +81,7 @@ const hidden = defineAdminRoute({
   summary: 'Lists the recently requested items that a policy hides, or would hide.',
   tags,
   request: { query: PolicyHiddenItemsQuery },
-  responses: { 200: defineJsonResponse(PolicyHiddenItemPage, 'A page of items.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(PolicyHiddenItemPage, 'A page of items.') },
 })
 
 type ListQuery = z.output<typeof CachedPackageListQuery | typeof CachedModuleListQuery>

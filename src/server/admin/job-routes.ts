@@ -8,15 +8,7 @@ import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import { sendJobEvents } from './job-events.ts'
 import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
-import {
-  asMutable,
-  createEmptyAdminRouter,
-  defineAdminRoute,
-  defineJsonBody,
-  defineJsonResponse,
-  emptyQuerySchema,
-  OPENAPI_ERROR_RESPONSE,
-} from './route.ts'
+import { asMutable, createEmptyAdminRouter, defineAdminRoute, defineJsonBody, defineJsonResponse } from './route.ts'
 
 const params = z.object({ id: z.string().min(1).max(64) })
 const tags = ['jobs']
@@ -28,7 +20,7 @@ const list = defineAdminRoute({
   summary: 'The jobs, newest first.',
   tags,
   request: { query: paginationQuerySchema },
-  responses: { 200: defineJsonResponse(JobListResponse, 'A page of jobs.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(JobListResponse, 'A page of jobs.') },
 })
 
 const show = defineAdminRoute({
@@ -38,7 +30,7 @@ const show = defineAdminRoute({
   summary: 'One job with a page of its items.',
   tags,
   request: { params, query: JobItemsQuery },
-  responses: { 200: defineJsonResponse(JobWithItems, 'The job.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(JobWithItems, 'The job.') },
 })
 
 const events = defineAdminRoute({
@@ -49,10 +41,9 @@ const events = defineAdminRoute({
   description:
     'Each event is a `JobEvent`: `event:` names its kind, `data:` is its JSON on one line. The last event is a `job` in a final state; then the stream ends.',
   tags,
-  request: { params, query: emptyQuerySchema },
+  request: { params },
   responses: {
     200: { description: 'The events.', content: { 'text/event-stream': { schema: z.string() } } },
-    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 
@@ -62,11 +53,8 @@ const cancel = defineAdminRoute({
   operationId: 'cancelJob',
   summary: 'Cancels a job. Items that it has fetched stay cached.',
   tags,
-  request: { params, query: emptyQuerySchema },
-  responses: {
-    200: defineJsonResponse(Job, 'The job. A job that had already ended is unchanged.'),
-    default: OPENAPI_ERROR_RESPONSE,
-  },
+  request: { params },
+  responses: { 200: defineJsonResponse(Job, 'The job. A job that had already ended is unchanged.') },
 })
 
 const verify = defineAdminRoute({
@@ -75,8 +63,8 @@ const verify = defineAdminRoute({
   operationId: 'verify',
   summary: 'Verifies the hashes of everything in the cache.',
   tags,
-  request: { query: emptyQuerySchema, body: defineJsonBody(VerifyCacheRequest) },
-  responses: { 202: defineJsonResponse(Job, 'The new job; `Location` is its path.'), default: OPENAPI_ERROR_RESPONSE },
+  request: { body: defineJsonBody(VerifyCacheRequest) },
+  responses: { 202: defineJsonResponse(Job, 'The new job; `Location` is its path.') },
 })
 
 export type JobRouteParts = Pick<AdminOperations, 'jobs' | 'verify'> & {

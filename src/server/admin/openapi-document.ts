@@ -14,13 +14,7 @@ import { CachedModule, CachedPackage, MirrorStatistics, OriginState } from '../.
 import { Job, JobEvent, JobItem } from '../../admin-api/jobs.ts'
 import { WarmDryRunResponse, WarmRequest } from '../../admin-api/warm.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
-import {
-  createEmptyAdminRouter,
-  defineAdminRoute,
-  defineJsonResponse,
-  emptyQuerySchema,
-  OPENAPI_ERROR_RESPONSE,
-} from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
 
 /** The schemas under `components`. Generated clients use these names, so they must not change. */
 const NAMED_SCHEMAS: Readonly<Record<string, z.ZodType>> = {
@@ -53,11 +47,7 @@ const route = defineAdminRoute({
   operationId: 'showOpenApi',
   summary: 'This document.',
   tags: ['document'],
-  request: { query: emptyQuerySchema },
-  responses: {
-    200: defineJsonResponse(z.looseObject({ openapi: z.string() }), 'OpenAPI 3.1.'),
-    default: OPENAPI_ERROR_RESPONSE,
-  },
+  responses: { 200: defineJsonResponse(z.looseObject({ openapi: z.string() }), 'OpenAPI 3.1.') },
 })
 
 /** `/openapi.json`: all routes of the app, made from the schemas that validate the requests. */

@@ -5,15 +5,7 @@ import { paginationQuerySchema } from '../../admin-api/common.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
-import {
-  asMutable,
-  createEmptyAdminRouter,
-  defineAdminRoute,
-  defineJsonBody,
-  defineJsonResponse,
-  emptyQuerySchema,
-  OPENAPI_ERROR_RESPONSE,
-} from './route.ts'
+import { asMutable, createEmptyAdminRouter, defineAdminRoute, defineJsonBody, defineJsonResponse } from './route.ts'
 
 const tags = ['pins']
 const params = z.object({ name: PinSetName })
@@ -25,7 +17,7 @@ const listPins = defineAdminRoute({
   summary: 'The pin sets, by name.',
   tags,
   request: { query: paginationQuerySchema },
-  responses: { 200: defineJsonResponse(PinSetPage, 'A page of sets.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(PinSetPage, 'A page of sets.') },
 })
 
 const showPin = defineAdminRoute({
@@ -34,8 +26,8 @@ const showPin = defineAdminRoute({
   operationId: 'showPin',
   summary: 'One pin set.',
   tags,
-  request: { params, query: emptyQuerySchema },
-  responses: { 200: defineJsonResponse(PinSet, 'The set.'), default: OPENAPI_ERROR_RESPONSE },
+  request: { params },
+  responses: { 200: defineJsonResponse(PinSet, 'The set.') },
 })
 
 const pin = defineAdminRoute({
@@ -44,8 +36,8 @@ const pin = defineAdminRoute({
   operationId: 'pin',
   summary: 'Creates or replaces a pin set. Pinned items are never evicted or purged.',
   tags,
-  request: { params, query: emptyQuerySchema, body: defineJsonBody(PinRequest) },
-  responses: { 200: defineJsonResponse(PinSet, 'The updated set.'), default: OPENAPI_ERROR_RESPONSE },
+  request: { params, body: defineJsonBody(PinRequest) },
+  responses: { 200: defineJsonResponse(PinSet, 'The updated set.') },
 })
 
 const unpin = defineAdminRoute({
@@ -54,8 +46,8 @@ const unpin = defineAdminRoute({
   operationId: 'unpin',
   summary: 'Deletes a pin set. Its items stay cached until they are evicted or purged.',
   tags,
-  request: { params, query: emptyQuerySchema },
-  responses: { 204: { description: 'The set was deleted.' }, default: OPENAPI_ERROR_RESPONSE },
+  request: { params },
+  responses: { 204: { description: 'The set was deleted.' } },
 })
 
 /** Pin sets: `/pins`. */

@@ -12,7 +12,7 @@ import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import { describeOperatorRoleSource, getRequestOperator } from './operators.ts'
 import { enforceMinimumUploadRate } from './request-limits.ts'
-import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, OPENAPI_ERROR_RESPONSE } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
 import { streamRequestBody } from './transfer-routes.ts'
 
 const publishing = defineAdminRoute({
@@ -27,7 +27,7 @@ const publishing = defineAdminRoute({
     query: PublishQuery,
     body: { required: true, content: { 'application/x-tar': { schema: z.string().meta({ format: 'binary' }) } } },
   },
-  responses: { 200: defineJsonResponse(PublishResult, 'The version is published.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(PublishResult, 'The version is published.') },
 })
 
 /** `/publish`, the only route that the role `publish` allows. */

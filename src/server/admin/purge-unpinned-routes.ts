@@ -6,14 +6,7 @@ import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { disableIdleTimeout } from './request-limits.ts'
-import {
-  createEmptyAdminRouter,
-  defineAdminRoute,
-  defineJsonBody,
-  defineJsonResponse,
-  emptyQuerySchema,
-  OPENAPI_ERROR_RESPONSE,
-} from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonBody, defineJsonResponse } from './route.ts'
 
 const route = defineAdminRoute({
   method: 'post',
@@ -21,11 +14,8 @@ const route = defineAdminRoute({
   operationId: 'purgeUnpinned',
   summary: 'Removes what no pin set includes. Unless a cached item is pinned, it needs `prefix` or `unusedFor`.',
   tags: ['changes'],
-  request: { query: emptyQuerySchema, body: defineJsonBody(PurgeUnpinnedRequest) },
-  responses: {
-    200: defineJsonResponse(PurgeUnpinnedResult, 'What was removed, or with `dryRun` would be.'),
-    default: OPENAPI_ERROR_RESPONSE,
-  },
+  request: { body: defineJsonBody(PurgeUnpinnedRequest) },
+  responses: { 200: defineJsonResponse(PurgeUnpinnedResult, 'What was removed, or with `dryRun` would be.') },
 })
 
 /** `/purge`. A cleanup stops when the client disconnects, or when `stopping` fires. */

@@ -6,13 +6,7 @@ import { formatRepositoryAddress, parseRepositoryFromGitSource } from '../../ter
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import { toFleetInventoryPageResponse, toPaginatedResponse, toPaginationOptions } from './paging.ts'
-import {
-  asMutable,
-  createEmptyAdminRouter,
-  defineAdminRoute,
-  defineJsonResponse,
-  OPENAPI_ERROR_RESPONSE,
-} from './route.ts'
+import { asMutable, createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
 
 const list = defineAdminRoute({
   method: 'get',
@@ -21,10 +15,7 @@ const list = defineAdminRoute({
   summary: 'The cached git repositories, by name.',
   tags: ['stock'],
   request: { query: CachedRepositoryListQuery },
-  responses: {
-    200: defineJsonResponse(CachedRepositoryPage, 'A page of repositories.'),
-    default: OPENAPI_ERROR_RESPONSE,
-  },
+  responses: { 200: defineJsonResponse(CachedRepositoryPage, 'A page of repositories.') },
 })
 
 const purge = defineAdminRoute({
@@ -35,7 +26,7 @@ const purge = defineAdminRoute({
   tags: ['changes'],
   // The address is not in the path, because it has any number of slashes.
   request: { query: PurgeQuery.extend({ address: z.string().max(512) }) },
-  responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(PurgeResult, 'What was removed.') },
 })
 
 /** Cached git repositories: `/repositories`. */

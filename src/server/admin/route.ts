@@ -17,16 +17,17 @@ export function createEmptyAdminRouter(): OpenAPIHono<AdminHonoEnv> {
 
 /**
  * Defines a route and its OpenAPI entry. `operationId` is also the action in the audit log. A route without `query`
- * takes no query parameters.
+ * rejects all query parameters, and every route can respond with an error.
  */
 export function defineAdminRoute<
   Path extends string,
   Config extends Omit<RouteConfig, 'path'> & { path: Path; operationId: string; summary: string },
 >(config: Config) {
-  return createTypedRoute(config)
+  const request = { query: z.strictObject({}), ...config.request }
+  const error = defineJsonResponse(AdminApiErrorBody, 'What went wrong, why, and what to do.')
+  // The handlers use neither default, so their types can leave both out.
+  return createTypedRoute<Path, Config>({ ...config, request, responses: { ...config.responses, default: error } })
 }
-
-export const emptyQuerySchema = z.strictObject({})
 
 export function defineJsonBody<Schema extends z.ZodType>(schema: Schema) {
   return { required: true, content: { 'application/json': { schema } } } as const
@@ -36,9 +37,6 @@ export function defineJsonBody<Schema extends z.ZodType>(schema: Schema) {
 export function defineJsonResponse<Schema extends z.ZodType>(schema: Schema, description: string) {
   return { description, content: { 'application/json': { schema } } } as const
 }
-
-/** The OpenAPI description of every error response. */
-export const OPENAPI_ERROR_RESPONSE = defineJsonResponse(AdminApiErrorBody, 'What went wrong, why, and what to do.')
 
 /** Casts away `readonly` for Hono's types. Hono does not modify the value. */
 export function asMutable<T>(value: DeepReadonly<T>): T {

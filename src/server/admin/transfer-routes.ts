@@ -17,13 +17,7 @@ import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
-import {
-  createEmptyAdminRouter,
-  defineAdminRoute,
-  defineJsonBody,
-  defineJsonResponse,
-  OPENAPI_ERROR_RESPONSE,
-} from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonBody, defineJsonResponse } from './route.ts'
 
 const TAR = 'application/x-tar'
 /** Reverse proxies often allow only 4 kB of headers. */
@@ -60,7 +54,6 @@ const exporting = defineAdminRoute({
           .meta({ description: 'What is left out, and what changes for clients. One line each, percent-encoded.' }),
       }),
     },
-    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 
@@ -82,7 +75,7 @@ const importing = defineAdminRoute({
   description:
     'An export may be compressed with gzip or zstd. With `layout=mirror`, the tar has the files of a directory that `terraform providers mirror` wrote. Its archives must match what the origins published. If that cannot be checked, they must match a `.terraform.lock.hcl` that precedes them in the tar.',
   request: { query: ImportQuery, body: { required: true, content: archive } },
-  responses: { 200: defineJsonResponse(ImportResult, 'The result for each item.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(ImportResult, 'The result for each item.') },
 })
 
 /** Transfers between mirrors: `/export`, `/import`. */

@@ -8,7 +8,7 @@ import {
 } from '../../terraform/protocol/item-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
-import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, OPENAPI_ERROR_RESPONSE } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
 
 const previewing = defineAdminRoute({
   method: 'get',
@@ -17,7 +17,7 @@ const previewing = defineAdminRoute({
   summary: 'Shows where a version of an in-house origin is stored, and who fetched it.',
   tags: ['publish'],
   request: { query: UnpublishPreviewQuery },
-  responses: { 200: defineJsonResponse(UnpublishPreview, 'What would be deleted.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(UnpublishPreview, 'What would be deleted.') },
 })
 
 const unpublishing = defineAdminRoute({
@@ -28,10 +28,7 @@ const unpublishing = defineAdminRoute({
   tags: ['publish'],
   description: 'It is safe to repeat, and finishes what an interrupted request began.',
   request: { query: UnpublishQuery },
-  responses: {
-    200: defineJsonResponse(UnpublishResult, 'The version is no longer served.'),
-    default: OPENAPI_ERROR_RESPONSE,
-  },
+  responses: { 200: defineJsonResponse(UnpublishResult, 'The version is no longer served.') },
 })
 
 /** `/unpublish`. The role `publish` does not allow it, so that a leaked CI token cannot destroy releases. */

@@ -3,7 +3,7 @@ import { type UsageHistoryEntry, UsageHistoryQueryParams, UsageHistoryResponse }
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
-import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, OPENAPI_ERROR_RESPONSE } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
 
 const list = defineAdminRoute({
   method: 'get',
@@ -12,7 +12,7 @@ const list = defineAdminRoute({
   summary: 'Which callers fetched which versions, the most recent first. In a fleet, from all replicas.',
   tags: ['stock'],
   request: { query: UsageHistoryQueryParams },
-  responses: { 200: defineJsonResponse(UsageHistoryResponse, 'A page of fetches.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(UsageHistoryResponse, 'A page of fetches.') },
 })
 
 /** Who uses what: `/usage`. */

@@ -2,14 +2,7 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { ClearWantedRequest, WantedList } from '../../admin-api/wanted.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
-import {
-  createEmptyAdminRouter,
-  defineAdminRoute,
-  defineJsonBody,
-  defineJsonResponse,
-  emptyQuerySchema,
-  OPENAPI_ERROR_RESPONSE,
-} from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonBody, defineJsonResponse } from './route.ts'
 
 const list = defineAdminRoute({
   method: 'get',
@@ -17,8 +10,7 @@ const list = defineAdminRoute({
   operationId: 'listWanted',
   summary: 'What callers needed and the mirror does not have. In a fleet, from all replicas.',
   tags: ['stock'],
-  request: { query: emptyQuerySchema },
-  responses: { 200: defineJsonResponse(WantedList, 'The wanted list.'), default: OPENAPI_ERROR_RESPONSE },
+  responses: { 200: defineJsonResponse(WantedList, 'The wanted list.') },
 })
 
 const clear = defineAdminRoute({
@@ -27,8 +19,8 @@ const clear = defineAdminRoute({
   operationId: 'clearWanted',
   summary: 'Removes the given lines, or all, from the wanted list. What is still needed returns with its next request.',
   tags: ['stock'],
-  request: { query: emptyQuerySchema, body: { ...defineJsonBody(ClearWantedRequest), required: false } },
-  responses: { 204: { description: 'The entries are removed.' }, default: OPENAPI_ERROR_RESPONSE },
+  request: { body: { ...defineJsonBody(ClearWantedRequest), required: false } },
+  responses: { 204: { description: 'The entries are removed.' } },
 })
 
 /** The wanted list: `/wanted`. */

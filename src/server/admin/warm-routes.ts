@@ -24,7 +24,7 @@ import { getRequestOperator } from './operators.ts'
 import { toPaginatedResponse } from './paging.ts'
 import { disableIdleTimeout } from './request-limits.ts'
 import { createInvalidRequestError } from './request-problems.ts'
-import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse, OPENAPI_ERROR_RESPONSE } from './route.ts'
+import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
 import { readWarmHttpRequest } from './warm-http-request.ts'
 
 /** A job can wait an hour for each rate limit. */
@@ -54,7 +54,6 @@ const warm = defineAdminRoute({
       WarmFailureResponse,
       'With `wait`: the job or the plan, for which the command would exit with 1.',
     ),
-    default: OPENAPI_ERROR_RESPONSE,
   },
 })
 
