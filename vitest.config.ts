@@ -53,6 +53,7 @@ const LARGE = [
   'test/server/in-house/clients.slow.test.ts',
   'test/server/in-house/shared-hostname.test.ts',
   'test/server/interleavings/**/*.test.ts',
+  'test/server/operations/audit/effects.slow.test.ts',
   'test/terraform/registry-data/**/*.test.ts',
   'test/terraform/verify/hash-parity.slow.test.ts',
   'test/terraform/verify/package-safety.test.ts',

@@ -3,6 +3,9 @@ import { adminApiTimestampSchema, createPaginatedSchema, paginationQuerySchema }
 
 export const AUDIT_RESULTS = ['done', 'refused', 'failed'] as const
 
+/** The `client` of an entry that no request caused: a seed, or a change of settings. */
+export const LOCAL_AUDIT_CLIENT = 'local'
+
 const dateOrTime = z.union([z.iso.date(), z.iso.datetime({ offset: true })], {
   error: 'expected a date such as 2026-12-01, or a time with its zone such as 2026-12-01T10:00:00Z',
 })
@@ -25,14 +28,25 @@ export const AuditLogLine = z.object({
   who: z.string().nullable(),
   identity: z.string().optional(),
   subject: z.string().optional(),
-  /** The source address, or `socket`. */
+  /** The source address, `socket` or `local`. */
   client: z.string(),
   action: z.string(),
   target: z.string(),
-  /** Up to 200 of the versions and repositories that an import added or a cleanup removed. */
+  options: z.record(z.string(), z.union([z.string(), z.boolean(), z.array(z.string())])).optional(),
+  /** What happened to `versions`, such as `added`, `replaced` or `removed`. */
+  effect: z.string().optional(),
+  /** Up to 200 versions and repositories. */
   versions: z.array(z.string()).optional(),
-  /** The total number of versions and repositories, including those left out of `versions`. */
+  /** How many had this effect, including those of further entries. Only the first entry with the effect has it. */
   versionCount: z.int().optional(),
+  /** From 2 on: this entry continues the one before it, with more versions or another effect. */
+  part: z.int().optional(),
+  /** How many items of an import or a job failed. */
+  failures: z.int().optional(),
+  /** The ID of the job that started or ended. */
+  job: z.string().optional(),
+  /** Of a complete export. */
+  sha256: z.string().optional(),
   /** Who signed an imported export. */
   signer: z.string().optional(),
   result: z.enum(AUDIT_RESULTS),
@@ -63,7 +77,8 @@ export const AuditPage = createPaginatedSchema(AuditLogLine).extend({ coverage: 
 /** Returns the first `max` versions of an entry, followed by a count of the rest. */
 export function truncateAuditVersions({ versions = [], versionCount = 0 }: AuditLogLine, max?: number): string[] {
   const shown = versions.slice(0, max)
-  return versionCount > shown.length ? [...shown, `and ${versionCount - shown.length} more`] : shown
+  const more = Math.max(versionCount, versions.length) - shown.length
+  return more > 0 ? [...shown, `and ${more} more`] : shown
 }
 
 /**
@@ -77,7 +92,7 @@ export function listAuditLogCaveats(coverage: AuditCoverage, formatTime: (time: 
     since === null ? 'the audit log is empty' : `the audit log reaches back to ${formatTime(since)}${dropped}`,
     hasDamagedLines && 'damaged lines were skipped; check journals/audit.ndjson in the state directory',
     hasUnsearchedVersions &&
-      'a large import or cleanup names only some of its versions, and may have included this target',
+      'the entries of a large operation name only some of its versions, so it may have included this target',
     replica !== undefined &&
       `this log covers only the replica ${replica}; the entries of all replicas are in the bucket, under audit/`,
   ].filter((line) => typeof line === 'string')

@@ -50,7 +50,7 @@ export function applyReloadableSettings(running: Config, loaded: Config): Config
 }
 
 /** The keys in which two configurations differ, down to the second level: `mode`, `listen.port`. */
-export function listChangedSettings(before: Config, after: Config): string[] {
+export function listChangedSettings(before: object, after: object): string[] {
   const settings = differences(before, after).filter(({ key }) => key !== 'accessWarnings' && key !== 'baseFreshness')
   return settings.flatMap(({ key, a, b }) =>
     a instanceof Object && b instanceof Object

@@ -61,8 +61,12 @@ export function defineAuditCommand(command: Command): void {
 }
 
 function formatTarget(line: AuditLogLine): string {
-  const versions = line.versions ? ` (${truncateAuditVersions(line, 3).join(', ')})` : ''
-  return `${line.target}${versions}${line.signer ? `, signed by ${line.signer}` : ''}`
+  const { target, options = {}, effect, failures, sha256, signer } = line
+  const flags = ['accept', 'forget', 'force'].filter((name) => options[name] && !target.endsWith(` ${name}`))
+  const versions = line.versions && `(${effect ? `${effect}: ` : ''}${truncateAuditVersions(line, 3).join(', ')})`
+  const subject = [target, ...flags.map((name) => `with ${name}`), versions].filter(Boolean).join(' ')
+  const details = [failures && `${failures} failed`, sha256 && `SHA-256 ${sha256}`, signer && `signed by ${signer}`]
+  return [subject, ...details].filter(Boolean).join(', ')
 }
 
 function parseTimeOption(text: string): string {

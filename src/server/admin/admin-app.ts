@@ -1,15 +1,14 @@
 import { OpenAPIHono } from '@hono/zod-openapi'
-import type { MiddlewareHandler } from 'hono'
+import type { HonoRequest, MiddlewareHandler } from 'hono'
 import { except } from 'hono/combine'
 import { HTTPException } from 'hono/http-exception'
 import { routePath } from 'hono/route'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponse } from '../http/responses/error-response.ts'
-import type { AdminApiObserver } from '../metrics/admin-metrics.ts'
-import type { AdminHonoEnv, AuditedChange } from './admin-env.ts'
+import type { AuditLog } from '../operations/audit/audit-log.ts'
+import type { AdminHonoEnv } from './admin-env.ts'
 import { ADMIN_API_BASE_PATH } from './admin-request-listener.ts'
-import type { AuditLog } from './audit-log.ts'
 import { createAuditMiddleware } from './audit-middleware.ts'
 import { createAuditRoutes } from './audit-routes.ts'
 import { createPurgeAndRefreshRoutes } from './change-routes.ts'
@@ -36,7 +35,6 @@ const INCREMENTAL_EXPORT_PATH = `${ADMIN_API_BASE_PATH}/export/incremental`
 
 export interface AdminAppParts extends AdminOperations {
   readonly audit: AuditLog
-  readonly observer: AdminApiObserver
   /** The version of the program. */
   readonly version: string
   /** Fires when the mirror stops, which ends event streams. */
@@ -49,12 +47,13 @@ export interface AdminAppParts extends AdminOperations {
  */
 export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminHonoEnv> {
   const app = new OpenAPIHono<AdminHonoEnv>({ strict: true })
-  app.use(
-    recordRoute,
-    awaitDeferredResponse,
-    createAuditMiddleware({ ...parts, findAction: createActionLookup(app) }),
-    enforceRole,
-  )
+  const findAction = createActionLookup(app)
+  const audited = createAuditMiddleware(parts.audit, ({ req, var: { route } }) => {
+    const action = findAction(req.method, route)
+    const needsEntry = isChange(req) || action?.startsWith('export')
+    return { action: needsEntry ? action : undefined, target: req.path.slice(ADMIN_API_BASE_PATH.length + 1) }
+  })
+  app.use(recordRoute, awaitDeferredResponse, audited, enforceRole)
   app.use(except([`${ADMIN_API_BASE_PATH}/import`, PUBLISH_PATH], limitRequestBodies()))
   app.use(PUBLISH_PATH, limitConcurrentAdminTransfers('uploads to publish', 2))
   app.use(`${ADMIN_API_BASE_PATH}/import`, limitConcurrentAdminTransfers('imports', 2))
@@ -96,11 +95,11 @@ export function listAdminRoutes(app: OpenAPIHono<AdminHonoEnv>): readonly string
   return [...new Set(routes)]
 }
 
+function isChange({ method, path }: Pick<HonoRequest, 'method' | 'path'>): boolean {
+  return method !== 'GET' && method !== 'HEAD' && path !== INCREMENTAL_EXPORT_PATH
+}
+
 const recordRoute: MiddlewareHandler<AdminHonoEnv> = async (context, next) => {
-  const { method, path } = context.req
-  const isChange = method !== 'GET' && method !== 'HEAD' && path !== INCREMENTAL_EXPORT_PATH
-  const change: AuditedChange = { target: path.slice(ADMIN_API_BASE_PATH.length + 1), isChange }
-  context.set('change', change)
   // Use the last match. The earlier matches are middleware for every path.
   const route = routePath(context, -1)
   context.set('route', route)
@@ -122,7 +121,7 @@ const awaitDeferredResponse: MiddlewareHandler<AdminHonoEnv> = async (context, n
 const enforceRole: MiddlewareHandler<AdminHonoEnv> = async (context, next) => {
   const operator = getRequestOperator(context.env.incoming)
   const { name, role } = operator
-  const needed = context.req.path === PUBLISH_PATH ? 'publish' : context.var.change.isChange ? 'write' : 'read'
+  const needed = context.req.path === PUBLISH_PATH ? 'publish' : isChange(context.req) ? 'write' : 'read'
   if (role !== needed && role !== 'write') {
     // A command may read before it changes something, so the role read alone would be poor advice for a publisher.
     const problem =

@@ -1,16 +1,5 @@
 import type { HonoNodeEnv } from '../http/requests/request-log-context.ts'
-
-/** What a request changes, for the audit log. The handler fills it in as soon as it is known. */
-export interface AuditedChange {
-  /** A human-readable name of the affected item, job or pin set. */
-  target: string
-  /** False if nothing changes, as in a dry run. No audit line is written then. */
-  isChange: boolean
-  /** The names of the items that an import has added or a cleanup has removed. */
-  items?: readonly string[]
-  /** Who signed an import, once that is verified. */
-  signer?: string
-}
+import type { AuditedChange } from '../operations/audit/audited-change.ts'
 
 /** The environment of the admin app and its routes. */
 export interface AdminHonoEnv extends HonoNodeEnv {

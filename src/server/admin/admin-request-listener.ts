@@ -10,8 +10,8 @@ import {
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { getRequestElapsedSeconds, logRequest } from '../http/requests/request-recorder.ts'
 import type { AdminApiObserver } from '../metrics/admin-metrics.ts'
+import type { AuditLog } from '../operations/audit/audit-log.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
-import type { AuditLog } from './audit-log.ts'
 import { getAuditClientAddress } from './audit-middleware.ts'
 import type { AdminTokenDenial, OperatorAuthenticator } from './operators.ts'
 

@@ -1,14 +1,20 @@
+import { LRUCache } from 'lru-cache'
 import { type AuditCoverage, AuditLogLine, type AuditQuery } from '../../admin-api/audit.ts'
 import { redactUrlsInText } from '../../base/redaction.ts'
 import { replaceVersionAtSignWithSpace } from '../../terraform/protocol/item-address.ts'
 import type { CursorPage } from '../cache/cursor-page.ts'
-import { AUDIT_LINES_KEPT_AFTER_TRIM, type AuditLog } from './audit-log.ts'
+import type { AuditLog } from '../operations/audit/audit-log.ts'
 import type { PaginationOptions } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 
 const DAY_MS = 86_400_000
 
 type AuditFilters = Omit<AuditQuery, 'cursor' | 'limit'>
+type SearchParts = { readonly audit: AuditLog; readonly replica?: string | undefined }
+type SearchResult = { readonly audit: AuditLog; readonly found: AuditLogLine[]; readonly coverage: AuditCoverage }
+
+/** What is left of the latest searches, by filters and cursor. Otherwise each page would read the whole log. */
+const unfinished = new LRUCache<string, SearchResult>({ max: 2, ttl: 30_000, ttlAutopurge: true })
 
 /**
  * One page of the audit log, the last written entry first. A page continues at an entry, not at a time or an offset, so
@@ -16,22 +22,39 @@ type AuditFilters = Omit<AuditQuery, 'cursor' | 'limit'>
  * @throws MirrorError `REQUEST_INVALID` if the log lacks the entry `after`; `STORAGE_FAILED`
  */
 export async function searchAuditLog(
-  { audit, replica }: { readonly audit: AuditLog; readonly replica?: string | undefined },
+  parts: SearchParts,
   { after, limit, ...filters }: AuditFilters & PaginationOptions,
 ): Promise<CursorPage<AuditLogLine> & { readonly coverage: AuditCoverage }> {
+  const keyOf = (cursor?: string) => JSON.stringify([filters, cursor])
+  const rest = unfinished.get(keyOf(after))
+  unfinished.delete(keyOf(after))
+  const result = rest?.audit === parts.audit ? rest : await readMatches(parts, filters, after)
+  const items = result.found.splice(-limit).reverse()
+  const last = items.at(-1)
+  const next = last && result.found.length > 0 ? toCursorKey(last) : undefined
+  if (next !== undefined) unfinished.set(keyOf(next), result)
+  return { items, next, coverage: result.coverage }
+}
+
+/** The matching entries that were written before the entry `after`, oldest first. */
+async function readMatches(
+  { audit, replica }: SearchParts,
+  filters: AuditFilters,
+  after?: string,
+): Promise<SearchResult> {
   const matches = createFilter(filters)
   const matchesButForTarget = createFilter({ ...filters, target: undefined })
   const found: AuditLogLine[] = []
   let since: string | null = null
-  let count = 0
   let hasDamagedLines = false
-  let hasUnsearchedVersions = false
+  /** Versions that entries count and do not name. Older releases wrote no further entries, and a trim drops some. */
+  let unnamed = 0
+  let isCounting = false
   let hasReachedCursor = false
   const onDamage = () => {
     hasDamagedLines = true
   }
   for await (const stored of audit.read(onDamage)) {
-    count += 1
     const line = AuditLogLine.safeParse(stored).data
     if (line === undefined) {
       onDamage()
@@ -42,8 +65,8 @@ export async function searchAuditLog(
     since ??= line.at
     hasReachedCursor ||= toCursorKey(line) === after
     if (!hasReachedCursor && matches(line)) found.push(line)
-    const isTruncated = (line.versionCount ?? 0) > (line.versions?.length ?? 0)
-    hasUnsearchedVersions ||= isTruncated && matchesButForTarget(line) && !matches(line)
+    if (line.versionCount !== undefined) isCounting = matchesButForTarget(line) && !matches(line)
+    if (isCounting) unnamed += (line.versionCount ?? 0) - (line.versions?.length ?? 0)
   }
   if (after !== undefined && !hasReachedCursor) {
     const cause = replica === undefined ? '' : `, or belongs to another replica than ${replica}`
@@ -51,23 +74,12 @@ export async function searchAuditLog(
       `cursor: its entry was dropped from the audit log${cause}; start again at the first page`,
     ])
   }
-  const items = found.slice(-limit).reverse()
-  const last = items.at(-1)
-  return {
-    items,
-    next: last && found.length > limit ? toCursorKey(last) : undefined,
-    coverage: {
-      since,
-      mayHaveDropped: count >= AUDIT_LINES_KEPT_AFTER_TRIM,
-      hasDamagedLines,
-      ...(hasUnsearchedVersions && { hasUnsearchedVersions }),
-      ...(replica && { replica }),
-    },
-  }
+  const caveats = { ...(unnamed > 0 && { hasUnsearchedVersions: true }), ...(replica && { replica }) }
+  return { audit, found, coverage: { since, mayHaveDropped: audit.mayHaveDropped, hasDamagedLines, ...caveats } }
 }
 
-function toCursorKey({ at, requestId, action }: AuditLogLine): string {
-  return `${at} ${requestId} ${action}`
+function toCursorKey({ at, requestId, action, part }: AuditLogLine): string {
+  return `${at} ${requestId} ${action}${part ?? ''}`
 }
 
 function createFilter({ who, action, target, result, since, until }: AuditFilters): (line: AuditLogLine) => boolean {

@@ -87,13 +87,14 @@ type Parts = Pick<AdminOperations, 'purge' | 'refresh'>
 /** The routes that change the cache: `DELETE /packages`, `DELETE /modules`, `/refresh`. */
 export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts): OpenAPIHono<AdminHonoEnv> {
   const routes = createEmptyAdminRouter()
-  const remove = (
+  const remove = async (
     change: AdminHonoEnv['Variables']['change'],
     scope: ItemSelector,
     { forget }: z.output<typeof PurgeQuery>,
   ) => {
-    change.target = formatItemName(scope)
-    return purge.purge(scope, { forget: forget === 'true' }).then(asMutable<PurgeResult>)
+    const options = { forget: forget === 'true' }
+    await change.begin(formatItemName(scope), options)
+    return asMutable<PurgeResult>(await purge.purge(scope, { ...options, audit: change }))
   }
   for (const route of [purgeProvider, purgeProviderVersion, purgePackage]) {
     routes.openapi(route, async (context) => {
@@ -109,9 +110,12 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
   }
   routes.openapi(refresh, async (context) => {
     const { accept, ...rest } = splitVersionFromAddress(context.req.valid('json'))
-    context.var.change.target = redactInput([rest.address, rest.version ?? ''].join(' ').trimEnd(), MAX_TARGET_LENGTH)
+    const audit = context.var.change
+    await audit.begin(redactInput([rest.address, rest.version ?? ''].join(' ').trimEnd(), MAX_TARGET_LENGTH), {
+      accept,
+    })
     try {
-      return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept })), 200)
+      return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept, audit })), 200)
     } catch (error) {
       if (!isMirrorError(error) || !error.is('ACCEPT_REQUIRED')) throw error
       const logContext = getRequestLogContext(context.env.incoming)

@@ -95,14 +95,15 @@ export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRout
   })
   routes.openapi(cancel, async (context) => {
     const { id } = context.req.valid('param')
-    context.var.change.target = id
+    await context.var.change.begin(id)
     return context.json(asMutable<Job>(await jobs.cancel(id)), 200)
   })
   routes.openapi(verify, async (context) => {
     const request = context.req.valid('json')
-    context.var.change.target = request.prefix === '' ? 'everything' : redactPasswordInNamePrefix(request.prefix)
-    const job = await operations.verify.start(request)
-    context.var.change.target += `: job ${job.id}`
+    const { change } = context.var
+    await change.begin(redactPasswordInNamePrefix(request.prefix) || 'everything', { repair: request.repair })
+    const job = await operations.verify.start(request, change)
+    change.target += `: job ${job.id}`
     return context.json(asMutable<Job>(job), 202, { Location: `${base}/jobs/${job.id}` })
   })
   return routes

@@ -31,6 +31,7 @@ import type { CursorPage } from '../cache/cursor-page.ts'
 import type { RedactedAccessRules } from '../operations/access-rules/access-rules.ts'
 import type { ProposedPolicyEdits } from '../operations/access-rules/policy-edits.ts'
 import type { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
+import type { AuditEffects, AuditedChange } from '../operations/audit/audited-change.ts'
 import type { BucketInventoryPage, CacheListingQuery } from '../operations/cached-item-lister.ts'
 import type { PageWithInHouseItems } from '../operations/in-house-inventory.ts'
 import type { ListingRowByKind } from '../operations/kinds/kind.ts'
@@ -42,7 +43,7 @@ import type { ExportEntries } from '../operations/transfer/exported-item.ts'
 
 /**
  * The operations that the admin app needs, which `src/server/startup/admin-operations.ts` assembles from the use cases.
- * Results have the types of `admin-api/`. Errors are `MirrorError`s.
+ * Results have the types of `admin-api/`. Errors are `MirrorError`s. Operations report their effects to `audit`.
  */
 
 /** Selects at most `limit` entries that follow the entry `after`. */
@@ -51,6 +52,7 @@ export interface PaginationOptions {
   readonly limit: number
 }
 
+type PurgeOptions = { readonly forget: boolean; readonly audit: AuditEffects }
 type Awaitable<T> = DeepReadonly<T> | Promise<DeepReadonly<T>>
 
 /** Lists, follows and cancels background jobs. */
@@ -71,9 +73,9 @@ export interface AdminOperations {
   readonly jobs: JobOperations
   readonly warm: {
     plan(request: WarmRequest, signal: AbortSignal): Promise<DeepReadonly<WarmDryRunResponse>>
-    start(request: WarmRequest & Pick<PinRequest, 'allowUncovered'>): Promise<DeepReadonly<Job>>
+    start(request: WarmRequest & Pick<PinRequest, 'allowUncovered'>, audit: AuditedChange): Promise<DeepReadonly<Job>>
   }
-  readonly verify: { start(request: VerifyCacheRequest): Promise<DeepReadonly<Job>> }
+  readonly verify: { start(request: VerifyCacheRequest, audit: AuditedChange): Promise<DeepReadonly<Job>> }
   /** The bucket's contents. Undefined outside a fleet. Every method throws MirrorError `BUCKET_*`. */
   readonly fleet?:
     | {
@@ -101,7 +103,7 @@ export interface AdminOperations {
   readonly repositories: {
     list(query: RepositoryListingFilter): Promise<CursorPage<DeepReadonly<CachedRepository>>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
-    purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<DeepReadonly<PurgeResult>>
+    purge(address: RepositoryAddress, options: PurgeOptions): Promise<DeepReadonly<PurgeResult>>
   }
   readonly statistics: { read(): Awaitable<MirrorStatistics> }
   /** Recent traffic, rejections and fetches; in a fleet, of all replicas. */
@@ -113,26 +115,22 @@ export interface AdminOperations {
     list(page: PaginationOptions): Awaitable<CursorPage<PinSet>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
     get(name: string): Awaitable<PinSet>
-    put(name: string, request: PinRequest): Promise<DeepReadonly<PinSet>>
-    edit(name: string, change: (items: readonly string[]) => string[]): Promise<void>
+    put(name: string, request: PinRequest, audit: AuditEffects): Promise<DeepReadonly<PinSet>>
+    edit(name: string, change: (items: readonly string[]) => string[], audit: AuditEffects): Promise<void>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
-    delete(name: string): Promise<void>
+    delete(name: string, audit: AuditEffects): Promise<void>
   }
   readonly purge: {
-    purge(scope: ItemSelector, options: { readonly forget: boolean }): Promise<DeepReadonly<PurgeResult>>
+    purge(scope: ItemSelector, options: PurgeOptions): Promise<DeepReadonly<PurgeResult>>
   }
   readonly cleanup: {
-    run(
-      request: PurgeUnpinnedRequest,
-      signal: AbortSignal,
-      onRemoved: (name: string) => void,
-    ): Promise<PurgeUnpinnedResult>
+    run(request: PurgeUnpinnedRequest, signal: AbortSignal, audit: AuditEffects): Promise<PurgeUnpinnedResult>
   }
   readonly refresh: {
     /** @throws MirrorError `ACCEPT_REQUIRED` if the content differs and `accept` is not set */
     refresh(
       request: Omit<RefreshRequest, 'accept'>,
-      options: { readonly accept: boolean },
+      options: { readonly accept: boolean; readonly audit: AuditEffects },
     ): Promise<DeepReadonly<RefreshResult>>
   }
   readonly export: {
@@ -151,8 +149,7 @@ export interface AdminOperations {
         readonly layout: 'export' | 'mirror'
         /** The contents of a signature file, or base64. */
         readonly signature?: Uint8Array | undefined
-        /** Called before anything is imported, so that a failed import has a signer too. */
-        readonly onVerified?: (signer: ExportSigner) => void
+        readonly audit: AuditedChange
         /** Selects the items of an export. The others are only checked for damage, and are not in the result. */
         readonly only?: (address: string, name?: string) => boolean
         /**

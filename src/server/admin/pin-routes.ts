@@ -64,13 +64,13 @@ export function createPinRoutes({ pins }: Pick<AdminOperations, 'pins'>): OpenAP
   )
   routes.openapi(pin, async (context) => {
     const { name } = context.req.valid('param')
-    context.var.change.target = name
-    return context.json(asMutable<PinSet>(await pins.put(name, context.req.valid('json'))), 200)
+    await context.var.change.begin(name)
+    return context.json(asMutable<PinSet>(await pins.put(name, context.req.valid('json'), context.var.change)), 200)
   })
   routes.openapi(unpin, async (context) => {
     const { name } = context.req.valid('param')
-    context.var.change.target = name
-    await pins.delete(name)
+    await context.var.change.begin(name)
+    await pins.delete(name, context.var.change)
     return context.body(null, 204)
   })
   return routes

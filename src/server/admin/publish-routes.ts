@@ -39,7 +39,8 @@ export function createPublishRoutes(parts: Pick<AdminOperations, 'publish'>): Op
     const item = parseFullItemAddress(query.address)
     const version = query.version === undefined ? undefined : parseItemVersionOrThrow(item.kind, query.version)
     const address = formatItemAddress(item)
-    context.var.change.target = version === undefined ? address : `${address} ${version}`
+    const { change } = context.var
+    change.target = version === undefined ? address : `${address} ${version}`
     const operator = getRequestOperator(incoming)
     const { name, role, addresses = [] } = operator
     const authorize = (served: string): void => {
@@ -51,9 +52,11 @@ export function createPublishRoutes(parts: Pick<AdminOperations, 'publish'>): Op
     authorize(address)
     const { signal } = context.req.raw
     const force = query.force === 'true'
+    await change.begin(change.target, { force })
     const body = enforceMinimumUploadRate(streamRequestBody(incoming))
     const result = await parts.publish({ ...item, version }, body, { signal, authorize, force })
-    context.var.change.target = `${address} ${result.version}`
+    change.target = `${address} ${result.version}`
+    if (result.outcome === 'published') change.note('added', [change.target])
     return context.json(result, 200)
   })
   return routes

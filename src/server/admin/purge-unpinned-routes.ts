@@ -2,6 +2,7 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { PurgeUnpinnedRequest, PurgeUnpinnedResult } from '../../admin-api/changes.ts'
 import { pluralize } from '../../base/plural.ts'
 import { redactInput } from '../../base/redaction.ts'
+import { AUDIT_INTERRUPTED } from '../operations/audit/audit-log.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
@@ -32,16 +33,14 @@ export function createPurgeUnpinnedRoutes({
       prefix && `of ${redactPasswordInNamePrefix(prefix)}`,
       unusedFor && `unused for ${redactInput(unusedFor)}`,
     ]
-    change.isChange = !dryRun
-    change.target = ['unpinned items', ...filters.filter(Boolean)].join(' ')
+    if (dryRun) change.discard()
+    await change.begin(['unpinned items', ...filters.filter(Boolean)].join(' '))
     disableIdleTimeout(context.env.incoming)
-    const removed: string[] = []
-    // A cleanup that fails halfway has removed items too.
-    change.items = removed
     const signal = AbortSignal.any([context.req.raw.signal, stopping])
-    const result = await cleanup.run(request, signal, (name) => removed.push(name))
-    change.target += `: ${pluralize(removed.length, 'item')}, ${result.bytes} bytes`
+    const result = await cleanup.run(request, signal, change)
+    change.target += `: ${pluralize(result.removed.length, 'item')}, ${result.bytes} bytes`
     stopping.throwIfAborted()
+    if (signal.aborted) await change.end(AUDIT_INTERRUPTED)
     return context.json(result, 200)
   })
   return routes

@@ -53,8 +53,9 @@ export function createRepositoryRoutes({
   routes.openapi(purge, async (context) => {
     const { address: name, forget } = context.req.valid('query')
     const address = parseRepositoryFromGitSource(name)
-    context.var.change.target = formatRepositoryAddress(address)
-    return context.json(asMutable<PurgeResult>(await repositories.purge(address, { forget: forget === 'true' })), 200)
+    const options = { forget: forget === 'true', audit: context.var.change }
+    await options.audit.begin(formatRepositoryAddress(address), { forget: options.forget })
+    return context.json(asMutable<PurgeResult>(await repositories.purge(address, options)), 200)
   })
   return routes
 }

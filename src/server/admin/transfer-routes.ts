@@ -1,17 +1,15 @@
+import { createHash } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
+import { finished } from 'node:stream'
 import { ReadableStream } from 'node:stream/web'
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import type { Context } from 'hono'
 import { z } from 'zod'
 import { IncrementalExportRequest } from '../../admin-api/incremental-export.ts'
-import {
-  ExportQuery,
-  formatExportSigner,
-  ImportQuery,
-  ImportResult,
-  SIGNED_IMPORT_TIMEOUT_MS,
-} from '../../admin-api/transfer.ts'
+import { ExportQuery, ImportQuery, ImportResult, SIGNED_IMPORT_TIMEOUT_MS } from '../../admin-api/transfer.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
+import { AUDIT_INTERRUPTED } from '../operations/audit/audit-log.ts'
+import { toAuditCode } from '../operations/audit/audited-change.ts'
 import type { ExportSelection } from '../operations/transfer/export-selection.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
@@ -86,14 +84,21 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
     { since, ...selection }: Omit<ExportSelection, 'since'> & { since?: string | undefined },
   ) => {
     const { raw } = context.req
+    const { change } = context.var
+    const { pins, scope, layout, after } = selection
+    const prefix = redactPasswordInNamePrefix(selection.prefix)
+    await change.begin(change.target, { prefix, pins, since, scope, layout, after: after && true })
     const prepared = await parts.export.prepare(
       { ...selection, since: since === undefined ? undefined : Date.parse(since) },
       raw.signal,
     )
     const url = new URL(raw.url)
-    if (/[@?]/.test(selection.prefix)) url.searchParams.set('prefix', redactPasswordInNamePrefix(selection.prefix))
-    context.var.change.target = `${prepared.items} items${url.search.replace('?', ' with ')}`
-    return new Response(ReadableStream.from(countSentBytes(prepared.archive(), context)) as BodyInit, {
+    if (/[@?]/.test(selection.prefix)) url.searchParams.set('prefix', prefix)
+    change.target = `${prepared.items} items${url.search.replace('?', ' with ')}`
+    change.note('exported', prepared.names)
+    // The client may have left before the stream started, or may stop reading it.
+    finished(context.env.outgoing, () => void change.end(AUDIT_INTERRUPTED).catch(() => undefined))
+    return new Response(ReadableStream.from(recordSentBytes(prepared.archive(), context)) as BodyInit, {
       headers: {
         'Content-Type': TAR,
         'Terramirror-Items': String(prepared.items),
@@ -113,14 +118,12 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
     const { change } = context.var
     const { layout, signature } = context.req.valid('query')
     if (signature !== undefined) incoming.once('end', () => incoming.socket.setTimeout(SIGNED_IMPORT_TIMEOUT_MS))
+    await change.begin(change.target, { layout })
     const result = await parts.import.importArchive(streamRequestBody(incoming), context.req.raw.signal, {
       layout,
       signature: signature === undefined ? undefined : Buffer.from(signature),
-      onVerified(signer) {
-        change.signer = formatExportSigner(signer)
-      },
+      audit: change,
     })
-    change.items = result.items.filter(({ outcome }) => outcome === 'done').map(({ item }) => item)
     change.target = `${result.items.length} items`
     return context.json({ ...result, next: null }, 200)
   })
@@ -147,18 +150,24 @@ export async function* streamRequestBody(incoming: IncomingMessage): AsyncGenera
   }
 }
 
-/** Records the bytes sent and any error for the request log. Hono would print the error outside the log. */
-async function* countSentBytes(
+/** Records what was sent, and any error, in the request log and the audit log. Hono would only print the error. */
+async function* recordSentBytes(
   bytes: AsyncIterable<Uint8Array>,
-  { env }: Context<AdminHonoEnv>,
+  { env, req, var: { change } }: Context<AdminHonoEnv>,
 ): AsyncGenerator<Uint8Array> {
   const logContext = getRequestLogContext(env.incoming)
+  const hash = createHash('sha256')
   try {
     for await (const chunk of bytes) {
       logContext.sentBytes += chunk.length
+      hash.update(chunk)
       yield chunk
     }
+    change.details.sha256 = hash.digest('hex')
+    await change.end({ result: 'done' }).catch(() => undefined)
   } catch (error) {
+    const code = req.raw.signal.aborted ? {} : { code: toAuditCode(error) }
+    await change.end({ ...AUDIT_INTERRUPTED, ...code }).catch(() => undefined)
     logContext.error = error instanceof Error ? error : new Error(String(error))
     // Closing the connection is the only way left to signal that the response is incomplete.
     env.outgoing.destroy()

@@ -40,8 +40,12 @@ export function createUnpublishRoutes({ unpublish }: Pick<AdminOperations, 'unpu
   routes.openapi(unpublishing, async (context) => {
     const query = context.req.valid('query')
     const [item, forget] = [parseItemVersion(query), query.forget === 'true']
-    context.var.change.target = `${formatItemName(item)}${forget ? ' with forget' : ''}`
-    return context.json(await unpublish.run(item, { forget }), 200)
+    const { change } = context.var
+    await change.begin(`${formatItemName(item)}${forget ? ' with forget' : ''}`, { forget })
+    const result = await unpublish.run(item, { forget })
+    if (result.removed.length > 0 || result.forgotten)
+      change.note(result.forgotten ? 'forgotten' : 'removed', [formatItemName(item)])
+    return context.json(result, 200)
   })
   return routes
 }

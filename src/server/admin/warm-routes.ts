@@ -15,12 +15,10 @@ import {
 import { MirrorError } from '../../base/errors.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponseBody } from '../http/responses/error-response.ts'
+import type { AuditLog } from '../operations/audit/audit-log.ts'
 import { isFinalJobState } from '../operations/jobs/job.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
-import type { AuditLog } from './audit-log.ts'
-import { getAuditClientAddress } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
-import { getRequestOperator } from './operators.ts'
 import { toPaginatedResponse } from './paging.ts'
 import { disableIdleTimeout } from './request-limits.ts'
 import { createInvalidRequestError } from './request-problems.ts'
@@ -72,10 +70,10 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEn
   routes.post(warm.path, async (context) => {
     const { wait, strict, ...request } = await readWarmHttpRequest(context.req)
     const { change } = context.var
-    const { pin, dryRun } = request
+    const { pin, dryRun, platforms, followModules } = request
     const named = describeWarm(request)
-    change.isChange = !dryRun
-    change.target = named ?? 'nothing'
+    if (dryRun) change.discard()
+    await change.begin(named ?? 'nothing', { pin, strict, platforms, followModules })
     if (named === undefined && (wait || pin !== undefined)) throw createInvalidRequestError([NOTHING_TO_WARM])
     if (dryRun) {
       const plan = await parts.warm.plan(request, AbortSignal.any([context.req.raw.signal, parts.stopping]))
@@ -83,9 +81,11 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEn
       const result = { ...plan, ...warnIfEmpty(plan.items.length) }
       return reason === undefined ? context.json(result, 200) : fail(context, result, `the dry run failed: ${reason}`)
     }
-    const job = await parts.warm.start({ ...request, ...(pin !== undefined && { allowUncovered: !strict }) })
+    const job = await parts.warm.start({ ...request, ...(pin !== undefined && { allowUncovered: !strict }) }, change)
     change.target += `: job ${job.id}`
-    if (pin !== undefined) await auditPin(context, parts.audit, `${pin}: at the end of job ${job.id}`)
+    // A separate entry, so that a search for the action `pin` finds every change to a pin set.
+    const target = `${pin}: at the end of job ${job.id}`
+    if (pin !== undefined) await parts.audit.record([{ ...change.caller, action: 'pin', target, result: 'done' }])
     if (wait) context.set('finish', respondWhenJobEnds.bind(undefined, context, parts, { id: job.id, pin, strict }))
     const started = { ...job, ...(named === undefined && { warnings: [NOTHING_TO_WARM] }) }
     return context.json(started, 202, { Location: `${parts.base}/jobs/${job.id}` })
@@ -141,21 +141,6 @@ function warnOfNotes(items: readonly DeepReadonly<JobItem>[]): { warnings?: stri
 
 function warnIfEmpty(items: number): { warnings?: string[] } {
   return items === 0 ? { warnings: [NOTHING_TO_WARM] } : {}
-}
-
-/** Writes a separate line, so that a search for the action `pin` finds every change to a pin set. */
-function auditPin({ env: { incoming } }: Context<AdminHonoEnv>, audit: AuditLog, target: string): Promise<void> {
-  const { name: who, oidc } = getRequestOperator(incoming)
-  const requestId = getRequestLogContext(incoming).id
-  return audit.record({
-    who,
-    ...oidc,
-    client: getAuditClientAddress(incoming),
-    action: 'pin',
-    target,
-    result: 'done',
-    requestId,
-  })
 }
 
 /** Undefined if the request is empty. */

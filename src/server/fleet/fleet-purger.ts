@@ -7,6 +7,7 @@ import {
   type ItemSelector,
 } from '../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
+import { stripPlatformFromName } from '../cache/inventory/import-times.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import type { CachePurger } from '../operations/maintenance/purge.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
@@ -17,6 +18,8 @@ export interface FleetPurgerParts extends Pick<FleetParts, 'store' | 'sharedPins
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
 }
+
+type PurgeOptions = Parameters<CachePurger['purge']>[1]
 
 /** Purges in the bucket and at all replicas, whether this one has the items or not. */
 export class FleetPurger {
@@ -29,7 +32,7 @@ export class FleetPurger {
   }
 
   /** @throws MirrorError `BUCKET_*`, and the errors of the local purge */
-  async purge(scope: ItemSelector, options: { forget: boolean }): Promise<PurgeResult> {
+  async purge(scope: ItemSelector, options: PurgeOptions): Promise<PurgeResult> {
     const sizes = new Map<string, number>()
     const result = await this.#purgeRecords(scope, options, sizes)
     return { ...result, bytes: result.bytes + (await this.#deleteBlobs(sizes)) }
@@ -51,7 +54,7 @@ export class FleetPurger {
   /** Adds the blobs that it releases to `sizes`. */
   async #purgeRecords(
     scope: ItemSelector,
-    { forget }: { forget: boolean },
+    { forget, audit }: PurgeOptions,
     sizes: Map<string, number>,
   ): Promise<PurgeResult> {
     const { store, pins, kinds } = this.#parts
@@ -69,12 +72,17 @@ export class FleetPurger {
       if (!isPinned) sizes.set(digest, size)
       return !isPinned
     }
-    const isKnown = await this.#purgeVersions(scope, { forget, selectItem })
+    const isKnown = await this.#purgeVersions(scope, { forget, selectItem }, (version, isDone) => {
+      const isOf = (name: string) => stripPlatformFromName(name) === version
+      if (!isDone) audit?.note('unfinished', [version])
+      else if (forget && ![...pinned].some(isOf)) audit?.note('forgotten', [version])
+      else audit?.note('removed', [...removed].filter(isOf))
+    })
     const isWhole = forget && scope.version === undefined && pinned.size === 0
     const wasTrusted = isWhole && (await dispatchByItemKind(kinds, scope).forget?.())
     const isFound = removed.size + pinned.size > 0 || (forget && isKnown) || wasTrusted
     const local = await this.#local
-      .purge(scope, { forget: forget && pinned.size === 0 })
+      .purge(scope, { forget: forget && pinned.size === 0, audit })
       .catch((error: unknown): PurgeResult => {
         if (!isFound || !isMirrorError(error) || !error.is('ITEM_NOT_FOUND')) throw error
         return { removed: [], pinned: [], bytes: 0 }
@@ -86,8 +94,12 @@ export class FleetPurger {
     }
   }
 
-  /** False if the fleet knows no version in the scope. */
-  async #purgeVersions(scope: ItemSelector, purge: FleetVersionPurgeOptions): Promise<boolean> {
+  /** False if the fleet knows no version in the scope. `onVersion` gets each known version, and one that fails. */
+  async #purgeVersions(
+    scope: ItemSelector,
+    purge: FleetVersionPurgeOptions,
+    onVersion: (name: string, isDone: boolean) => void,
+  ): Promise<boolean> {
     const { store, kinds } = this.#parts
     const shared = dispatchByItemKind(kinds, scope)
     const listVersions = async () =>
@@ -98,7 +110,15 @@ export class FleetPurger {
     const names = versions.map((version) => `${formatItemAddress(scope)} ${version}`)
     return await store.changes.withAnnouncement(kinds[scope.kind].topic, names, async () => {
       let isKnown = false
-      for (const version of versions) if (await shared.purge(version, purge)) isKnown = true
+      for (const version of versions) {
+        const name = `${formatItemAddress(scope)} ${version}`
+        const hasRecord = await shared.purge(version, purge).catch((error: unknown) => {
+          onVersion(name, false)
+          throw error
+        })
+        if (hasRecord) onVersion(name, true)
+        isKnown ||= hasRecord
+      }
       return isKnown
     })
   }

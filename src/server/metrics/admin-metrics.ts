@@ -6,8 +6,6 @@ export interface AdminApiObserver {
   adminRequestEnded(response: { readonly route: string; readonly status: number; readonly seconds: number }): void
   /** A request came without a token, or with a wrong or expired one. */
   tokenRejected(reason: 'missing' | 'wrong' | 'expired'): void
-  /** A change could not be written to the audit log. */
-  auditFailed(): void
 }
 
 export class AdminMetrics implements AdminApiObserver {

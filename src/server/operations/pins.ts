@@ -12,6 +12,7 @@ import { formatProviderAddress, type ProviderAddress } from '../../terraform/pro
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
+import { stripPlatformFromName } from '../cache/inventory/import-times.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { getCoveringPinKeys, normalizePinnedItemName, toPinKey } from '../cache/pins/pinned-item.ts'
 import {
@@ -20,6 +21,7 @@ import {
   type StoredWarmedGitRef,
   sortWarmedGitRefsOldestFirst,
 } from '../cache/pins/pinned-set.ts'
+import type { AuditEffects } from './audit/audited-change.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from './jobs/job.ts'
 import type { JobContext } from './jobs/job-handler.ts'
 import { isJobItemSuccessful } from './jobs/job-items.ts'
@@ -91,12 +93,12 @@ export class PinSetOperations {
    * @throws MirrorError `REQUEST_INVALID` with every invalid name, and for an empty set;
    *   `CONFIGURATION_FILE_INVALID`, `ITEM_NOT_FOUND` for a job, `STORAGE_*`
    */
-  async put(name: string, request: DeepReadonly<PinRequest>): Promise<DeepReadonly<PinSet>> {
+  async put(name: string, request: DeepReadonly<PinRequest>, audit?: AuditEffects): Promise<DeepReadonly<PinSet>> {
     const { jobs, defaultHost } = this.#parts
     const named = [...readItems(request.items, defaultHost), ...(await this.#lockedItems(request.lockFiles))]
     const results: JobSummary[] = []
     for (const id of request.jobs) results.push(summarize(await jobs.get(id), await jobs.itemsOf(id), request))
-    return await this.#put(name, named, results)
+    return await this.#put(name, named, results, audit)
   }
 
   /** As `put`, for a running job that has handled all its items. */
@@ -104,13 +106,14 @@ export class PinSetOperations {
     name: string,
     { job, items }: ReturnType<JobContext['snapshot']>,
     options: PinOptions,
+    audit?: AuditEffects,
   ): Promise<void> {
     const ended = { ...job, state: 'done' } as const
     const summary = summarize(ended, items, options)
     // An error about the pin would hide why the job has failed.
     if (!items.some(isJobItemSuccessful) && findJobFailure(ended) !== undefined)
       await this.#markIncomplete(name, summary.incomplete)
-    else await this.#put(name, [], [summary], job.createdAt)
+    else await this.#put(name, [], [summary], audit, job.createdAt)
   }
 
   /** A set that was changed after `requestedAt` keeps all that it has, because that change is the later decision. */
@@ -118,6 +121,7 @@ export class PinSetOperations {
     name: string,
     named: readonly string[],
     results: readonly JobSummary[],
+    audit?: AuditEffects,
     requestedAt?: string,
   ): Promise<DeepReadonly<PinSet>> {
     const cached = results.flatMap((result) => result.cached)
@@ -130,7 +134,7 @@ export class PinSetOperations {
         : ''
       throw invalid([`the lock files, items and jobs of this request name nothing to pin${effect}`])
     }
-    return await this.#change(name, (before = { name, updatedAt: '', items: [] }) => {
+    return await this.#change(name, audit, (before = { name, updatedAt: '', items: [] }) => {
       const earlier = before.refs ?? []
       if (requestedAt !== undefined && before.updatedAt > requestedAt) {
         const all = { items: [...before.items, ...items], refs: sortWarmedGitRefsOldestFirst([...earlier, ...refs]) }
@@ -148,7 +152,7 @@ export class PinSetOperations {
   async #markIncomplete(name: string, incomplete: string | undefined): Promise<boolean> {
     await this.#parts.fleet?.catchUp()
     if (incomplete === undefined || this.#parts.sets.get(name) === undefined) return false
-    await this.#change(name, (before) => ({ items: [], ...before, incomplete, dropped: undefined }))
+    await this.#change(name, undefined, (before) => ({ items: [], ...before, incomplete, dropped: undefined }))
     return true
   }
 
@@ -156,21 +160,42 @@ export class PinSetOperations {
    * Changes only the items of a set, and creates the set if needed.
    * @throws MirrorError `INVALID_ADDRESS`, `STORAGE_*`
    */
-  async edit(name: string, change: (items: readonly string[]) => string[]): Promise<void> {
-    await this.#change(name, (before) => ({ ...before, items: change(before?.items ?? []), dropped: undefined }))
+  async edit(name: string, change: (items: readonly string[]) => string[], audit?: AuditEffects): Promise<void> {
+    await this.#change(name, audit, (before) => ({ ...before, items: change(before?.items ?? []), dropped: undefined }))
   }
 
   /**
    * Deletes a set, so that its items may be evicted.
    * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
    */
-  async delete(name: string): Promise<void> {
-    if (!(await (this.#parts.fleet ?? this.#parts.sets).delete(name))) throw unknownSet(name)
+  async delete(name: string, audit?: AuditEffects): Promise<void> {
+    const { fleet, sets } = this.#parts
+    await fleet?.catchUp()
+    const before = sets.get(name)
+    if (!(await (fleet ?? sets).delete(name))) throw unknownSet(name)
+    audit?.note('unpinned', before?.items ?? [])
   }
 
-  async #change(name: string, change: PinSetUpdateFunction): Promise<DeepReadonly<PinSet>> {
+  async #change(
+    name: string,
+    audit: AuditEffects | undefined,
+    change: PinSetUpdateFunction,
+  ): Promise<DeepReadonly<PinSet>> {
     const { fleet, sets, seedArchives } = this.#parts
-    const set = await (fleet ?? sets).put(name, change)
+    let before = new Set<string>()
+    const set = await (fleet ?? sets).put(name, (current) => {
+      before = new Set(current?.items.map(stripPlatformFromName))
+      return change(current)
+    })
+    const after = new Set(set.items.map(stripPlatformFromName))
+    audit?.note(
+      'pinned',
+      [...after].filter((name) => !before.has(name)),
+    )
+    audit?.note(
+      'unpinned',
+      [...before].filter((name) => !after.has(name)),
+    )
     if (seedArchives !== undefined) await settledWithin(seedArchives.copyPinned(), SEED_COPY_MS)
     return await this.#describeSet(set)
   }

@@ -2,17 +2,24 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { parseLockFile } from '../../terraform/hcl/lock-file.ts'
-import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
+import {
+  formatRepositoryAddress,
+  hasGitSourcePrefix,
+  parseRepositoryFromGitSource,
+} from '../../terraform/protocol/repository-address.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { createPublishOperation } from '../in-house/publishing.ts'
 import { addUncachedInHouseItemDetails } from '../in-house/uncached-details.ts'
 import { createUnpublishOperation } from '../in-house/unpublishing.ts'
 import { ActivityJournal } from '../operations/activity/activity-journal.ts'
 import { ActivityRecorder } from '../operations/activity/activity-recorder.ts'
+import type { AuditedChange } from '../operations/audit/audited-change.ts'
+import { withJobAudit } from '../operations/audit/audited-job.ts'
 import { CachedItemLister } from '../operations/cached-item-lister.ts'
 import { addInHouseItemsToPage } from '../operations/in-house-inventory.ts'
 import { BackgroundJobService } from '../operations/jobs/background-job-service.ts'
 import { isFinalJobState } from '../operations/jobs/job.ts'
+import type { JobHandler } from '../operations/jobs/job-handler.ts'
 import { CachedVersionRemover } from '../operations/maintenance/cached-version-remover.ts'
 import { ItemExplainer } from '../operations/maintenance/explain.ts'
 import { LostFileRestorer } from '../operations/maintenance/lost-file-restorer.ts'
@@ -108,8 +115,13 @@ export function createAdminOperations(
   })
   const cache = new CachedVersionRemover({ ...parts, deleteQuarantined: dataDirectory.deleteQuarantined })
   const unpublishing = createUnpublishOperation({ ...parts, cache, activity, pinsOf, now: fleet?.now ?? now })
-  jobs.register(warm.jobHandler)
-  jobs.register(verify)
+  jobs.register(withJobAudit(warm.jobHandler, mirror))
+  jobs.register(withJobAudit(verify, mirror))
+  const startJob = async <Request>(handler: JobHandler<Request>, request: Request, audit: AuditedChange) => {
+    const job = await jobs.start(handler, { ...request, startedBy: { caller: audit.caller, target: audit.target } })
+    audit.details.job = job.id
+    return job
+  }
   const { isImporting, ...transfer } = createExportImportOperations(mirror, { wanted, restorer })
   return {
     replica: fleet?.replica,
@@ -117,10 +129,11 @@ export function createAdminOperations(
     jobs,
     warm: {
       plan: (request, signal) => warm.plan(request, signal),
-      start: ({ dryRun: _, ...request }) => jobs.start(warm.jobHandler, request),
+      start: ({ dryRun: _, ...request }, audit) => startJob(warm.jobHandler, request, audit),
     },
     verify: {
-      start: async (request) => jobs.start(verify, { ...request, prefix: await resolvePrefix(mirror, request) }),
+      start: async (request, audit) =>
+        startJob(verify, { ...request, prefix: await resolvePrefix(mirror, request) }, audit),
     },
     cacheListing: {
       listPackages: (...query) => listing.list('provider', ...query),
@@ -131,7 +144,15 @@ export function createAdminOperations(
       const all = { ...addInHouseItemsToPage(page, query, { published, pinsOf }), warnings }
       return details ? await addUncachedInHouseItemDetails(all, mirror) : all
     },
-    repositories,
+    repositories: {
+      list: repositories.list,
+      async purge(address, { forget, audit }) {
+        const result = await repositories.purge(address, { forget })
+        const name = result.removed[0] ?? formatRepositoryAddress(address)
+        if (result.pinned.length === 0) audit.note(forget ? 'forgotten' : 'removed', [name])
+        return result
+      },
+    },
     statistics: {
       read: async () => ({
         ...(await statistics.read()),
@@ -147,10 +168,11 @@ export function createAdminOperations(
     purge: fleet?.sharePurge(localPurge) ?? localPurge,
     cleanup: createUnpinnedItemCleanup(mirror, { purge: localPurge, activity, isImporting }),
     refresh: {
-      refresh: (request, options) =>
-        hasGitSourcePrefix(request.address)
-          ? repositories.refresh(request, options)
-          : refresh.refresh(request, options),
+      async refresh(request, { accept, audit }) {
+        const result = await (hasGitSourcePrefix(request.address) ? repositories : refresh).refresh(request, { accept })
+        if (result.outcome === 'replaced') audit.note('replaced', [`${result.address} ${result.version}`])
+        return result
+      },
     },
     ...transfer,
     publish: createPublishOperation({ ...parts, policyReview }),

@@ -9,7 +9,6 @@ import {
   createAdminRequestListener,
   createAdminRequestRecorder,
 } from '../admin/admin-request-listener.ts'
-import { AuditLog } from '../admin/audit-log.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { getRequestOperator, OperatorAuthenticator } from '../admin/operators.ts'
 import { createRequestListener, findMaliciousRequestTargetError } from '../http/request-listener.ts'
@@ -19,9 +18,6 @@ import { formatListenerUrl, type HttpListenerOptions, openHttpListener } from '.
 import type { Metrics } from '../metrics/metrics.ts'
 import { loadOrCreateAdminToken } from './admin-token.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
-
-/** Name of the journal in the state store. */
-const AUDIT_JOURNAL = 'audit'
 
 interface AdminServerOptions extends Pick<HttpListenerOptions, 'onHandshakeFailure'> {
   readonly operations: AdminOperations
@@ -56,15 +52,11 @@ export async function openAdminServer(
 ): Promise<AdminServer | undefined> {
   const { admin: config, stateDir, defaultOrigin } = mirror.config
   if (config === 'off') return undefined
-  const { state, catalog, access, fleet, metrics, version, now, log } = mirror
+  const { audit, catalog, access, fleet, metrics, version, now, log } = mirror
   const { operations, ready, identity, onHandshakeFailure } = options
-  await using opened = new AsyncDisposableStack()
   const token = await loadOrCreateAdminToken(config.token, stateDir)
   const operators = new OperatorAuthenticator(token, now, (jwt, required) => access.identities?.verify(jwt, required))
   operators.replace(config.tokens ?? {})
-  const journal = opened.use(await state.journal(AUDIT_JOURNAL))
-  const audit = await AuditLog.open({ journal, now, onLine: fleet?.audit })
-  opened.defer(() => audit.idle())
   const stopping = new AbortController()
   const parts = { operators, audit, observer: metrics.admin, proxies: () => access.proxies, version, now, log }
   const app = loadOnFirstRequest(ready, async () => {
@@ -98,11 +90,9 @@ export async function openAdminServer(
     takesJwts: () => access.identities !== undefined,
     onHandshakeFailure,
   })
-  const resources = opened.move()
   let configuredToken = config.token
   let closing: Promise<void> | undefined
   const close = async (graceMs: number): Promise<void> => {
-    await using _resources = resources
     stopping.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is stopping', {}))
     await listener.close(graceMs)
   }

@@ -2,6 +2,7 @@ import { MirrorError } from '../../base/errors.ts'
 import type { Config } from '../../config/schema.ts'
 import { createLiveUsageKeyPredicate } from '../cache/inventory/import-times.ts'
 import type { CliInstallerPackager } from '../installer/installer.ts'
+import { AuditLog } from '../operations/audit/audit-log.ts'
 import { CachedItemLister } from '../operations/cached-item-lister.ts'
 import { Catalog } from '../operations/catalog/catalog.ts'
 import { createModuleDocsReader } from '../operations/catalog/module-docs.ts'
@@ -24,7 +25,7 @@ export async function assembleMirror(options: ServerOptions) {
   await using opened = new AsyncDisposableStack()
   const controller = new AbortController()
   const infrastructure = await openMirrorInfrastructure(options, controller.signal, opened)
-  const { config, fleetStore, inHouse, inventory, usage, itemRecords, shutdown } = infrastructure
+  const { config, fleetStore, inHouse, inventory, usage, itemRecords, state, metrics, shutdown } = infrastructure
   const useCases = await createMirrorUseCases(infrastructure, (...list) => access.observeList(...list))
   const access: AccessControl = new AccessControl(infrastructure, useCases)
   const git =
@@ -34,6 +35,14 @@ export async function assembleMirror(options: ServerOptions) {
   const parts = { ...infrastructure, ...useCases }
   const prefetch = await startNewReleasePrefetch(parts, access)
   const installer = openInstallerLazily(infrastructure, opened)
+  const audit = await AuditLog.open({
+    ...infrastructure,
+    journal: opened.use(await state.journal('audit')),
+    records: state.records,
+    onLine: useCases.fleet?.audit,
+    onFailure: () => metrics.admin.auditFailed(),
+  })
+  opened.defer(() => audit.settle(0))
   const resources = opened.move()
 
   async function closeCache(): Promise<void> {
@@ -46,6 +55,7 @@ export async function assembleMirror(options: ServerOptions) {
   return {
     ...parts,
     access,
+    audit,
     /** Undefined if the configuration names no git host. */
     git,
     prefetch,

@@ -1,4 +1,6 @@
 import { detectItemKind } from '../../terraform/protocol/item-address.ts'
+import type { CachedItem } from '../cache/inventory/cached-item.ts'
+import { AuditedChange } from '../operations/audit/audited-change.ts'
 import { type SeedImportRecord, seedImportError } from '../store/disk/seed-files.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
 
@@ -10,7 +12,7 @@ const LOST = 'these items are no longer served, because their seed file was remo
  * @throws MirrorError `CONFIGURATION` if a pin keeps such an item, `STORAGE_*`; the errors of `importAgain`
  */
 export async function dropLostSeedItems(
-  { seedArchives, inventory, blobs, sources, removal, log }: AssembledMirror,
+  { seedArchives, inventory, blobs, sources, removal, audit, log }: AssembledMirror,
   record: SeedImportRecord,
   importAgain: (names: ReadonlySet<string>) => Promise<void>,
   signal: AbortSignal,
@@ -22,11 +24,18 @@ export async function dropLostSeedItems(
   record.files = record.files.filter(({ inPlace, sha256 }) => !inPlace || indexed.includes(sha256))
   await inventory.whenComplete(signal)
   const [removed, pinned]: [string[], string[]] = [[], []]
-  for (const item of inventory.all()) {
-    if (sources.canFetch(item.name.replace(/\/.*/, '')) || (await blobs.stat(item.digest))) continue
-    await removal.remove(item, 'purged')
-    ;(inventory.has(item.name) ? pinned : removed).push(item.name)
-  }
+  const lost: CachedItem[] = []
+  for (const item of inventory.all())
+    if (!sources.canFetch(item.name.replace(/\/.*/, '')) && !(await blobs.stat(item.digest))) lost.push(item)
+  if (lost.length === 0) return
+  const change = new AuditedChange(audit, 'purgeSeed')
+  await change.run('items of a removed seed file', async () => {
+    for (const item of lost) {
+      await removal.remove(item, 'purged')
+      ;(inventory.has(item.name) ? pinned : removed).push(item.name)
+      if (!inventory.has(item.name)) change.note('removed', [item.name])
+    }
+  })
   // Another file may have an earlier state of a branch, or the same files in another archive.
   const modules = removed.filter((name) => detectItemKind(name) === 'module')
   try {

@@ -9,6 +9,7 @@ import type { AdminServer } from './admin-server.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
 import { populateClientConfigDir } from './client-files.ts'
 import { assertFilesUsable } from './file-check.ts'
+import { auditChangedSettings } from './settings-audit.ts'
 
 /** Reloads the configuration, applies all of it or nothing, and logs the outcome. Never rejects. */
 export type ConfigReloader = (load: () => Promise<Config>, cause: ReloadCause) => Promise<void>
@@ -36,6 +37,7 @@ export function createConfigReloader(
         const loaded = await load()
         if (cause === 'file' || cause === 'mount') assertKeepsSecuritySections(config, loaded)
         needsRestart = await apply(loaded, mirror, admin)
+        await auditChangedSettings(mirror, 'reload')
         report(null, cause)
       } catch (error) {
         report(isMirrorError(error) ? error.message : 'an unexpected error; see the log', cause)

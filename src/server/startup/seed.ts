@@ -13,6 +13,7 @@ import {
 } from '../../terraform/verify/signature-files.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { getAddressFromItemName } from '../operations/activity/name-query.ts'
+import { AuditedChange } from '../operations/audit/audited-change.ts'
 import { isJobItemSuccessful } from '../operations/jobs/job-items.ts'
 import { unpackExportArchive } from '../store/disk/export-archive.ts'
 import { indexExport } from '../store/disk/export-index.ts'
@@ -219,8 +220,10 @@ export class SeedImporter {
       ? { [Symbol.asyncIterator]: () => logSeedProgress(index.read(), { file, message: 'verifying a seed file', log }) }
       : read('importing a seed file', (chunk) => hash.update(chunk))
     const signature = await this.#readSignature(path)
-    const options = { layout: 'export', signature, only, inPlace: index?.entries() } as const
-    const { items, changes = [], gaps = [], signer } = await this.#imports.importArchive(bytes, signal, options)
+    const audit = new AuditedChange(this.#mirror.audit, 'importSeed')
+    const options = { layout: 'export', signature, only, inPlace: index?.entries(), audit } as const
+    const importAll = () => this.#imports.importArchive(bytes, signal, options)
+    const { items, changes = [], gaps = [], signer } = await audit.run(path, importAll)
     signal.throwIfAborted()
     if (config.seedInPlace && !found && !known) log.warn({ file: path }, COMPRESSED)
     for (const change of changes) log.info({ file: path }, change)

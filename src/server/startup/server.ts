@@ -14,6 +14,7 @@ import { openPublicServer } from './public-server.ts'
 import { type ConfigReloader, type ConfigReloadResult, createConfigReloader } from './reload.ts'
 import { SeedImporter } from './seed.ts'
 import type { ServerOptions } from './server-options.ts'
+import { auditChangedSettings } from './settings-audit.ts'
 
 /** How long a stopping mirror tries to save its history. */
 const LAST_SAVE_MS = 2_000
@@ -56,6 +57,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     log.warn(
       'the files in clientConfigDir do not use archives.uncompressed, which needs a network_mirror block and https',
     )
+  await auditChangedSettings(mirror, 'restart')
   await operations.recover()
 
   const identity = opened.use(await openIdentity(options))
@@ -95,6 +97,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     mirror.git?.updates.drain()
     const end = performance.now() + graceMs
     await Promise.all([listener.close(graceMs), admin?.close(graceMs), operations.close(), seed?.close()])
+    await mirror.audit.settle(LAST_SAVE_MS)
     await Promise.all([
       mirror.fleet?.drain(end - performance.now()),
       settledWithin(Promise.all([activity.close(), wanted.close()]), LAST_SAVE_MS),

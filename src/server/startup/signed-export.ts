@@ -59,7 +59,7 @@ export async function readTrustedExportKeys(entries: readonly string[]): Promise
  */
 export async function prepareExportVerification(
   { trustedExportKeys, verification }: Pick<Config, 'trustedExportKeys' | 'verification'>,
-  { layout, signature }: { layout: 'export' | 'mirror'; signature: Uint8Array | undefined },
+  { layout, signature }: { layout: 'export' | 'mirror'; signature?: Uint8Array | undefined },
   now: Date,
 ): Promise<((read: Read, options?: { isComplete: boolean }) => Promise<ExportSigner>) | undefined> {
   if (trustedExportKeys === undefined) {

@@ -1,3 +1,4 @@
+import { formatExportSigner } from '../../admin-api/transfer.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { readTarEntries } from '../../base/files/tar.ts'
 import { parseLockFile } from '../../terraform/hcl/lock-file.ts'
@@ -10,7 +11,6 @@ import { spoolImportToDisk } from '../cache/space/import-spool.ts'
 import { getAddressFromItemName } from '../operations/activity/name-query.ts'
 import type { LostFileRestorer } from '../operations/maintenance/lost-file-restorer.ts'
 import { CacheExporter } from '../operations/transfer/export.ts'
-import type { ExportEntries } from '../operations/transfer/exported-item.ts'
 import { CacheImporter } from '../operations/transfer/import.ts'
 import { ImportImpactReporter } from '../operations/transfer/import-impact.ts'
 import {
@@ -28,6 +28,8 @@ const LIST_WAIT_MS = 10_000
 const INVENTORY_MS = 40_000
 /** How long an import waits for its time to be saved. After that, saving continues in the background. */
 const SAVE_MS = 10_000
+
+type ImportOptions = Parameters<AdminOperations['import']['importArchive']>[2]
 
 export function createExportImportOperations(
   mirror: AssembledMirror,
@@ -57,18 +59,17 @@ export function createExportImportOperations(
   let runningImports = 0
   const runImport = async (
     archive: AsyncIterable<Uint8Array>,
-    layout: 'export' | 'mirror',
     signal: AbortSignal,
-    only?: (address: string, name?: string) => boolean,
-    inPlace?: ExportEntries,
+    { layout, only, ...options }: ImportOptions,
   ) => {
     runningImports += 1
     using _running = { [Symbol.dispose]: () => void runningImports-- }
     const impactReporter = new ImportImpactReporter({ ...parts, records: state.records, listAvailable }, signal)
-    const { exports, directories } = createImporters(mirror, impactReporter, inPlace)
+    const { exports, directories } = createImporters(mirror, impactReporter, options)
     const items = await (layout === 'export'
       ? exports.importArchive(mirror.view, archive, signal, only)
       : directories.importFiles(mirror.view, readTarEntries(archive, damagedMirrorDirectoryTarError), signal))
+    options.audit.countFailures(items)
     // A cleanup must know the time of this import, also after a crash or at another replica.
     await settledWithin(Promise.all([mirror.usage.flush(), fleet?.usage.flush()]), SAVE_MS)
     return { items, ...(await impactReporter.finish(items)) }
@@ -85,19 +86,15 @@ export function createExportImportOperations(
       pack: packExportArchive,
     }),
     import: {
-      async importArchive(archive, cancelSignal, { layout, signature, onVerified, only, inPlace }) {
+      async importArchive(archive, cancelSignal, options) {
         const signal = AbortSignal.any([cancelSignal, shutdown])
-        const verify = await prepareExportVerification(config, { layout, signature }, new Date(mirror.now()))
-        if (verify === undefined) return await runImport(archive, layout, signal, only, inPlace)
-        if (inPlace !== undefined) {
-          const signer = await verify(() => archive, { isComplete: true })
-          return { ...(await runImport(archive, layout, signal, only, inPlace)), signer }
-        }
+        const verify = await prepareExportVerification(config, options, new Date(mirror.now()))
+        if (verify === undefined) return await runImport(archive, signal, options)
         // The copy is what is verified and imported, so that the source cannot change in between.
-        await using copy = await spoolImportToDisk(archive, spoolParts, signal)
-        const signer = await verify(copy.read)
-        onVerified?.(signer)
-        return { ...(await runImport(copy.read(), layout, signal, only)), signer }
+        await using copy = options.inPlace ? undefined : await spoolImportToDisk(archive, spoolParts, signal)
+        const signer = await (copy ? verify(copy.read) : verify(() => archive, { isComplete: true }))
+        options.audit.details.signer = formatExportSigner(signer)
+        return { ...(await runImport(copy?.read() ?? archive, signal, options)), signer }
       },
     },
   }
@@ -106,7 +103,11 @@ export function createExportImportOperations(
 /**
  * Creates the importers for one export or `providers mirror` directory. A reload can change the next import's limits.
  */
-function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactReporter, inPlace?: ExportEntries) {
+function createImporters(
+  mirror: AssembledMirror,
+  impactReporter: ImportImpactReporter,
+  { inPlace, audit }: Pick<ImportOptions, 'inPlace' | 'audit'>,
+) {
   const { config, inHouse, access, git } = mirror
   const beforeVersion = async (item: ItemVersion): Promise<void> => {
     await inHouse.assertImportable(item)
@@ -116,6 +117,7 @@ function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactRe
   }
   const exports = new CacheImporter({
     ...mirror,
+    audit,
     beforeVersion,
     repositories: git && {
       async import(address, bundle) {
@@ -139,6 +141,7 @@ function createImporters(mirror: AssembledMirror, impactReporter: ImportImpactRe
     exports,
     directories: new MirrorDirectoryImporter({
       ...mirror,
+      audit,
       beforeVersion,
       readLockFile: parseLockFile,
       maxArchiveBytes,

@@ -7,12 +7,13 @@ import { createLog } from '../../../src/base/log.ts'
 import { createAdminApp } from '../../../src/server/admin/admin-app.ts'
 import type { AdminHonoEnv } from '../../../src/server/admin/admin-env.ts'
 import { ADMIN_API_BASE_PATH, createAdminRequestListener } from '../../../src/server/admin/admin-request-listener.ts'
-import { AuditLog } from '../../../src/server/admin/audit-log.ts'
 import type { AdminOperations } from '../../../src/server/admin/operations.ts'
 import { OperatorAuthenticator } from '../../../src/server/admin/operators.ts'
 import { openHttpListener } from '../../../src/server/listener/listener.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
+import { AuditLog } from '../../../src/server/operations/audit/audit-log.ts'
 import { openServerStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
+import type { Journal } from '../../../src/server/store/journal.ts'
 import { createStubAdminOperations } from './stub-operations.ts'
 
 export const TEST_ADMIN_TOKEN = 'a-token-that-nobody-guesses'
@@ -51,23 +52,28 @@ export interface AdminTestServer extends AsyncDisposable {
 /** Operations that are not provided are stubs. The audit log is real. */
 export async function startAdminTestServer(
   operations: Partial<AdminOperations> = {},
-  given?: AuditLog,
+  given?: Journal,
 ): Promise<AdminTestServer> {
   const directory = await mkdtemp(join(tmpdir(), 'test-admin-'))
   const lines: string[] = []
   const log = createLog({ level: 'trace', format: 'json' }, { write: (line) => lines.push(line) })
   const state = await openServerStateDirectory({ stateDir: directory, log })
   const journal = await state.journal('audit')
-  const own = await AuditLog.open({ journal, now: Date.now })
-  const audit = given ?? own
+  const metrics = new Metrics({ origins: [], perProvider: false })
+  const onFailure = () => metrics.admin.auditFailed()
+  const audit = await AuditLog.open({
+    journal: given ?? journal,
+    records: state.records,
+    now: Date.now,
+    log,
+    onFailure,
+  })
   const stopping = new AbortController()
   const parts = { ...createStubAdminOperations(), ...operations }
-  const metrics = new Metrics({ origins: [], perProvider: false })
   const app = createAdminApp({
     ...parts,
     audit,
     version: '1.2.3',
-    observer: metrics.admin,
     stopping: stopping.signal,
   })
   const operators = new OperatorAuthenticator({ token: TEST_ADMIN_TOKEN, name: 'admin.token' }, Date.now)
@@ -92,7 +98,7 @@ export async function startAdminTestServer(
     },
     request,
     async audit() {
-      await own.idle()
+      await audit.settle(0)
       const text = await readFile(join(directory, 'journals', 'audit.ndjson'), 'utf8').catch(() => '')
       const entries: Record<string, unknown>[] = []
       for await (const entry of journal.read()) entries.push(entry as Record<string, unknown>)
@@ -102,7 +108,7 @@ export async function startAdminTestServer(
     },
     async [Symbol.asyncDispose]() {
       await listener.close(0)
-      await own.idle()
+      await audit.settle(0)
       await state[Symbol.asyncDispose]()
       await rm(directory, { recursive: true, force: true })
     },

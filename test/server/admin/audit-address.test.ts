@@ -16,5 +16,5 @@ test('the audit log takes the caller address from X-Forwarded-For only behind a 
   await postConsoleForm(mirror, 'sign-in', { token: `${await readAdminToken(mirror)}x` }, headers)
   await purge()
   const lines = (await readFile(join(mirror.dataDir, 'state/journals/audit.ndjson'), 'utf8')).trim().split('\n')
-  expect(lines.map((line) => JSON.parse(line).client)).toEqual(['127.0.0.1', '203.0.113.7', '203.0.113.7'])
+  expect(lines.map((line) => JSON.parse(line).client)).toEqual(['127.0.0.1', 'local', '203.0.113.7', '203.0.113.7'])
 })

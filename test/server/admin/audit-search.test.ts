@@ -1,14 +1,18 @@
 import { appendFile, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
-import { AuditLog } from '../../../src/server/admin/audit-log.ts'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import type { AuditLogLine } from '../../../src/admin-api/audit.ts'
 import { searchAuditLog } from '../../../src/server/admin/audit-search.ts'
+import { AuditedChange } from '../../../src/server/operations/audit/audited-change.ts'
+import { renderAuditSentence } from '../../../src/server/ui/console/audit-sentence.ts'
+import type { ConsolePageContext } from '../../../src/server/ui/console/console-page.ts'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
+import { stubOf } from '../../fixtures/stub.ts'
 import { createTokenConfig, getTestToken } from '../access/two-teams.ts'
-import { MemoryStateStore } from '../store/memory/memory-state-store.ts'
+import { createMemoryAuditLog } from '../operations/audit/memory-audit-log.ts'
 import { signInToConsole } from '../ui/console-client.ts'
 import { XSS_PAYLOAD } from '../ui/visit.ts'
 
@@ -117,9 +121,9 @@ test('the audit command prints all pages, the signer, and how far back the log r
 
 test('a search by target warns of entries that name only some of their versions', async () => {
   const search = async (...filters: string[]) => (await runAdminCommand(mirror, 'audit', ...filters)).stderr
-  expect(await search('--target', 'z 1')).toContain('names only some of its versions')
-  expect(await search('--target', 'b 1')).not.toContain('names only some')
-  expect(await search('--target', 'z 1', '--action', 'pin')).not.toContain('names only some')
+  expect(await search('--target', 'z 1')).toContain('name only some of its versions')
+  expect(await search('--target', 'b 1')).not.toContain('name only some')
+  expect(await search('--target', 'z 1', '--action', 'pin')).not.toContain('name only some')
 })
 
 test('the audit page escapes every field, and keeps its filters on the next page', async () => {
@@ -144,16 +148,76 @@ test('reports damaged audit lines, and still returns the intact ones', async () 
 })
 
 test('audit paging skips and repeats nothing across new entries, clock changes and trimming', async () => {
-  const journal = await new MemoryStateStore().journal('audit')
+  const { journal, clock, open } = await createMemoryAuditLog()
+  clock.now = 0
   const at = '2026-03-01T00:00:00.000Z'
   for (let id = 0; id < 24_999; id++) await journal.append({ ...PIN, at, requestId: `${id}` }, 'written')
-  const audit = await AuditLog.open({ journal, now: () => 0 })
-  await audit.record({ ...PIN, requestId: 'earlier clock' })
+  const audit = await open()
+  await audit.record([{ ...PIN, requestId: 'earlier clock' }])
   const first = await searchAuditLog({ audit }, { limit: 2 })
-  await audit.record({ ...PIN, requestId: 'trims' })
-  const second = await searchAuditLog({ audit }, { limit: 2, after: first.next ?? '' })
-  expect([...idsOf(first), ...idsOf(second)]).toEqual(['earlier clock', '24998', '24997', '24996'])
-  expect(second.coverage.mayHaveDropped).toBe(true)
+  await audit.record([{ ...PIN, requestId: 'trims' }])
+  // The second request, like a retry, does not get what is left of the first search.
+  for (const _ of [1, 2]) {
+    const second = await searchAuditLog({ audit }, { limit: 2, after: first.next ?? '' })
+    expect([...idsOf(first), ...idsOf(second)]).toEqual(['earlier clock', '24998', '24997', '24996'])
+    expect(second.coverage.mayHaveDropped).toBe(true)
+  }
+})
+
+test('all pages of a search together read the audit log once, and have every entry of a large operation', async () => {
+  const { journal, open } = await createMemoryAuditLog()
+  const audit = await open()
+  const names = Array.from({ length: 1_001 }, (_, index) => `a.example/acme/widget 1.0.${index}`)
+  const change = new AuditedChange(audit, 'import')
+  await change.run('a file', async () => change.note('added', names))
+  const read = vi.spyOn(journal, 'read')
+  const found: string[] = []
+  let after: string | undefined
+  do {
+    const { items, next } = await searchAuditLog({ audit }, { limit: 1, ...(after && { after }) })
+    found.unshift(...(items[0]?.versions ?? []))
+    after = next
+  } while (after !== undefined)
+  expect([found, read.mock.calls.length]).toEqual([names, 1])
+  const { items, coverage } = await searchAuditLog({ audit }, { limit: 9, target: 'widget 1.0.1000' })
+  expect(items).toMatchObject([{ action: 'import', target: 'a file', effect: 'added', part: 6 }])
+  expect(coverage.hasUnsearchedVersions).toBeUndefined()
+})
+
+test.each<[Partial<AuditLogLine>, string]>([
+  [{ action: 'warm', target: '1 providers, 2 modules: job j1' }, 'Started warming 1 provider, 2 modules ([job j1])'],
+  [{ action: 'pin', target: 'infra: at the end of job j1' }, 'Asked to pin the set [infra] ([job j1])'],
+  [
+    { action: 'export', target: '1 items with scope=fleet&prefix=&pins=infra' },
+    'Exported 1 item, from the set [infra]',
+  ],
+  [{ action: 'purgeUnpinned', target: 'unpinned items: 1 item, 2000 bytes' }, 'Purged unpinned items (1 item, 2.0 kB)'],
+  [
+    { action: 'unpublish', target: 'a.example/b/c 1.0.0 with forget' },
+    'Unpublished [a.example/b/c 1.0.0], including the checksums',
+  ],
+  [
+    { action: 'refresh', target: 'a.example/b/c 1.0.0', options: { accept: true } },
+    'Refreshed [a.example/b/c 1.0.0], accepting changed files',
+  ],
+  [{ action: 'purgeProvider', target: 'a.example/b/c', options: { forget: false } }, 'Purged [a.example/b/c]'],
+  [{ action: 'purgeProvider', target: 'packages/a.example/b/c', result: 'refused' }, 'Tried to purge a.example/b/c'],
+  [{ action: 'unpin', target: 'pins/infra', result: 'refused' }, 'Tried to unpin the set [infra]'],
+  [{ action: 'cancelJob', target: 'j1' }, 'Cancelled [job j1]'],
+  [{ action: 'clearWanted', target: 'wanted' }, 'Cleared the wanted list'],
+  [
+    { action: 'configure', target: 'policy.enforce', options: { cause: 'reload' } },
+    'Changed the settings policy.enforce, at a reload',
+  ],
+])('the audit page writes %j as "%s"', async (line, expected) => {
+  const context = stubOf<ConsolePageContext>({ defaultOrigin: 'registry.terraform.io' })
+  const sentence = await renderAuditSentence(context, { ...PIN, at: '', requestId: '', ...line })
+  expect(
+    String(sentence)
+      .replaceAll(/<a [^>]*>/g, '[')
+      .replaceAll('</a>', ']')
+      .replaceAll('<wbr>', ''),
+  ).toBe(expected)
 })
 
 test('passwords and keys in URLs are redacted when the audit log is written and read', async () => {

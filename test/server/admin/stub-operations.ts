@@ -147,8 +147,8 @@ export function createStubAdminOperations(): AdminOperations & { readonly calls:
     },
     repositories: {
       list: async (query) => recordCall('repositories.list', { items: [] }, query),
-      purge: async (address, options) =>
-        recordCall('repositories.purge', { removed: ['x'], pinned: [], bytes: 100 }, address, options),
+      purge: async (address, { forget }) =>
+        recordCall('repositories.purge', { removed: ['x'], pinned: [], bytes: 100 }, address, { forget }),
     },
     statistics: { read: () => statistics },
     wanted: {
@@ -172,8 +172,8 @@ export function createStubAdminOperations(): AdminOperations & { readonly calls:
       delete: async (name) => recordCall('pins.delete', undefined, name),
     },
     purge: {
-      purge: async (scope, options) =>
-        recordCall('purge', { removed: ['x'], pinned: ['y'], bytes: 100 }, scope, options),
+      purge: async (scope, { forget }) =>
+        recordCall('purge', { removed: ['x'], pinned: ['y'], bytes: 100 }, scope, { forget }),
     },
     cleanup: { run: async ({ dryRun }) => ({ dryRun, removed: ['x'], pinned: ['y'], bytes: 100, warnings: [] }) },
     refresh: {
@@ -188,7 +188,7 @@ export function createStubAdminOperations(): AdminOperations & { readonly calls:
       prepare: async (selection) =>
         recordCall(
           'export',
-          { items: 1, bytes: 100, warnings: [], omitted: 0, gaps: 0, archive: () => sampleTar() },
+          { items: 1, names: [], bytes: 100, warnings: [], omitted: 0, gaps: 0, archive: () => sampleTar() },
           selection,
         ),
     },

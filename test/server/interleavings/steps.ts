@@ -2,14 +2,19 @@ import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { createInternalRequestContext } from '../../../src/server/mirror/request-context.ts'
+import type { AuditLog } from '../../../src/server/operations/audit/audit-log.ts'
+import { AuditedChange } from '../../../src/server/operations/audit/audited-change.ts'
 import { formatItemAddress, type ItemKind, parseFullItemAddress } from '../../../src/terraform/protocol/item-address.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { parseVersionOrThrow } from '../../../src/terraform/protocol/versions/version.ts'
+import { stubOf } from '../../fixtures/stub.ts'
 import { ORIGIN_HOST, SAME_CONTENT_VERSION, VERSION_UNDER_TEST } from './origin.ts'
 import type { InMemoryReplica } from './replica.ts'
 import { InterleavingEnvironment } from './world.ts'
 
 const never = new AbortController().signal
+/** It has no action, so it writes nothing. */
+const audit = new AuditedChange(stubOf<AuditLog>({}), undefined)
 const ADDRESSES = { provider: `${ORIGIN_HOST}/acme/widget`, module: `${ORIGIN_HOST}/acme/net/aws` }
 /** The item that `fetch`, `import` and `pin` are about. */
 export const ITEM_NAME_BY_KIND = {
@@ -27,9 +32,9 @@ export const INTERLEAVING_STEPS = {
   'fetch another platform': (replica, world) => download(replica, getTestItemVersion(world), 'linux_arm64'),
   'fetch a twin': (replica, world) => download(replica, getTestItemVersion(world, SAME_CONTENT_VERSION)),
   pin: ({ operations }, { setup }) =>
-    operations.pins.put('set', { items: [ITEM_NAME_BY_KIND[setup.kind]], lockFiles: [], jobs: [] }),
-  purge: ({ operations }, world) => operations.purge.purge(getTestItemVersion(world), { forget: false }),
-  forget: ({ operations }, world) => operations.purge.purge(getTestItemVersion(world), { forget: true }),
+    operations.pins.put('set', { items: [ITEM_NAME_BY_KIND[setup.kind]], lockFiles: [], jobs: [] }, audit),
+  purge: ({ operations }, world) => operations.purge.purge(getTestItemVersion(world), { forget: false, audit }),
+  forget: ({ operations }, world) => operations.purge.purge(getTestItemVersion(world), { forget: true, audit }),
   refresh: (replica, world) => refresh(replica, world, { accept: false }),
   accept: (replica, world) => refresh(replica, world, { accept: true }),
   evict: ({ evict }) => evict({ urgent: true, bytes: Infinity }),
@@ -68,7 +73,7 @@ async function download(
 function refresh({ operations }: InMemoryReplica, world: InterleavingEnvironment, options: { accept: boolean }) {
   return operations.refresh.refresh(
     { address: formatItemAddress(getTestItemVersion(world)), version: VERSION_UNDER_TEST },
-    options,
+    { ...options, audit },
   )
 }
 
@@ -89,7 +94,10 @@ export async function prepareExportFixtures(): Promise<void> {
 async function importFile({ operations }: InMemoryReplica, kind: ItemKind, layout: 'export' | 'mirror'): Promise<void> {
   const {
     items: [item],
-  } = await operations.import.importArchive(Readable.from([exportFiles.get(`${kind} ${layout}`)]), never, { layout })
+  } = await operations.import.importArchive(Readable.from([exportFiles.get(`${kind} ${layout}`)]), never, {
+    layout,
+    audit,
+  })
   if (item === undefined) throw new Error('the export is empty')
   if (item.code !== undefined) throw new MirrorError(item.code as never, item.reason ?? '', {} as never)
 }

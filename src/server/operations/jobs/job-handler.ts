@@ -1,5 +1,6 @@
 import type { z } from 'zod'
 import type { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
+import type { AuditEffects } from '../audit/audited-change.ts'
 import type { JobItemResult, JobKindName, ReadonlyJob, ReadonlyJobItem, ReadonlyWarmCoverage } from './job.ts'
 
 /** Implements one kind of job. After a restart, `run` is called again with the outcomes so far. */
@@ -14,9 +15,9 @@ export interface JobHandler<Request> {
   check?(request: Request): Promise<void>
   /**
    * Runs the job. A problem with one item becomes that item's outcome. An exception fails the whole job, unless
-   * `job.signal` has aborted because of a cancellation or shutdown.
+   * `job.signal` has aborted because of a cancellation or shutdown. `audit` takes effects that its items do not show.
    */
-  run(request: Request, job: JobContext): Promise<void>
+  run(request: Request, job: JobContext, audit?: AuditEffects): Promise<void>
 }
 
 export interface JobContext {

@@ -11,6 +11,7 @@ import { stripPlatformFromName, toLastImportTimeKey } from '../../cache/inventor
 import { parseItemName } from '../../cache/item-name.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { ActivityRecorder } from '../activity/activity-recorder.ts'
+import type { AuditEffects } from '../audit/audited-change.ts'
 import { expandItemNamePrefix } from '../name-prefix.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { matchesNamePrefix } from '../transfer/export-selection.ts'
@@ -52,15 +53,11 @@ export class UnpinnedItemCleanup {
   }
 
   /**
-   * After an abort, the result has what was removed until then. After an error, only `onRemoved` has reported that.
+   * After an abort, the result has what was removed until then. After an error, only `audit` has that.
    * @throws MirrorError `REQUEST_INVALID`; `ITEM_NOT_FOUND` if nothing has the prefix; `OVERLOADED` during an import;
    *   `STORAGE_*`, `BUCKET_*`
    */
-  async run(
-    request: PurgeUnpinnedRequest,
-    signal: AbortSignal,
-    onRemoved: (name: string) => void,
-  ): Promise<PurgeUnpinnedResult> {
+  async run(request: PurgeUnpinnedRequest, signal: AbortSignal, audit: AuditEffects): Promise<PurgeUnpinnedResult> {
     const { listStored, pins, now } = this.#parts
     const { dryRun, unusedFor } = request
     const usedBefore = unusedFor === undefined ? Number.POSITIVE_INFINITY : now() - parseAge(unusedFor, this.#parts)
@@ -71,7 +68,7 @@ export class UnpinnedItemCleanup {
     const { lastActive, hasUses } = await this.#readActivity(stored)
     const isOld = (item: UnpinnedItemCleanupCandidate) => lastActive(item) < usedBefore
     const chosen = named.filter((item) => !pins.isPinned(item.name) && isOld(item))
-    const removed = dryRun ? chosen : await this.#remove(chosen, isOld, signal, onRemoved)
+    const removed = dryRun ? chosen : await this.#remove(chosen, isOld, signal, audit)
     const warnings = pins.list().flatMap(({ name, incomplete }) => {
       return incomplete === undefined ? [] : `the pin set ${name} may lack items that are needed, because ${incomplete}`
     })
@@ -136,7 +133,7 @@ export class UnpinnedItemCleanup {
     chosen: readonly UnpinnedItemCleanupCandidate[],
     isOld: (item: UnpinnedItemCleanupCandidate) => boolean,
     signal: AbortSignal,
-    onRemoved: (name: string) => void,
+    audit: AuditEffects,
   ) {
     const { inBatch, repositories, log } = this.#parts
     const removed: UnpinnedItemCleanupCandidate[] = []
@@ -148,11 +145,13 @@ export class UnpinnedItemCleanup {
         const id = parseItemName(item.name)
         const purging = id ? purge(id) : repositories.purge(parseRepositoryFromGitSource(item.name), { forget: false })
         const result = await purging.catch((error: unknown) => {
-          if (!isMirrorError(error) || !error.is('ITEM_NOT_FOUND')) throw error
+          if (isMirrorError(error) && error.is('ITEM_NOT_FOUND')) return undefined
+          audit.note('unfinished', [item.name])
+          throw error
         })
         if (!result?.removed.length) continue
         removed.push(item)
-        onRemoved(item.name)
+        audit.note('removed', [item.name])
         log.info({ item: item.name }, 'purged an unpinned item')
       }
     })

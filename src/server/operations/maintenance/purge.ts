@@ -2,6 +2,7 @@ import type { PurgeResult } from '../../../admin-api/changes.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { dispatchByItemKind, formatItemName, type ItemSelector } from '../../../terraform/protocol/item-address.ts'
 import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
+import type { AuditEffects } from '../audit/audited-change.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
 
 export interface CachePurgerParts {
@@ -24,14 +25,23 @@ export class CachePurger {
    * @throws MirrorError `ITEM_NOT_FOUND` if nothing in the scope is cached or could be forgotten, `REQUEST_INVALID` for
    *   `forget` with a platform, or `STORAGE_*`, which does not undo earlier removals
    */
-  async purge(scope: ItemSelector, { forget }: { forget: boolean }): Promise<PurgeResult> {
+  async purge(
+    scope: ItemSelector,
+    { forget, audit }: { forget: boolean; audit?: AuditEffects | undefined },
+  ): Promise<PurgeResult> {
     const { kinds, removal } = this.#parts
     if (forget && scope.platform !== undefined) throw cannotForgetPlatformError()
     const result: PurgeResult = { removed: [], pinned: [], bytes: 0 }
     const address = dispatchByItemKind(kinds, scope)
     let hasForgotten = false
     for (const version of scope.version === undefined ? await address.recordedVersions() : [scope.version]) {
-      const part = await removal.removeVersion({ ...scope, version }, 'purged', { forget })
+      const id = { ...scope, version }
+      const part = await removal.removeVersion(id, 'purged', { forget }).catch((error: unknown) => {
+        audit?.note('unfinished', [formatItemName(id)])
+        throw error
+      })
+      if (part.hasForgotten) audit?.note('forgotten', [formatItemName(id)])
+      else audit?.note('removed', part.removed)
       result.removed.push(...part.removed)
       result.pinned.push(...part.pinned)
       result.bytes += part.bytes

@@ -8,6 +8,7 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CachedFile, CachedFilesOfVersion } from '../../cache/inventory/item-records.ts'
 import type { CacheVerificationObserver } from '../../cache/observer.ts'
 import type { VerifyingBlobStore } from '../../store/verifying-blob-store.ts'
+import { JobStarter } from '../audit/audited-job.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { type CacheIntegrityDefect, defectsToItemResult } from './cache-integrity-defect.ts'
@@ -29,6 +30,7 @@ export const VerifyJobRequest = z.object({
   repair: z.boolean(),
   /** Bytes per second. Default: the configured rate. */
   rate: z.number().positive().optional(),
+  startedBy: JobStarter.optional(),
 })
 export type VerifyJobRequest = z.infer<typeof VerifyJobRequest>
 

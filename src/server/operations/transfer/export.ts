@@ -32,6 +32,7 @@ const ORIGIN_WAIT_MS = 60_000
 /** An export that is ready to be written. */
 export interface PreparedExport {
   readonly items: number
+  readonly names: readonly string[]
   /** How many more items it only lists, because of `after`. */
   readonly omitted: number
   /** The size of all archives. Checksums and signatures add a little. */
@@ -141,6 +142,7 @@ export class CacheExporter {
       warnings.push(`the export is empty: ${'problem' in found ? found.problem : 'no item matches all filters'}`)
     return {
       items: items.length + copies.length,
+      names: [...items, ...copies].map(({ name }) => name),
       omitted: listed.size,
       bytes: items.reduce((sum, { size }) => sum + size, 0) + copies.reduce((sum, { bytes }) => sum + bytes, 0),
       warnings,

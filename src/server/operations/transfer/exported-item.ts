@@ -88,13 +88,16 @@ export async function* toExportEntries(
   }
 }
 
+type ItemRecord = ItemToImport & Partial<z.infer<typeof Dated>> & z.infer<typeof Omitting>
+export type ParsedExportItem = ItemRecord & { readonly archive: Extract<ExportEntry, { kind: 'blob' }> }
+
 /**
  * The inverse of `toExportEntries`.
  * @throws MirrorError `REQUEST_INVALID` for any other input, or any error from `entries`
  */
 export async function* parseExportEntries(entries: AsyncIterable<ExportEntry>, readers: readonly ImportRecordReader[]) {
   let collector: ImportVerificationFileCollector | undefined
-  let next: (ItemToImport & Partial<z.infer<typeof Dated>> & z.infer<typeof Omitting>) | undefined
+  let next: ItemRecord | undefined
   for await (const entry of entries) {
     if (next !== undefined) {
       if (entry.kind !== 'blob' || entry.digest !== next.digest) throw missingArchiveError(next)

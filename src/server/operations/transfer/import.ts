@@ -4,11 +4,12 @@ import { type ItemVersion, parseFullItemAddress } from '../../../terraform/proto
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
 import { assertExportBlobIntact, type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
+import type { AuditEffects } from '../audit/audited-change.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
 import { createGitBundleImportReader } from '../repositories/bundle-record.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
-import { type OmittedItem, parseExportEntries } from './exported-item.ts'
+import { type OmittedItem, type ParsedExportItem, parseExportEntries } from './exported-item.ts'
 
 export interface CacheImporterParts {
   readonly kinds: OperationsByItemKind
@@ -17,6 +18,7 @@ export interface CacheImporterParts {
   /** Records the time from which a version's age counts. */
   readonly recordReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
   readonly lacksReleaseDate?: (item: ItemVersion) => Promise<boolean>
+  readonly audit?: AuditEffects | undefined
   readonly onOmitted?: (items: readonly OmittedItem[], only?: (address: string) => boolean) => void
   /**
    * Called before a version is cached.
@@ -77,18 +79,7 @@ export class CacheImporter {
         continue
       }
       try {
-        const { address, version } = item
-        const id = version && { ...parseFullItemAddress(address), version }
-        if (id !== undefined) {
-          await this.#parts.beforeVersion?.(id)
-          await this.#parts.fleet?.exchange(id)
-        }
-        const result = await item.importArchive(item.archive)
-        if (item.version !== undefined && item.releasedAt !== undefined) {
-          await this.#parts.recordReleaseDate?.(item.address, item.version, item.releasedAt)
-        }
-        const warning = id && (await this.#parts.lacksReleaseDate?.(id)) ? { reason: UNDATED } : {}
-        imported.push({ item: name, ...warning, ...(typeof result === 'string' ? { outcome: result } : result) })
+        imported.push(await this.#importItem(item, name))
       } catch (error) {
         // Anything else is an error of the archive's stream, or a bug.
         if (!isMirrorError(error)) throw error
@@ -99,5 +90,22 @@ export class CacheImporter {
       }
     }
     return imported
+  }
+
+  async #importItem(item: ParsedExportItem, name: string): Promise<ImportItemResult> {
+    const { address, version } = item
+    const id = version && { ...parseFullItemAddress(address), version }
+    if (id !== undefined) {
+      await this.#parts.beforeVersion?.(id)
+      await this.#parts.fleet?.exchange(id)
+    }
+    const stored = await item.importArchive(item.archive)
+    const result = typeof stored === 'string' ? { outcome: stored } : stored
+    if (result.outcome === 'done') this.#parts.audit?.note('added', [name])
+    if (item.version !== undefined && item.releasedAt !== undefined) {
+      await this.#parts.recordReleaseDate?.(item.address, item.version, item.releasedAt)
+    }
+    const warning = id && (await this.#parts.lacksReleaseDate?.(id)) ? { reason: UNDATED } : {}
+    return { item: name, ...warning, ...result }
   }
 }

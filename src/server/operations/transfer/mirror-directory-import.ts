@@ -33,6 +33,7 @@ export interface MirrorDirectoryImporterParts {
   readonly blobs: BlobStore
   readonly holds: BlobHoldTracker
   readonly readLockFile: typeof parseLockFile
+  readonly audit?: CacheImporterParts['audit']
   readonly beforeVersion?: CacheImporterParts['beforeVersion']
   /** Larger archives are rejected. */
   readonly maxArchiveBytes: number
@@ -70,7 +71,9 @@ export class MirrorDirectoryImporter {
       const item = formatPackageId(archive)
       try {
         assertOriginAllowed(view, archive.address.hostname)
-        imported.push({ item, outcome: await this.#importArchive(archive, { file, locked, signal }) })
+        const outcome = await this.#importArchive(archive, { file, locked, signal })
+        if (outcome === 'done') this.#parts.audit?.note('added', [item])
+        imported.push({ item, outcome })
       } catch (error) {
         signal.throwIfAborted()
         if (!isMirrorError(error) || error.is('REQUEST_INVALID')) throw error

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
+import { JobStarter } from '../audit/audited-job.ts'
 import { storedWarmCoverageGapSchema } from '../jobs/job-journal.ts'
 
 const platforms = z.array(z.string())
@@ -28,6 +29,7 @@ export const WarmJobRequest = z.object({
   pin: z.string().optional(),
   /** As in `PinRequest`. */
   allowUncovered: z.boolean().optional(),
+  startedBy: JobStarter.optional(),
 })
 export type WarmJobRequest = z.infer<typeof WarmJobRequest>
 

@@ -8,6 +8,7 @@ import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
+import type { AuditEffects } from '../audit/audited-change.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
 import type { PinSetOperations } from '../pins.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
@@ -72,7 +73,7 @@ export class CacheWarmer {
       kind: 'warm',
       request: WarmJobRequest,
       check: (request) => this.#check(request),
-      run: (request, job) => this.#run(request, job),
+      run: (request, job, audit) => this.#run(request, job, audit),
     }
   }
 
@@ -117,7 +118,7 @@ export class CacheWarmer {
     await this.#memoryBudget.run(checked, signal, async () => void (await this.#parse(checked, signal)))
   }
 
-  async #run(request: WarmJobRequest, job: JobContext): Promise<void> {
+  async #run(request: WarmJobRequest, job: JobContext, audit?: AuditEffects): Promise<void> {
     const parsed = await this.#parse(request, job.signal)
     const fetcher = new WarmFetcher(job, this.#parts, new WarmCoverageTracker(parsed))
     await this.#walk(parsed, fetcher)
@@ -127,7 +128,7 @@ export class CacheWarmer {
     if (request.pin === undefined) return
     // As part of the job, the pin survives a restart, and exists as soon as the job is done.
     job.signal.throwIfAborted()
-    await this.#parts.pinSets?.putResult(request.pin, job.snapshot(), request)
+    await this.#parts.pinSets?.putResult(request.pin, job.snapshot(), request, audit)
     // A purge may have removed an item just before it was pinned.
     await fetcher.failEvictedItems()
     job.report(fetcher.coverage.report(fetcher.failures))

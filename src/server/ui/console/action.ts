@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { AuditedChange } from '../../admin/admin-env.ts'
+import type { AuditedChange } from '../../operations/audit/audited-change.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import type { HtmlContent } from '../elements.ts'
 import { type ConsolePageContext, type RenderedConsolePage, renderPostForm } from './console-page.ts'
@@ -10,7 +10,7 @@ export interface ConsoleAction {
   readonly auditName: string
   /** Shows what `run` would do. */
   readonly preview?: (context: ConsolePageContext, form: URLSearchParams) => Promise<RenderedConsolePage>
-  /** Sets `change.target` for the audit log, then acts. Returns the result, or the URL of the page that shows it. */
+  /** Calls `change.begin`, then acts. Returns the result, or the URL of the page that shows it. */
   readonly run: (
     context: ConsolePageContext,
     form: URLSearchParams,

@@ -3,6 +3,7 @@ import {
   AUDIT_RESULTS,
   type AuditLogLine,
   AuditQuery,
+  LOCAL_AUDIT_CLIENT,
   listAuditLogCaveats,
   truncateAuditVersions,
 } from '../../../admin-api/audit.ts'
@@ -11,6 +12,7 @@ import { zodIssuesToRequestError } from '../../admin/request-problems.ts'
 import { CATALOG_PAGE_SIZE } from '../../operations/catalog/catalog.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
+  type HtmlContent,
   readPageCursor,
   renderBreakableName,
   renderEmptyState,
@@ -20,7 +22,13 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDate, formatTimeOfDay } from '../format.ts'
-import { type ConsolePageContext, type RenderedConsolePage, renderOrErrorNotice } from './console-page.ts'
+import { renderAuditSentence } from './audit-sentence.ts'
+import {
+  type ConsolePageContext,
+  type RenderedConsolePage,
+  renderItemLink,
+  renderOrErrorNotice,
+} from './console-page.ts'
 
 const Filters = AuditQuery.omit({ cursor: true, limit: true })
 const RESULTS = {
@@ -28,6 +36,9 @@ const RESULTS = {
   refused: { state: 'warning', word: 'Refused' },
   failed: { state: 'bad', word: 'Failed' },
 } as const
+const EFFECTS: Readonly<Record<string, string>> = { forgotten: 'removed with checksums', unfinished: 'left unfinished' }
+/** A longer list starts closed. */
+const SHOWN_VERSIONS = 3
 
 /** Who changed or exported what. */
 export async function renderAuditPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
@@ -42,11 +53,11 @@ export async function renderAuditPage(context: ConsolePageContext): Promise<Rend
     const { items, next, coverage } = await searchAuditLog({ audit, replica: operations.replica }, query)
     const lines = listAuditLogCaveats(coverage, (time) => `${formatDate(time)} ${formatTimeOfDay(time)}`)
     return html`<p class="note">${lines.map(formatAsSentence).join(' ')}</p>
-${items.length === 0 ? renderEmptyState('No entry matches', false) : entryTable(items)}${renderForwardOnlyPager(url, next)}`
+${items.length === 0 ? renderEmptyState('No entry matches', false) : entryTable(context, items)}${renderForwardOnlyPager(url, next)}`
   })
   const field = (label: string, name: string, type: 'search' | 'date', placeholder?: string) =>
     html`<label>${label}<input type="${type}" name="${name}" value="${getParam(name)}"${placeholder && html` placeholder="${placeholder}"`}></label>`
-  const main = html`${renderPageHeading('Audit log', 'Every change and every export, including denied and failed ones.')}
+  const main = html`${renderPageHeading('Audit log', 'What operators changed and exported, including denied and failed attempts, and changes of settings and seeds.')}
 <form class="search filters" role="search" aria-label="Filter the audit log">
 ${field('Who', 'who', 'search', 'Name or IP')}${field('Action', 'action', 'search', 'purge')}${field('Target', 'target', 'search', 'hashicorp/aws')}
 <label>Result<select name="result"><option value="">Any</option>${AUDIT_RESULTS.map((value) => html`<option value="${value}"${value === getParam('result') && html` selected`}>${RESULTS[value].word}</option>`)}</select></label>
@@ -56,32 +67,32 @@ ${list}`
   return { title: 'Audit log', tab: 'Audit', main }
 }
 
-function entryTable(lines: readonly AuditLogLine[]): HtmlMarkup {
+function entryTable(context: ConsolePageContext, lines: readonly AuditLogLine[]): HtmlMarkup {
   return renderHtmlTable('Entries of the audit log, the most recent first', lines, [
     { title: 'When', style: 'short', cell: ({ at }) => `${formatDate(at)} ${at.slice(11, 19)}` },
-    {
-      title: 'Who',
-      style: 'signer',
-      cell: ({ who, identity, subject, client }) =>
-        html`${who ?? 'Unknown'} ${identity && html`<small>identity ${identity}, subject ${subject}</small>`} <small>from ${client}</small>`,
-    },
-    { title: 'Action', style: 'short', cell: ({ action }) => action },
-    { title: 'Target', cell: (line) => (line.target || line.signer) && targetCell(line) },
+    { title: 'Who', cell: whoCell },
+    { title: 'What', cell: (line) => whatCell(context, line) },
     {
       title: 'Result',
       style: 'short',
-      cell: ({ result, code, attempts = 1 }) =>
-        html`${renderStatusBadge(RESULTS[result].state, RESULTS[result].word)} ${code && html`<small><code>${code}</code></small>`} ${attempts > 1 && html`<small>${formatCountWithNoun(attempts, 'attempt')}</small>`}`,
+      cell: ({ result, code, failures, attempts = 1 }) =>
+        html`${renderStatusBadge(failures && result === 'done' ? 'warning' : RESULTS[result].state, RESULTS[result].word)} ${code && html`<small><code>${code}</code></small>`} ${failures && html`<small>${formatCountWithNoun(failures, 'item')} failed</small>`} ${attempts > 1 && html`<small>${formatCountWithNoun(attempts, 'attempt')}</small>`}`,
     },
-    { title: 'Request ID', style: 'signer', cell: ({ requestId }) => html`<small><code>${requestId}</code></small>` },
   ])
 }
 
-function targetCell(line: AuditLogLine): HtmlMarkup {
-  const { target, signer, versionCount = 0 } = line
-  const versions = truncateAuditVersions(line).map(
-    (name) => html`<div><small>${renderBreakableName(name)}</small></div>`,
+function whoCell({ who, identity, subject, client }: AuditLogLine): HtmlContent {
+  if (client === LOCAL_AUDIT_CLIENT) return 'The mirror'
+  return html`<span class="name">${renderBreakableName(who ?? 'Unknown')}</span> ${identity && html`<small>identity ${identity}, subject ${subject}</small>`} <small>from ${client}</small>`
+}
+
+function whatCell(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
+  const { action, requestId, part, signer, sha256, versions, versionCount = versions?.length } = line
+  const names = truncateAuditVersions(line).map(
+    (name) => html`<div><small>${renderItemLink(context, name)}</small></div>`,
   )
-  return html`${renderBreakableName(target)} ${signer && html`<small>signed by ${signer}</small>`}
-${versionCount > 0 && html`<details><summary>${formatCountWithNoun(versionCount, 'version')}</summary>${versions}</details>`}`
+  const effect = line.effect && (EFFECTS[line.effect] ?? line.effect)
+  return html`${renderAuditSentence(context, line)}${part && ', continued'} ${signer && html`<small>signed by ${signer}</small>`} ${sha256 && html`<small>SHA-256 <code>${sha256}</code></small>`}
+${versionCount && html`<details${versionCount <= SHOWN_VERSIONS && html` open`}><summary>${[formatCountWithNoun(versionCount, 'version'), effect].join(' ').trim()}</summary>${names}</details>`}
+<small>action ${action}, request <code>${requestId}</code></small>`
 }

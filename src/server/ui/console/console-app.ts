@@ -156,11 +156,9 @@ function addAction(
       show(context, await preview(requireWriteRole(context), await readForm(context))),
     )
   }
-  const audited = createAuditMiddleware({ ...parts, findAction: () => auditName })
+  const audited = createAuditMiddleware(parts.audit, () => ({ action: auditName, target: '' }))
   app.post(`/console/${name}`, parts.limit, audited, async (context) => {
-    const change = { target: '', isChange: true }
-    context.set('change', change)
-    const result = await run(requireWriteRole(context), await readForm(context), change)
+    const result = await run(requireWriteRole(context), await readForm(context), context.var.change)
     return typeof result === 'string' ? sendNoStoreRedirect(context, result) : show(context, result)
   })
 }

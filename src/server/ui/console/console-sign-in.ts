@@ -6,7 +6,6 @@ import { getCookie } from 'hono/cookie'
 import { MirrorError } from '../../../base/errors.ts'
 import { getOidcTokenHolderName } from '../../../base/token-holder.ts'
 import type { BrowserLogin } from '../../access/caller-authenticator.ts'
-import type { AuditLog } from '../../admin/audit-log.ts'
 import { getAuditClientAddress } from '../../admin/audit-middleware.ts'
 import {
   type AdminOperator,
@@ -26,6 +25,7 @@ import {
   setHttpOnlyCookie,
 } from '../../http/requests/single-sign-on.ts'
 import type { AdminApiObserver } from '../../metrics/admin-metrics.ts'
+import type { AuditLog } from '../../operations/audit/audit-log.ts'
 import type { ConsoleSession } from './console-page.ts'
 
 const COOKIE = 'terramirror-console'

@@ -4,6 +4,7 @@ import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
+import type { AuditedChange } from '../../operations/audit/audited-change.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
 import { formatSizeForPage } from '../status-line.ts'
 import {
@@ -32,6 +33,7 @@ interface ItemAction {
     context: ConsolePageContext,
     subject: ConsoleItem,
     form: URLSearchParams,
+    audit: AuditedChange,
   ) => Promise<RenderedConsolePage | string>
 }
 
@@ -44,10 +46,10 @@ const verify: ItemAction = {
     ],
     button: cached.items.length > 0 && 'Verify',
   }),
-  async run({ operations }, { name, kind, version }) {
+  async run({ operations }, { name, kind, version }, _, audit) {
     // The space keeps `aws` from matching `awscc`, and 1.0.1 from matching 1.0.10.
     const prefix = kind === 'module' && version !== undefined ? name : `${name} `
-    return buildConsoleUrl('job', { id: (await operations.verify.start({ prefix, repair: true })).id })
+    return buildConsoleUrl('job', { id: (await operations.verify.start({ prefix, repair: true }, audit)).id })
   },
 }
 
@@ -70,10 +72,11 @@ const refresh: ItemAction = {
       button: 'Refresh',
     }
   },
-  async run(context, { address, version, name }, form) {
+  async run(context, { address, version, name }, form, audit) {
     const request = { address, ...(version && { version }) }
     const { outcome, added, changes } = await context.operations.refresh.refresh(request, {
       accept: form.has('accept'),
+      audit,
     })
     const outcomeMessages = {
       unchanged: 'Nothing has changed.',
@@ -103,12 +106,13 @@ const pin: ItemAction = {
     options: html`<p class="field"><label for="set">Add it to this pin set</label><input type="text" id="set" name="set" value="console" required maxlength="100"></p>`,
     button: 'Pin',
   }),
-  async run(context, { name }, form) {
+  async run(context, { name }, form, audit) {
     const { pins } = context.operations
     const set = PinSetName.safeParse(form.get('set')).data
     if (set === undefined)
       throw createInvalidRequestError(['set: expected lowercase letters, digits, dots, dashes and underscores'])
-    await pins.edit(set, (items) => [...items, name])
+    audit.details.options = { pin: set }
+    await pins.edit(set, (items) => [...items, name], audit)
     return renderActionResultPage(
       `Pinned ${stripDefaultOrigin(context, name)}`,
       [`It is in the set “${set}”.`],
@@ -133,12 +137,13 @@ const unpin: ItemAction = {
       button: 'Unpin',
     }
   },
-  async run(context, { name }) {
+  async run(context, { name }, _, audit) {
     const { pins } = context.operations
     const sets = await findPinSetsContaining(context, name)
+    audit.details.options = { pins: sets.map((set) => set.name) }
     for (const set of sets) {
-      if (set.items.length === 1) await pins.delete(set.name)
-      else await pins.edit(set.name, (items) => items.filter((item) => item !== name))
+      if (set.items.length === 1) await pins.delete(set.name, audit)
+      else await pins.edit(set.name, (items) => items.filter((item) => item !== name), audit)
     }
     return renderActionResultPage(
       `Unpinned ${stripDefaultOrigin(context, name)}`,
@@ -174,9 +179,9 @@ const purge: ItemAction = {
       isDangerous: true,
     }
   },
-  async run(context, { kind, address, version, name }, form) {
+  async run(context, { kind, address, version, name }, form, audit) {
     const { repositories, purge } = context.operations
-    const options = { forget: form.has('forget') }
+    const options = { forget: form.has('forget'), audit }
     const { removed, pinned, bytes } = await (kind === 'repository'
       ? repositories.purge(parseRepositoryFromGitSource(address), options)
       : purge.purge({ ...parseFullItemAddress(address), version }, options))
@@ -212,8 +217,11 @@ export const CONSOLE_ITEM_ACTIONS = Object.fromEntries(
       },
       async run(context, form, change) {
         const subject = await readConsoleItemFromForm(context, form)
-        change.target = subject.name
-        return await run(context, subject, form)
+        await change.begin(subject.name, {
+          accept: form.has('accept') || undefined,
+          forget: form.has('forget') || undefined,
+        })
+        return await run(context, subject, form, change)
       },
     },
   ]),

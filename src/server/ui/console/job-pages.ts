@@ -121,7 +121,7 @@ ${notCovered(job)}</div>
 export const cancelJobConsoleAction: ConsoleAction = {
   auditName: 'cancelJob',
   async run({ operations }, form, change) {
-    change.target = jobIdIn(form)
+    await change.begin(jobIdIn(form))
     return buildConsoleUrl('job', { id: (await operations.jobs.cancel(change.target)).id })
   },
 }

@@ -64,8 +64,10 @@ export const warmCacheConsoleAction: ConsoleAction = {
     })
   },
   async run({ operations }, form, change) {
-    const { id } = await operations.warm.start(readRequest(form))
-    change.target = `pasted text: job ${id}`
+    const request = readRequest(form)
+    await change.begin('pasted text', { platforms: request.platforms })
+    const { id } = await operations.warm.start(request, change)
+    change.target += `: job ${id}`
     return buildConsoleUrl('job', { id })
   },
 }

@@ -157,7 +157,7 @@ describe.runIf(findGitHttpBackend())('purge --unpinned on a sealed mirror', () =
     paused.resume()
     await expect
       .poll(paused.audited)
-      .toMatchObject([{ result: 'done', versions: [`${REGISTRY_HOST}/acme/alpha 1.0.0`] }])
+      .toMatchObject([{ result: 'failed', code: 'INTERRUPTED', versions: [`${REGISTRY_HOST}/acme/alpha 1.0.0`] }])
     expect(await cached(paused.mirror)).toEqual(ALL.filter((item) => item !== ALPHA))
   })
 

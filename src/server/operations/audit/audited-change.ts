@@ -1,0 +1,133 @@
+import { randomUUID } from 'node:crypto'
+import type { z } from 'zod'
+import { AuditLogLine, LOCAL_AUDIT_CLIENT } from '../../../admin-api/audit.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import { stripPlatformFromName } from '../../cache/inventory/import-times.ts'
+import type { ReadonlyJobItem } from '../jobs/job.ts'
+import { isJobItemSuccessful } from '../jobs/job-items.ts'
+import { AUDIT_INTERRUPTED, type AuditEntry, type AuditLog } from './audit-log.ts'
+
+const VERSIONS_PER_ENTRY = 200
+
+/** Who requested an operation. A job stores it, for the entry about its end. */
+export const AuditCaller = AuditLogLine.pick({
+  who: true,
+  identity: true,
+  subject: true,
+  client: true,
+  requestId: true,
+})
+export type AuditCaller = z.infer<typeof AuditCaller>
+
+/** What happened to a version. `forgotten`: removed with its checksums. `unfinished`: work on it was cut short. */
+export type AuditEffect =
+  | 'added'
+  | 'replaced'
+  | 'removed'
+  | 'forgotten'
+  | 'unfinished'
+  | 'exported'
+  | 'pinned'
+  | 'unpinned'
+  | 'repaired'
+  | 'damaged'
+
+/** Where an operation reports each effect as soon as it has happened, so that a later failure cannot hide it. */
+export type AuditEffects = Pick<AuditedChange, 'note'>
+
+type Outcome = Pick<AuditEntry, 'result' | 'code'>
+type Options = Readonly<Record<string, NonNullable<AuditEntry['options']>[string] | undefined>>
+
+/** The audit entry of one operation, while that runs. Whoever creates it must call `end`. */
+export class AuditedChange {
+  readonly caller: AuditCaller
+  /** A human-readable name of the affected item, job or pin set. */
+  target = ''
+  readonly details: Pick<AuditEntry, 'options' | 'job' | 'signer' | 'sha256' | 'failures'> = {}
+  readonly #log: AuditLog
+  #action: string | undefined
+  readonly #effects = new Map<AuditEffect, Set<string>>()
+  readonly #ended = Promise.withResolvers<void>()
+  #begun: Promise<void> | undefined
+
+  /** Without an action, it writes nothing. Without a caller, the mirror itself acts. */
+  constructor(log: AuditLog, action: string | undefined, caller?: AuditCaller) {
+    this.#log = log
+    this.#action = action
+    this.caller = caller ?? { who: null, client: LOCAL_AUDIT_CLIENT, requestId: randomUUID() }
+  }
+
+  /** Call it before the first effect. From then on, even a crash leaves an entry. `options` must have no secrets. */
+  async begin(target: string, options: Options = {}): Promise<void> {
+    this.target = target
+    const given = Object.entries(options).flatMap(([name, value = '']) => (`${value}` === '' ? [] : [[name, value]]))
+    if (given.length > 0) this.details.options = Object.fromEntries(given)
+    if (this.#action === undefined) return
+    this.#begun = this.#log.begin(
+      { ...this.caller, action: this.#action, target, ...this.details },
+      { ended: this.#ended.promise, interrupt: () => this.end(AUDIT_INTERRUPTED).catch(() => undefined) },
+    )
+    await this.#begun
+  }
+
+  /** Takes the names of items. The entry has their versions, without platforms. */
+  note(effect: AuditEffect, names: Iterable<string>): void {
+    const versions = this.#effects.get(effect) ?? new Set()
+    for (const name of names) versions.add(stripPlatformFromName(name))
+    if (versions.size > 0) this.#effects.set(effect, versions)
+  }
+
+  countFailures(items: readonly Pick<ReadonlyJobItem, 'outcome'>[]): void {
+    const failures = items.filter((item) => item.outcome !== null && !isJobItemSuccessful(item)).length
+    if (failures > 0) this.details.failures = failures
+  }
+
+  /** Writes no entry after all, as for a dry run. Only before `begin`. */
+  discard(): void {
+    this.#action = undefined
+  }
+
+  /**
+   * Writes the entry, and further ones for more versions or other effects. Only the first call counts.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
+   */
+  async end(outcome: Outcome): Promise<void> {
+    const action = this.#action
+    if (action === undefined) return
+    this.#action = undefined
+    const { requestId, ...caller } = this.caller
+    const [first, ...more] = this.#listVersions()
+    const entries = [first, ...more.map((versions, index) => ({ ...versions, part: index + 2 }))].map((versions) => {
+      return { ...caller, action, target: this.target, ...outcome, requestId, ...this.details, ...versions }
+    })
+    await this.#begun
+    await this.#log.record(entries, this.#begun && requestId).finally(this.#ended.resolve)
+  }
+
+  /** Begins, and ends with the outcome of `work`, which does not depend on whether the log can be written. */
+  async run<T>(target: string, work: () => Promise<T>): Promise<T> {
+    await this.begin(target)
+    try {
+      const result = await work()
+      await this.end({ result: 'done' }).catch(() => undefined)
+      return result
+    } catch (error) {
+      await this.end({ result: 'failed', code: toAuditCode(error) }).catch(() => undefined)
+      throw error
+    }
+  }
+
+  *#listVersions(): Generator<Pick<AuditEntry, 'effect' | 'versions' | 'versionCount'>> {
+    for (const [effect, [...versions]] of this.#effects) {
+      for (let start = 0; start < versions.length; start += VERSIONS_PER_ENTRY) {
+        const total = start === 0 && { versionCount: versions.length }
+        yield { effect, versions: versions.slice(start, start + VERSIONS_PER_ENTRY), ...total }
+      }
+    }
+  }
+}
+
+/** The `code` of an entry for any error. */
+export function toAuditCode(error: unknown): string {
+  return isMirrorError(error) ? error.code : 'UNEXPECTED'
+}

@@ -1,0 +1,89 @@
+import { html } from 'hono/html'
+import type { AuditLogLine } from '../../../admin-api/audit.ts'
+import { pluralize } from '../../../base/plural.ts'
+import type { HtmlMarkup } from '../code-block.ts'
+import type { HtmlContent } from '../elements.ts'
+import { formatSizeForPage } from '../status-line.ts'
+import { buildConsoleUrl, type ConsolePageContext, renderItemLink } from './console-page.ts'
+
+/** How a sentence starts if the operation is done, and after "Tried to". The first prefix of an action counts. */
+const VERBS: readonly (readonly [action: string, done: string, tried: string])[] = [
+  ['authenticate', '', 'sign in without a valid token'],
+  ['cancelJob', 'Cancelled', 'cancel'],
+  ['clearWanted', 'Cleared', 'clear'],
+  ['configure', 'Changed the settings', ''],
+  ['export', 'Exported', 'export'],
+  ['importSeed', 'Imported the seed file', 'import the seed file'],
+  ['import', 'Imported', 'import'],
+  ['pin', 'Pinned', 'pin'],
+  ['publish', 'Published', 'publish'],
+  ['purge', 'Purged', 'purge'],
+  ['refresh', 'Refreshed', 'refresh'],
+  ['unpin', 'Unpinned', 'unpin'],
+  ['unpublish', 'Unpublished', 'unpublish'],
+  ['verifyEnded', 'Finished verifying', 'verify'],
+  ['verify', 'Started verifying', 'start verifying'],
+  ['warmEnded', 'Finished warming', 'warm'],
+  ['warm', 'Started warming', 'start warming'],
+]
+/** What an option says if it is set. Defaults are left out. */
+const OPTIONS: Readonly<Record<string, (value: string) => HtmlContent>> = {
+  accept: () => 'accepting changed files',
+  after: () => 'without what an earlier export has',
+  cause: (cause) => `at a ${cause}`,
+  force: () => 'with force',
+  forget: () => 'including the checksums',
+  layout: (layout) => layout === 'mirror' && 'as a providers mirror directory',
+  pin: (name) => html`for ${renderPinSet(name)}`,
+  pins: (name) => html`from ${renderPinSet(name)}`,
+  platforms: (platforms) => `for ${platforms === '*' ? 'all platforms' : platforms}`,
+  prefix: (prefix) => `whose names start with ${prefix}`,
+  scope: (scope) => scope === 'replica' && 'of this replica only',
+  since: (time) => `cached since ${time}`,
+  strict: () => 'in strict mode',
+  upgradeFrom: (version) => `with the upgrade from ${version}`,
+}
+/** The target of a request that was rejected before it was read is its path. */
+const ROUTE =
+  /^(?:packages|modules|pins|jobs)\/|^(?:warm|verify|refresh|purge|repositories|(?:im|ex)port\S*|(?:un)?publish)$/
+
+/** Says what an entry records. It reads the target, because entries of older releases have nothing else. */
+export function renderAuditSentence(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
+  const { action, result } = line
+  const [, done, tried] = VERBS.find(([prefix]) => action.startsWith(prefix)) ?? [action, action, action]
+  const [, rest = '', query, job = line.job] =
+    /^(.*?)(?: with (forget|\w+=\S*))?(?:: (?:at the end of )?job (\S+))?$/s.exec(line.target) ?? []
+  const options = line.options ?? Object.fromEntries(new URLSearchParams(query === 'forget' ? 'forget=true' : query))
+  const phrases = Object.entries(options).flatMap(([name, value]) => {
+    const phrase = value && Object.hasOwn(OPTIONS, name) && OPTIONS[name]?.([value].flat().join(', '))
+    return phrase ? [html`, ${phrase}`] : []
+  })
+  const verb = result !== 'done' ? `Tried to ${tried}` : action === 'pin' && job ? 'Asked to pin' : done
+  return html`${verb} ${renderObject(context, line, rest)}${phrases}${job && html` (${renderJob(job)})`}`
+}
+
+function renderObject(context: ConsolePageContext, { action, result }: AuditLogLine, target: string): HtmlContent {
+  const name = result === 'done' ? target : target.replace(ROUTE, '')
+  if (action === 'clearWanted')
+    return /^wanted: ./.test(target) ? `${target.slice(8)} from the wanted list` : 'the wanted list'
+  if (name === '' || action === 'configure' || action === 'importSeed') return name
+  if (action === 'cancelJob') return renderJob(name)
+  if (/pin$/.test(action) && !name.includes('/')) return renderPinSet(name)
+  if (name === target && /^\S+\/\S+\/\S+(?: \S+){0,2}$/.test(name)) return renderItemLink(context, name)
+  return name
+    .replace(/\b1 (provider|module|item|(?:lock )?file)s\b/g, '1 $1')
+    .replace(
+      /: (\d+) items?, (\d+) bytes$/,
+      (_, items, bytes) => ` (${pluralize(Number(items), 'item')}, ${formatSizeForPage(Number(bytes))})`,
+    )
+}
+
+function renderJob(id: string): HtmlMarkup {
+  return html`<a class="short" href="${buildConsoleUrl('job', { id })}">job ${id}</a>`
+}
+
+function renderPinSet(name: string): HtmlMarkup {
+  return name.includes(', ')
+    ? html`the sets ${name}`
+    : html`the set <a href="${buildConsoleUrl('pin-set', { name })}">${name}</a>`
+}
