@@ -163,10 +163,11 @@ test('after random operations, some interrupted, a search finds each version tha
     if (name === 'killed import')
       return expect(await findNew('')).toMatchObject([{ action: 'import', code: 'INTERRUPTED' }])
     for (const version of new Set([...before.keys(), ...after.keys()])) {
-      const effects = (await findNew(`target=${version}`))
+      const effects = (await findNew(`target=${encodeURIComponent(version)}`))
         .filter((line) => line.versions?.includes(version))
         .map((line) => line.effect)
-      const effect = !before.has(version) ? 'added' : !after.has(version) ? 'removed' : 'replaced'
+      // A replaced archive is removed, and downloaded when it is next needed.
+      const effect = name === 'accept' ? 'replaced' : after.has(version) ? 'added' : 'removed'
       if (before.get(version) === after.get(version)) {
         expect(
           effects.filter((each) => each !== 'unfinished'),
