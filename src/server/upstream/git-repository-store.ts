@@ -41,6 +41,8 @@ export interface RepositoryUpdateResult {
   readonly ahead?: readonly string[]
   /** True if neither the copy nor its remote has a pinned commit. */
   readonly lacksPinned?: boolean
+  /** True if the remote is another mirror, which marked its refs as stale. */
+  readonly isStale?: boolean
 }
 
 /** All branches and tags of a repository as one file. Unlike a directory, it cannot carry configuration or hooks. */

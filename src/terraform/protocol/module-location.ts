@@ -25,6 +25,8 @@ export interface ModuleDownloadLocation {
    * the files. See `findTerraformGetLocation`.
    */
   readonly isArchive: boolean
+  /** Set if another mirror marked the location as stale. */
+  readonly isStale?: boolean
 }
 
 /**

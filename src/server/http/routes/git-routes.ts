@@ -119,13 +119,15 @@ async function sendUploadPack(
       getCallerAccessView(context),
       address,
       { body, protocol, signal },
-      async (chunks) => {
+      async (chunks, isStale) => {
+        // Only the first request of a clone has an outcome in the log and the statistics.
+        const outcome = logContext.outcome ?? (isStale ? 'stale' : undefined)
         // On timeout, Node closes the connection. It restores the usual timeout for the next request.
         outgoing.setTimeout(maxStallMs)
         outgoing.writeHead(200, {
           'Content-Type': `application/x-git-upload-pack-${body === undefined ? 'advertisement' : 'result'}`,
           'Cache-Control': getCacheControlHeader(context, 'document'),
-          ...(logContext.outcome === undefined ? {} : { 'Terramirror-Cache': logContext.outcome }),
+          ...(outcome && { 'Terramirror-Cache': outcome }),
         })
         if (body === undefined && protocol !== 'version=2') outgoing.write('001e# service=git-upload-pack\n0000')
         for await (const chunk of chunks) {

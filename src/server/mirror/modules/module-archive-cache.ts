@@ -121,10 +121,11 @@ export class ModuleArchiveCache {
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ServedModuleArchiveLocation>> {
     const found = await this.#getOrJoin(id, context, { untilDelayed: true })
-    if ('value' in found) return found
+    const outcome = this.#parts.fetcher.isStaleCopyOfMirror(id) ? 'stale' : found.outcome
+    if ('value' in found) return { ...found, outcome }
     const { subfolder } = found.progress
     if (subfolder === undefined) throw pendingError(id, this.#parts)
-    return { value: { subfolder, digest: undefined }, outcome: found.outcome }
+    return { value: { subfolder, digest: undefined }, outcome }
   }
 
   /**

@@ -68,6 +68,8 @@ export class ModuleFetcher {
   readonly #moved = new LRUCache<string, { readonly at: number; readonly offered: string }>({ max: 1_000 })
   /** The digest of the parent's archive that each version was last compared with. */
   readonly #compared = new LRUCache<string, string>({ max: 1_000 })
+  /** Versions whose last location came from another mirror, which marked it as stale. */
+  readonly #markedStale = new LRUCache<string, true>({ max: 1_000 })
   readonly #limits = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
 
   constructor(parts: ModuleFetcherParts) {
@@ -226,6 +228,12 @@ export class ModuleFetcher {
     return this.#moved.peek(formatModuleVersionId(id))
   }
 
+  /** True if the mirror that a version came from could not refresh it, or has other files by now. */
+  isStaleCopyOfMirror(id: ModuleVersionId): boolean {
+    const name = formatModuleVersionId(id)
+    return this.#markedStale.has(name) || (this.#compared.has(name) && this.#moved.has(name))
+  }
+
   async #observe(id: ModuleVersionId, { state }: ModuleRecord, cause?: 'withdrawn' | 'replaced'): Promise<void> {
     await this.#parts.onlyCopies?.observeFiles(formatModuleVersionId(id), [state], cause)
   }
@@ -237,9 +245,12 @@ export class ModuleFetcher {
   }
 
   async #locate(id: ModuleVersionId, spelling: string, request: ModuleFetchRequest): Promise<ModuleDownloadLocation> {
-    return await this.#withTimeout(this.#parts.freshness().deadlineMs, { id, request }, (upstreamRequest) =>
+    const location = await this.#withTimeout(this.#parts.freshness().deadlineMs, { id, request }, (upstreamRequest) =>
       this.#upstream(id).locate(id.address, spelling, upstreamRequest),
     )
+    if (location.isStale) this.#markedStale.set(formatModuleVersionId(id), true)
+    else this.#markedStale.delete(formatModuleVersionId(id))
+    return location
   }
 
   /** The limit is for each origin, so that one that hangs does not delay the modules of others. */

@@ -41,13 +41,13 @@ export class ModuleRefChecker {
     cached: ModuleRecord,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<CachedModuleSnapshot>> {
-    const { freshness, sources, now } = this.#parts
+    const { fetcher, freshness, sources, now } = this.#parts
     const { hostname } = id.address
     const { revision } = cached.state
     const hit = { value: cached.state, outcome: 'hit' } as const
-    if ((revision.kind === 'archive' && !sources.parentOf?.(hostname)) || sources.isSealed(hostname)) return hit
+    const isFinal = revision.kind === 'archive' && !sources.parentOf?.(hostname) && !fetcher.isStaleCopyOfMirror(id)
+    if (isFinal || sources.isSealed(hostname)) return hit
     const name = formatModuleVersionId(id)
-    const earlier = this.#revalidator.getLastFailure(name)?.error
     const known = { value: cached, at: this.#confirmedAt.get(name) ?? 0 }
     const check = createDeadlineBoundRevalidation(context, toAwaitedItem(name, id.address, this.#parts), (abandoned) =>
       this.#check(id, cached, { hops: context.hops, abandoned }),
@@ -57,8 +57,7 @@ export class ModuleRefChecker {
     checking.catch(() => undefined)
     if (revision.kind === 'archive' || !revision.moving) return hit
     const { value, reason } = await checking
-    // During the backoff after a failure, the result counts as a hit.
-    if (reason !== undefined && reason !== earlier) return { ...hit, outcome: 'stale', reason }
+    if (reason !== undefined) return { ...hit, outcome: 'stale', reason }
     return value.state === cached.state ? hit : { value: value.state, outcome: 'miss' }
   }
 

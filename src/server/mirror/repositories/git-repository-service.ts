@@ -43,6 +43,8 @@ export class GitRepositoryService {
   readonly #unresponsiveAt = new LRUCache<string, number>({ max: 1_000 })
   /** When a repository was last updated in vain for a commit that a client wanted. */
   readonly #missed = new LRUCache<string, number>({ max: 10_000 })
+  /** Repositories whose running update has taken longer than clients wait. */
+  readonly #overdue = new Set<string>()
 
   constructor(parts: RepositoryParts) {
     this.#parts = parts
@@ -72,21 +74,22 @@ export class GitRepositoryService {
   }
 
   /**
-   * Serves a request of git's protocol with `send`.
+   * Serves a request of git's protocol with `sendMarked`.
    * @throws the same errors as `refresh`, with `MODULE_NOT_FOUND` also for a missing commit; `ORIGIN_NOT_ALLOWED` if
-   *   the repository was renamed to an address that the caller may not use; `OVERLOADED`; any error from `send`
+   *   the repository was renamed to an address that the caller may not use; `OVERLOADED`; any error from `sendMarked`
    */
   async serveUploadPack(
     view: CallerAccessView,
     address: RepositoryAddress,
     request: UploadPackRequest,
-    send: Send,
+    sendMarked: (response: AsyncIterable<Uint8Array>, isStale?: boolean) => Promise<void>,
   ): Promise<void> {
     const { space, gitStore, source } = this.#parts
     const { body, signal } = request
     await space.use(address, async () => {
       if (source.assertOffered || !(await gitStore.has(address))) await this.#refresh(address)
       if (body !== undefined) await this.#refreshRefs(address, findRequestedPullRequestRefs(body))
+      const send: Send = (response) => sendMarked(response, this.#isStale(address))
       await this.#assertNewNameVisible(view, address)
       // Refs are quick, and do not wait for packs.
       const isPack = body !== undefined && requestsPackfile(body)
@@ -111,11 +114,18 @@ export class GitRepositoryService {
     if (renamedTo && !filter?.allowsRepository(renamedTo)) throw repositoryNotServedError(address)
   }
 
+  /** Also true between retries, and while an update that clients no longer wait for is still running. */
+  #isStale(address: RepositoryAddress): boolean {
+    const { updates, sources } = this.#parts
+    const isBehind = this.#overdue.has(formatRepositoryAddress(address)) || updates.last(address)?.isStale === true
+    return isBehind && sources.canFetch(address.host)
+  }
+
   async #refresh(address: RepositoryAddress, revalidate = false): Promise<CacheOutcome> {
     const { source, updates } = this.#parts
     const outcome = await this.#updateIfDue(address, revalidate)
     await source.assertOffered?.(address, updates.last(address)?.failure, outcome === 'stale')
-    return outcome
+    return this.#isStale(address) ? 'stale' : outcome
   }
 
   async #updateIfDue(address: RepositoryAddress, revalidate: boolean): Promise<CacheOutcome> {
@@ -132,7 +142,7 @@ export class GitRepositoryService {
     if (isUpdateFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
     const { done, joined, ageMs } = updates.join(address)
     if (isCached) {
-      if (!(await this.#waitForUpdate(done, address.host, ageMs))) {
+      if (!(await this.#waitOrMarkOverdue(done, address, ageMs))) {
         this.#unresponsiveAt.set(address.host, now())
         return 'stale'
       }
@@ -151,7 +161,15 @@ export class GitRepositoryService {
     if (refs.length === 0 || !sources.canFetch(address.host)) return
     const first = updates.join(address, refs)
     const done = first.joined ? first.done.then(() => updates.join(address, refs).done) : first.done
-    await this.#waitForUpdate(done, address.host)
+    await this.#waitOrMarkOverdue(done, address)
+  }
+
+  async #waitOrMarkOverdue(done: Promise<unknown>, address: RepositoryAddress, ageMs = 0): Promise<boolean> {
+    if (await this.#waitForUpdate(done, address.host, ageMs)) return true
+    const name = formatRepositoryAddress(address)
+    this.#overdue.add(name)
+    void Promise.allSettled([done]).then(() => this.#overdue.delete(name))
+    return false
   }
 
   #getFreshMs(failure: MirrorError | undefined): number {
@@ -159,7 +177,7 @@ export class GitRepositoryService {
   }
 
   /** True if the update, which is `ageMs` old, ends in time. The requests of a clone share the short wait. */
-  async #waitForUpdate(done: Promise<unknown>, host: string, ageMs = 0): Promise<boolean> {
+  async #waitForUpdate(done: Promise<unknown>, host: string, ageMs: number): Promise<boolean> {
     const { sources, now } = this.#parts
     const parent = sources.parentOf?.(host)
     if (parent) return parent.waitFor(done, { ageMs, graceMs: parent.isHanging ? 0 : SHORT_GRACE_MS, maxMs: GRACE_MS })

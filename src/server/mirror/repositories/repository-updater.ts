@@ -44,6 +44,8 @@ export interface LastRepositoryUpdate {
   readonly moved: readonly MovedTag[]
   readonly overruled: readonly string[]
   readonly failure?: MirrorError | undefined
+  /** The update failed, or it came from a mirror whose own copy is stale. */
+  readonly isStale?: boolean | undefined
 }
 
 /** Everything that changes cached repositories. The changes of one repository run one after another. */
@@ -180,13 +182,18 @@ export class RepositoryUpdater {
       const before = this.last(address) ?? { at: 0, moved: [], overruled: [] }
       try {
         const updated = await run().finally(() => space.measure(address))
-        this.#last.set(name, { at: now(), moved: updated.moved, overruled: updated.overruled })
+        this.#last.set(name, {
+          at: now(),
+          moved: updated.moved,
+          overruled: updated.overruled,
+          isStale: updated.isStale,
+        })
         this.#report(name, updated, before)
         this.#repack(address)
         return updated
       } catch (error) {
         const failure = isMirrorError(error) ? error : undefined
-        this.#last.set(name, { ...before, at: now(), failure })
+        this.#last.set(name, { ...before, at: now(), failure, isStale: true })
         if (!this.#stop.aborted && !failure?.is('NOT_CACHED'))
           log.warn({ repository: name, err: error }, 'could not update a git repository')
         throw error

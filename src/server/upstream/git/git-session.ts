@@ -56,16 +56,17 @@ export interface GitCommandRunner {
   readonly directory: string
   /**
    * Runs a command in the bare repository `cwd`, or without a repository in the directory. Returns its output.
+   * `env` adds variables.
    * @throws GitFailed; the reason of the signal
    */
-  run(args: readonly string[], options?: Partial<Omit<GitCommandOptions, 'env' | 'signal'>>): Promise<string>
+  run(args: readonly string[], options?: Partial<Omit<GitCommandOptions, 'signal'>>): Promise<string>
 }
 
 /** The runner can reach whatever `env` allows. */
 export function createGitCommandRunner(directory: string, env: GitEnvironment, signal: AbortSignal): GitCommandRunner {
-  const run: GitCommandRunner['run'] = async (args, { cwd, ...options } = {}) => {
+  const run: GitCommandRunner['run'] = async (args, { cwd, env: added, ...options } = {}) => {
     const context = cwd === undefined ? { cwd: directory, env } : getBareRepositoryCwdAndEnv(cwd, env)
-    return String(await runGit(args, { ...context, signal, ...options }))
+    return String(await runGit(args, { ...context, env: { ...context.env, ...added }, signal, ...options }))
   }
   return { directory, run }
 }

@@ -80,7 +80,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     // Clients resolve relative locations against the URL they requested, not the one it redirected to.
     const endpoint = new URL(path, await this.#moduleBase(address, request))
     const location = parseModuleLocation({ status, header, body, endpoint })
-    return await this.#options.sources.follow(location, request)
+    return { ...(await this.#options.sources.follow(location, request)), ...(response.isStale && { isStale: true }) }
   }
 
   open(location: ModuleDownloadLocation, request: UpstreamRequestContext): Promise<ModuleFileTree> {

@@ -144,7 +144,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
     return await getGitFetcher(address.host)
       .connect(guessGitSourceForRepository(address, base), signal, async (git) => {
         const seenAt = Date.now()
-        const { url, listing } = await listOriginRefs(git, address, { ...options, base, mayFollowRename })
+        const { url, listing, isStale } = await listOriginRefs(git, address, { ...options, base, mayFollowRename })
         // Git takes some error pages with status 200 for an empty repository.
         if (listing === '' && (await this.has(address)) && (await runGitShowRef(git, copy)) !== '')
           throw invalidUpstreamResponseError(
@@ -152,7 +152,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
             'it no longer lists any ref, so it may be an error page; if the repository was emptied, purge it',
           )
         const remote = { git, url, lost, refs: parseBranchesAndTags(listing), pinned: getPinnedCommits(address) }
-        const updated = await this.#cloneOrUpdate(address, remote, options)
+        const updated = { ...(await this.#cloneOrUpdate(address, remote, options)), isStale }
         await writeRefsFetchTime(copy, seenAt)
         if (wanted.length === 0) return updated
         return await this.#addOffBranchCommits(updated, remote, copy, {
@@ -350,7 +350,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
 }
 
 /** The paths of all bare repositories below a directory. */
-async function findRepositories(directory: string, below = ''): Promise<string[]> {
+export async function findRepositories(directory: string, below = ''): Promise<string[]> {
   const entries = await readdir(join(directory, below), { withFileTypes: true }).catch(() => [])
   const found = entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(below, name))
   const nested = found.map((path) => (path.endsWith('.git') ? [path] : findRepositories(directory, path)))

@@ -1,3 +1,5 @@
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { GitModuleSource } from '../../../terraform/protocol/module-source.ts'
 import {
@@ -21,6 +23,8 @@ export interface ListOriginRefsOptions extends Pick<RepositoryUpdateOptions, 'on
 interface Listed {
   readonly url: URL
   readonly listing: string
+  /** See `RepositoryUpdateResult.isStale`. */
+  readonly isStale: boolean
 }
 
 /** Where a repository most likely is. Azure DevOps rejects `.git` after a name, and has no `_git/` in its ssh paths. */
@@ -61,8 +65,12 @@ async function listRemote(git: GitCommandRunner, url: URL): Promise<Listed> {
   const onStderr = (stderr: string): void => {
     messages = stderr
   }
-  const listing = await git.run(['ls-remote', '--symref', '--', url.href], { onStderr })
-  return { url: new URL(/redirecting to (\S+)/.exec(messages)?.[1] ?? url), listing }
+  // Git shows response headers only in its trace.
+  const trace = join(git.directory, 'headers')
+  const env = { GIT_TRACE_CURL: trace, GIT_TRACE_CURL_NO_DATA: '1' }
+  const listing = await git.run(['ls-remote', '--symref', '--', url.href], { onStderr, env })
+  const isStale = /Recv header: terramirror-cache: stale/i.test(await readFile(trace, 'utf8').catch(() => ''))
+  return { url: new URL(/redirecting to (\S+)/.exec(messages)?.[1] ?? url), listing, isStale }
 }
 
 /** The repository that a URL of the origin stands for. */

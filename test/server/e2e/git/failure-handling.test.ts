@@ -247,6 +247,30 @@ describe.skipIf(!ready)('git failures and edge cases', () => {
     )
   })
 
+  test('every response is marked as stale while a repository cannot be updated, also between retries', async () => {
+    await using plain = await testbed.start({ listen: { port: 0, tls: 'off' } })
+    await testbed.publish('behind')
+    await testbed.clone(plain, 'behind')
+    const base = `${plain.url}git/${REGISTRY_HOST}/git/acme/behind.git`
+    const mark = async (path: string, init?: RequestInit) => {
+      const response = await fetch(`${base}/${path}`, { ...init, headers: { 'git-protocol': 'version=2' } })
+      await response.arrayBuffer()
+      return response.headers.get('terramirror-cache')
+    }
+    const refs = () => mark('info/refs?service=git-upload-pack')
+    const list = () => mark('git-upload-pack', { method: 'POST', body: '0014command=ls-refs\n0000' })
+    const page = { status: 200, body: '<html>', contentType: 'text/html' }
+    for (const fault of [{ status: 401 }, { status: 404 }, { status: 503 }, { drop: true }, page] as const) {
+      {
+        using _broken = testbed.origin.fault({ kind: 'git' }, fault)
+        testbed.expire()
+        expect([await refs(), await refs(), await list()], JSON.stringify(fault)).toEqual(['stale', 'stale', 'stale'])
+      }
+      testbed.expire()
+      expect([await refs(), await list()]).toEqual(['hit', null])
+    }
+  })
+
   test('a clone that fills the disk fails with 507 and leaves no files', async (context) => {
     await using disk = await mountSmallDisk()
     prefers('permission to mount a tmpfs', disk !== undefined)

@@ -221,11 +221,11 @@ describe.skipIf(!ready)('a cached module', () => {
     expireCachedMetadata()
     {
       using _away = origin.fault({ kind: 'git' }, { status: 503 })
-      const stale = await requestModuleDownload(mirror, module, '1.0.0')
-      expect([stale.headers['terramirror-cache'], parseServedLocation(stale, module, '1.0.0')]).toEqual([
-        'stale',
-        first,
-      ])
+      for (const when of ['at the failure', 'between retries']) {
+        const stale = await requestModuleDownload(mirror, module, '1.0.0')
+        const served = [stale.headers['terramirror-cache'], parseServedLocation(stale, module, '1.0.0')]
+        expect(served, when).toEqual(['stale', first])
+      }
     }
     expireCachedMetadata()
     await expect.poll(() => requestLocation(module)).not.toEqual(first)

@@ -454,6 +454,26 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     expect(gunzipSync(archive.body).toString()).toContain('# slow')
   })
 
+  test('marks a repository and a module as stale while its parent cannot refresh them, or has a newer commit', async () => {
+    const { sidecar } = await startPair()
+    const repository = await testbed.publish('followed')
+    const location = `${getGitItemName('followed')}.git?ref=main`
+    testbed.origin.publishModule({ module: 'acme/followed/aws', version: '1.0.0', location })
+    const paths = [refsOf('followed'), `/v1/modules/${SHARED_REGISTRY_HOST}/acme/followed/aws/1.0.0/download`]
+    const marks = () => {
+      testbed.expire(3_600_000)
+      return Promise.all(paths.map(async (path) => (await sidecar.request(path)).headers['terramirror-cache']))
+    }
+    expect(await marks()).toEqual(['miss', 'miss'])
+    {
+      using _expired = testbed.origin.fault({ kind: 'git' }, { status: 401 })
+      await expect.poll(marks).toEqual(['stale', 'stale'])
+    }
+    await expect.poll(marks).toEqual(['hit', 'hit'])
+    await repository.commit({ 'main.tf': '# two' })
+    await expect.poll(marks).toEqual(['hit', 'stale'])
+  })
+
   test('tracks new commits on a pull request ref through its parent', async () => {
     const { sidecar } = await startPair()
     const repository = await testbed.publish('reviewed')

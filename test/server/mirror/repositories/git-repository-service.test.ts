@@ -14,6 +14,7 @@ function createRepositories(respond: () => AsyncIterable<Uint8Array>): GitReposi
     gitStore: { has: async () => true, serveUploadPack: async () => respond() },
     space: { use: (_: unknown, work: () => unknown) => work() },
     source: { isLive: false },
+    updates: { last: () => undefined },
     isAllowed: () => true,
   })
   return new GitRepositoryService(parts)
@@ -37,6 +38,29 @@ it('git clients that stop reading their packs do not block other clients', async
   expect(read).toEqual(['000dpackfile\n', '0011\x01PACK12345678'])
   stopped.resolve()
   await Promise.all(stuck)
+})
+
+it('responses are stale for as long as an update outlasts the wait of clients', async () => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const update = Promise.withResolvers<void>()
+  const repositories = new GitRepositoryService(
+    stubOf<RepositoryParts>({
+      gitStore: { has: async () => true, serveUploadPack: async () => [] },
+      space: { use: (_: unknown, work: () => unknown) => work(), touch: () => undefined },
+      usage: { touch: () => undefined },
+      source: {},
+      sources: { canFetch: () => true },
+      updates: { last: () => undefined, join: () => ({ done: update.promise, ageMs: 0 }) },
+      now: Date.now,
+    }),
+  )
+  const send = vi.fn()
+  const outcome = repositories.refresh(address)
+  await vi.advanceTimersByTimeAsync(15_000)
+  await repositories.serveUploadPack(unrestrictedView, address, request, send)
+  update.resolve()
+  expect([await outcome, send.mock.lastCall?.[1], await repositories.refresh(address)]).toEqual(['stale', true, 'hit'])
 })
 
 it('at most eight git packs are built concurrently', async () => {
