@@ -186,7 +186,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
       {
         name: 'bad signature',
         files: () => providers({ forged: '1.0.0' }),
-        says: /acme\/forged.*SIGNATURE_INVALID.*request \S+/,
+        says: /acme\/forged.*SIGNATURE_INVALID.*request \S+, required by main\.tf:3$/,
         code: 'SIGNATURE_INVALID',
       },
       {
@@ -204,7 +204,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
       {
         name: 'archive host down',
         files: () => providers({ stuck: '1.0.0' }),
-        says: /Rejected: .*503.*request \S+/,
+        says: /Rejected: .*503.*request \S+, required by main\.tf:3$/,
         code: 'UPSTREAM_STATUS',
       },
       {
@@ -231,6 +231,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
         const failed = await run(job, files?.() ?? providers({ widget: '1.0.0' }), init, { env })
         expect(failed.code).toBe(1)
         expect(ownOutput(failed)).toMatch(says)
+        expect(ownOutput(failed), 'a repeated cause').not.toMatch(/(.{100}).*\1/s)
         expect(failed.stdout).not.toContain('terramirror')
         if (code === undefined) return
         const { open } = await signInToConsole(mirror, await readAdminToken(mirror))
@@ -260,6 +261,33 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
       expect(ownOutput(failed)).toMatch(
         /widget 1\.2\.0 is banned.*\n +required by main\.tf:3, \.terraform\/modules\/net\/main\.tf:3/,
       )
+    },
+  )
+
+  test.each(sampleClients(clients))(
+    '$name: exec names a repository and a module that the mirror could not refresh, and still succeeds',
+    async (client) => {
+      const name = `behind-${getClientCommandName(client)}`
+      const source = `${getGitItemName(name)}.git?ref=main`
+      await testbed.publish(name)
+      testbed.origin.publishModule({ module: `acme/${name}/aws`, version: '1.0.0', location: source })
+      const module = `${SHARED_REGISTRY_HOST}/acme/${name}/aws`
+      const files = { 'main.tf': formatModuleCalls({ a: { source }, b: { source: module, version: '1.0.0' } }) }
+      await using mirror = await testbed.start()
+      await using job = await TestLaptop.create(client)
+      await job.useMirror(mirror)
+      const get = [getClientCommandName(client), 'get']
+      expect(ownOutput(await run(job, files, get))).toMatch(/^0 cache hits, 2 downloads through \S+$/)
+      using _expired = testbed.origin.fault({ kind: 'git' }, { status: 401 })
+      testbed.expire(3_600_000)
+      const warning = `could not refresh ${getGitItemName(name)}, ${module} 1.0.0, so`
+      const stale = await run(job, files, get)
+      expect([stale.code, ownOutput(stale)]).toEqual([0, expect.stringContaining(warning)])
+      expect(ownOutput(stale)).toContain('0 cache hits, 0 downloads, 2 stale through')
+      const quiet = await job.terramirror(['exec', '--quiet', '--', ...get], { cwd: await job.project(files) })
+      expect(ownOutput(quiet)).toContain(warning)
+      // The other tests share this clock, and their JWTs must not expire.
+      testbed.expire(-3_600_000)
     },
   )
 

@@ -22,6 +22,7 @@ interface Outcome {
   readonly rejections: readonly RejectedMirrorRequest[]
   /** Maps each text that is printed before the summary to the name of its item. */
   readonly explanations: ReadonlyMap<string, string>
+  readonly requirements: readonly { readonly address: string; readonly places?: readonly string[] }[]
 }
 
 /** The one line with which `exec` ends. It gives each cause once. */
@@ -47,8 +48,15 @@ function describeRejected(outcome: Outcome): string[] {
       .filter((rejection) => !isExplained(rejection, outcome))
       // After a miss, clients request `-/TYPE` to look for a name to suggest.
       .filter(({ name }) => explained.size === 0 || !name?.includes('/-/'))
-      .map(({ message, requestId }) => (requestId === undefined ? message : `${message}, request ${requestId}`))
+      .map((rejection) => formatRejection(rejection, outcome))
   )
+}
+
+function formatRejection({ name, message, requestId }: RejectedMirrorRequest, { requirements }: Outcome): string {
+  const needed = requirements.filter(({ address }) => getWarmListLineAddress(address) === name)
+  const files = new Set(needed.flatMap(({ places = [] }) => places.map((file) => relative('.', file))))
+  const where = files.size > 0 && `required by ${abridge([...files], ', ')}`
+  return [message, requestId && `request ${requestId}`, where].filter(Boolean).join(', ')
 }
 
 /** Whether an explanation, or the reason for a bypass, already has the error code of this rejection. */

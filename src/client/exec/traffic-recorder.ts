@@ -56,6 +56,8 @@ export class ExecTrafficRecorder {
   readonly #requested = new Set<string>()
   /** For each item, whether the mirror had to download it. */
   readonly #served = new Map<string, boolean>()
+  /** The repositories and modules that the mirror served although it could not refresh them. */
+  readonly #stale = new Set<string>()
   readonly #used = new Set<string>()
   /** For each item, the key or lock file that verified it first. */
   readonly #prepared = new Map<string, string>()
@@ -88,7 +90,10 @@ export class ExecTrafficRecorder {
     const item = requestPathToWarmListLine(path)
     // HEAD counts too: some clients send it first, and then it is the request that starts the download.
     if (item === undefined || (response.statusCode ?? 500) >= 300) return
-    const isDownloaded = ['miss', 'coalesced'].includes(String(response.headers['terramirror-cache']))
+    const outcome = String(response.headers['terramirror-cache'])
+    // The files of a provider or a program never change.
+    if (outcome === 'stale' && item.startsWith('module ')) this.#stale.add(item)
+    const isDownloaded = ['miss', 'coalesced'].includes(outcome)
     this.#served.set(item, isDownloaded || (this.#served.get(item) ?? false))
     // A lock file may name providers that nothing needs any more.
     if ((headers?.['user-agent'] ?? CLIENT_COMMAND_USER_AGENT) !== CLIENT_COMMAND_USER_AGENT) this.#used.add(item)
@@ -172,13 +177,18 @@ export class ExecTrafficRecorder {
     return dedupeExecFailedInitRequirements([...this.#misses, ...reported])
   }
 
+  /** What the user must know, even with `--quiet`. */
   listExplanations(): string[] {
-    return [...this.#explanations.keys()]
+    const stale = Array.from(this.#stale, (item) => item.slice('module '.length)).sort()
+    const warning = `the mirror could not refresh ${stale.join(', ')}, so recent commits and tags may be missing. The mirror's log has the cause.`
+    return [...(stale.length > 0 ? [warning] : []), ...this.#explanations.keys()]
   }
 
   summarize({ hasFailed }: { hasFailed: boolean }): string {
     const { downloads } = this
-    const counts = [pluralize(this.#served.size - downloads, 'cache hit'), pluralize(downloads, 'download')]
+    const hits = [...this.#served].filter(([item, isDownloaded]) => !isDownloaded && !this.#stale.has(item))
+    const counts = [pluralize(hits.length, 'cache hit'), pluralize(downloads, 'download')]
+    if (this.#stale.size > 0) counts.push(`${this.#stale.size} stale`)
     if (this.#prepared.size > 0) counts.push(`${pluralize(this.#prepared.size, 'provider')} prepared`)
     const isUnused = this.#requested.size + this.#served.size === 0
     const headline = isUnused
@@ -191,6 +201,7 @@ export class ExecTrafficRecorder {
       bypassed: this.#bypassed,
       rejections: [...this.#rejections.values()],
       explanations: this.#explanations,
+      requirements: this.#requirements,
     })
   }
 }
