@@ -24,6 +24,7 @@ import { diagnoseMirrorUsedByExec } from './exec-mirror.ts'
 import { diagnoseFiles } from './files.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 import { diagnoseGitVersionAndConfig } from './git-client.ts'
+import { createDoctorGitHostChecks } from './git-hosts.ts'
 import { diagnoseDataDirLock, readDataDirLockState } from './lock.ts'
 import { createDoctorOriginChecks } from './origins.ts'
 import { findOwnerIfUnreadable } from './other-user.ts'
@@ -159,6 +160,7 @@ async function diagnoseMirror(options: DiagnosticsOptions): Promise<readonly Doc
     ...(Object.keys(config.git).length === 0
       ? []
       : [{ name: 'git', run: (signal: AbortSignal) => diagnoseGitVersionAndConfig(context, signal) }]),
+    ...createDoctorGitHostChecks(context),
     ...createBucketChecks(context),
     ...createDoctorOriginChecks(context),
     ...(config.parent ? [{ name: 'parent', run: (signal: AbortSignal) => diagnoseParentMirror(context, signal) }] : []),

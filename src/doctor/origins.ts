@@ -1,6 +1,8 @@
+import { tmpdir } from 'node:os'
 import { settledWithin } from '../base/concurrency/deadline.ts'
 import { isMirrorError } from '../base/errors.ts'
 import { OriginUpstreamPool } from '../server/startup/origin-upstreams.ts'
+import { DiskTempWorkspaceFactory } from '../server/store/disk/workspaces.ts'
 import { OriginHealthTracker } from '../server/upstream/origin-health-tracker.ts'
 import { type Hostname, parseHostname } from '../terraform/protocol/hostname.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
@@ -117,7 +119,8 @@ async function checkOrigin(
   try {
     const upstream = upstreams.providersFor(origin.hostname)
     const metadataTimeoutMs = context.config.upstream.metadataTimeout
-    const probe = { origin, upstream, provider, metadataTimeoutMs, now: context.now() }
+    const modules = upstreams.modulesFor(origin.hostname)
+    const probe = { origin, upstream, modules, provider, metadataTimeoutMs, now: context.now() }
     // Must be awaited here, because the upstreams are disposed on return.
     return await diagnoseRegistryProtocol(probe, signal)
   } catch (error) {
@@ -154,7 +157,7 @@ export function openDoctorUpstreams({ config, log, now }: DoctorContext): Promis
   return OriginUpstreamPool.create({
     config: { ...config, upstream: { ...config.upstream, retries: Math.min(1, config.upstream.retries) } },
     memory: { get: async () => undefined, set: async () => undefined },
-    workspaces: { create: () => Promise.reject(new Error('no module is fetched')) },
+    workspaces: new DiskTempWorkspaceFactory(tmpdir()),
     observer: {
       sending: () => undefined,
       responded: () => undefined,

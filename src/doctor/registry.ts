@@ -1,5 +1,7 @@
 import { type ErrorCode, getErrorMessage, isMirrorError } from '../base/errors.ts'
+import type { ModuleUpstream } from '../server/upstream/module-upstream.ts'
 import type { ProviderUpstream, UpstreamProviderReleaseQuery } from '../server/upstream/provider-upstream.ts'
+import { parseModuleAddress } from '../terraform/protocol/module-address.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import type { ListedProviderVersion } from '../terraform/protocol/provider-versions.ts'
@@ -15,6 +17,7 @@ const PRERELEASE = /^\d+\.\d+\.\d+-/
 export interface DoctorRegistryCheckInputs {
   readonly origin: DoctorExactHostOrigin
   readonly upstream: ProviderUpstream
+  readonly modules: ModuleUpstream
   /** `NAMESPACE/TYPE`. If undefined, only service discovery is checked. */
   readonly provider: string | undefined
   readonly metadataTimeoutMs: number
@@ -45,6 +48,9 @@ export async function diagnoseRegistryProtocol(
       ]
     }
   } catch (error) {
+    const mayHaveOnlyModules = provider === undefined && isMirrorError(error) && error.is('NO_PROVIDER_SERVICE')
+    const forModules = mayHaveOnlyModules && (await checkModuleService(inputs, signal))
+    if (forModules) return [forModules]
     if (isMirrorError(error) && error.is('PROVIDER_NOT_FOUND')) {
       if (provider === undefined) {
         return [
@@ -64,6 +70,25 @@ export async function diagnoseRegistryProtocol(
   }
   const found = report.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
   return [found, await checkRelease(inputs, { address, listed }, signal)]
+}
+
+/** For a registry without providers, such as GitLab's. Undefined if it has no module service either. */
+async function checkModuleService(
+  { origin: { hostname, settings }, modules }: DoctorRegistryCheckInputs,
+  signal: AbortSignal,
+): Promise<DoctorFinding | undefined> {
+  const report = createDoctorFindingFactory(`origin ${hostname}: versions`)
+  try {
+    const address = parseModuleAddress({ hostname, namespace: 'hashicorp', name: 'consul', targetSystem: 'aws' })
+    await modules.versions(address, { signal, hops: [] })
+  } catch (error) {
+    if (!isMirrorError(error) || error.is('NO_MODULE_SERVICE')) return undefined
+    const status = error.is('UPSTREAM_STATUS', 'MODULE_NOT_FOUND') ? error.fields.upstreamStatus : undefined
+    if (status === 401 && settings.token !== undefined) return report.warning(error.message, getRemedy(error, hostname))
+    // A private registry may deny access to a module that it does not have.
+    if (![401, 403, 404].includes(status ?? 0)) return report.problem(error.message, getRemedy(error, hostname))
+  }
+  return report.ok('it responds as a registry that has only modules')
 }
 
 async function checkRelease(

@@ -10,14 +10,15 @@ import { stringify } from 'yaml'
 import { runDiagnostics } from '../../src/doctor/diagnostics.ts'
 import { formatClientConfiguration } from '../../src/terraform/protocol/client-configuration.ts'
 import { freePort } from '../fixtures/free-port.ts'
+import { TestGitRepository } from '../fixtures/git-source-fixture.ts'
 import { MIRROR_PROCESS_ENV, startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
 import { startForwardProxy } from '../fixtures/proxy-fixture.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 import { createTestCa } from '../fixtures/tls-fixture.ts'
-import { runsAsRoot } from '../prerequisites.ts'
-import { PROGRAM } from '../programs.ts'
+import { hasPrograms, runsAsRoot } from '../prerequisites.ts'
+import { BASE_ENV, PROGRAM } from '../programs.ts'
 import { createDoctorFixture, type DoctorConfigOverrides, DoctorReport } from './doctor-fixture.ts'
 
 const HOST = 'registry.example.test'
@@ -450,6 +451,26 @@ describe("doctor's origin checks", () => {
     )
   })
 
+  test.each([
+    ['only modules', ['modules.v1'], 404, 'ok'],
+    ['only modules, which it hides', ['modules.v1'], 403, 'ok'],
+    ['only modules, and a rejected token', ['modules.v1'], 401, 'warning'],
+    ['only modules, and an outage', ['modules.v1'], 500, 'problem'],
+    ['only providers', ['providers.v1'], 404, 'ok'],
+    ['neither providers nor modules', ['login.v1'], 404, 'problem'],
+  ])('judge a registry with %s', async (_, services, status, verdict) => {
+    const body = JSON.stringify(Object.fromEntries(services.map((name) => [name, '/v1/any/'])))
+    origin.fault({ kind: 'discovery' }, { status: 200, body, contentType: 'application/json' })
+    origin.fault({ when: ({ url }) => url.includes('/v1/any/') }, { status })
+    await using fixture = await createDoctorFixture(origin, {
+      origins: { [HOST]: { address: origin.address, caFile: './origin-ca.pem', token: 'secret' } },
+      upstream: { retries: 0 },
+    })
+    expect((await fixture.runDoctor({ providers: [] })).linesStartingWith(`${verdict} origin ${HOST}: v`)).not.toBe('')
+    // A provider that the user names must be there.
+    expect((await fixture.runDoctor()).linesStartingWith('problem origin')).not.toBe('')
+  })
+
   test('report a release signed by a key that the registry does not list', async () => {
     await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys: [await createOriginSigningKey()] })
     await using fixture = await createDoctorFixture(origin)
@@ -523,6 +544,61 @@ describe("doctor's origin checks", () => {
     await using fixture = await createDoctorFixture(origin)
     const findings = await fixture.runDoctor({ isOffline: true })
     expect(findings.warningsAndProblems).toEqual([])
+    expect(origin.connections).toBe(0)
+  })
+})
+
+describe.runIf(hasPrograms('git'))("doctor's check of git hosts", () => {
+  let repository: TestGitRepository
+  beforeAll(async () => {
+    repository = await TestGitRepository.create()
+    await repository.commit({ 'main.tf': '' })
+    origin.serveGit('acme/private', { path: repository.path, login: 'x-access-token:planted-valid' })
+    origin.serveGit('acme/public', { path: repository.path })
+  })
+  afterAll(() => repository[Symbol.asyncDispose]())
+
+  const create = (name: string, token: string, more = {}) =>
+    createDoctorFixture(origin, {
+      git: { [HOST]: { include: [`git/acme/${name}`], address: origin.address } },
+      hosts: { [HOST]: { caFile: './origin-ca.pem', token: `planted-${token}` } },
+      upstream: { retries: 0 },
+      ...more,
+    })
+  const REJECTED = /^warning .* rejects the mirror's credentials.* hosts\.registry\.example\.test/
+
+  test.each([
+    ['a valid token', 'private', 'valid', undefined, /^ok .* can read git\/acme\/private/],
+    ['an expired token', 'private', 'expired', undefined, REJECTED],
+    ['an expired token and a public repository', 'public', 'expired', 401, REJECTED],
+    ['an expired token and only a pattern', '*', 'expired', 401, REJECTED],
+    ['a valid token and only a pattern', '*', 'valid', undefined, /^skipped/],
+    ['a host that returns 403 for unknown repositories', '*', 'valid', 403, /^skipped/],
+    ['a host that is down', 'private', 'valid', 503, /^warning .* cannot read git\/acme\/private: .*503/],
+  ])('finds no problem and shows no secret with %s', async (_, name, token, status, line) => {
+    if (status) origin.fault({ kind: 'git', when: ({ headers }) => 'authorization' in headers }, { status })
+    await using fixture = await create(name, token)
+    const findings = await fixture.runDoctor({ env: BASE_ENV })
+    expect(findings.lines.find((each) => each.includes(`git host ${HOST}:`))).toMatch(line)
+    expect(findings.lines.join('\n')).not.toMatch(/^problem|planted/m)
+  })
+
+  test('tries a cached repository if "include" has only patterns', async () => {
+    await using fixture = await create('*', 'valid')
+    await fixture.write(`data/git/${HOST}/git/acme/private.git/HEAD`, '')
+    expect((await fixture.runDoctor()).linesStartingWith('ok git host')).toContain('git/acme/private')
+  })
+
+  test('only warns about a host that hangs', async () => {
+    origin.fault({ kind: 'git' }, { hang: true })
+    await using fixture = await create('private', 'valid')
+    expect((await fixture.runDoctor({ timeoutMs: 500 })).linesStartingWith('warning git host')).toContain('in time')
+  })
+
+  test('contacts no host in sealed mode or with --offline', async () => {
+    await using sealed = await create('private', 'valid', { mode: 'sealed' })
+    await using online = await create('private', 'valid')
+    await Promise.all([sealed.runDoctor(), online.runDoctor({ isOffline: true })])
     expect(origin.connections).toBe(0)
   })
 })
