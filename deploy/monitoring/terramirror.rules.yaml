@@ -40,7 +40,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: An origin is failing
-          description: "{{ $labels.origin }} has been failing for 15 minutes, as seen from {{ $labels.instance }}. Clients can install only cached items from this origin."
+          description: "{{ $labels.origin }} has been failing for 15 minutes, as seen from {{ $labels.instance }}. Clients may get only cached items from this origin. Run terramirror origins to see what fails."
           runbook: docs/monitoring.md#terramirrororiginfailing
 
       - alert: TerramirrorStaleAnswers

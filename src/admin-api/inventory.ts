@@ -206,9 +206,14 @@ export const CachedItemPage = createPaginatedSchema(z.union([CachedPackage, Cach
 })
 export type CachedItemPage = z.infer<typeof CachedItemPage>
 
+const originFailureSchema = z.object({ at: adminApiTimestampSchema, error: z.string(), code: z.string() })
+
 /** `GET /origins` */
 export const OriginState = z.object({
-  /** As configured. May be a pattern. */
+  /**
+   * A key of `origins`, which may be a pattern. After their first use, `git::HOST`, `programs::NAME` and `parent::HOST`
+   * follow, because those hosts may also be registries.
+   */
   host: z.string(),
   /**
    * `unknown`: no request since the start. `well`, `failing`: the result of the last request. `backingOff`: a host
@@ -216,7 +221,11 @@ export const OriginState = z.object({
    */
   health: z.enum(['unknown', 'well', 'failing', 'backingOff']),
   lastAnswerAt: adminApiTimestampSchema.nullable(),
-  lastError: z.object({ at: adminApiTimestampSchema, error: z.string(), code: z.string() }).nullable(),
+  lastError: originFailureSchema.nullable(),
+  /** Only for a git host, which is `failing` while there is any. `items` has the 100 latest failures, newest first. */
+  failingRepositories: z
+    .object({ count: z.int(), items: z.array(originFailureSchema.extend({ name: z.string() })) })
+    .optional(),
   /** The last failed request is not retried before this time. */
   retryAt: adminApiTimestampSchema.nullable(),
   signatures: z.enum(['required', 'whenListed']),

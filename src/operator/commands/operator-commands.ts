@@ -94,7 +94,7 @@ export const OPERATOR_COMMANDS: readonly LazyCommand[] = [
   },
   {
     name: 'origins',
-    description: 'show the health of the origin registries',
+    description: 'show the health of registries, git hosts and other origins',
     load: async () => (await import('./origins.ts')).defineOriginsCommand,
   },
 ]

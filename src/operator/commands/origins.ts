@@ -1,5 +1,7 @@
 import type { Command } from 'commander'
 import { type OriginState, OriginStateList } from '../../admin-api/inventory.ts'
+import { pluralize } from '../../base/plural.ts'
+import { print } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
@@ -11,20 +13,36 @@ const columns: readonly TextTableColumn<OriginState>[] = [
   { title: 'ORIGIN', cell: ({ host }) => host },
   { title: 'HEALTH', cell: formatHealth },
   { title: 'LAST RESPONSE', cell: ({ lastAnswerAt }) => formatTimeAgo(lastAnswerAt) },
-  { title: 'SIGNATURES', cell: ({ signatures }) => signatures },
+  { title: 'SIGNATURES', cell: ({ host, signatures }) => (/^(?:git|parent)::/.test(host) ? '' : signatures) },
   { title: 'PACKAGES', align: 'right', cell: ({ packages }) => String(packages) },
   { title: 'MODULES', align: 'right', cell: ({ modules }) => String(modules) },
   { title: 'LAST ERROR', cell: formatError },
 ]
 
-/** `terramirror origins`: the health of the origin registries. */
+/** `terramirror origins`: the health of each origin. */
 export function defineOriginsCommand(command: Command): void {
   addAdminOptions(command, EXAMPLES).action(async (options: AdminCommandOptions) => {
     const { json } = options
     const client = await createAdminClient(command, options)
     const pages = client.pages({ path: ['origins'], schema: OriginStateList })
-    await printPaginatedList(pages, { json, all: true, columns, empty: 'no origin is configured' })
+    await printPaginatedList(json ? pages : withFailingRepositories(pages), {
+      json,
+      all: true,
+      columns,
+      empty: 'no origin is configured',
+    })
   })
+}
+
+/** Prints the failing repositories of each page after its table. */
+async function* withFailingRepositories<Page extends { items: readonly OriginState[] }>(pages: AsyncIterable<Page>) {
+  for await (const page of pages) {
+    yield page
+    for (const { host, failingRepositories: { count = 0, items = [] } = {} } of page.items) {
+      const lines = items.map(({ name, ...lastError }) => `  ${name}, ${formatError({ lastError })}\n`)
+      if (count > 0) await print(`\n${host} has ${pluralize(count, 'failing repository')}:\n${lines.join('')}`)
+    }
+  }
 }
 
 function formatHealth({ health, retryAt }: OriginState): string {
@@ -37,6 +55,6 @@ function formatHealth({ health, retryAt }: OriginState): string {
   return retryAt === null ? names[health] : `${names[health]}, next attempt ${formatTimeAgo(retryAt)}`
 }
 
-function formatError({ lastError }: OriginState): string {
+function formatError({ lastError }: Pick<OriginState, 'lastError'>): string {
   return lastError === null ? '' : `${formatTimeAgo(lastError.at)}: ${lastError.error} (${lastError.code})`
 }

@@ -64,7 +64,7 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
     })
     this.#failing = new Gauge({
       name: 'terramirror_origin_failing',
-      help: '1 if the last request to a configured origin failed or hit its rate limit; 0 if it is healthy or has had no request yet.',
+      help: '1 if the last request to a configured origin failed or hit its rate limit, or if a cached repository of a git host cannot be updated; otherwise 0. The label is the name that "terramirror origins" shows.',
       labelNames: ['origin'],
       registers,
     })
@@ -82,10 +82,9 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
     })
   }
 
-  /** Replaces the keys of the configured origins. A removed origin must not keep an alert firing. */
+  /** Replaces the keys of the configured origins. */
   configure(origins: readonly string[]): void {
     this.#origins = origins
-    for (const gauge of [this.#failing, this.#lastResponse, this.#lastError]) gauge.reset()
   }
 
   sending(name: string, change: 1 | -1): void {
@@ -111,9 +110,9 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
     return sumMetricSeries(await this.#bytes.get())
   }
 
-  /** Sets the current health of each configured origin. */
+  /** Sets the current health of each origin. An origin that is gone must not keep an alert firing. */
   setOriginStates(states: readonly OriginState[]): void {
-    this.#keyExpiry.reset()
+    for (const gauge of [this.#keyExpiry, this.#failing, this.#lastResponse, this.#lastError]) gauge.reset()
     for (const { host: origin, health, lastAnswerAt, lastError, key } of states) {
       if (key?.expiresAt) this.#keyExpiry.set({ origin }, Date.parse(key.expiresAt) / 1_000)
       else if (key?.isUsable === false) this.#keyExpiry.set({ origin }, 0)

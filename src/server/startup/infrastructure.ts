@@ -59,6 +59,8 @@ export async function openMirrorInfrastructure(
   const origins: OriginHealthTracker = new OriginHealthTracker({
     origins: config.origins,
     findOriginKey: keyOf,
+    listOtherOrigins: () => listOtherOrigins(config),
+    parentOf: (hostname) => sources.parentOf?.(hostname),
     getSigningKeyStatus,
     now,
   })
@@ -75,6 +77,7 @@ export async function openMirrorInfrastructure(
     limitsOf: getModuleSizeLimits,
     fleetStore,
   })
+  const sources = createSources(config, { upstreams, inHouse, hasBucket: fleetStore !== undefined })
 
   return {
     ...common,
@@ -87,7 +90,7 @@ export async function openMirrorInfrastructure(
     /** Undefined if the mirror is sealed. */
     upstreams,
     inHouse,
-    sources: createSources(config, { upstreams, inHouse, hasBucket: fleetStore !== undefined }),
+    sources,
     /** All configured origins, as operators see them: policies do not apply to operators. */
     view,
     programKeys: ({ name }: MirroredProgram) => programKeys[name],
@@ -108,6 +111,16 @@ export async function openMirrorInfrastructure(
       }
     },
   }
+}
+
+/** A sealed replica fetches repositories from its bucket, which says nothing about their hosts. */
+function listOtherOrigins({ mode, git, programs, parent }: Config): string[] {
+  if (mode === 'sealed') return []
+  return [
+    ...Object.keys(git).map((host) => `git::${host}`),
+    ...(programs ? Object.keys(MIRRORED_PROGRAMS).map((name) => `programs::${name}`) : []),
+    ...(parent ? [`parent::${new URL(parent.url).host}`] : []),
+  ]
 }
 
 async function readAllProgramKeys({ programs }: Config): Promise<Record<ProgramName, PublicSigningKey>> {

@@ -187,8 +187,9 @@ export class OriginUpstreamPool implements AsyncDisposable {
     const client = this.clients.open(url === undefined ? { ...options, hosts: new Map() } : options)
     const gitLogin = findGitHostLogin(host, options.hosts.get(host) ?? options.hosts.get(`${host}:443`))
     const site = new ReleaseSiteUpstream({ program, url, client, gitLogin, maxArchiveBytes: archives.maxArchiveSize })
-    this.#sites.set(program, site)
-    return site
+    const tracked = trackProviderUpstreamHealth(site, this.#parts.originHealth.getRecorder(program.address.hostname))
+    this.#sites.set(program, tracked)
+    return tracked
   }
 
   #networkMirror(baseUrl: URL, client: OriginClient): ProviderUpstream {

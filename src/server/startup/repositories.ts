@@ -29,12 +29,13 @@ export function createGitRepositoryServices(
   access: AccessControl,
   fleet: FleetServices | undefined,
 ) {
-  const { dataDirectory, sources, usage, pins, metrics, shutdown, now, log } = parts
+  const { dataDirectory, sources, origins: health, usage, pins, metrics, shutdown, now, log } = parts
   const { records } = dataDirectory
   const { ledger } = parts.space
   const gitStore = createGitStore(parts, access)
   const onChange = (bytes: number): void => ledger.setRepositories(bytes)
-  const space = new RepositoryDiskSpaceTracker({ gitStore, pins, usage, observer: metrics.storage, onChange, now, log })
+  const observer = metrics.storage
+  const space = new RepositoryDiskSpaceTracker({ gitStore, pins, usage, health, observer, onChange, now, log })
   ledger.setOtherEvictors({
     first: () => space.evict(LONG_UNUSED_MS),
     // Which copy was used least recently is known only when all are loaded.
@@ -56,7 +57,7 @@ export function createGitRepositoryServices(
   const isCaseSensitive = (host: string): boolean => parts.config.git[host]?.caseSensitive === true
   const caseResolver = new RepositoryCaseResolver({ ...stored, source, isAllowed, isCaseSensitive })
   const common = { ...stored, source, caseResolver, usage, pins, isAllowed, shutdown, now }
-  const updates = new RepositoryUpdater({ ...common, observer: metrics.verification })
+  const updates = new RepositoryUpdater({ ...common, health, observer: metrics.verification })
   fleetSource?.follow(updates)
   const operations = createRepositoryOperations({ ...common, hosts: () => parts.config.git, updates })
   return { repositories: new GitRepositoryService({ ...common, updates }), operations, updates }

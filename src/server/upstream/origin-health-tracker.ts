@@ -1,12 +1,10 @@
 import type { OriginState } from '../../admin-api/inventory.ts'
-import { type ErrorCode, isMirrorError } from '../../base/errors.ts'
-import { isFresh } from '../../base/runtime/age.ts'
+import { isMirrorError, isRejectedByParent, type MirrorError } from '../../base/errors.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-
-/** A version list that takes this long comes too late for most clients that wait for it. */
-const HANGING_MS = 4_500
-/** How long a failed or late list says something about the next one. */
-const FAILING_MS = 60_000
+import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { isFailureOfOrigin, OriginHealthRecord } from './origin-health-record.ts'
+import type { ParentMirror } from './parent-upstream.ts'
 
 /** Receives the result of each request to one origin. Methods never throw. */
 export interface OriginHealthRecorder {
@@ -39,6 +37,10 @@ export interface OriginHealthTrackerParts {
   readonly origins: Readonly<Record<string, { readonly verification: Pick<OriginState, 'signatures'> }>>
   /** The configured origin of a host; undefined if it has none. */
   readonly findOriginKey: (hostname: string) => string | undefined
+  /** The configured git hosts, programs and parent, as in `OriginState.host`. */
+  readonly listOtherOrigins?: () => readonly string[]
+  /** The parent through which a host is fetched. */
+  readonly parentOf?: (hostname: string) => Pick<ParentMirror, 'host' | 'probe'> | undefined
   readonly getSigningKeyStatus?: (hostname: string) => InHouseSigningKeyStatus | undefined
   /** Milliseconds since 1970. */
   readonly now: () => number
@@ -50,24 +52,56 @@ export interface OriginHealthTrackerParts {
  */
 export class OriginHealthTracker {
   #parts: OriginHealthTrackerParts
-  readonly #records = new Map<string, OriginRecord>()
+  readonly #records = new Map<string, OriginHealthRecord>()
 
   constructor(parts: OriginHealthTrackerParts) {
     this.#parts = parts
-    this.configure(parts.origins)
   }
 
   /** Replaces the configured origins. Those that stay keep their state. */
   configure(origins: OriginHealthTrackerParts['origins']): void {
     this.#parts = { ...this.#parts, origins }
-    for (const host of Object.keys(origins)) {
-      if (!this.#records.has(host)) this.#records.set(host, new OriginRecord(this.#parts.now))
-    }
   }
 
   /** The recorder for requests to a host. Hosts that belong to no configured origin are not recorded. */
   getRecorder(hostname: string): OriginHealthRecorder {
-    return this.#find(hostname) ?? new OriginRecord(this.#parts.now)
+    const record = this.#find(hostname) ?? new OriginHealthRecord(this.#parts.now)
+    const responded = (): void => {
+      record.responded()
+      this.#findParent(hostname)?.responded()
+    }
+    return {
+      responded,
+      failed: (error) => {
+        if (!isMirrorError(error) || error.is('SHUTTING_DOWN')) return
+        if (isFailureOfOrigin(error.code)) void this.#attribute(hostname, error, () => record.failed(error))
+        else responded()
+      },
+      watchList: (request) => record.watchList(request),
+    }
+  }
+
+  repositoryFetched(address: RepositoryAddress): void {
+    this.#get(`git::${address.host}`).responded(formatRepositoryAddress(address))
+    this.#findParent(address.host)?.responded()
+  }
+
+  /**
+   * Only a cached repository counts against its host, because any other name may be a typo. For a cached one, "not
+   * found" is a failure too: that is how hosts respond to a token that has lost its access.
+   */
+  repositoryFailed(address: RepositoryAddress, error: unknown, isCached: boolean): void {
+    if (!isMirrorError(error)) return
+    const isMissing = isCached && error.is('MODULE_NOT_FOUND')
+    if (isMissing || isFailureOfOrigin(error.code)) {
+      void this.#attribute(address.host, error, () => {
+        if (isCached) this.#get(`git::${address.host}`).failed(error, formatRepositoryAddress(address))
+      })
+    } else if (isRejectedByParent(error)) this.#findParent(address.host)?.responded()
+  }
+
+  repositoryRemoved(address: RepositoryAddress): void {
+    this.#records.get(`git::${address.host}`)?.forget(formatRepositoryAddress(address))
   }
 
   /** Records that a request failed, and that cached metadata is served without querying the host until `untilMs`. */
@@ -86,19 +120,49 @@ export class OriginHealthTracker {
   /** All current states. `cached` are all cached items; it is read once. */
   list(cached: Iterable<CachedItemName>): OriginState[] {
     const counts = this.#count(cached)
-    return Object.entries(this.#parts.origins).map(([host, { verification }]) => ({
+    const toState = (host: string): OriginState => ({
       host,
-      ...(this.#records.get(host) ?? new OriginRecord(this.#parts.now)).read(),
-      signatures: verification.signatures,
+      ...this.#get(host).read(),
+      signatures: this.#parts.origins[host]?.verification.signatures ?? 'required',
       key: this.#parts.getSigningKeyStatus?.(host),
       packages: counts.get(`provider ${host}`) ?? 0,
       modules: counts.get(`module ${host}`) ?? 0,
-    }))
+      ...(host.startsWith('git::') && { failingRepositories: this.#get(host).listFailingRepositories() }),
+    })
+    // Unused git hosts and programs are left out, because scripts may expect every row to be `well`.
+    const others = (this.#parts.listOtherOrigins?.() ?? []).map(toState).filter(({ health }) => health !== 'unknown')
+    return [...Object.keys(this.#parts.origins).map(toState), ...others]
   }
 
-  #find(hostname: string): OriginRecord | undefined {
-    const key = this.#parts.findOriginKey(hostname)
-    return key === undefined ? undefined : this.#records.get(key)
+  /** A parent passes on the failures of its origins. Only a probe tells them from those of a proxy in front of it. */
+  async #attribute(hostname: string, error: MirrorError, blameOrigin: () => void): Promise<void> {
+    const parent = this.#parts.parentOf?.(hostname)
+    if (parent === undefined) return blameOrigin()
+    if (error.is('PARENT_DENIED', 'UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS') || !(await parent.probe()))
+      return this.#findParent(hostname)?.failed(error)
+    this.#findParent(hostname)?.responded()
+    blameOrigin()
+  }
+
+  #get(key: string): OriginHealthRecord {
+    const record = this.#records.get(key) ?? new OriginHealthRecord(this.#parts.now)
+    this.#records.set(key, record)
+    return record
+  }
+
+  #findKey(hostname: string): string | undefined {
+    const program = findMirroredProgramByHost(hostname)
+    return program ? `programs::${program.name}` : this.#parts.findOriginKey(hostname)
+  }
+
+  #find(hostname: string): OriginHealthRecord | undefined {
+    const key = this.#findKey(hostname)
+    return key === undefined ? undefined : this.#get(key)
+  }
+
+  #findParent(hostname: string): OriginHealthRecord | undefined {
+    const parent = this.#parts.parentOf?.(hostname)
+    return parent && this.#get(`parent::${parent.host}`)
   }
 
   #count(cached: Iterable<CachedItemName>): Map<string, number> {
@@ -107,90 +171,11 @@ export class OriginHealthTracker {
     const byKey = new Map<string, number>()
     for (const [id, count] of byHost) {
       const [kind, hostname = ''] = id.split(' ')
-      const key = this.#parts.findOriginKey(hostname)
+      const key = this.#findKey(hostname)
       if (key !== undefined) add(byKey, `${kind} ${key}`, count)
     }
     return byKey
   }
-}
-
-class OriginRecord implements OriginHealthRecorder {
-  readonly #now: () => number
-  #health: 'unknown' | 'well' | 'failing' = 'unknown'
-  #lastResponseAt: number | undefined
-  #lastError: OriginState['lastError'] = null
-  /** When the first request for a list started after the last one had ended. */
-  #listPendingSince: number | undefined
-  #listFailedAt = 0
-  #limitedUntil = 0
-  #postponedUntil = 0
-
-  constructor(now: () => number) {
-    this.#now = now
-  }
-
-  responded(): void {
-    this.#health = 'well'
-    this.#lastResponseAt = this.#now()
-    this.#postponedUntil = 0
-  }
-
-  failed(error: unknown): void {
-    if (!isMirrorError(error) || error.is('SHUTTING_DOWN')) return
-    if (!isFailureOfOrigin(error.code)) {
-      this.responded()
-      return
-    }
-    const at = this.#now()
-    this.#health = 'failing'
-    this.#lastError = { at: toIsoTime(at), error: error.message, code: error.code }
-    if (error.is('UPSTREAM_RATE_LIMITED')) this.#limitedUntil = at + error.fields.retryAfterMs
-  }
-
-  postpone(untilMs: number): void {
-    this.#postponedUntil = untilMs
-  }
-
-  watchList(request: Promise<unknown>): void {
-    const startedAt = this.#now()
-    this.#listPendingSince ??= startedAt
-    const end = (hasFailed: boolean): void => {
-      const now = this.#now()
-      this.#listPendingSince = undefined
-      this.#listFailedAt = hasFailed || now - startedAt >= HANGING_MS ? now : 0
-    }
-    request.then(
-      () => end(false),
-      (error: unknown) => end(isMirrorError(error) && isFailureOfOrigin(error.code)),
-    )
-  }
-
-  isFailing(): boolean {
-    const now = this.#now()
-    return now - (this.#listPendingSince ?? now) >= HANGING_MS || isFresh(now - this.#listFailedAt, FAILING_MS)
-  }
-
-  read(): Pick<OriginState, 'health' | 'lastAnswerAt' | 'lastError' | 'retryAt'> {
-    const now = this.#now()
-    // Another host of the same origin may respond meanwhile; the limit of this one still applies.
-    const limited = now < this.#limitedUntil
-    const retryAt = limited ? this.#limitedUntil : this.#health === 'failing' ? this.#postponedUntil : 0
-    return {
-      health: limited ? 'backingOff' : this.#health,
-      lastAnswerAt: this.#lastResponseAt === undefined ? null : toIsoTime(this.#lastResponseAt),
-      lastError: this.#lastError,
-      retryAt: now < retryAt ? toIsoTime(retryAt) : null,
-    }
-  }
-}
-
-/** Other codes concern a single item, or a fault of our own. */
-function isFailureOfOrigin(code: ErrorCode): boolean {
-  return code.startsWith('UPSTREAM_') || code === 'MIRROR_LOOP' || code === 'PARENT_DENIED'
-}
-
-function toIsoTime(ms: number): string {
-  return new Date(ms).toISOString()
 }
 
 function add(counts: Map<string, number>, key: string, count: number): void {

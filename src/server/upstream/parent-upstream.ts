@@ -15,6 +15,8 @@ export interface ParentMirror {
    * probe meanwhile is only waiting for its origin, and may have a new ban, so its refresh gets `maxMs`.
    */
   waitFor(refresh: Promise<unknown>, times: ParentWaitTimes): Promise<boolean>
+  /** True if the parent itself responds, whatever the state of its origins. Concurrent calls share one request. */
+  probe(): Promise<boolean>
   /**
    * Repeats `download` after a timeout, for as long as the parent responds to other requests. A parent sends nothing
    * until its own first download is verified. The token is read again before each attempt.

@@ -10,7 +10,8 @@ export function trackProviderUpstreamHealth(
 ): ProviderUpstream {
   return {
     versions: (address, request) => recordList(health, upstream.versions(address, request)),
-    details: (address, spelling, request) => recordOutcome(health, upstream.details(address, spelling, request)),
+    // Network mirrors and release sites may send no request for details, and that must not clear a failure.
+    details: (address, spelling, request) => upstream.details(address, spelling, request),
     async release(query, request) {
       try {
         const metadata = await upstream.release(query, request)

@@ -4,11 +4,13 @@ import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.
 import type { CacheEvictionObserver } from '../../cache/observer.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { GitRepositoryStore, StoredGitRepository } from '../../upstream/git-repository-store.ts'
+import type { OriginHealthTracker } from '../../upstream/origin-health-tracker.ts'
 
 export interface RepositoryDiskSpaceTrackerParts {
   readonly gitStore: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
   readonly usage: Pick<ItemUsageTracker, 'forget'>
+  readonly health: Pick<OriginHealthTracker, 'repositoryRemoved'>
   readonly observer: Pick<CacheEvictionObserver, 'evicted'>
   /** Called with the disk space of all copies, in bytes, after every change. */
   readonly onChange: (bytes: number) => void
@@ -82,7 +84,7 @@ export class RepositoryDiskSpaceTracker {
   async measure(address: RepositoryAddress): Promise<void> {
     const name = formatRepositoryAddress(address)
     const copy = await this.#parts.gitStore.touch(address)
-    if (copy === undefined) this.#known.delete(name)
+    if (copy === undefined) this.#forget(address)
     else this.#known.set(name, { ...copy, name, usedAt: this.#parts.now() })
     this.#report()
   }
@@ -94,7 +96,7 @@ export class RepositoryDiskSpaceTracker {
     this.#deleting.set(name, Promise.allSettled([deleted]))
     await deleted.finally(() => this.#deleting.delete(name))
     const bytes = this.#known.get(name)?.bytes ?? 0
-    this.#known.delete(name)
+    this.#forget(address)
     this.#parts.usage.forget(name)
     this.#report()
     return bytes
@@ -129,6 +131,11 @@ export class RepositoryDiskSpaceTracker {
       this.#parts.log.warn({ err: error }, 'could not measure the git repositories')
     }
     this.#report()
+  }
+
+  #forget(address: RepositoryAddress): void {
+    this.#known.delete(formatRepositoryAddress(address))
+    this.#parts.health.repositoryRemoved(address)
   }
 
   #report(): void {

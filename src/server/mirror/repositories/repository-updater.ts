@@ -7,6 +7,7 @@ import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { IncomingGitBundle, MovedTag, RepositoryUpdateResult } from '../../upstream/git-repository-store.ts'
+import type { OriginHealthTracker } from '../../upstream/origin-health-tracker.ts'
 import { repositoryNotServedError } from '../view.ts'
 import type {
   RepositoryFetchRequest,
@@ -30,6 +31,7 @@ export interface RepositoryUpdaterParts extends RepositorySyncStrategyParts {
   readonly source: RepositorySyncStrategy
   /** Whether the configuration includes a repository. */
   readonly isAllowed: (address: RepositoryAddress) => boolean
+  readonly health: Pick<OriginHealthTracker, 'repositoryFetched' | 'repositoryFailed'>
   readonly observer: Pick<DownloadAndVerificationObserver, 'releaseChanged'>
   readonly shutdown: AbortSignal
   readonly now: () => number
@@ -89,11 +91,19 @@ export class RepositoryUpdater {
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, `BUCKET_*`, `SHUTTING_DOWN`
    */
   async fetch(address: RepositoryAddress, request: RepositoryFetchRequest): Promise<RepositoryUpdateResult> {
-    const { gitStore, source } = this.#parts
+    const { gitStore, source, health } = this.#parts
     return await this.#update(address, async () => {
       const update = (): Promise<RepositoryUpdateResult> => source.fetch(address, request, this.#createTimeoutSignal())
-      // Looking for changes is quick, and does not wait for clones of other repositories.
-      return await ((await gitStore.has(address)) ? this.#getHostLimit(address.host) : this.#clones).run(update)
+      try {
+        // Looking for changes is quick, and does not wait for clones of other repositories.
+        const limit = (await gitStore.has(address)) ? this.#getHostLimit(address.host) : this.#clones
+        const updated = await limit.run(update)
+        health.repositoryFetched(address)
+        return updated
+      } catch (error) {
+        health.repositoryFailed(address, error, await gitStore.has(address))
+        throw error
+      }
     })
   }
 

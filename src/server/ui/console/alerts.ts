@@ -52,9 +52,25 @@ function checkRejectedReload(reload: DeepReadonly<MirrorStatistics['reload']>): 
   return [{ severity: 'bad', title, text: reload.error }]
 }
 
-function checkOriginHealth({ host, health, lastError }: DeepReadonly<OriginState>): ConsoleAlert[] {
+/** Spells out the prefixes of `OriginState.host`. */
+export function formatOriginName(host: string): string {
+  return host
+    .replace(/^git::/, 'Git host ')
+    .replace(/^programs::/, 'Release site of ')
+    .replace(/^parent::/, 'Parent ')
+}
+
+function checkOriginHealth({
+  host,
+  health,
+  lastError,
+  failingRepositories,
+}: DeepReadonly<OriginState>): ConsoleAlert[] {
   if (health !== 'failing' && health !== 'backingOff') return []
-  const title = `${host} is ${health === 'failing' ? 'failing' : 'limiting requests'}`
+  const { count = 0, items: [latest] = [] } = failingRepositories ?? {}
+  const title = latest
+    ? `${latest.name}${count > 1 ? ` and ${formatCountWithNoun(count - 1, 'other repository')}` : ''} cannot be updated`
+    : `${formatOriginName(host)} is ${health === 'failing' ? 'failing' : 'limiting requests'}`
   return [{ severity: 'bad', title, text: lastError?.error ?? '', link: { label: 'See origins', href: '#origins' } }]
 }
 

@@ -7,8 +7,8 @@ import { renderErrorNotice, renderHtmlTable, renderSection, renderStatusBadge } 
 import { formatCountWithNoun, formatDayAndTime, formatRelativeTime } from '../format.ts'
 import { renderRadioGroup } from '../radio-group.ts'
 import { formatSizeForPage } from '../status-line.ts'
-import { type ConsoleAlert, findConsoleAlerts, type OverviewPageData } from './alerts.ts'
-import type { ConsolePageContext, RenderedConsolePage } from './console-page.ts'
+import { type ConsoleAlert, findConsoleAlerts, formatOriginName, type OverviewPageData } from './alerts.ts'
+import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage } from './console-page.ts'
 import { renderStatusIcon } from './icon.ts'
 import { renderLogMessageAsHtml } from './message.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
@@ -16,6 +16,7 @@ import { formatSvgPercent, renderTrafficPlots, TIME_RANGE_RADIO_GROUP } from './
 
 const WEEK_MS = 7 * 24 * HOUR_MS
 const MAX_ALERTS = 8
+const MAX_REPOSITORIES = 10
 /** A part that takes longer, such as an unresponsive bucket, is reported as a failure. */
 const BUCKET_WAIT_MS = 5_000
 
@@ -126,12 +127,8 @@ function originSection({ operations, now }: ConsolePageContext, origins: Overvie
     backingOff: renderStatusBadge('warning', 'Rate-limited'),
   }
   const list = renderHtmlTable('Origins', origins, [
-    { title: 'Origin', cell: ({ host }) => host },
-    {
-      title: 'State',
-      cell: ({ health, lastError }) =>
-        html`${states[health]} ${health !== 'well' && lastError && html`<small>${formatDayAndTime(lastError.at, now)}: ${renderLogMessageAsHtml(lastError.error)}</small>`}`,
-    },
+    { title: 'Origin', cell: ({ host }) => formatOriginName(host) },
+    { title: 'State', cell: (origin) => html`${states[origin.health]} ${renderOriginFailures(origin, now)}` },
     {
       title: 'Last response',
       style: 'short',
@@ -141,4 +138,15 @@ function originSection({ operations, now }: ConsolePageContext, origins: Overvie
     { title: 'Modules', style: 'number', cell: ({ modules }) => modules.toLocaleString('en') },
   ])
   return renderSection('Origins', operations.replica === undefined ? '' : 'As this replica sees them', list)
+}
+
+function renderOriginFailures(
+  { health, lastError, failingRepositories }: OverviewPageData['origins'][number],
+  now: number,
+) {
+  const render = ({ at, error, name }: { at: string; error: string; name?: string }) =>
+    html`${name && html`<br>`}<small>${name && html`<a href="${buildConsoleUrl('item', { q: name })}">${name}</a>, `}${formatDayAndTime(at, now)}: ${renderLogMessageAsHtml(error)}</small>`
+  if (!failingRepositories?.count) return health !== 'well' && lastError && render(lastError)
+  const more = failingRepositories.count - MAX_REPOSITORIES
+  return html`${failingRepositories.items.slice(0, MAX_REPOSITORIES).map(render)}${more > 0 && html`<br><small>And ${more} more.</small>`}`
 }

@@ -63,12 +63,16 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     const inTime = settledWithin(refresh, Math.max(maxMs, graceMs) - ageMs)
     if (await settledWithin(refresh, PROBE_AFTER * graceMs - ageMs)) return true
     // The probe outlives the grace period, so that a distant parent's late response ends `isHanging`.
-    this.#probing ??= this.#probe().finally(() => (this.#probing = undefined))
-    await Promise.race([inGrace, this.#probing])
+    await Promise.race([inGrace, this.probe()])
     if (this.#responseCount === countBefore && (await inGrace)) return true
     if (this.#responseCount > countBefore) return await inTime
     this.#hangsUntil = performance.now() + HANGING_MS
     return false
+  }
+
+  probe(): Promise<boolean> {
+    this.#probing ??= this.#probe().finally(() => (this.#probing = undefined))
+    return this.#probing
   }
 
   async fetchMetadata(request: UpstreamMetadataRequest): Promise<UpstreamMetadataResponse> {

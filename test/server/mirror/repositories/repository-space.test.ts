@@ -30,6 +30,7 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
     gitStore,
     pins: { isPinned: (name) => name.endsWith('/pinned') },
     usage: { forget: () => undefined },
+    health: { repositoryRemoved: () => undefined },
     observer: { evicted: () => undefined },
     log: silentLog(),
     onChange: (bytes) => sums.push(bytes),

@@ -1,0 +1,99 @@
+import type { OriginState } from '../../admin-api/inventory.ts'
+import { type ErrorCode, isMirrorError, type MirrorError } from '../../base/errors.ts'
+import { isFresh } from '../../base/runtime/age.ts'
+
+/** A version list that takes this long comes too late for most clients that wait for it. */
+const HANGING_MS = 4_500
+/** How long a failed or late list says something about the next one. */
+const FAILING_MS = 60_000
+const MAX_LISTED_REPOSITORIES = 100
+
+type Failure = NonNullable<OriginState['lastError']>
+
+/** The health of one origin. */
+export class OriginHealthRecord {
+  readonly #now: () => number
+  /** Oldest first. A git host has one for each cached repository that fails. Other origins use only the key ''. */
+  readonly #failures = new Map<string, Failure>()
+  #lastResponseAt: number | undefined
+  #lastError: OriginState['lastError'] = null
+  /** When the first request for a list started after the last one had ended. */
+  #listPendingSince: number | undefined
+  #listFailedAt = 0
+  #limitedUntil = 0
+  #postponedUntil = 0
+
+  constructor(now: () => number) {
+    this.#now = now
+  }
+
+  responded(repository = ''): void {
+    this.forget(repository)
+    this.#lastResponseAt = this.#now()
+    this.#postponedUntil = 0
+  }
+
+  failed(error: MirrorError, repository = ''): void {
+    const at = this.#now()
+    this.#lastError = { at: toIsoTime(at), error: error.message, code: error.code }
+    this.forget(repository)
+    this.#failures.set(repository, this.#lastError)
+    if (error.is('UPSTREAM_RATE_LIMITED')) this.#limitedUntil = at + error.fields.retryAfterMs
+  }
+
+  forget(repository: string): void {
+    this.#failures.delete(repository)
+  }
+
+  postpone(untilMs: number): void {
+    this.#postponedUntil = untilMs
+  }
+
+  watchList(request: Promise<unknown>): void {
+    const startedAt = this.#now()
+    this.#listPendingSince ??= startedAt
+    const end = (hasFailed: boolean): void => {
+      const now = this.#now()
+      this.#listPendingSince = undefined
+      this.#listFailedAt = hasFailed || now - startedAt >= HANGING_MS ? now : 0
+    }
+    request.then(
+      () => end(false),
+      (error: unknown) => end(isMirrorError(error) && isFailureOfOrigin(error.code)),
+    )
+  }
+
+  isFailing(): boolean {
+    const now = this.#now()
+    return now - (this.#listPendingSince ?? now) >= HANGING_MS || isFresh(now - this.#listFailedAt, FAILING_MS)
+  }
+
+  read(): Pick<OriginState, 'health' | 'lastAnswerAt' | 'lastError' | 'retryAt'> {
+    const now = this.#now()
+    const failure = [...this.#failures.values()].at(-1)
+    const health = failure ? 'failing' : this.#lastResponseAt === undefined ? 'unknown' : 'well'
+    // Another host of the same origin may respond meanwhile; the limit of this one still applies.
+    const limited = now < this.#limitedUntil
+    const retryAt = limited ? this.#limitedUntil : failure ? this.#postponedUntil : 0
+    return {
+      health: limited ? 'backingOff' : health,
+      lastAnswerAt: this.#lastResponseAt === undefined ? null : toIsoTime(this.#lastResponseAt),
+      lastError: failure ?? this.#lastError,
+      retryAt: now < retryAt ? toIsoTime(retryAt) : null,
+    }
+  }
+
+  listFailingRepositories(): NonNullable<OriginState['failingRepositories']> {
+    const newest = [...this.#failures].slice(-MAX_LISTED_REPOSITORIES).reverse()
+    return { count: this.#failures.size, items: newest.map(([name, failure]) => ({ name, ...failure })) }
+  }
+}
+
+/** Other codes concern a single item, or a fault of our own. */
+export function isFailureOfOrigin(code: ErrorCode): boolean {
+  return code.startsWith('UPSTREAM_') || code === 'MIRROR_LOOP' || code === 'PARENT_DENIED'
+}
+
+function toIsoTime(ms: number): string {
+  return new Date(ms).toISOString()
+}
