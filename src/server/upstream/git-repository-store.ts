@@ -138,6 +138,13 @@ export interface StoredGitRepository {
   readonly changedAt: number
 }
 
+/** Tracks the health of git hosts. Methods never throw. */
+export interface RepositoryHealthRecorder {
+  repositoryFetched(address: RepositoryAddress): void
+  repositoryFailed(address: RepositoryAddress, error: unknown, isCached: boolean): void
+  repositoryRemoved(address: RepositoryAddress): void
+}
+
 /** Bare copies of git repositories on the disk. */
 export interface GitRepositoryStore {
   /** Lists every complete copy, and deletes the remains of incomplete copies. */

@@ -3,6 +3,7 @@ import { isMirrorError, isRejectedByParent, type MirrorError } from '../../base/
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import type { RepositoryHealthRecorder } from './git-repository-store.ts'
 import { isFailureOfOrigin, OriginHealthRecord } from './origin-health-record.ts'
 import type { ParentMirror } from './parent-upstream.ts'
 
@@ -50,7 +51,7 @@ export interface OriginHealthTrackerParts {
  * The health of each configured origin since the start, in the order of the configuration. Hosts that match a pattern
  * share one state, so their number is fixed.
  */
-export class OriginHealthTracker {
+export class OriginHealthTracker implements RepositoryHealthRecorder {
   #parts: OriginHealthTrackerParts
   readonly #records = new Map<string, OriginHealthRecord>()
 

@@ -3,14 +3,17 @@ import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraf
 import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import type { CacheEvictionObserver } from '../../cache/observer.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
-import type { GitRepositoryStore, StoredGitRepository } from '../../upstream/git-repository-store.ts'
-import type { OriginHealthTracker } from '../../upstream/origin-health-tracker.ts'
+import type {
+  GitRepositoryStore,
+  RepositoryHealthRecorder,
+  StoredGitRepository,
+} from '../../upstream/git-repository-store.ts'
 
 export interface RepositoryDiskSpaceTrackerParts {
   readonly gitStore: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
   readonly usage: Pick<ItemUsageTracker, 'forget'>
-  readonly health: Pick<OriginHealthTracker, 'repositoryRemoved'>
+  readonly health: Pick<RepositoryHealthRecorder, 'repositoryRemoved'>
   readonly observer: Pick<CacheEvictionObserver, 'evicted'>
   /** Called with the disk space of all copies, in bytes, after every change. */
   readonly onChange: (bytes: number) => void

@@ -6,8 +6,12 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
-import type { IncomingGitBundle, MovedTag, RepositoryUpdateResult } from '../../upstream/git-repository-store.ts'
-import type { OriginHealthTracker } from '../../upstream/origin-health-tracker.ts'
+import type {
+  IncomingGitBundle,
+  MovedTag,
+  RepositoryHealthRecorder,
+  RepositoryUpdateResult,
+} from '../../upstream/git-repository-store.ts'
 import { repositoryNotServedError } from '../view.ts'
 import type {
   RepositoryFetchRequest,
@@ -31,7 +35,7 @@ export interface RepositoryUpdaterParts extends RepositorySyncStrategyParts {
   readonly source: RepositorySyncStrategy
   /** Whether the configuration includes a repository. */
   readonly isAllowed: (address: RepositoryAddress) => boolean
-  readonly health: Pick<OriginHealthTracker, 'repositoryFetched' | 'repositoryFailed'>
+  readonly health: RepositoryHealthRecorder
   readonly observer: Pick<DownloadAndVerificationObserver, 'releaseChanged'>
   readonly shutdown: AbortSignal
   readonly now: () => number

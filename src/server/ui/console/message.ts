@@ -3,7 +3,7 @@ import { renderShortDigest } from '../catalog/address-facts.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatAsSentence, formatDate, formatTimeOfDay } from '../format.ts'
 
-const PARTS = /(`[^`]+`|\b[0-9a-f]{64}\b|(?<!::)https?:\/\/[^\s/]+\/\S*[^\s.,;:)]|\d{4}-\d\d-\d\dT[\d:.]+Z)/
+const PARTS = /(`[^`]+`|\b[0-9a-f]{64}\b|(?<!::|repository )https?:\/\/[^\s/]+\/\S*[^\s.,;:)]|\d{4}-\d\d-\d\dT[\d:.]+Z)/
 
 /** Makes a log message easier to read. URLs and digests are shortened, with the full value in a tooltip. */
 export function renderLogMessageAsHtml(text: string): HtmlMarkup {

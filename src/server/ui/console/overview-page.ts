@@ -127,7 +127,7 @@ function originSection({ operations, now }: ConsolePageContext, origins: Overvie
     backingOff: renderStatusBadge('warning', 'Rate-limited'),
   }
   const list = renderHtmlTable('Origins', origins, [
-    { title: 'Origin', cell: ({ host }) => formatOriginName(host) },
+    { title: 'Origin', style: 'short', cell: ({ host }) => formatOriginName(host) },
     { title: 'State', cell: (origin) => html`${states[origin.health]} ${renderOriginFailures(origin, now)}` },
     {
       title: 'Last response',
@@ -145,8 +145,8 @@ function renderOriginFailures(
   now: number,
 ) {
   const render = ({ at, error, name }: { at: string; error: string; name?: string }) =>
-    html`${name && html`<br>`}<small>${name && html`<a href="${buildConsoleUrl('item', { q: name })}">${name}</a>, `}${formatDayAndTime(at, now)}: ${renderLogMessageAsHtml(error)}</small>`
+    html`<small>${name && html`<a href="${buildConsoleUrl('item', { q: name })}">${name}</a>, `}${formatDayAndTime(at, now)}: ${renderLogMessageAsHtml(error)}</small>`
   if (!failingRepositories?.count) return health !== 'well' && lastError && render(lastError)
   const more = failingRepositories.count - MAX_REPOSITORIES
-  return html`${failingRepositories.items.slice(0, MAX_REPOSITORIES).map(render)}${more > 0 && html`<br><small>And ${more} more.</small>`}`
+  return html`${failingRepositories.items.slice(0, MAX_REPOSITORIES).map(render)}${more > 0 && html`<small>And ${more} more.</small>`}`
 }

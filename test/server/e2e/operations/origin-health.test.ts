@@ -120,6 +120,7 @@ describe.runIf(hasPrograms('git'))('the health of origins', () => {
     await use(mirror, refsOf('dns'), VERSIONS)
     const text = await expectFailing(mirror, [GIT_HOST])
     expect(text).toContain('acme/net cannot be updated')
+    expect(text).toContain(`no repository https://${HOST}/git/acme/net.git`)
     expect(text).not.toContain('acme/dns')
     await runAdminCommand(mirror, 'purge', getGitItemName('net'), '--yes')
     await expectFailing(mirror, [])

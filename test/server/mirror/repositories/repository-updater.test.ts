@@ -35,6 +35,7 @@ test.each<[string, (updater: RepositoryUpdater, address: RepositoryAddress) => P
       gitStore: { has: async () => true, delete: change, runMaintenance() {} },
       space: { use: (_: unknown, work: () => unknown) => work(), measure() {} },
       source: { fetch: change, import: change, purge: change, restore: change, publish: change, sync: change },
+      health: { repositoryFetched() {} },
       isAllowed: () => true,
       shutdown: new AbortController().signal,
       now: Date.now,
