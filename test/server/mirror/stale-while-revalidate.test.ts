@@ -108,6 +108,7 @@ const SUBJECTS: Record<string, Subject> = {
         source: { fetch: () => query().then(() => ({ moved: [], overruled: [], followed: [] })) },
         sources: { canFetch: () => true },
         usage: { touch() {} },
+        health: { repositoryFetched() {}, repositoryFailed() {} },
         isAllowed: () => true,
         shutdown: new AbortController().signal,
         now: clock.now,

@@ -131,6 +131,7 @@ describe.runIf(hasPrograms('git'))('the health of origins', () => {
     await use(mirror, refsOf('net'))
     using _private = testbed.origin.fault({ kind: 'git', when: ({ url }) => url.includes('nte') }, { status: 401 })
     await use(mirror, refsOf('nte'), refsOf('missing'), `${RELEASE_SITE_PATHS.terraform}9.9.9/`)
+    expect((await requestAdmin(mirror, '/origins')).text).not.toContain('acme/nte')
     await expectFailing(mirror, [])
   })
 
