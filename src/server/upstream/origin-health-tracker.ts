@@ -75,8 +75,11 @@ export class OriginHealthTracker implements RepositoryHealthRecorder {
       responded,
       failed: (error) => {
         if (!isMirrorError(error) || error.is('SHUTTING_DOWN')) return
-        if (isFailureOfOrigin(error.code)) void this.#attribute(hostname, error, () => record.failed(error))
-        else responded()
+        if (!isFailureOfOrigin(error.code)) return responded()
+        // A registry fails with its parent too, because alerts may select it by name.
+        const isRegistry = findMirroredProgramByHost(hostname) === undefined
+        if (isRegistry) record.failed(error)
+        void this.#attribute(hostname, error, () => isRegistry || record.failed(error))
       },
       watchList: (request) => record.watchList(request),
     }

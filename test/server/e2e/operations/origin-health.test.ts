@@ -147,7 +147,7 @@ describe.runIf(hasPrograms('git'))('the health of origins', () => {
     await expectFailing(mirror, [])
   })
 
-  test("a sidecar shows its parent's outage once, and does not blame the parent for an origin's outage", async () => {
+  test("a sidecar shows its parent's outage, and does not blame the parent for an origin's outage", async () => {
     const parent = await start({ listen: { port: 0, tls: 'off' } })
     let fault: ((outgoing: ServerResponse) => unknown) | undefined
     const intercept = (_: string, outgoing: ServerResponse) => Boolean(fault?.(outgoing))
@@ -166,7 +166,7 @@ describe.runIf(hasPrograms('git'))('the health of origins', () => {
     for (const status of [0, 401, 404, 502]) {
       fault = (outgoing) => (status === 0 ? outgoing.destroy() : outgoing.writeHead(status).end())
       await use(sidecar, ...paths)
-      expect(await expectFailing(sidecar, [`parent::${host}`])).toContain(`Parent ${host} is failing`)
+      expect(await expectFailing(sidecar, [HOST, `parent::${host}`])).toContain(`Parent ${host} is failing`)
       fault = undefined
       await use(sidecar, VERSIONS)
       await expectFailing(sidecar, [])
