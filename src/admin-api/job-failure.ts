@@ -2,7 +2,7 @@ import type { DeepReadonly } from './common.ts'
 import type { Job } from './jobs.ts'
 import type { WarmDryRunResponse } from './warm.ts'
 
-/* When work counts as failed. This decides both the exit code of a command and the status of a request that waits. */
+/* When work counts as failed. This decides `succeeded`, exit codes, and the status of a request that waits. */
 
 interface Strictness {
   /** Anything that is not covered is a failure too. */
@@ -18,6 +18,12 @@ export function countFailedJobItems({ outcomes }: DeepReadonly<Job>): number {
 export function findJobFailure(job: DeepReadonly<Job>, strictness: Strictness = {}): string | undefined {
   if (job.state !== 'done') return job.reason ?? `its state is ${job.state}`
   return findFailure(countFailedJobItems(job), job.coverage, strictness)
+}
+
+/** Sets `succeeded` if the job has ended. It is derived, so that jobs from older releases have it too. */
+export function withJobVerdict(job: DeepReadonly<Job>): DeepReadonly<Job> {
+  if (job.state === 'queued' || job.state === 'running') return job
+  return { ...job, succeeded: findJobFailure(job, { strict: job.strict }) === undefined }
 }
 
 /** Like `findJobFailure`, for a dry run. */

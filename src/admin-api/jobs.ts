@@ -6,6 +6,9 @@ import {
   paginationQuerySchema,
 } from './common.ts'
 
+/** The limit for a list of items that has no further pages. */
+export const MAX_LISTED_JOB_ITEMS = 500
+
 /** The result for one item of a job. `held`: it was cached already. */
 export const JobItemOutcome = z.enum(['done', 'held', 'notPublished', 'refused', 'failed'])
 export type JobItemOutcome = z.infer<typeof JobItemOutcome>
@@ -82,6 +85,10 @@ export const Job = z.object({
   kind: z.enum(['warm', 'verify']),
   /** `done` means that every item has an outcome, which may be a failure. The last three states are final. */
   state: z.enum(['queued', 'running', 'done', 'failed', 'cancelled']),
+  /** The verdict, set once the job has ended. A request that waits gets an error exactly if this is false. */
+  succeeded: z.boolean().optional(),
+  /** True if anything that is not covered fails this job. */
+  strict: z.boolean().optional(),
   /** Why it failed as a whole. */
   reason: z.string().optional(),
   createdAt: adminApiTimestampSchema,
@@ -102,7 +109,11 @@ export const Job = z.object({
 export type Job = z.infer<typeof Job>
 
 /** One job with a page of its items. */
-export const JobWithItems = Job.extend(createPaginatedSchema(JobItem).shape)
+export const JobWithItems = Job.extend({
+  ...createPaginatedSchema(JobItem).shape,
+  /** The first 500 items that a warm job fetched or found cached. Set on the first page, once the job has ended. */
+  cached: z.array(z.string()).optional(),
+})
 
 /** `GET /jobs` */
 export const JobListResponse = createPaginatedSchema(Job)

@@ -100,6 +100,7 @@ export const WarmQuery = z.strictObject({
   strict: flag,
   dryRun: flag,
   followModules: flag,
+  /** Commas separate several platforms. */
   platform: z.union([platform, platforms]).optional(),
   client: z.union([client, z.array(client).max(2)], { error: 'expected terraform or tofu' }).optional(),
 })

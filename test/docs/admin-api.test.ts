@@ -53,6 +53,14 @@ describe('the examples in docs/admin-api.md', () => {
     else expect([200, 201, 202, 204], body).toContain(status)
   })
 
+  test('the documented success and failure of a warm are what the mirror responds', async () => {
+    const shown = [...page.matchAll(/^```json\n(.*?)^```/gms)].map(([, text = '']) => JSON.parse(text))
+    const warm = commands.find((command) => command.includes('warm?wait=true'))?.replace('--fail-with-body', '') ?? ''
+    const responses = [await run(warm), await run(warm.replace('~> 3.0', '9.9.9'))]
+    expect(responses.map(({ status }) => status)).toEqual([201, 422])
+    expect(responses.map(({ body }) => JSON.parse(body))).toMatchObject(shown.filter((each) => 'succeeded' in each))
+  })
+
   test('the page covers every route of the admin API', async () => {
     const { json } = await requestAdmin(mirror, '/openapi.json')
     const missing = Object.entries<object>(json.paths).flatMap(([path, operations]) => {

@@ -10,7 +10,7 @@ import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
 import { print, printJson, printNotice, withWaitNotice } from '../../command-line/terminal/output.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
-import { tryParsePlatform } from '../../terraform/protocol/platform.ts'
+import { splitPlatformLists, tryParsePlatform } from '../../terraform/protocol/platform.ts'
 import { addMissingLockFileHashes, isEmptyLockFile, type LockFileCompletionResult } from '../lock/complete-lock-file.ts'
 import { ProviderHashFetcher } from '../lock/provider-hash-fetcher.ts'
 import { readSmallRegularFile } from '../prepare/declared-providers.ts'
@@ -81,7 +81,7 @@ export function defineLockCommand(command: Command): void {
 }
 
 function readPlatforms(given: readonly string[]): string[] {
-  const platforms = new Set(given.flatMap((each) => each.split(',')).map((each) => each.trim()))
+  const platforms = new Set(splitPlatformLists(given))
   const wrong = [...platforms].find((each) => tryParsePlatform(each) === undefined)
   if (wrong !== undefined) throw cliUsageError(`--platform: expected OS_ARCH such as linux_amd64, not "${wrong}"`)
   return platforms.size === 0 ? [CURRENT_PLATFORM] : [...platforms]

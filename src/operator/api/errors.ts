@@ -10,6 +10,7 @@ export const ADMIN_API_RELATIVE_PATH = 'admin/api/v1/'
 /** The messages with which older releases reject a missing feature as invalid input. */
 const OLD_SYMPTOMS = {
   'git repositories': /not (?:an|a provider) address: "(?:[^"/]+\/)?git::|record git-bundles\/\S+ belongs to no export/,
+  'strict jobs': /strict: needs the result/,
   publishing: /body: needs a Content-Length/,
 }
 

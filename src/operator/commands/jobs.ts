@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import { countFailedJobItems } from '../../admin-api/job-failure.ts'
+import { countFailedJobItems, withJobVerdict } from '../../admin-api/job-failure.ts'
 import { Job, type JobItem, JobItemOutcome, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
 import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printRaw } from '../../command-line/terminal/output.ts'
@@ -35,6 +35,7 @@ const jobColumns: readonly TextTableColumn<Job>[] = [
   { title: 'ITEMS', align: 'right', cell: ({ progress }) => `${progress.done}/${progress.total}` },
   { title: 'BYTES', align: 'right', cell: ({ progress }) => prettyBytes(progress.bytes) },
   { title: 'FAILED', align: 'right', cell: (job) => String(countFailedJobItems(job)) },
+  { title: 'RESULT', cell: (job) => formatVerdict(job) ?? '' },
 ]
 
 const itemColumns: readonly TextTableColumn<JobItem>[] = [
@@ -97,6 +98,7 @@ function formatJob(job: Job): string {
   const { id, kind, state, reason, createdAt, startedAt, finishedAt, progress } = job
   return formatTerminalLabeledValues([
     ['job', `${id}, ${kind}, ${state}`],
+    ['result', formatVerdict(job)],
     ['reason', reason],
     ['created', createdAt],
     ['started', startedAt],
@@ -104,6 +106,11 @@ function formatJob(job: Job): string {
     ['progress', `${progress.done} of ${progress.total} items, ${formatByteProgress(progress)}`],
     ['outcomes', formatOutcomeCounts(job)],
   ])
+}
+
+function formatVerdict(job: Job): string | undefined {
+  const { succeeded } = withJobVerdict(job)
+  return succeeded === undefined ? undefined : succeeded ? 'succeeded' : 'failed'
 }
 
 function defineWatch(command: Command): void {

@@ -79,7 +79,12 @@ export function defineWarmCommand(command: Command): void {
         collectRepeatedOption,
         [],
       )
-      .option('--platform <os_arch>', 'a platform, or all; repeatable; default: linux_amd64', collectRepeatedOption, [])
+      .option(
+        '--platform <os_arch>',
+        'platforms, comma-separated or repeated, or all; default: linux_amd64',
+        collectRepeatedOption,
+        [],
+      )
       .addOption(
         new Option(
           '--for <client>',
@@ -130,7 +135,13 @@ async function warm(command: Command, args: readonly string[], options: Options)
     process.exitCode = await printPlan(client, request, options)
     return
   }
-  const job = await client.request({ method: 'POST', path: ['warm'], body: request, schema: WarmStartedResponse })
+  const start = (body: WarmRequest) =>
+    client.request({ method: 'POST', path: ['warm'], body, schema: WarmStartedResponse })
+  const job = await start({ ...request, ...(options.strict && { strict: true, wait: false }) }).catch((error) => {
+    // The job of an older mirror cannot be strict, so only the exit code below is.
+    if (options.strict && error instanceof MirrorTooOldError) return start(request)
+    throw error
+  })
   if (detach) return printDetachedJob(job, options)
   const finished = await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' })
   const details = options.json ? '' : await formatCached(client, finished.job)

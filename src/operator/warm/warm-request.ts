@@ -5,7 +5,7 @@ import { cliUsageError } from '../../command-line/command-error.ts'
 import { readTextFileOrStdin } from '../../command-line/text-files.ts'
 import { getTerraformFileKind, isTofuFile } from '../../terraform/hcl/file-names.ts'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
-import { parsePlatform } from '../../terraform/protocol/platform.ts'
+import { parsePlatform, splitPlatformLists } from '../../terraform/protocol/platform.ts'
 import { parseWarmArguments, parseWarmList, parseWarmRequestItem } from '../../terraform/protocol/warm-source.ts'
 import { scanDirectoryForWarm } from './configuration-directory.ts'
 
@@ -59,7 +59,7 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
     lockFiles: await Promise.all(lockFile.map(readTextFileOrStdin)),
     ...guardAgainstOlderMirrors(configuration, options),
     ...(clients.length > 1 ? { clients } : clients.length === 1 ? { client: clients[0] } : {}),
-    platforms: readPlatforms(options.platform),
+    platforms: readPlatforms(splitPlatformLists(options.platform)),
     followModules,
     dryRun,
   }

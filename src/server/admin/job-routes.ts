@@ -2,10 +2,11 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { VerifyCacheRequest } from '../../admin-api/changes.ts'
 import { paginationQuerySchema } from '../../admin-api/common.ts'
-import { Job, type JobItem, JobItemsQuery, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
+import { Job, JobItemsQuery, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import { sendJobEvents } from './job-events.ts'
+import { readJobWithItems } from './job-with-items.ts'
 import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
 import { asMutable, createEmptyAdminRouter, defineAdminRoute, defineJsonBody, defineJsonResponse } from './route.ts'
@@ -83,9 +84,8 @@ export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRout
   routes.openapi(show, async (context) => {
     const { id } = context.req.valid('param')
     const { outcome, ...query } = context.req.valid('query')
-    const job = await jobs.get(id)
-    const items = await jobs.items(id, { ...toPaginationOptions(query), ...(outcome === undefined ? {} : { outcome }) })
-    return context.json({ ...asMutable<Job>(job), ...toPaginatedResponse<JobItem>(items) }, 200)
+    const page = { ...toPaginationOptions(query), ...(outcome && { outcome }) }
+    return context.json(await readJobWithItems(jobs, await jobs.get(id), page), 200)
   })
   routes.openapi(events, async (context) => {
     const { id } = context.req.valid('param')

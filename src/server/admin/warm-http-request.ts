@@ -3,6 +3,7 @@ import type { z } from 'zod'
 import { WarmQuery, WarmRequest } from '../../admin-api/warm.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
+import { splitPlatformLists } from '../../terraform/protocol/platform.ts'
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import { parseWarmRequestItem } from '../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from './request-problems.ts'
@@ -14,7 +15,10 @@ const JSON_TYPE = /^application\/(?:[a-z.-]+\+)?json\s*(?:;|$)/i
  * @throws MirrorError `REQUEST_INVALID`
  */
 export async function readWarmHttpRequest(http: HonoRequest): Promise<WarmRequest & { readonly wait: boolean }> {
-  const values = Object.entries(http.queries()).map(([name, all]) => [name, all?.length === 1 ? all[0] : all])
+  const values = Object.entries(http.queries()).map(([name, given = []]) => {
+    const all = name === 'platform' ? splitPlatformLists(given) : given
+    return [name, all.length === 1 ? all[0] : all]
+  })
   const { platform = [], client = [], pin, ...flags } = parse('query', WarmQuery, Object.fromEntries(values))
   const body = parse('body', WarmRequest, await readBody(http))
   const flag = (name: keyof typeof flags) => (flags[name] === undefined ? body[name] : flags[name] === 'true')
@@ -31,7 +35,6 @@ export async function readWarmHttpRequest(http: HonoRequest): Promise<WarmReques
     dryRun: flag('dryRun') === true,
   }
   const wait = flag('wait') ?? (request.strict === true || request.pin !== undefined)
-  if (request.strict && !wait) throw createInvalidRequestError(['strict: needs the result, so wait cannot be false'])
   if (request.dryRun && request.pin !== undefined)
     throw createInvalidRequestError(['pin: a dry run fetches nothing to pin'])
   return { ...request, wait }

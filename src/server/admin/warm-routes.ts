@@ -3,7 +3,7 @@ import type { Context } from 'hono'
 import { z } from 'zod'
 import type { DeepReadonly } from '../../admin-api/common.ts'
 import { findJobFailure, findWarmPlanFailure } from '../../admin-api/job-failure.ts'
-import type { Job, JobItem } from '../../admin-api/jobs.ts'
+import { type Job, type JobItem, MAX_LISTED_JOB_ITEMS } from '../../admin-api/jobs.ts'
 import {
   WarmDryRunResponse,
   WarmFailureResponse,
@@ -18,8 +18,8 @@ import { toErrorResponseBody } from '../http/responses/error-response.ts'
 import type { AuditLog } from '../operations/audit/audit-log.ts'
 import { isFinalJobState } from '../operations/jobs/job.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
+import { readJobWithItems } from './job-with-items.ts'
 import type { AdminOperations } from './operations.ts'
-import { toPaginatedResponse } from './paging.ts'
 import { disableIdleTimeout } from './request-limits.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
@@ -27,7 +27,6 @@ import { readWarmHttpRequest } from './warm-http-request.ts'
 
 /** A job can wait an hour for each rate limit. */
 const MAX_WAIT_MS = 12 * 3_600_000
-const MAX_LISTED_ITEMS = 500
 const NOTHING_TO_WARM = 'nothing to warm: the request names no provider, module or program'
 
 const warm = defineAdminRoute({
@@ -77,11 +76,14 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEn
     if (named === undefined && (wait || pin !== undefined)) throw createInvalidRequestError([NOTHING_TO_WARM])
     if (dryRun) {
       const plan = await parts.warm.plan(request, AbortSignal.any([context.req.raw.signal, parts.stopping]))
-      const reason = wait ? findWarmPlanFailure(plan, { strict }) : undefined
+      const reason = wait || strict ? findWarmPlanFailure(plan, { strict }) : undefined
       const result = { ...plan, ...warnIfEmpty(plan.items.length) }
       return reason === undefined ? context.json(result, 200) : fail(context, result, `the dry run failed: ${reason}`)
     }
-    const job = await parts.warm.start({ ...request, ...(pin !== undefined && { allowUncovered: !strict }) }, change)
+    const job = await parts.warm.start(
+      { ...request, strict, ...(pin !== undefined && { allowUncovered: !strict }) },
+      change,
+    )
     change.target += `: job ${job.id}`
     // A separate entry, so that a search for the action `pin` finds every change to a pin set.
     const target = `${pin}: at the end of job ${job.id}`
@@ -115,8 +117,7 @@ async function respondWhenJobEnds(
   }
   const hasCached = job.state === 'done' && job.outcomes.done + job.outcomes.held > 0
   const result = {
-    ...job,
-    ...toPaginatedResponse<JobItem>(await jobs.items(id, { outcome: 'failed', limit: MAX_LISTED_ITEMS })),
+    ...(await readJobWithItems(jobs, job, { outcome: 'failed', limit: MAX_LISTED_JOB_ITEMS })),
     ...(hasCached && pin !== undefined && { pin: await pins.get(pin) }),
     ...(job.state === 'done' && warnIfEmpty(job.progress.total)),
     ...(hasCached && warnOfNotes((await jobs.items(id, { limit: job.progress.total })).items)),
@@ -135,7 +136,7 @@ function fail(context: Context<AdminHonoEnv>, result: object, message: string): 
 /** An item can succeed with a reason, such as that a policy hides it from clients. */
 function warnOfNotes(items: readonly DeepReadonly<JobItem>[]): { warnings?: string[] } {
   const noted = items.filter(({ outcome, reason }) => reason && (outcome === 'done' || outcome === 'held'))
-  const warnings = noted.slice(0, MAX_LISTED_ITEMS).map(({ item, reason }) => `${item}: ${reason}`)
+  const warnings = noted.slice(0, MAX_LISTED_JOB_ITEMS).map(({ item, reason }) => `${item}: ${reason}`)
   return warnings.length === 0 ? {} : { warnings }
 }
 

@@ -39,3 +39,8 @@ export function tryParsePlatform(text: string): Platform | undefined {
 export function formatPlatform(platform: Platform): string {
   return `${platform.os}_${platform.arch}`
 }
+
+/** Splits each value of a repeatable option at its commas. Does not validate the parts. */
+export function splitPlatformLists(values: readonly string[]): string[] {
+  return values.flatMap((value) => value.split(',')).map((part) => part.trim())
+}

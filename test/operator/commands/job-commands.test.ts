@@ -86,6 +86,17 @@ describe('terramirror warm', () => {
     expect(document).toMatchObject({ id: 'job-1', state: 'done', items: [sampleFailedJobItem()], next: null })
   })
 
+  test('--strict still works with release 1.0, which has no strict job that it does not wait for', async () => {
+    const coverage = { roots: [], rootCount: 0, notCovered: [], notCoveredCount: 1, optionalFailures: 0 }
+    stubJob(sampleFinishedJob({}, { coverage }))
+    const rejection = adminErrorBody('REQUEST_INVALID', 'strict: needs the result, so wait cannot be false')
+    api.route('POST warm', ({ body }) =>
+      Object(body).strict ? { status: 400, body: rejection } : { status: 202, body: sampleRunningJob() },
+    )
+    const strict = await run('warm', 'hashicorp/aws', '-q', '--strict', '--json')
+    expect([strict.code, json(strict)]).toMatchObject([1, { coverage }])
+  })
+
   test('lists the root modules and what is not covered, which fails only with --strict', async () => {
     const gap = {
       file: 'a/main.tf',
@@ -243,7 +254,7 @@ describe('terramirror jobs', () => {
   test('lists jobs', async () => {
     api.respondWith('GET jobs', JobListResponse, { items: [sampleFinishedJob({ done: 2, failed: 1 })], next: null })
     for (const args of [['jobs'], ['jobs', 'list']]) {
-      expect((await run(...args)).stdout).toMatch(/^JOB .*\njob-1 +warm +done +\d+ \w+ ago +3\/3 +2 MB +1\n$/)
+      expect((await run(...args)).stdout).toMatch(/^JOB .*\njob-1 +warm +done +\d+ \w+ ago +3\/3 +2 MB +1 +failed\n$/)
     }
     expect(json(await run('jobs', '--json')).items).toHaveLength(1)
   })

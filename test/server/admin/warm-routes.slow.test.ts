@@ -21,7 +21,17 @@ let mirror: InProcessTestMirror
 
 beforeAll(async () => {
   origin = await startOrigin({ hosts: [HOST, OTHER] })
-  for (const name of ['alpha', 'alphabet', 'both', 'dropped', 'killed', 'stopped', 'cancelled', 'overtaken']) {
+  for (const name of [
+    'alpha',
+    'alphabet',
+    'both',
+    'dropped',
+    'killed',
+    'stopped',
+    'cancelled',
+    'overtaken',
+    'resumed',
+  ]) {
     await origin.publish({ provider: `acme/${name}`, version: '1.0.0', platforms: ['linux_amd64', 'darwin_arm64'] })
   }
   await origin.publish({ provider: `${OTHER}/acme/both`, version: '1.0.0', platforms: ['linux_amd64'] })
@@ -78,6 +88,12 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
   test('caches and pins a lock file for the platforms in the query', async () => {
     const result = await warm('pin=prod&platform=linux_amd64&platform=darwin_arm64', lockOf('alpha'))
     expect(result).toMatchObject({ exit: 0, state: 'done', items: [], pin: { name: 'prod', held: 2 } })
+  })
+
+  test('accepts platforms that commas separate, as the command does', async () => {
+    const platforms = 'linux_amd64,darwin_arm64'
+    expect((await warm(`wait=true&platform=${platforms}`, lockOf('alpha'))).cached).toHaveLength(2)
+    expect((await runAdminCommand(mirror, 'warm', 'acme/alpha', '--platform', platforms)).stdout).toContain('darwin')
   })
 
   test.each([
@@ -213,6 +229,60 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
   })
 })
 
+describe('the verdict of a warm job', () => {
+  const get = async (path: string) => (await requestAdmin(mirror, path)).json
+  const start = (query: string, ...names: string[]) =>
+    requestAdmin(mirror, `/warm?${query}`, { method: 'POST', body: { lockFiles: [lockOf(...names)] } })
+  const listJobs = async () => (await runAdminCommand(mirror, 'jobs')).stdout
+
+  test.each([
+    ['everything is cached', '', ['alpha'], true],
+    ['a provider is missing', '', ['alpha', 'none'], false],
+    ['something is not covered', 'client=tofu', ['alpha'], true],
+    ['something is not covered in strict mode', 'client=tofu&strict=true', ['alpha'], false],
+  ])('is the same for a caller who waits, polls or follows events if %s', async (_, query, names, succeeded) => {
+    const expected = { succeeded, cached: [itemOf('alpha')] }
+    const waited = await start(`wait=true&${query}`, ...names)
+    expect([waited.status, waited.json]).toMatchObject([succeeded ? 201 : 422, expected])
+    const { json: job } = await start(`wait=false&${query}`, ...names)
+    expect(job).not.toHaveProperty('succeeded')
+    const { text: events } = await requestAdmin(mirror, `/jobs/${job.id}/events`)
+    expect(events.trim().split('\n').at(-1)).toContain(`"succeeded":${succeeded}`)
+    expect(await get(`/jobs/${job.id}?outcome=failed`)).toMatchObject(expected)
+    expect((await get('/jobs')).items[0]).toMatchObject({ id: job.id, succeeded })
+  })
+
+  test('of warm --strict is the same in the jobs commands', async () => {
+    const file = join(mirror.directory, 'strict.hcl')
+    await writeFile(file, lockOf('alpha'))
+    const { code, stdout } = await runAdminCommand(
+      mirror,
+      'warm',
+      '--lock-file',
+      file,
+      '--for=tofu',
+      '--strict',
+      '--json',
+    )
+    const { id } = JSON.parse(stdout)
+    expect([code, (await runAdminCommand(mirror, 'jobs', 'watch', id)).code]).toEqual([1, 1])
+    expect(await listJobs()).toMatch(new RegExp(`${id} +warm +done .* 0 +failed\\n`))
+  })
+
+  test('stays strict across restarts, during the job and after it', async () => {
+    const { promise: until, resolve: release } = Promise.withResolvers<void>()
+    origin.fault({ kind: 'archive', provider: 'acme/resumed' }, { until })
+    const { id } = (await start('wait=false&client=tofu&strict=true', 'resumed')).json
+    await mirror.stop()
+    release()
+    await mirror.start()
+    await requestAdmin(mirror, `/jobs/${id}/events`)
+    await mirror.stop()
+    await mirror.start()
+    expect(await get(`/jobs/${id}`)).toMatchObject({ state: 'done', succeeded: false, cached: [itemOf('resumed')] })
+  })
+})
+
 describe('POST /warm options', () => {
   const providers = [{ source: 'acme/alpha' }]
   const postWarm = (query: string, body: object, token?: string) =>
@@ -226,7 +296,9 @@ describe('POST /warm options', () => {
     ['', { providers, wait: true }, 201],
     ['wait=false&pin=later', { providers }, 202],
     ['wait=true', {}, 400],
-    ['wait=false&strict=true', { providers }, 400],
+    ['wait=false&strict=true', { providers }, 202],
+    ['wait=false&strict=true&dryRun=true', { providers: [{ source: 'acme/none' }] }, 422],
+    ['platform=linux_amd64,', { providers }, 400],
     ['pin=a&dryRun=true', { providers }, 400],
     ['pin=No/Name', { providers }, 400],
     ['wiat=true', { providers }, 400],

@@ -318,7 +318,7 @@ describe('console actions', () => {
     'verifying %s from the console runs a job to completion',
     async (q) => {
       const { location = '' } = (await writer.post('verify', { q })).headers
-      await expect.poll(async () => (await writer.open(location)).text).toMatch(/Result Done .* All [1-9]/)
+      await expect.poll(async () => (await writer.open(location)).text).toMatch(/Result Succeeded .* All [1-9]/)
     },
   )
 
@@ -354,6 +354,17 @@ describe('console actions', () => {
       await writer.post('warm', { text: 'module "a" {\n  source = "s3::https://bucket.example/a.zip"\n}\n' })
     ).headers
     await expect.poll(async () => (await writer.open(location)).text).toMatch(/Not covered .* main\.tf:\d/)
+  })
+
+  test.each([
+    [false, 'Succeeded 1 not covered'],
+    [true, 'Failed 1 not covered (strict)'],
+  ])('the job pages show the verdict of the API if strict is %s', async (strict, verdict) => {
+    const configuration = { 'main.tf': '', 'example/main.tf': 'module "a" {\n  source = var.source\n}\n' }
+    const body = { configuration, configurationRoots: ['', 'example'], checkout: { optional: ['example'] }, strict }
+    const { json } = await requestAdmin(mirror, '/warm?wait=true', { method: 'POST', body })
+    expect(json.succeeded).toBe(!strict)
+    for (const page of ['jobs', `job?id=${json.id}`]) expect((await writer.open(page)).text).toContain(verdict)
   })
 
   test('a running job can be canceled from the console', async () => {

@@ -82,7 +82,7 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
     await page.getByText('0 of 1 item').waitFor()
     limit.clear()
     await page.getByRole('status').getByText('The job has ended.').waitFor()
-    expect(await page.locator('main').textContent()).toMatch(/Done.*hashicorp\/dns 3\.4\.3 linux_amd64.*Fetched/s)
+    expect(await page.locator('main').textContent()).toMatch(/Succeeded.*hashicorp\/dns 3\.4\.3 linux_amd64.*Fetched/s)
     expect(problems.filter((problem) => !problem.includes('401'))).toEqual([])
   })
 

@@ -79,7 +79,8 @@ export class BackgroundJobService {
     this.#closing.signal.throwIfAborted()
     if (this.#queue.waiting + this.#creating >= MAX_WAITING) throw tooManyJobs()
     const createdAt = new Date(this.#now()).toISOString()
-    const head: JobWithoutTotals = { id: this.#newId(), kind: handler.kind, state: 'queued', createdAt }
+    const strict = handler.isStrict?.(request) && { strict: true }
+    const head: JobWithoutTotals = { id: this.#newId(), kind: handler.kind, state: 'queued', createdAt, ...strict }
     const { job } = new LiveJob(head)
     this.#creating += 1
     try {

@@ -8,6 +8,8 @@ export interface JobHandler<Request> {
   readonly kind: JobKindName
   /** Parses a stored request after a restart. */
   readonly request: z.ZodType<Request>
+  /** See `Job.strict`. */
+  isStrict?(request: Request): boolean
   /**
    * Rejects a request that can only fail, before the job is created.
    * @throws MirrorError with the reason

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { withJobVerdict } from '../../../admin-api/job-failure.ts'
 import type { Log } from '../../../base/log.ts'
 import { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
 import type { Journal } from '../../store/journal.ts'
@@ -44,11 +45,11 @@ const coverage = z.object({
   withoutRef: z.array(z.object({ file: z.string(), line: count, source: z.string() })).exactOptional(),
   withoutRefCount: count.exactOptional(),
 })
-/** A job, as it is stored. */
-export const storedJobSchema: z.ZodType<ReadonlyJob> = z.object({
+const job = z.object({
   id: z.string(),
   kind: z.enum(['warm', 'verify']),
   state: z.enum(['queued', 'running', 'done', 'failed', 'cancelled']),
+  strict: z.boolean().exactOptional(),
   reason: z.string().exactOptional(),
   createdAt: z.string(),
   startedAt: z.string().exactOptional(),
@@ -57,6 +58,8 @@ export const storedJobSchema: z.ZodType<ReadonlyJob> = z.object({
   outcomes: z.record(outcome, count),
   coverage: coverage.exactOptional(),
 })
+/** A job, as it is stored. Reading it adds the verdict. */
+export const storedJobSchema: z.ZodType<ReadonlyJob> = job.transform(withJobVerdict)
 const head = z.object({ format: z.literal(1), job: storedJobSchema, request: z.unknown().optional() })
 const entry = z.union([
   z.strictObject({ item: jobItem }),

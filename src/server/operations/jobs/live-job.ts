@@ -1,3 +1,4 @@
+import { withJobVerdict } from '../../../admin-api/job-failure.ts'
 import type { JobObserver } from '../../cache/observer.ts'
 import {
   isFinalJobState,
@@ -34,7 +35,7 @@ export class LiveJob {
   }
 
   get job(): ReadonlyJob {
-    return { ...this.#head, progress: this.items.progress, outcomes: this.items.outcomes }
+    return withJobVerdict({ ...this.#head, progress: this.items.progress, outcomes: this.items.outcomes })
   }
 
   item(name: string): ReadonlyJobItem | undefined {

@@ -26,6 +26,7 @@ export const WarmJobRequest = z.object({
   clients: z.array(client).optional(),
   platforms,
   followModules: z.boolean(),
+  strict: z.boolean().optional(),
   pin: z.string().optional(),
   /** As in `PinRequest`. */
   allowUncovered: z.boolean().optional(),

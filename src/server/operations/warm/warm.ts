@@ -72,6 +72,7 @@ export class CacheWarmer {
     this.jobHandler = {
       kind: 'warm',
       request: WarmJobRequest,
+      isStrict: ({ strict }) => strict === true,
       check: (request) => this.#check(request),
       run: (request, job, audit) => this.#run(request, job, audit),
     }

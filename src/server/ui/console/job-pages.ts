@@ -150,12 +150,12 @@ function progress(job: DeepReadonly<Job>, now: number): HtmlMarkup {
 
 function result(job: DeepReadonly<Job>): HtmlMarkup {
   if (job.state === 'cancelled') return renderStatusBadge('open', 'Cancelled')
-  if (job.state === 'failed')
-    return html`${renderStatusBadge('bad', 'Failed')} <small>${job.reason && formatAsSentence(job.reason)}</small>`
-  if (countJobFailures(job) > 0) return renderStatusBadge('bad', `${countJobFailures(job)} failed`)
-  return job.coverage?.notCoveredCount
-    ? renderStatusBadge('warning', `${job.coverage.notCoveredCount} not covered`)
-    : renderStatusBadge('good', 'Done')
+  const [failed, uncovered] = [countJobFailures(job), job.coverage?.notCoveredCount]
+  const gaps = [failed && `${failed} failed`, uncovered && `${uncovered} not covered`].filter(Boolean).join(', ')
+  const badge = job.succeeded
+    ? renderStatusBadge(gaps ? 'warning' : 'good', 'Succeeded')
+    : renderStatusBadge('bad', 'Failed')
+  return html`${badge} <small>${job.reason ? formatAsSentence(job.reason) : gaps}${job.strict && ' (strict)'}</small>`
 }
 
 function notCovered({ coverage }: DeepReadonly<Job>): HtmlContent {
