@@ -52,6 +52,8 @@ export interface ValueWithCacheOutcome<T> {
   readonly reason?: MirrorError
   /** How long ago the origin last confirmed a stale value, in milliseconds, where that is known. */
   readonly staleForMs?: number
+  /** The versions that policies left out of a list, and their rules. Only operators may see it. */
+  readonly hidden?: string | undefined
   /**
    * True as long as the same request would get the same result without querying the origin and without starting any
    * work. Missing if that is unknown. Holds little memory.

@@ -82,7 +82,7 @@ export function createAdminOperations(
     fleet?.jobs ??
     new BackgroundJobService({ store: state, clientWork: mirror.clientWork, observer: metrics.jobs, now, log })
   const activity = startActivity(mirror)
-  const policyReview = createPolicyExplainer(mirror)
+  const policyReview = createPolicyExplainer(mirror, activity)
   const restorer = new LostFileRestorer(parts)
   const wanted = openWantedList(mirror)
   const listing = new CachedItemLister(parts)
@@ -235,14 +235,27 @@ function startActivity({ config, fleet, state, metrics, now, log }: AssembledMir
   return activity
 }
 
-function createPolicyExplainer({ access, inventory, usage, kinds, git, now }: AssembledMirror): PolicyExplainer {
+function createPolicyExplainer(
+  { access, inventory, usage, kinds, git, now, log }: AssembledMirror,
+  activity: ActivityRecorder,
+): PolicyExplainer {
   return new PolicyExplainer({
     views: () => access.views,
     kinds,
     async listRequested() {
       await inventory.whenComplete(AbortSignal.timeout(INVENTORY_MS))
       const cached = [...inventory.all(), ...((await git?.operations.all()) ?? [])]
+      // Only the history knows what was purged or evicted since.
+      const history = await activity
+        .read()
+        .catch((err) =>
+          log.warn(
+            { err },
+            'the policy report omits items that are no longer cached, because the history cannot be read',
+          ),
+        )
       return [
+        ...(history?.fetches ?? []).map(({ item, lastAt }) => [item, lastAt] as const),
         ...cached.map(({ name }) => [name, usage.of(name).lastUsedAt ?? 0] as const),
         ...access.listViolatingRequests(),
       ]

@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { fetchModuleFiles } from '../../fixtures/module-client.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
 import { TestClock } from '../../fixtures/test-clock.ts'
 import {
@@ -96,6 +97,19 @@ describe('terramirror policy', () => {
     const names = async (days: string) => (await run('policy', 'red', '--days', days)).match(/\w+\/widget \S+/g)
     expect(await names('7')).toEqual(['acme/widget 1.0.0', 'red/widget 1.1.0'])
     expect(await names('30')).toEqual(['acme/widget 1.0.0', 'blue/widget 1.0.0', 'red/widget 1.1.0'])
+  })
+
+  test('still lists what clients fetched after it is purged', async () => {
+    await using origin = await startTwoTeamsOrigin()
+    await using own = await startMirror({ origin })
+    await own.archive('acme/widget', '1.1.0', 'linux_amd64')
+    await fetchModuleFiles(own, 'acme/net/aws', '1.1.0')
+    const items = ['acme/net/aws', 'acme/widget'].map((name) => `${SHARED_REGISTRY_HOST}/${name}`)
+    for (const item of items) await runOperatorCommand(own, 'purge', item, '1.1.0', '--yes')
+    await own.reload({ policy: { versions: Object.fromEntries(items.map((item) => [item, '!= 1.1.0'])) } })
+    expect((await requestAdmin(own, '/policy')).json.items).toMatchObject(
+      items.map((item) => ({ item: `${item} 1.1.0` })),
+    )
   })
 
   test('paginates the policy report', async () => {

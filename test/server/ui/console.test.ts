@@ -253,6 +253,38 @@ describe('console search', () => {
     expect((await writer.open('item?q=acme/widget')).html).not.toContain('class="warn')
   })
 
+  test('the caller page names the versions that a policy hid from its last list, in every protocol', async () => {
+    await using own = await startOrigin()
+    for (const version of ['1.0.0', '1.9.0', '1.10.0', '2.0.0', '2.1.0', '2.2.0']) {
+      await own.publish({ provider: 'acme/widget', version, platforms: [LINUX] })
+      publishModuleFiles(own, 'acme/net/aws', version, { 'main.tf': '' })
+    }
+    const { auth, policies } = twoTeamsConfig()
+    const banned = { '*/acme/widget': '>= 2, != 2.1.0', '*/acme/net/aws': '>= 2, != 2.1.0' }
+    const config = configWith({ auth, policies: { ...policies, red: { ...policies.red, versions: banned } } })
+    await using strict = await startMirror({ origin: own, config })
+    const operator = await signInToConsole(strict, getTestToken('oncall'))
+    const pageOf = async (name: string) => (await operator.open(`caller?name=${name}`)).text
+    const hidden = 'Hidden from this caller: 2.1.0, 1.0.0 to 1.10.0 (policies.red.versions).'
+    for (const [base, item, file] of [
+      ['v1/modules', 'acme/net/aws', 'versions'],
+      ['providers', 'acme/widget', 'index.json'],
+      ['v1/providers', 'acme/widget', 'versions'],
+    ]) {
+      // Each request replaces the entry. The last ones are served from memory, if the protocol allows that.
+      for (const team of ['red', 'blue', 'red', 'red', 'blue']) {
+        const list = await strict.request(`/${base}/${SHARED_REGISTRY_HOST}/${item}/${file}`, withTestToken(team))
+        expect(JSON.stringify([list.headers, list.json()]).includes('2.1.0')).toBe(team === 'blue')
+        if (team === 'red') expect(await pageOf(team)).toContain(`${item} Version list No fetch followed. ${hidden}`)
+        else expect(await pageOf(team)).not.toContain('Hidden from')
+      }
+    }
+    await strict.stop()
+    await strict.start()
+    const again = await signInToConsole(strict, getTestToken('oncall'))
+    expect((await again.open('search?q=red')).text).toContain(hidden)
+  })
+
   test('omits the failures that doctor probes cause on purpose', async () => {
     await mirror.index('acme/probed', { headers: { [DIAGNOSTIC_REQUEST_HEADER]: '1' } })
     expect((await search('probed')).text).toContain('Nothing matches')

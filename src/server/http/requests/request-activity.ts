@@ -44,7 +44,7 @@ export function createRequestHistorySink(
       const { status, complete, incoming } = finished
       const isServed = complete && status >= 200 && status < 400 && outcome !== 'negative'
       const kind = isServed && incoming.method !== 'HEAD' ? classify(logContext) : undefined
-      if (kind !== undefined) activity[kind](toActivityRequest(fields, client))
+      if (kind !== undefined) activity[kind](toActivityRequest(fields, client), logContext.hidden)
       // If the response was served, the error only explains why it was stale.
       if (!isMirrorError(error) || isServed || !isNotable(error, fields, finished)) return
       const { caller, holder } = error.fields as { caller?: string; holder?: OidcTokenHolder }
@@ -54,7 +54,7 @@ export function createRequestHistorySink(
     },
     repeated(response) {
       const kind = activity.recordsCallers && response.outcome !== 'negative' ? classify(response) : undefined
-      return kind && ((client) => activity[kind](toActivityRequest(response.fields, client)))
+      return kind && ((client) => activity[kind](toActivityRequest(response.fields, client), response.hidden))
     },
   }
 }

@@ -29,6 +29,8 @@ export interface RequestLogContext {
   outcome?: CacheOutcome
   /** See `ValueWithCacheOutcome.staleForMs`. */
   staleForMs?: number
+  /** See `ValueWithCacheOutcome.hidden`. */
+  hidden?: string | undefined
   error?: MirrorError | Error
 }
 

@@ -20,6 +20,8 @@ export interface FastPathResponseInfo {
   readonly status: 200 | 304
   readonly outcome: CacheOutcome
   readonly bytes: number
+  /** See `ValueWithCacheOutcome.hidden`. */
+  readonly hidden?: string | undefined
 }
 
 /** Logs and counts one GET that was served from a fast path. */

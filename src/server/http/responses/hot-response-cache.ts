@@ -24,6 +24,8 @@ export interface HotResponseCacheEntry {
   /** See `ValueWithCacheOutcome.isCurrent`. */
   readonly isCurrent: () => boolean
   readonly outcome: CacheOutcome
+  /** See `ValueWithCacheOutcome.hidden`. */
+  readonly hidden?: string | undefined
   readonly route: string
   readonly fields: Readonly<Record<string, string>>
 }
@@ -93,7 +95,7 @@ class Entry {
   }
 
   #createVariant(status: 200 | 304, fixed: Readonly<Record<string, string>>, bytes: Buffer): CachedResponseVariant {
-    const { route, fields, outcome } = this.#response
+    const { route, fields, outcome, hidden } = this.#response
     const all = { ...fixed, ...(status === 200 ? { 'Content-Length': String(bytes.length) } : {}) }
     const lines = Object.entries(all).map(([name, value]) => `${name}: ${value}\r\n`)
     return {
@@ -101,7 +103,7 @@ class Entry {
       headers: [...Object.entries(all).flat(), 'X-Request-Id'],
       head: `HTTP/1.1 ${status === 200 ? '200 OK' : '304 Not Modified'}\r\n${lines.join('')}X-Request-Id: `,
       body: bytes.toString('latin1'),
-      recordHit: this.#recorder.repeated({ route, fields, status, outcome, bytes: bytes.length }),
+      recordHit: this.#recorder.repeated({ route, fields, status, outcome, hidden, bytes: bytes.length }),
     }
   }
 }

@@ -15,16 +15,17 @@ export function sendMetadataResponse(
   responseCache?: HotResponseCache,
   vary?: readonly string[],
 ): Response {
-  const { outcome, reason, staleForMs, isCurrent } = result
+  const { outcome, reason, staleForMs, isCurrent, hidden } = result
   const { incoming } = context.env
   const logContext = getRequestLogContext(incoming)
   logContext.outcome = outcome
+  logContext.hidden = hidden
   if (reason !== undefined) logContext.error = reason
   if (staleForMs !== undefined) logContext.staleForMs = staleForMs
   const rendered = new RenderedJsonResponse(result, getCacheControlHeader(context, 'document'), vary)
   if (responseCache !== undefined && isCurrent !== undefined) {
     const { route, fields } = logContext
-    responseCache.store(getCallerAccessView(context), incoming, { rendered, isCurrent, outcome, route, fields })
+    responseCache.store(getCallerAccessView(context), incoming, { rendered, isCurrent, outcome, hidden, route, fields })
   }
   const { headers, bytes } = rendered
   const { ifNoneMatch, gzip } = parseEtagAndGzipHeaders(incoming)

@@ -54,12 +54,12 @@ export function createModuleRegistryRoutes(
       const logContext = recordMatchedRoute(context)
       const address = parseRequestedModule(context)
       const view = getCallerAccessView(context)
-      const { value, outcome, reason } = await modules.listVersions(
+      const { value, outcome, reason, hidden } = await modules.listVersions(
         view,
         address,
         createClientRequestContext(context, parts),
       )
-      Object.assign(logContext, { outcome, error: reason })
+      Object.assign(logContext, { outcome, error: reason, hidden })
       const version = newestMatchingModuleVersion(value, ANY_VERSION)
       if (version === undefined) {
         const message = `${formatModuleAddress(address)} has only prereleases at this mirror; name a version`

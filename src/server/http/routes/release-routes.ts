@@ -149,8 +149,8 @@ function send(
   result: ValueWithCacheOutcome<string | Uint8Array>,
   mediaType: string,
 ): Response {
-  const { value, outcome, reason: error, staleForMs } = result
-  Object.assign(getRequestLogContext(context.env.incoming), { outcome, error, staleForMs })
+  const { value, outcome, reason: error, staleForMs, hidden } = result
+  Object.assign(getRequestLogContext(context.env.incoming), { outcome, error, staleForMs, hidden })
   const body = Buffer.from(value)
   return context.body(body, 200, {
     'Content-Type': mediaType,

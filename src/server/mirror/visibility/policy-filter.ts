@@ -31,6 +31,7 @@ import {
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 import type { CallerPolicyFilter, FilterableVersionList } from '../view.ts'
+import { describeHiddenVersions } from './hidden-versions.ts'
 import { checkPolicyOnLikelyVersions } from './likely-versions.ts'
 import {
   addressOrVersionNotFoundError,
@@ -103,9 +104,10 @@ export class PolicyFilter implements CallerPolicyFilter {
     }
     if (visible.length === 0) this.#enforce(item, [...violationsByVersion.values()].at(-1) ?? [])
     const value = listing.filter(result.value, new Set(visible), notices)
-    if (isCurrent === undefined || !isFullyChecked || addressViolations.length > 0) return { ...result, value }
+    const filtered = { ...result, value, hidden: describeHiddenVersions(violationsByVersion) }
+    if (isCurrent === undefined || !isFullyChecked || addressViolations.length > 0) return filtered
     const endsAt = Math.min(...waiting.map(({ until }) => until))
-    return { ...result, value, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
+    return { ...filtered, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
   }
 
   async version<T>(

@@ -31,6 +31,8 @@ const CallerItemUsageSummary = z.object({
   firstAt: Time,
   lastAt: Time,
   count: z.number(),
+  /** Only for a version list: what policies left out of the latest response. */
+  hidden: z.string().optional(),
 })
 export type CallerItemUsageSummary = z.infer<typeof CallerItemUsageSummary>
 

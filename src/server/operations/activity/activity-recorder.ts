@@ -87,8 +87,10 @@ export class ActivityRecorder {
   }
 
   /** A caller got the version list of a provider, module or program, or the refs of a repository. */
-  listed(request: Request): void {
-    if (this.recordsCallers) this.#pending.add({ lists: [{ ...request, ...this.#singleRequestNow() }] })
+  listed(request: Request, hidden?: string): void {
+    if (!this.recordsCallers) return
+    const leftOut = hidden && { hidden: hidden.slice(0, MAX_MESSAGE_LENGTH) }
+    this.#pending.add({ lists: [{ ...request, ...leftOut, ...this.#singleRequestNow() }] })
   }
 
   /** A request failed, or an origin offered something that was rejected. */

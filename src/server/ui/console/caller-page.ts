@@ -50,14 +50,14 @@ export function renderRecentRequests(context: ConsolePageContext, history: Activ
       title: 'Request',
       cell: (row) =>
         lists.has(row)
-          ? html`${hasGitSourcePrefix(row.item) ? 'List of refs' : 'Version list'} ${isUnused(row) && html`<small>No fetch followed.</small>`}`
+          ? html`${hasGitSourcePrefix(row.item) ? 'List of refs' : 'Version list'} ${isUnused(row) && html`<small>No fetch followed.</small>`} ${row.hidden && html`<small>Hidden from this caller: ${row.hidden}.</small>`}`
           : 'Fetch',
     },
     { title: 'Caller', cell: ({ caller, project }) => renderCallerLink(project === name ? caller : project || caller) },
     { title: 'When', style: 'short', cell: ({ lastAt }) => formatDayAndTime(lastAt, context.now) },
   ])
   const content = html`${list}
-${shown.some(isUnused) && html`<p class="note">If no fetch followed a version list, the client either had the version already, or did not find it in the list. Search for the address and the version that the job needs, to see whether a policy hides that version or the mirror lacks it. For a caller with a named policy, use <code>terramirror explain --policy</code>.</p>`}
+${shown.some(isUnused) && html`<p class="note">If no fetch followed a version list, the client either had the version already, or did not find it in the list. If the job needs a version that was not hidden, search for its address and version, to see whether the mirror lacks it.</p>`}
 ${rows.length > shown.length && html`<div class="pager"><a href="${buildConsoleUrl('usage', { caller: name })}">Show all fetches</a></div>`}`
   return renderSection('Served requests', name, content)
 }
