@@ -280,9 +280,10 @@ export const MirrorStatistics = z.object({
   answers: z.record(z.string(), z.int()),
   /** Hits and coalesced responses among all that had an outcome; null before the first. */
   hitRatio: z.number().min(0).max(1).nullable(),
-  /** Bytes sent to clients, received from origins, and the difference that origins did not have to send. */
+  /** Bytes sent to clients, and received from origins. */
   sentBytes: adminApiByteCountSchema,
   receivedBytes: adminApiByteCountSchema,
+  /** What origins would have sent without the mirror, less `receivedBytes`. */
   savedBytes: adminApiByteCountSchema,
   /** The most used items of all time, most hits first. */
   top,

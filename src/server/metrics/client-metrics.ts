@@ -11,6 +11,8 @@ export interface ResponseMetricBatch {
   readonly outcome: CacheOutcome | undefined
   /** The body size of one response. */
   readonly bytes: number
+  /** The bytes that an origin would have sent in place of one response. */
+  readonly originBytes?: number
   /** The duration of one response, from the request to the last byte. */
   readonly seconds: number
   /** Address of the requested provider. */
@@ -28,9 +30,9 @@ export class ServedRequestMetrics {
   readonly #requests: Counter<'route' | 'status' | 'outcome'>
   readonly #seconds: Histogram<'route' | 'outcome'>
   readonly #bytes: Counter<'route'>
+  readonly #originBytes: Counter
   readonly #staleSeconds: Histogram<'route'>
   readonly #providers: ProviderMetrics | undefined
-  #hitBytes = 0
 
   constructor(registry: Registry, { perProvider }: { perProvider: boolean }) {
     const registers = [registry]
@@ -53,6 +55,11 @@ export class ServedRequestMetrics {
       labelNames: ['route'],
       registers,
     })
+    this.#originBytes = new Counter({
+      name: 'terramirror_upstream_equivalent_bytes_total',
+      help: 'Bytes sent to clients that origins would have sent without the mirror. An uncompressed copy counts with the size of its original.',
+      registers,
+    })
     this.#staleSeconds = new Histogram({
       name: 'terramirror_stale_answer_age_seconds',
       help: 'Age of stale responses, by route: the time since their origin last confirmed them, if known.',
@@ -63,25 +70,23 @@ export class ServedRequestMetrics {
     this.#providers = perProvider ? new ProviderMetrics(registry) : undefined
   }
 
-  /**
-   * Totals since startup: responses by cache outcome (if they have one), sent bytes, and sent bytes that needed no
-   * download.
-   */
-  async totals(): Promise<{ answers: Record<string, number>; sentBytes: number; hitBytes: number }> {
+  /** Totals since startup. Only responses with a cache outcome count in `answers`. */
+  async totals(): Promise<{ answers: Record<string, number>; sentBytes: number; originBytes: number }> {
     const answers: Record<string, number> = {}
     for (const { labels, value } of (await this.#requests.get()).values) {
       const outcome = String(labels.outcome)
       if (outcome !== 'none') answers[outcome] = (answers[outcome] ?? 0) + value
     }
-    return { answers, sentBytes: sumMetricSeries(await this.#bytes.get()), hitBytes: this.#hitBytes }
+    const originBytes = sumMetricSeries(await this.#originBytes.get())
+    return { answers, sentBytes: sumMetricSeries(await this.#bytes.get()), originBytes }
   }
 
   count(response: ResponseMetricBatch): void {
-    const { route, status, bytes, seconds, provider, staleForMs, times } = response
+    const { route, status, bytes, originBytes = 0, seconds, provider, staleForMs, times } = response
     const outcome = response.outcome ?? 'none'
     this.#requests.inc({ route, status: String(status), outcome }, times)
     this.#bytes.inc({ route }, bytes * times)
-    if (outcome === 'hit' || outcome === 'coalesced') this.#hitBytes += bytes * times
+    this.#originBytes.inc(originBytes * times)
     for (let index = 0; index < times; index += 1) this.#seconds.observe({ route, outcome }, seconds)
     if (staleForMs !== undefined) this.#staleSeconds.observe({ route }, staleForMs / 1_000)
     // Clients can invent providers, so errors do not count.

@@ -21,7 +21,8 @@ export interface MetricTotals {
   /** Responses by cache outcome, without zeros. */
   readonly answers: Readonly<Record<string, number>>
   readonly sentBytes: number
-  readonly hitBytes: number
+  /** What origins would have sent, less what they did send. Negative if the mirror fetched more than clients used. */
+  readonly savedBytes: number
   readonly receivedBytes: number
   readonly evictions: { readonly items: number; readonly bytes: number }
 }
@@ -58,9 +59,12 @@ export class Metrics {
   /** Totals since the start, for display. */
   async totals(): Promise<MetricTotals> {
     await this.#update()
+    const { originBytes, ...sent } = await this.clients.totals()
+    const receivedBytes = await this.upstream.receivedBytes()
     return {
-      ...(await this.clients.totals()),
-      receivedBytes: await this.upstream.receivedBytes(),
+      ...sent,
+      receivedBytes,
+      savedBytes: originBytes - receivedBytes,
       evictions: await this.storage.evictions(),
     }
   }

@@ -15,6 +15,8 @@ export interface TrafficTotals {
   /** Bytes sent to clients, and received from origins. */
   readonly sentBytes: number
   readonly receivedBytes: number
+  /** See `MetricTotals.savedBytes`. */
+  readonly savedBytes: number
 }
 
 /** The functions are called for each `read`. */
@@ -65,7 +67,7 @@ export class StatisticsCollector {
       hitRatio: hitRatio(traffic.answers),
       sentBytes: traffic.sentBytes,
       receivedBytes: traffic.receivedBytes,
-      savedBytes: Math.max(0, traffic.sentBytes - traffic.receivedBytes),
+      savedBytes: Math.max(0, traffic.savedBytes),
       top: usage.top(MOST_USED_ITEMS_LIMIT).map(({ name, hits, lastUsedAt }) => {
         return { item: name, hits, lastUsedAt: new Date(lastUsedAt).toISOString() }
       }),

@@ -50,7 +50,12 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
   const proxies = () => access.proxies
   const isIdentity = (caller: string) => config.auth?.identities.some(({ name }) => name === caller) === true
   const history = withWantedListRecording(createRequestHistorySink(activity, isIdentity), wanted, mirror.sources)
-  const recorder = new RequestLogAndMetricsRecorder({ log, metrics, history })
+  const recorder = new RequestLogAndMetricsRecorder({
+    log,
+    metrics,
+    history,
+    isInHouse: (host) => mirror.inHouse.has(host),
+  })
   const responseCache = new HotResponseCache(recorder)
   const socketFastPath = new SocketFastPath({
     responseCache,

@@ -115,7 +115,7 @@ describe('Metrics.totals', () => {
   it('the totals sum all series of each metric, including batched responses', async () => {
     const subject = create()
     const response = { route: '/a', status: 200, seconds: 0, bytes: 10 } as const
-    subject.onRead(() => subject.clients.count({ ...response, outcome: 'hit', times: 2 }))
+    subject.onRead(() => subject.clients.count({ ...response, outcome: 'hit', originBytes: 9, times: 2 }))
     subject.clients.count({ ...response, route: '/b', outcome: 'miss', times: 1 })
     subject.clients.count({ ...response, status: 404, outcome: undefined, times: 1 })
     for (const host of ['a.example', 'b.example']) subject.upstream.received(host, 7)
@@ -123,7 +123,7 @@ describe('Metrics.totals', () => {
     expect(await subject.totals()).toEqual({
       answers: { hit: 2, miss: 1 },
       sentBytes: 40,
-      hitBytes: 20,
+      savedBytes: 4,
       receivedBytes: 14,
       evictions: { items: 2, bytes: 10 },
     })

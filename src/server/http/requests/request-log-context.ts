@@ -24,6 +24,8 @@ export interface RequestLogContext {
   readonly fields: Record<string, string>
   /** Bytes sent of an archive's body; other bodies are counted by their length. */
   sentBytes: number
+  /** For an uncompressed copy: the size of the origin's archive, divided by that of the copy. */
+  originSizeRatio?: number
   /** The client retries this request after any 5xx, and does not show the last response. */
   retriesServerErrors?: boolean
   outcome?: CacheOutcome

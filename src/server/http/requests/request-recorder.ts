@@ -3,6 +3,7 @@ import { AUTHENTICATION_ERROR_CODES, isMirrorError } from '../../../base/errors.
 import { type Log, writeRawLogLine } from '../../../base/log.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
+import { countOriginEquivalentBytes } from './origin-equivalent-bytes.ts'
 import type { RequestLogContext } from './request-log-context.ts'
 
 export interface FinishedRequest {
@@ -37,6 +38,13 @@ export interface RequestHistorySink {
   repeated(response: FastPathResponseInfo): ((client: string | undefined) => void) | undefined
 }
 
+interface RequestRecorderParts {
+  readonly log: Log
+  readonly metrics: Metrics
+  readonly history?: RequestHistorySink
+  readonly isInHouse?: (host: string) => boolean
+}
+
 /** The maximum number of requests that are counted locally before they are flushed to the metrics. */
 const MAX_UNFLUSHED = 1_000
 
@@ -46,10 +54,12 @@ export class RequestLogAndMetricsRecorder {
   readonly #clients: Metrics['clients']
   readonly #access: Metrics['access']
   readonly #history: RequestHistorySink | undefined
+  readonly #isInHouse: (host: string) => boolean
   /** Each function adds its local count to the metrics. */
   readonly #pendingFlushes = new Set<() => void>()
 
-  constructor({ log, metrics, history }: { log: Log; metrics: Metrics; history?: RequestHistorySink }) {
+  constructor({ log, metrics, history, isInHouse = () => false }: RequestRecorderParts) {
+    this.#isInHouse = isInHouse
     this.#history = history
     this.#log = log
     this.#clients = metrics.clients
@@ -63,7 +73,18 @@ export class RequestLogAndMetricsRecorder {
     const { route, fields, sentBytes, outcome, staleForMs, error } = logContext
     const { provider } = fields
     const seconds = getRequestElapsedSeconds(logContext)
-    this.#clients.count({ route, status, outcome, bytes: sentBytes, seconds, provider, staleForMs, times: 1 })
+    const originBytes = countOriginEquivalentBytes({ ...logContext, status, bytes: sentBytes }, this.#isInHouse)
+    this.#clients.count({
+      route,
+      status,
+      outcome,
+      bytes: sentBytes,
+      originBytes,
+      seconds,
+      provider,
+      staleForMs,
+      times: 1,
+    })
     if (isMirrorError(error) && error.is(...AUTHENTICATION_ERROR_CODES)) this.#access.denied(error.code)
     this.#history?.ended(logContext, { incoming, status, complete })
     logRequest(this.#log, logContext, { incoming, status, complete })
@@ -87,12 +108,22 @@ export class RequestLogAndMetricsRecorder {
     })
     const logged = this.#log.isLevelEnabled('info')
     const record = this.#history?.repeated(response)
+    const originBytes = countOriginEquivalentBytes(response, this.#isInHouse)
     const recorded = new Set<string | undefined>()
     let count = 0
     const flush = (): void => {
       this.#pendingFlushes.delete(flush)
       // These requests take microseconds, so they all belong in the first bucket of the histogram.
-      this.#clients.count({ route, status, outcome, bytes, seconds: 0, provider: fields.provider, times: count })
+      this.#clients.count({
+        route,
+        status,
+        outcome,
+        bytes,
+        originBytes,
+        seconds: 0,
+        provider: fields.provider,
+        times: count,
+      })
       count = 0
       recorded.clear()
     }

@@ -67,7 +67,10 @@ export async function serveUncompressedArchive(
   const view = getCallerAccessView(context, formatReleaseId(id))
   const digest = parseSha256(context.req.param('digest') ?? '')
   const requestContext = createClientRequestContext(context, parts)
-  const { value, outcome } = await withoutIdleTimeout(incoming, () => copies.open(view, id, digest, requestContext))
+  const { value, outcome, originalSize } = await withoutIdleTimeout(incoming, () =>
+    copies.open(view, id, digest, requestContext),
+  )
+  getRequestLogContext(incoming).originSizeRatio = originalSize / value.size
   const isStored = 'digest' in value
   const options = { allowsUnconditionalRanges: isStored }
   if (context.req.method !== 'HEAD')

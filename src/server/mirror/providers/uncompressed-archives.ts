@@ -32,6 +32,8 @@ export interface UncompressedArchiveCacheParts {
 /** A copy that is derived while it is read, from start to end. Its end can be read only if its `h1:` is right. */
 type StreamedCopy = BlobReader & { readonly size: number }
 
+type OpenCopy = ValueWithCacheOutcome<OpenBlobHandle | StreamedCopy> & { readonly originalSize: number }
+
 /** Each has about 1 MB of buffers. */
 const streams = new ResourceBudget({
   name: 'archives being decompressed (32 at a time)',
@@ -80,7 +82,7 @@ export class UncompressedArchiveCache {
     id: PackageId,
     digest: Sha256 | undefined,
     context: RequestContext,
-  ): Promise<ValueWithCacheOutcome<OpenBlobHandle | StreamedCopy>> {
+  ): Promise<OpenCopy> {
     if (digest === undefined) throw noCopyError(formatPackageId(id))
     // A purge may remove the original while its copy is rebuilt. The second attempt fetches it again.
     const copy = (await this.#open(view, id, digest, context)) ?? (await this.#open(view, id, digest, context))
@@ -98,26 +100,27 @@ export class UncompressedArchiveCache {
     id: PackageId,
     digest: Sha256,
     context: RequestContext,
-  ): Promise<ValueWithCacheOutcome<OpenBlobHandle | StreamedCopy> | undefined> {
+  ): Promise<OpenCopy | undefined> {
     const name = formatPackageId(id)
     await using stack = new AsyncDisposableStack()
     const original = stack.use((await this.#parts.providers.openArchive(view, id, context)).value)
     if (original.digest !== digest) throw noCopyError(name)
+    const originalSize = original.size
     const stored = await this.#openStored(digest)
-    if (stored !== undefined) return { value: stored, outcome: 'hit' }
+    if (stored !== undefined) return { value: stored, outcome: 'hit', originalSize }
 
     const isNext = (this.#running.keys().next().value ?? digest) === digest
     const preparing = this.prepare(view, id)
     if (isNext) await preparing
     const rebuilt = await this.#openStored(digest)
-    if (rebuilt !== undefined) return { value: rebuilt, outcome: 'miss' }
+    if (rebuilt !== undefined) return { value: rebuilt, outcome: 'miss', originalSize }
 
     stack.use(await streams.acquire(1, this.#parts.shutdown))
     const zip = await this.#plan(digest, name)
     if (zip === undefined) return undefined
     const chunks = stack.use(zip.bytes((start, end) => readBlobChunks(original, start, end)))
     const reader = { size: zip.size, clients: original.clients, read: readInOrder(chunks) }
-    return { value: Object.assign(stack.move(), reader), outcome: 'miss' }
+    return { value: Object.assign(stack.move(), reader), outcome: 'miss', originalSize }
   }
 
   async #openStored(digest: Sha256): Promise<OpenBlobHandle | undefined> {

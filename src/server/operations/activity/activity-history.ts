@@ -13,7 +13,8 @@ export const HourlyTraffic = z.object({
   /** Responses with a cache outcome, and how many of them needed no request of their own to an origin. */
   responses: z.number(),
   hits: z.number(),
-  hitBytes: z.number(),
+  /** See `MetricTotals.savedBytes`. */
+  savedBytes: z.number(),
   sentBytes: z.number(),
   receivedBytes: z.number(),
   evictedItems: z.number(),
@@ -72,7 +73,7 @@ export interface ActivityHistory {
 
 /** The stored form of an `ActivityHistory`. Older releases can read it, but drop the optional fields on rewrite. */
 export const storedActivitySchema = z.object({
-  hours: z.array(HourlyTraffic.partial({ hitBytes: true })),
+  hours: z.array(HourlyTraffic.partial({ savedBytes: true }).extend({ hitBytes: z.number().optional() })),
   rejections: z.array(RejectedRequestSummary),
   fetches: z.array(CallerItemUsageSummary),
   lists: z.array(CallerItemUsageSummary).optional(),
@@ -84,7 +85,7 @@ export function upgradeStoredActivity(stored: z.infer<typeof storedActivitySchem
   const { hours, rejections, fetches, lists = [], coverage = inferCoverage(fetches) } = stored
   const complete = hours.map(({ hitBytes, ...hour }) => ({
     ...hour,
-    hitBytes: hitBytes ?? Math.max(0, hour.sentBytes - hour.receivedBytes),
+    savedBytes: hour.savedBytes ?? hitBytes ?? Math.max(0, hour.sentBytes - hour.receivedBytes),
   }))
   return { hours: complete, rejections, fetches, lists, coverage }
 }

@@ -33,10 +33,7 @@ export interface ActivityRecorderParts {
   readonly store: ActivityStore
   /** Since the start of this process. */
   readonly totals: () => Promise<
-    TrafficTotals & {
-      readonly hitBytes: number
-      readonly evictions: { readonly items: number; readonly bytes: number }
-    }
+    TrafficTotals & { readonly evictions: { readonly items: number; readonly bytes: number } }
   >
   /** False: nothing is recorded about callers. */
   readonly recordsCallers: boolean
@@ -61,7 +58,7 @@ export class ActivityRecorder {
   #counted: Omit<HourlyTraffic, 'at'> = {
     responses: 0,
     hits: 0,
-    hitBytes: 0,
+    savedBytes: 0,
     sentBytes: 0,
     receivedBytes: 0,
     evictedItems: 0,
@@ -167,13 +164,13 @@ export class ActivityRecorder {
 
   /** Takes the traffic from the metrics, so that requests do no extra work for it. */
   async #countTraffic(): Promise<void> {
-    const { answers, hitBytes, sentBytes, receivedBytes, evictions } = await this.#parts.totals()
+    const { answers, savedBytes, sentBytes, receivedBytes, evictions } = await this.#parts.totals()
     const responses = Object.values(answers).reduce((sum, count) => sum + count, 0)
     const hits = (answers.hit ?? 0) + (answers.coalesced ?? 0)
     const total = {
       responses,
       hits,
-      hitBytes,
+      savedBytes,
       sentBytes,
       receivedBytes,
       evictedItems: evictions.items,
@@ -183,6 +180,7 @@ export class ActivityRecorder {
     for (const key of Object.keys(total) as (keyof typeof total)[]) hour[key] -= this.#counted[key]
     this.#counted = total
     // Health checks alone must not cause writes.
-    if (hour.responses + hour.receivedBytes + hour.evictedItems > 0) this.#pending.add({ hours: [hour] })
+    if (hour.responses || hour.receivedBytes || hour.savedBytes || hour.evictedItems)
+      this.#pending.add({ hours: [hour] })
   }
 }

@@ -52,7 +52,7 @@ function measure(hours: readonly HourlyTraffic[]): Omit<Point, 'label'> {
   const responses = sum('responses')
   return {
     hitRate: responses === 0 ? undefined : sum('hits') / responses,
-    savedBytes: sum('hitBytes'),
+    savedBytes: Math.max(0, sum('savedBytes')),
   }
 }
 

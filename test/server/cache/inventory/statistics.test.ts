@@ -12,7 +12,7 @@ function create(traffic: Partial<TrafficTotals> = {}) {
     startedAt: Date.parse(FIXTURE_TIMESTAMP),
     inventory: cache.inventory,
     usage: { top: (count) => [{ name: 'a', hits: count, lastUsedAt: Date.parse(FIXTURE_TIMESTAMP) }] },
-    traffic: async () => ({ answers: {}, sentBytes: 0, receivedBytes: 0, ...traffic }),
+    traffic: async () => ({ answers: {}, sentBytes: 0, receivedBytes: 0, savedBytes: 0, ...traffic }),
     space: async () => space,
     quarantine: async () => ({ files: 1, bytes: 7 }),
   })
@@ -24,6 +24,7 @@ it('cache statistics have the expected values and match the admin API schema', a
     answers: { hit: 2, coalesced: 1, miss: 3, stale: 1, negative: 1 },
     sentBytes: 10,
     receivedBytes: 4,
+    savedBytes: 5,
   })
   await cache.save('acme/widget 1.0.0 linux_amd64', 'four')
   await cache.saveModule('acme/vpc/aws 1.0.0', 'three')
@@ -34,7 +35,7 @@ it('cache statistics have the expected values and match the admin API schema', a
     packages: { count: 1, bytes: 4 },
     modules: { count: 1, bytes: 5 },
     hitRatio: 3 / 8,
-    savedBytes: 6,
+    savedBytes: 5,
 
     disk: { used: 100, reserved: 5, maxSize: 1_000, free: 900, minFree: null },
     evictions: { items: 2, bytes: 50 },
@@ -46,7 +47,7 @@ it('cache statistics have the expected values and match the admin API schema', a
 })
 
 it('cache statistics are null or zero before anything is counted', async () => {
-  const { statistics } = create({ receivedBytes: 9 })
+  const { statistics } = create({ receivedBytes: 9, savedBytes: -9 })
   expect(await statistics.read()).toMatchObject({
     packages: { count: null, bytes: null },
     modules: { count: null, bytes: null },

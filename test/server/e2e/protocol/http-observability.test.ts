@@ -1,6 +1,18 @@
+import { randomBytes } from 'node:crypto'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { formatSizeForPage } from '../../../../src/server/ui/status-line.ts'
+import { readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
+import { GitTestbed } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { hasPrograms } from '../../../prerequisites.ts'
+import {
+  buildExecutableZip,
+  downloadModuleFiles,
+  IN_HOUSE_HOST,
+  tempDirectoryWithFiles,
+} from '../../in-house/in-house-fixture.ts'
+import { signInToConsole } from '../../ui/console-client.ts'
 
 const HOST = 'registry.example.test'
 const ROUTES = {
@@ -38,6 +50,56 @@ function valueIn(metrics: string, series: string): number {
   const line = metrics.split('\n').find((each) => each.startsWith(`${series} `))
   return Number(line?.slice(series.length + 1) ?? 0)
 }
+
+describe('saved traffic', () => {
+  const equivalent = async (mirror: TestMirror) =>
+    valueIn(await mirror.metrics(), 'terramirror_upstream_equivalent_bytes_total')
+
+  test('pages, errors, in-house items and routes that no origin has save nothing', async () => {
+    const zip = buildExecutableZip({ 'main.tf': '' })
+    const filesystem = await tempDirectoryWithFiles({ 'modules/team/network/aws/1.0.0.zip': zip })
+    await using mirror = await startMirror({ origin, config: { origins: { [IN_HOUSE_HOST]: { filesystem } } } })
+    for (const [path, status] of [
+      ['/', 200],
+      [`/providers/${HOST}/acme/none/index.json`, 404],
+      [`/providers/${HOST}/acme/widget/9.9.9.json`, 200],
+      [`/v1/providers/${HOST}/acme/widget/1.0.0/hashes/linux_amd64`, 200],
+      [`/v1/client/explain/${HOST}/acme/widget`, 200],
+    ] as const)
+      expect((await mirror.request(path)).status, path).toBe(status)
+    await downloadModuleFiles(mirror, '1.0.0')
+    await requestLines(mirror, 7)
+    expect(await equivalent(mirror)).toBe(0)
+  })
+
+  test('stats, the console and the metrics agree, and subtract what was warmed', async () => {
+    await origin.publish({ provider: 'acme/large', version: '1.0.0', archiveBytes: 500_000 })
+    await using mirror = await startMirror({ origin })
+    await requestAdmin(mirror, '/warm?wait=true', {
+      method: 'POST',
+      body: { providers: [{ source: `${HOST}/acme/large` }] },
+    })
+    const browser = await signInToConsole(mirror, await readAdminToken(mirror))
+    let sent = 0
+    for (let each = 0; each < 3; each++) {
+      sent += (await mirror.index('acme/large')).body.length
+      sent += (await mirror.archive('acme/large', '1.0.0', 'linux_amd64')).body.length
+    }
+    await expect.poll(() => equivalent(mirror)).toBe(sent)
+    const { savedBytes, receivedBytes } = (await requestAdmin(mirror, '/stats')).json
+    expect([savedBytes, Math.round(savedBytes / 500_000)]).toEqual([sent - receivedBytes, 2])
+    expect((await browser.open('')).text).toContain(`${formatSizeForPage(savedBytes)} not downloaded again`)
+  })
+
+  test.runIf(hasPrograms('git'))('a clone counts with its pack', async () => {
+    await using testbed = await GitTestbed.open()
+    await testbed.publish('net', { 'main.tf': randomBytes(50_000).toString('hex') })
+    await using mirror = await testbed.start()
+    await testbed.clone(mirror, 'net')
+    await expect.poll(() => equivalent(mirror)).toBeGreaterThan(50_000)
+    expect((await requestAdmin(mirror, '/stats')).json.savedBytes).toBeLessThan(10_000)
+  })
+})
 
 describe('health', () => {
   test('healthz and readyz do not depend on any origin', async () => {

@@ -103,6 +103,17 @@ test.each(sampleClients())(
   },
 )
 
+test('an uncompressed copy saves only the size of its original', async () => {
+  await using mirror = await start()
+  const { path } = await use(mirror)
+  const read = async () => (await requestAdmin(mirror, '/stats')).json
+  expect((await mirror.request(path)).body.length).toBeGreaterThan(2_000_000)
+  await expect.poll(async () => (await read()).sentBytes).toBeGreaterThan(2_000_000)
+  const [, bytes] = /^terramirror_upstream_equivalent_bytes_total (\d+)/m.exec(await mirror.metrics()) ?? []
+  const original = await mirror.archive('acme/widget', '1.0.0', PLATFORM)
+  expect(Math.round(Number(bytes) / original.body.length)).toBe(2)
+})
+
 test("an uncompressed copy's URL serves the same bytes after damage, after a purge and on a full disk", async () => {
   const disk = new FullDiskSimulator('append')
   await using mirror = await start({}, { wrapBlobs: (blobs) => disk.wrap(blobs) })

@@ -4,6 +4,7 @@ import {
   anonymizeActivity,
   type CallerItemUsageSummary,
   type RejectedRequestSummary,
+  storedActivitySchema,
   upgradeStoredActivity,
 } from '../../../../src/server/operations/activity/activity-history.ts'
 import { ActivityLog } from '../../../../src/server/operations/activity/activity-log.ts'
@@ -95,4 +96,11 @@ test('an anonymized activity record contains no caller, project or token', () =>
     .add({ rejections: [rejection], fetches: [rejection], lists: [rejection] })
     .toHistory()
   expect(JSON.stringify(anonymizeActivity(record))).not.toContain('secret')
+})
+
+test('the saved bytes of an hour are read from every release, and may be negative', () => {
+  const hour = { at: 0, responses: 1, hits: 1, sentBytes: 9, receivedBytes: 2, evictedItems: 0, evictedBytes: 0 }
+  const hours = [hour, { ...hour, hitBytes: 5 }, { ...hour, savedBytes: -2 }]
+  const stored = storedActivitySchema.parse({ hours, rejections: [], fetches: [] })
+  expect(upgradeStoredActivity(stored).hours.map(({ savedBytes }) => savedBytes)).toEqual([7, 5, -2])
 })
