@@ -1,5 +1,5 @@
 import prettyBytes from 'pretty-bytes'
-import { withJobVerdict } from '../../admin-api/job-failure.ts'
+import { findJobFailure } from '../../admin-api/job-failure.ts'
 import type { Job } from '../../admin-api/jobs.ts'
 import type { ExitCode } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
@@ -28,9 +28,9 @@ export async function printJobResult(
   return isInterrupted ? 130 : getJobExitCode(job)
 }
 
-/** 0 if the job has succeeded. Older mirrors do not send that verdict. */
+/** 0 if the job is done and no item failed, apart from optional ones. Only `warm --strict` itself is stricter. */
 export function getJobExitCode(job: Job): ExitCode {
-  return withJobVerdict(job).succeeded ? 0 : 1
+  return findJobFailure(job) === undefined ? 0 : 1
 }
 
 function formatResult({ job, failedItems: failures }: FinishedJob): string {

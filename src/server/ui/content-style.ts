@@ -38,7 +38,6 @@ tbody tr:last-child > * { padding-bottom: 0; border: 0 }
 .platforms code { font-size: 1em }
 .line { min-width: 7rem }
 .signer { width: 11rem }
-.name { overflow-wrap: break-word }
 .when { width: 8.5rem }
 .what { width: 15.5rem }
 .matrix td.cell { text-align: center }

@@ -252,7 +252,7 @@ describe('the verdict of a warm job', () => {
     expect((await get('/jobs')).items[0]).toMatchObject({ id: job.id, succeeded })
   })
 
-  test('of warm --strict is the same in the jobs commands', async () => {
+  test('of warm --strict is in the list of jobs, but does not change the exit code of jobs watch', async () => {
     const file = join(mirror.directory, 'strict.hcl')
     await writeFile(file, lockOf('alpha'))
     const { code, stdout } = await runAdminCommand(
@@ -265,7 +265,7 @@ describe('the verdict of a warm job', () => {
       '--json',
     )
     const { id } = JSON.parse(stdout)
-    expect([code, (await runAdminCommand(mirror, 'jobs', 'watch', id)).code]).toEqual([1, 1])
+    expect([code, (await runAdminCommand(mirror, 'jobs', 'watch', id)).code]).toEqual([1, 0])
     expect(await listJobs()).toMatch(new RegExp(`${id} +warm +done .* 0 +failed\\n`))
   })
 

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { findJobFailure } from '../../../admin-api/job-failure.ts'
+import { withJobVerdict } from '../../../admin-api/job-failure.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { ReadonlyJobItem } from '../jobs/job.ts'
@@ -44,7 +44,7 @@ export function withJobAudit<Request extends { readonly startedBy?: JobStarter |
       change.target = `${request.startedBy.target}: job ${job.id}`
       change.details.job = job.id
       change.countFailures(items)
-      const hasFailed = error !== undefined || findJobFailure({ ...job, state: 'done' }) !== undefined
+      const hasFailed = error !== undefined || !withJobVerdict({ ...job, state: 'done' }).succeeded
       const code = error !== undefined && { code: toAuditCode(error) }
       await change.end({ result: hasFailed ? 'failed' : 'done', ...code }).catch(() => undefined)
       if (error !== undefined) throw error

@@ -121,11 +121,13 @@ function checkLatestJobs(jobs: DeepReadonly<Job[]>, now: number): ConsoleAlert[]
   const alerts: ConsoleAlert[] = []
   for (const [job] of Map.groupBy(finished, ({ kind }) => kind).values()) {
     if (job === undefined || now - Date.parse(job.finishedAt ?? '') > RECENT_MS) continue
-    if (job.state !== 'failed' && countJobFailures(job) === 0) continue
+    const failures = countJobFailures(job)
+    if (failures === 0 && (job.succeeded || job.state === 'cancelled')) continue
+    const cause = failures > 0 ? `${formatCountWithNoun(failures, 'item')} of ${job.progress.total} failed` : undefined
     alerts.push({
       severity: 'warn',
       title: `The last ${job.kind} job had failures`,
-      text: job.reason ?? `${formatCountWithNoun(countJobFailures(job), 'item')} of ${job.progress.total} failed`,
+      text: job.reason ?? cause ?? 'not everything is covered',
       link: { label: 'See job', href: buildConsoleUrl('job', { id: job.id }) },
     })
   }

@@ -83,7 +83,7 @@ function entryTable(context: ConsolePageContext, lines: readonly AuditLogLine[])
 
 function whoCell({ who, identity, subject, client }: AuditLogLine): HtmlContent {
   if (client === LOCAL_AUDIT_CLIENT) return 'The mirror'
-  return html`<span class="name">${renderBreakableName(who ?? 'Unknown')}</span> ${identity && html`<small>identity ${identity}, subject ${subject}</small>`} <small>from ${client}</small>`
+  return html`<span class="short">${renderBreakableName(who ?? 'Unknown')}</span> ${identity && html`<small>identity ${identity}, subject ${subject}</small>`} <small>from ${client}</small>`
 }
 
 function whatCell(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
