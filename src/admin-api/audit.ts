@@ -87,7 +87,7 @@ export function truncateAuditVersions({ versions = [], versionCount = 0 }: Audit
  */
 export function listAuditLogCaveats(coverage: AuditCoverage, formatTime: (time: string) => string): string[] {
   const { since, mayHaveDropped, hasDamagedLines, hasUnsearchedVersions, replica } = coverage
-  const dropped = mayHaveDropped ? '; older entries may have been dropped to limit its size' : ''
+  const dropped = mayHaveDropped ? '; some entries may have been dropped to limit its size' : ''
   return [
     since === null ? 'the audit log is empty' : `the audit log reaches back to ${formatTime(since)}${dropped}`,
     hasDamagedLines && 'damaged lines were skipped; check journals/audit.ndjson in the state directory',
