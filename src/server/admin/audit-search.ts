@@ -3,6 +3,7 @@ import { type AuditCoverage, AuditLogLine, type AuditQuery } from '../../admin-a
 import { redactUrlsInText } from '../../base/redaction.ts'
 import { replaceVersionAtSignWithSpace } from '../../terraform/protocol/item-address.ts'
 import type { CursorPage } from '../cache/cursor-page.ts'
+import { stripPlatformFromName } from '../cache/inventory/import-times.ts'
 import type { AuditLog } from '../operations/audit/audit-log.ts'
 import type { PaginationOptions } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
@@ -85,13 +86,16 @@ function toCursorKey({ at, requestId, action, part }: AuditLogLine): string {
 function createFilter({ who, action, target, result, since, until }: AuditFilters): (line: AuditLogLine) => boolean {
   const fold = (text?: string | null) => text?.toLowerCase() ?? ''
   const targetPart = replaceVersionAtSignWithSpace(fold(target))
+  // Versions have no platform, and repositories no `.git`.
+  const versionPart = stripPlatformFromName(targetPart).replace(/(?<=\w)\.git(?= |$)/, '')
   const first = since === undefined ? Number.NEGATIVE_INFINITY : Date.parse(since)
   const last =
     until === undefined ? Number.POSITIVE_INFINITY : Date.parse(until) + (until.includes('T') ? 0 : DAY_MS - 1)
   return (line) =>
     [line.who, line.identity, line.subject, line.client, line.signer].some((name) => fold(name).includes(fold(who))) &&
     fold(line.action).startsWith(fold(action)) &&
-    [line.target, ...(line.versions ?? [])].some((name) => fold(name).includes(targetPart)) &&
+    (fold(line.target).includes(targetPart) ||
+      (line.versions ?? []).some((name) => fold(name).includes(versionPart))) &&
     (result === undefined || line.result === result) &&
     Date.parse(line.at) >= first &&
     Date.parse(line.at) <= last

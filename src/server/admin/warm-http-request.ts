@@ -27,7 +27,7 @@ export async function readWarmHttpRequest(http: HonoRequest): Promise<WarmReques
     ...body,
     providers: body.providers.map(splitSource),
     modules: body.modules.map(splitSource),
-    platforms: [body.platforms, platform].flat().map((each) => (each === 'all' ? '*' : each)),
+    platforms: splitPlatformLists([body.platforms, platform].flat()).map((each) => (each === 'all' ? '*' : each)),
     ...(clients.length > 0 && { clients }),
     ...(pin !== undefined && { pin }),
     strict: flag('strict'),

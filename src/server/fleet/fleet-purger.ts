@@ -78,6 +78,7 @@ export class FleetPurger {
       else if (forget && ![...pinned].some(isOf)) audit?.note('forgotten', [version])
       else audit?.note('removed', [...removed].filter(isOf))
     })
+    audit?.note('kept', pinned)
     const isWhole = forget && scope.version === undefined && pinned.size === 0
     const wasTrusted = isWhole && (await dispatchByItemKind(kinds, scope).forget?.())
     const isFound = removed.size + pinned.size > 0 || (forget && isKnown) || wasTrusted

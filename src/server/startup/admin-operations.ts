@@ -149,7 +149,7 @@ export function createAdminOperations(
       async purge(address, { forget, audit }) {
         const result = await repositories.purge(address, { forget })
         const name = result.removed[0] ?? formatRepositoryAddress(address)
-        if (result.pinned.length === 0) audit.note(forget ? 'forgotten' : 'removed', [name])
+        audit.note(result.pinned.length > 0 ? 'kept' : forget ? 'forgotten' : 'removed', [name])
         return result
       },
     },
@@ -168,9 +168,9 @@ export function createAdminOperations(
     purge: fleet?.sharePurge(localPurge) ?? localPurge,
     cleanup: createUnpinnedItemCleanup(mirror, { purge: localPurge, activity, isImporting }),
     refresh: {
-      async refresh(request, { accept, audit }) {
-        const result = await (hasGitSourcePrefix(request.address) ? repositories : refresh).refresh(request, { accept })
-        if (result.outcome === 'replaced') audit.note('replaced', [`${result.address} ${result.version}`])
+      async refresh(request, options) {
+        const result = await (hasGitSourcePrefix(request.address) ? repositories : refresh).refresh(request, options)
+        if (result.outcome === 'replaced') options.audit.note('replaced', [`${result.address} ${result.version}`])
         return result
       },
     },

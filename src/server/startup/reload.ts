@@ -5,6 +5,7 @@ import { useLastSettingFiles } from '../../base/files/text-file.ts'
 import { applyReloadableSettings, listChangedSettings } from '../../config/reloadable.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ReloadCause } from '../../config/watch.ts'
+import { AuditedChange, toAuditCode } from '../operations/audit/audited-change.ts'
 import type { AdminServer } from './admin-server.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
 import { populateClientConfigDir } from './client-files.ts'
@@ -40,6 +41,8 @@ export function createConfigReloader(
         await auditChangedSettings(mirror, 'reload')
         report(null, cause)
       } catch (error) {
+        const change = new AuditedChange(mirror.audit, 'configure')
+        await change.end({ result: 'refused', code: toAuditCode(error) }).catch(() => undefined)
         report(isMirrorError(error) ? error.message : 'an unexpected error; see the log', cause)
         log.error(
           { err: error },

@@ -123,7 +123,7 @@ function createImporters(
       async import(address, bundle) {
         mirror.usage.touch(toLastImportTimeKey(formatRepositoryAddress(address)), 0)
         await impactReporter.beforeRefs(formatRepositoryAddress(address))
-        return await git.operations.import(address, bundle)
+        return await git.operations.import(address, bundle, audit)
       },
     },
     onOmitted(items, only) {

@@ -94,6 +94,7 @@ test.each([
   ['action=purge', ['purge']],
   ['action=pin', ['pin']],
   ['target=Acme/Net', ['purge']],
+  ['target=b%201%20linux_amd64', ['import']],
   ['result=refused', ['guess']],
   ['since=2026-03-01&until=2026-03-01', ['guess', 'pin']],
   ['since=2026-03-02T01:00:00%2B01:00&until=2026-03-02T00:00:00Z', ['purge']],
@@ -186,7 +187,7 @@ test('all pages of a search together read the audit log once, and have every ent
 
 test.each<[Partial<AuditLogLine>, string]>([
   [{ action: 'warm', target: '1 providers, 2 modules: job j1' }, 'Started warming 1 provider, 2 modules ([job j1])'],
-  [{ action: 'pin', target: 'infra: at the end of job j1' }, 'Asked to pin the set [infra] ([job j1])'],
+  [{ action: 'pin', target: 'infra: at the end of job j1' }, 'Asked to update the set [infra] ([job j1])'],
   [
     { action: 'export', target: '1 items with scope=fleet&prefix=&pins=infra' },
     'Exported 1 item, from the set [infra]',

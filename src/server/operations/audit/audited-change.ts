@@ -19,12 +19,13 @@ export const AuditCaller = AuditLogLine.pick({
 })
 export type AuditCaller = z.infer<typeof AuditCaller>
 
-/** What happened to a version. `forgotten`: removed with its checksums. `unfinished`: work on it was cut short. */
+/** What happened to a version. The manual's page on the admin API explains each. */
 export type AuditEffect =
   | 'added'
   | 'replaced'
   | 'removed'
   | 'forgotten'
+  | 'kept'
   | 'unfinished'
   | 'exported'
   | 'pinned'

@@ -42,6 +42,7 @@ export class CachePurger {
       })
       if (part.hasForgotten) audit?.note('forgotten', [formatItemName(id)])
       else audit?.note('removed', part.removed)
+      audit?.note('kept', part.pinned)
       result.removed.push(...part.removed)
       result.pinned.push(...part.pinned)
       result.bytes += part.bytes

@@ -9,8 +9,10 @@ import {
 } from '../../../terraform/protocol/repository-address.ts'
 import { openCommitConfigFiles, resolveRefToCommit } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
+import type { AuditEffects } from '../audit/audited-change.ts'
 import type { BackgroundJobItemOutcome } from '../jobs/job.ts'
 import { readCachedRefs, readIfRepositoryCached } from './cached-refs.ts'
+import { withRefAudit } from './ref-audit.ts'
 import { explainRepository, explainUnservedRepository } from './repository-explanation.ts'
 import { listRepositories, repositoryNotCachedError } from './repository-listing.ts'
 import { refreshRepository } from './repository-refresh.ts'
@@ -100,11 +102,14 @@ async function findOutage(
 
 /** Caches or updates a repository. If the origin cannot be queried, the cached copy counts, as it does for clients. */
 async function warmRepository(
-  { gitStore, updates }: RepositoryParts,
+  parts: RepositoryParts,
   address: RepositoryAddress,
+  audit?: AuditEffects,
 ): Promise<BackgroundJobItemOutcome> {
+  const { gitStore, updates } = parts
   try {
-    return (await updates.fetch(address, { by: 'operator' })).isChanged ? 'done' : 'held'
+    const fetch = () => updates.fetch(address, { by: 'operator' })
+    return (await withRefAudit(parts, address, audit, fetch)).isChanged ? 'done' : 'held'
   } catch (error) {
     const isOutage =
       isMirrorError(error) && (error.is('NOT_CACHED', 'MODULE_NOT_FOUND') || error.code.startsWith('UPSTREAM_'))

@@ -5,6 +5,8 @@ import {
   parseRepositoryFromGitSource,
 } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
+import type { AuditEffects } from '../audit/audited-change.ts'
+import { withRefAudit } from './ref-audit.ts'
 import { repositoryNotCachedError } from './repository-listing.ts'
 
 /**
@@ -13,10 +15,11 @@ import { repositoryNotCachedError } from './repository-listing.ts'
  *   `accept` is not set, or the same errors as `RepositoryUpdater.fetch`
  */
 export async function refreshRepository(
-  { gitStore, tags, source, updates, caseResolver, sources }: RepositoryParts,
+  parts: RepositoryParts,
   { address: text, version: tag }: Omit<RefreshRequest, 'accept'>,
-  { accept }: { accept: boolean },
+  { accept, audit }: { accept: boolean; audit?: AuditEffects },
 ): Promise<RefreshResult> {
+  const { gitStore, tags, source, updates, caseResolver, sources } = parts
   const address = await caseResolver.resolve(parseRepositoryFromGitSource(text))
   const name = formatRepositoryAddress(address)
   const before = await tags.read(address)
@@ -24,7 +27,8 @@ export async function refreshRepository(
   if (!isKnown) throw repositoryNotCachedError(address)
   if (sources.isSealed(address.host))
     throw new MirrorError('NOT_CACHED', `this mirror is sealed: import ${name} to update it`, { item: name })
-  const { releases, moved } = await updates.fetch(address, { by: 'operator', accepted: accept ? tag : undefined })
+  const fetch = () => updates.fetch(address, { by: 'operator', accepted: accept ? tag : undefined })
+  const { releases, moved } = await withRefAudit(parts, address, audit, fetch)
   const result = { address: name, version: tag ?? null, changes: [] }
   if (tag === undefined) {
     const added = [...releases.keys()].filter((each) => !before.has(each))

@@ -8,8 +8,10 @@ import type {
   PinnedRefsForExport,
   TemporaryGitBundle,
 } from '../../upstream/git-repository-store.ts'
+import type { AuditEffects } from '../audit/audited-change.ts'
 import type { JobItemResult } from '../jobs/job.ts'
 import { readIfRepositoryCached } from './cached-refs.ts'
+import { withRefAudit } from './ref-audit.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 const MAX_NAMED = 5
@@ -104,11 +106,16 @@ export async function exportRepository(
  *   `RepositoryUpdater.import`
  */
 export async function importRepository(
-  { updates }: RepositoryParts,
+  parts: RepositoryParts,
   address: RepositoryAddress,
   bundle: IncomingGitBundle,
+  audit?: AuditEffects,
 ): Promise<JobItemResult> {
-  const { isChanged, moved, ahead = [] } = await updates.import(address, bundle)
+  const {
+    isChanged,
+    moved,
+    ahead = [],
+  } = await withRefAudit(parts, address, audit, () => parts.updates.import(address, bundle))
   const [first, ...others] = moved.filter(({ offered }) => offered !== undefined)
   if (first === undefined) {
     const reason =

@@ -10,6 +10,7 @@ import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
+import type { AuditEffects } from '../audit/audited-change.ts'
 import type { JobItemResult } from '../jobs/job.ts'
 import type { JobContext } from '../jobs/job-handler.ts'
 import { isJobItemSuccessful } from '../jobs/job-items.ts'
@@ -36,6 +37,7 @@ export interface WarmFetcherParts {
   readonly view: CallerAccessView
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
+  readonly audit?: AuditEffects | undefined
   readonly log: Log
 }
 
@@ -86,7 +88,7 @@ export class WarmFetcher implements WarmItemProcessor {
     if (repositories === undefined) return false
     const name = formatRepositoryAddress(address)
     this.#job.add([{ item: name }])
-    const warm = () => awaitUnlessAborted(repositories.warm(address), this.signal)
+    const warm = () => awaitUnlessAborted(repositories.warm(address, this.#parts.audit), this.signal)
     const settled = this.#job.settled.get(name)
     // Another replica may have fetched it, and its files can only be read from a copy here.
     const isNeeded =

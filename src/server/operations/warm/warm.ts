@@ -121,7 +121,7 @@ export class CacheWarmer {
 
   async #run(request: WarmJobRequest, job: JobContext, audit?: AuditEffects): Promise<void> {
     const parsed = await this.#parse(request, job.signal)
-    const fetcher = new WarmFetcher(job, this.#parts, new WarmCoverageTracker(parsed))
+    const fetcher = new WarmFetcher(job, { ...this.#parts, audit }, new WarmCoverageTracker(parsed))
     await this.#walk(parsed, fetcher)
     await fetcher.failEvictedItems()
     for (const [item, refs] of fetcher.refs.byItem()) job.recordRefs(item, refs)

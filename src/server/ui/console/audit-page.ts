@@ -36,7 +36,11 @@ const RESULTS = {
   refused: { state: 'warning', word: 'Refused' },
   failed: { state: 'bad', word: 'Failed' },
 } as const
-const EFFECTS: Readonly<Record<string, string>> = { forgotten: 'removed with checksums', unfinished: 'left unfinished' }
+const EFFECTS: Readonly<Record<string, string>> = {
+  forgotten: 'removed with checksums',
+  kept: 'kept by a pin',
+  unfinished: 'left unfinished',
+}
 /** A longer list starts closed. */
 const SHOWN_VERSIONS = 3
 

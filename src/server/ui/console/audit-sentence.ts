@@ -11,7 +11,7 @@ const VERBS: readonly (readonly [action: string, done: string, tried: string])[]
   ['authenticate', '', 'sign in without a valid token'],
   ['cancelJob', 'Cancelled', 'cancel'],
   ['clearWanted', 'Cleared', 'clear'],
-  ['configure', 'Changed the settings', ''],
+  ['configure', 'Changed the settings', 'change the settings'],
   ['export', 'Exported', 'export'],
   ['importSeed', 'Imported the seed file', 'import the seed file'],
   ['import', 'Imported', 'import'],
@@ -58,7 +58,8 @@ export function renderAuditSentence(context: ConsolePageContext, line: AuditLogL
     const phrase = value && Object.hasOwn(OPTIONS, name) && OPTIONS[name]?.([value].flat().join(', '))
     return phrase ? [html`, ${phrase}`] : []
   })
-  const verb = result !== 'done' ? `Tried to ${tried}` : action === 'pin' && job ? 'Asked to pin' : done
+  const isSet = action === 'pin' && !rest.includes('/')
+  const verb = result !== 'done' ? `Tried to ${tried}` : isSet ? (job ? 'Asked to update' : 'Updated') : done
   return html`${verb} ${renderObject(context, line, rest)}${phrases}${job && html` (${renderJob(job)})`}`
 }
 

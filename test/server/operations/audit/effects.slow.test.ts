@@ -7,8 +7,10 @@ import fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { AuditLogLine } from '../../../../src/admin-api/audit.ts'
 import { getAdminEndpoint, openAdminStream, readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
+import { GitTestbed, getGitItemName, moveReleaseTag } from '../../../fixtures/git-testbed.ts'
 import { spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { hasPrograms } from '../../../prerequisites.ts'
 import { publishNetModule } from '../../fleet/fleet-fixture.ts'
 
 const HOST = 'registry.example.test'
@@ -68,6 +70,43 @@ test('an export has one entry, with its versions and the SHA-256 of what was sen
   ])
 })
 
+test('a purge that a pin prevents is recorded as such', async () => {
+  await using mirror = await startMirror({ origin })
+  await post(mirror, '/warm?pin=infra', toWarmBody(ALL.slice(0, 1)))
+  await requestAdmin(mirror, `/packages/${PROVIDERS[0]}`, { method: 'DELETE' })
+  expect(await readAudit(mirror, 'action=purge')).toMatchObject([{ effect: 'kept', versionCount: 1 }])
+})
+
+test.runIf(hasPrograms('git'))(
+  'warm, refresh and an import that fails name the git refs that they changed',
+  async () => {
+    await using testbed = await GitTestbed.open()
+    const repository = await testbed.publish('net')
+    const name = getGitItemName('net')
+    await using online = await testbed.start()
+    await using sealed = await testbed.start({ mode: 'sealed' })
+    const transfer = async () =>
+      once((await openImport(sealed)).end(await buffer(await openAdminStream(online, '/export'))), 'response')
+    const readEffects = async (mirror: TestMirror, action: string) =>
+      (await readAudit(mirror, `action=${action}&target=${name}.git`)).flatMap(({ effect, versions = [] }) =>
+        versions.map((version) => `${effect} ${version.replace(name, 'net')}`),
+      )
+    await post(online, '/warm?wait=true', { modules: [{ source: `${name}?ref=v1.0.0` }] })
+    expect(await readEffects(online, 'warm')).toEqual(['added net main', 'added net v1.0.0', 'added net'])
+    await transfer()
+    await moveReleaseTag(repository)
+    await repository.commit({ 'main.tf': '# more' }, { annotated: 'v1.1.0' })
+    await post(online, '/refresh', { address: name, version: 'v1.0.0', accept: true })
+    expect((await readEffects(online, 'refresh')).sort()).toEqual([
+      'added net v1.1.0',
+      'replaced net main',
+      'replaced net v1.0.0',
+    ])
+    await transfer()
+    expect((await readEffects(sealed, 'import')).slice(0, 2).sort()).toEqual(['added net v1.1.0', 'replaced net main'])
+  },
+)
+
 test('a seed has an entry with what it added, and none when it is found again', async () => {
   const seed = join(process.cwd(), 'seed.tar')
   await writeFile(seed, tar)
@@ -86,11 +125,13 @@ test('changed settings are named after a reload or a restart, without their valu
   await mirror.restart()
   expect(await readAudit(mirror)).toEqual([])
   await mirror.reload(withToken('first-secret', false))
+  await mirror.reload({ unknown: true })
   await mirror.stop()
   await using next = await startMirror({ origin, directory: mirror.directory, config: withToken('second-secret') })
   const entry = { at: expect.any(String), requestId: expect.any(String), who: null, client: 'local', result: 'done' }
   expect(await readAudit(next)).toEqual([
     { ...entry, action: 'configure', target: `origins["${HOST}"], policy.enforce`, options: { cause: 'restart' } },
+    { ...entry, action: 'configure', target: '', result: 'refused', code: 'CONFIGURATION' },
     { ...entry, action: 'configure', target: 'policy.enforce', options: { cause: 'reload' } },
   ])
 })
@@ -139,6 +180,7 @@ test('after random operations, some interrupted, a search finds each version tha
     purge: ({ item }) => purge(`${pathOf(item)}/${item.version}`),
     forget: ({ item }) => purge(`${pathOf(item)}?forget=true`),
     cleanup: () => post(mirror, '/purge', { prefix: `${HOST}/acme/t` }),
+    'purge all': () => post(mirror, '/purge', { prefix: `${HOST}/` }),
     async replace() {
       const provider = origin.unusedProvider()
       const item = { source: `${HOST}/${provider}`, version: '1.0.0' }
@@ -151,7 +193,7 @@ test('after random operations, some interrupted, a search finds each version tha
   }
   const seen = new Set<string>()
   async function run(name: string, step: Step): Promise<void> {
-    if (name.endsWith(' import')) await post(mirror, '/purge', { prefix: `${HOST}/` })
+    if (name.endsWith(' import')) await run('purge all', step)
     const [before, earlier] = [
       await readCache(mirror),
       new Set((await readAudit(mirror)).map((line) => line.requestId)),
@@ -182,6 +224,7 @@ test('after random operations, some interrupted, a search finds each version tha
   const names = Object.keys(operations).filter((name) => name !== 'accept')
   const rounds = fc.sample(fc.shuffledSubarray(names, { minLength: names.length }), process.env.HEAVY ? 8 : 1)
   const steps = fc.sample(stepArbitrary, rounds.flat().length)
+  await run('import', steps[0] as Step)
   for (const [index, name] of rounds.flat().entries()) await run(name, steps[index] as Step)
   expect([...seen].sort()).toEqual(['added', 'removed', 'replaced'])
 }, 600_000)
