@@ -92,7 +92,7 @@ export function listAuditLogCaveats(coverage: AuditCoverage, formatTime: (time: 
     since === null ? 'the audit log is empty' : `the audit log reaches back to ${formatTime(since)}${dropped}`,
     hasDamagedLines && 'damaged lines were skipped; check journals/audit.ndjson in the state directory',
     hasUnsearchedVersions &&
-      'the entries of a large operation name only some of its versions, so it may have included this target',
+      'the entries of a large or interrupted operation name only some of its versions, so it may have included this target',
     replica !== undefined &&
       `this log covers only the replica ${replica}; the entries of all replicas are in the bucket, under audit/`,
   ].filter((line) => typeof line === 'string')

@@ -4,7 +4,7 @@ import { redactUrlsInText } from '../../base/redaction.ts'
 import { replaceVersionAtSignWithSpace } from '../../terraform/protocol/item-address.ts'
 import type { CursorPage } from '../cache/cursor-page.ts'
 import { stripPlatformFromName } from '../cache/inventory/import-times.ts'
-import type { AuditLog } from '../operations/audit/audit-log.ts'
+import { AUDIT_INTERRUPTED, type AuditLog } from '../operations/audit/audit-log.ts'
 import type { PaginationOptions } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 
@@ -66,6 +66,7 @@ async function readMatches(
     since ??= line.at
     hasReachedCursor ||= toCursorKey(line) === after
     if (!hasReachedCursor && matches(line)) found.push(line)
+    if (mayLackEffects(line) && matchesButForTarget(line) && !matches(line)) unnamed += 1
     if (line.versionCount !== undefined) isCounting = matchesButForTarget(line) && !matches(line)
     if (isCounting) unnamed += (line.versionCount ?? 0) - (line.versions?.length ?? 0)
   }
@@ -77,6 +78,11 @@ async function readMatches(
   }
   const caveats = { ...(unnamed > 0 && { hasUnsearchedVersions: true }), ...(replica && { replica }) }
   return { audit, found, coverage: { since, mayHaveDropped: audit.mayHaveDropped, hasDamagedLines, ...caveats } }
+}
+
+/** After a crash, only the target is known, which for these actions names no item. */
+function mayLackEffects({ action, code, versions }: AuditLogLine): boolean {
+  return code === AUDIT_INTERRUPTED.code && !versions && /^(?:import|export|purgeUnpinned|purgeSeed)/.test(action)
 }
 
 function toCursorKey({ at, requestId, action, part }: AuditLogLine): string {

@@ -127,6 +127,13 @@ test('a search by target warns of entries that name only some of their versions'
   expect(await search('--target', 'z 1', '--action', 'pin')).not.toContain('name only some')
 })
 
+test('a search by target warns of an import that a crash ended', async () => {
+  const { open } = await createMemoryAuditLog()
+  await new AuditedChange(await open(), 'import').begin('import')
+  const { coverage } = await searchAuditLog({ audit: await open() }, { limit: 1, target: 'acme/widget' })
+  expect(coverage.hasUnsearchedVersions).toBe(true)
+})
+
 test('the audit page escapes every field, and keeps its filters on the next page', async () => {
   const { open } = await signInToConsole(mirror, getTestToken('auditor'))
   const { html, text } = await open('audit?until=2026-03-31&who=&result=')
@@ -225,6 +232,7 @@ test('passwords and keys in URLs are redacted when the audit log is written and 
   for (const prefix of ['git::https://me:SECRET@git.example/net', 'git::ssh://git.example/net?ref=a&sshkey=SECRET']) {
     await requestAdmin(mirror, '/verify', { method: 'POST', body: { prefix } })
     await requestAdmin(mirror, `/export?prefix=${encodeURIComponent(prefix)}`)
+    await requestAdmin(mirror, `/export?pins=${encodeURIComponent(prefix)}`)
   }
   expect(await readFile(file(), 'utf8')).not.toContain('SECRET')
   const earlier = {

@@ -170,6 +170,6 @@ export class AuditLog {
 function classify(line: unknown): LineClass {
   const { action, result, versions, part } = Object(line)
   if (result === 'refused' && versions === undefined) return 'denial'
-  if (!String(action).startsWith('export')) return 'change'
+  if (typeof action !== 'string' || !action.startsWith('export')) return 'change'
   return part === undefined ? 'export' : 'exportPart'
 }

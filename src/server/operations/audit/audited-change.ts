@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto'
 import type { z } from 'zod'
 import { AuditLogLine, LOCAL_AUDIT_CLIENT } from '../../../admin-api/audit.ts'
 import { isMirrorError } from '../../../base/errors.ts'
+import { redactUrlsInText } from '../../../base/redaction.ts'
 import { stripPlatformFromName } from '../../cache/inventory/import-times.ts'
 import type { ReadonlyJobItem } from '../jobs/job.ts'
 import { isJobItemSuccessful } from '../jobs/job-items.ts'
@@ -58,11 +59,17 @@ export class AuditedChange {
     this.caller = caller ?? { who: null, client: LOCAL_AUDIT_CLIENT, requestId: randomUUID() }
   }
 
-  /** Call it before the first effect. From then on, even a crash leaves an entry. `options` must have no secrets. */
+  /** Call it before the first effect. From then on, even a crash leaves an entry. */
   async begin(target: string, options: Options = {}): Promise<void> {
     this.target = target
-    const given = Object.entries(options).flatMap(([name, value = '']) => (`${value}` === '' ? [] : [[name, value]]))
-    if (given.length > 0) this.details.options = Object.fromEntries(given)
+    for (const [name, value = ''] of Object.entries(options)) {
+      if (`${value}` === '') continue
+      const shown = typeof value === 'object' ? value.map(redactUrlsInText) : value
+      this.details.options = {
+        ...this.details.options,
+        [name]: typeof shown === 'string' ? redactUrlsInText(shown) : shown,
+      }
+    }
     if (this.#action === undefined) return
     this.#begun = this.#log.begin(
       { ...this.caller, action: this.#action, target, ...this.details },

@@ -60,7 +60,8 @@ export function renderAuditSentence(context: ConsolePageContext, line: AuditLogL
   })
   const isSet = action === 'pin' && !rest.includes('/')
   const verb = result !== 'done' ? `Tried to ${tried}` : isSet ? (job ? 'Asked to update' : 'Updated') : done
-  return html`${verb} ${renderObject(context, line, rest)}${phrases}${job && html` (${renderJob(job)})`}`
+  const object = renderObject(context, line, rest)
+  return html`${verb}${object && html` ${object}`}${phrases}${job && html` (${renderJob(job)})`}`
 }
 
 function renderObject(context: ConsolePageContext, { action, result }: AuditLogLine, target: string): HtmlContent {
