@@ -110,9 +110,13 @@ function checkMissingToken(
   // A script that failed to get its token leaves the variable empty.
   if (process.env[TOKEN_ENV_VARIABLE] !== undefined)
     continueAnonymously(mirror, warn, `${TOKEN_ENV_VARIABLE} is set, but empty`)
-  if (audience && process.env.GITHUB_ACTIONS === 'true') {
+  if (process.env.GITHUB_ACTIONS !== 'true') return
+  if (audience) {
     const problem = 'The job sets an audience, but gets no OIDC token without the permission "id-token: write"'
     continueAnonymously(mirror, warn, problem, 'add the permission, or remove --audience and TERRAMIRROR_AUDIENCE')
+  } else if (!hasOnlyLogins) {
+    // The job may be anonymous on purpose, so not even `strictAccess` stops it.
+    warn('The job gets no OIDC token without the permission "id-token: write". Continuing as an anonymous client.')
   }
 }
 

@@ -470,6 +470,17 @@ test.each<Form>([
   }
 })
 
+test('a GitHub job without id-token only gets a warning, and only if it could have had an identity', async () => {
+  anonymous = 'guests'
+  strictAccess = true
+  await logOut(new URL(mirror.url), () => undefined)
+  const runJob = () => run(['client-config'], { GITHUB_ACTIONS: 'true' })
+  await configure({})
+  expect(await runJob()).not.toContain('id-token')
+  await configure({}, { name: 'jobs', issuer: V1_ISSUER })
+  expect(await runJob()).toMatch(/"id-token: write".* Continuing as an anonymous client/)
+})
+
 test('a login gets a warning if it lacks a new scope and does not match the first identity', async () => {
   await configure({ name: 'team', claims: { team: 'red' } }, {})
   await signIn()
