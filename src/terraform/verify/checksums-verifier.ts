@@ -17,6 +17,8 @@ export interface ProviderVerificationRules {
   readonly areKeysFromRegistry?: boolean
   /** This provider was seen signed before, so it is never accepted unsigned again. */
   readonly everSigned: boolean
+  /** See `OpenPgpSignatureTimeRules`. */
+  readonly signatureRemedy?: string
 }
 
 type WithoutDigest<A> = A extends PackageAuthentication ? Omit<A, 'digest'> : never

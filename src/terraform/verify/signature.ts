@@ -15,6 +15,8 @@ export interface OpenPgpSignatureTimeRules {
   readonly clockToleranceMs?: number
   /** Where the signature came from, already redacted, for the error. */
   readonly upstreamUrl?: string | undefined
+  /** How the error for an invalid signature ends. Default: ask the publisher. */
+  readonly signatureRemedy?: string
 }
 
 const MAX_SIGNATURE_BYTES = 256 * 1024
@@ -198,9 +200,10 @@ export function formatOpenPgpKeyId(keyId: KeyID): string {
   return keyId.toHex().toUpperCase()
 }
 
-function invalid(reasons: readonly string[], { upstreamUrl }: OpenPgpSignatureTimeRules, cause?: unknown): MirrorError {
+function invalid(reasons: readonly string[], rules: OpenPgpSignatureTimeRules, cause?: unknown): MirrorError {
+  const { upstreamUrl, signatureRemedy = 'ask the publisher' } = rules
   const reason = reasons.join('; ').slice(0, MAX_REASON_LENGTH)
-  const message = `the signature of SHA256SUMS${from(upstreamUrl)} is not valid: ${reason}; ask the publisher`
+  const message = `the signature of SHA256SUMS${from(upstreamUrl)} is not valid: ${reason}; ${signatureRemedy}`
   return new MirrorError('SIGNATURE_INVALID', message, { reason, ...(upstreamUrl && { upstreamUrl }) }, cause)
 }
 

@@ -163,10 +163,10 @@ export async function verifyReleaseByOriginRules(
 ): Promise<AuthenticatedRelease> {
   const rules = { ...rulesFor(address.hostname), everSigned: (await providerStore.findTrust(address)) !== undefined }
   const program = findMirroredProgramByHost(address.hostname)
-  const bound = program
-    ? overrideProgramKeysAndFilenames(unverified, program, version, programKeys(program))
-    : unverified
-  return authenticateRelease(bound, rules, new Date(now()))
+  if (program === undefined) return authenticateRelease(unverified, rules, new Date(now()))
+  const bound = overrideProgramKeysAndFilenames(unverified, program, version, programKeys(program))
+  const signatureRemedy = `ask the publisher, or if you trust another key for this program, name it in programs.${program.name}.keys`
+  return authenticateRelease(bound, { ...rules, signatureRemedy }, new Date(now()))
 }
 
 /** One platform that stands for a whole release: frozen, complete, and with nothing new in the origin's list. */

@@ -172,6 +172,7 @@ describe('a forgery at the release site', () => {
     const response = await mirror.request(release.archive)
     expect([response.status, response.json().code]).toEqual([502, code])
     expect(response.json().error).not.toContain('--accept')
+    expect(response.json().error.includes('programs.tofu.keys')).toBe(code === 'SIGNATURE_INVALID')
   })
 
   test('if the vendor re-signs a changed release, the error shows the command that accepts the change', async () => {
@@ -299,7 +300,7 @@ describe('operator commands for programs', () => {
     const rejected = await operate(sealed, 'import', file)
     expect([rejected.code, rejected.stdout + rejected.stderr]).toEqual([
       1,
-      expect.stringContaining('SIGNATURE_INVALID'),
+      expect.stringMatching(/programs\.terraform\.keys.*SIGNATURE_INVALID/),
     ])
     await sealed.reload({ mode: 'sealed', programs: site.programs })
     expect(await operate(sealed, 'import', file)).toMatchObject({ code: 0 })
