@@ -34,7 +34,7 @@ import { logSeedProgress, summarizeImportReasons } from './seed-log.ts'
 const POLL_MS = 1_000
 /** A purge cannot help a mirror that does not start, or the next pod with an empty cache. */
 const REPLACE_SEED =
-  'a purge does not help if an older export in the seed has the first copy. In that case, replace the whole seed with one new full export, and start with an empty cache'
+  'an item differs from its first copy. If an older export in the seed has that copy, a purge does not help. In that case, replace the whole seed with one new full export, and start with an empty cache'
 const NO_ITEMS = 'it has no items. Warm the online mirror, and export again'
 const COMPRESSED =
   'copied the whole seed file, because it is compressed or padded; seedInPlace needs the tar that export wrote'
@@ -156,8 +156,8 @@ export class SeedImporter {
         this.#attempts.set(path, { stamp, result: this.#importFile(path, record, signal) })
       const { rejected = [], skipped = [] } = (await this.#attempts.get(path)?.result.catch(report(path))) ?? {}
       for (const address of skipped) unserved.add(address)
-      problems.push(...summarizeImportReasons(rejected).map((text) => `${path}: rejected ${text}`))
       if (rejected.some(({ code }) => code === 'RELEASE_CHANGED')) problems.push(`${path}: ${REPLACE_SEED}`)
+      problems.push(...summarizeImportReasons(rejected).map((text) => `${path}: rejected ${text}`))
       for (const { item } of rejected.filter(({ code }) => code === 'ORIGIN_NOT_ALLOWED'))
         unlisted.add(getAddressFromItemName(item))
     }

@@ -109,7 +109,7 @@ describe('the first start with a seed', () => {
     }
     const [older, newer] = [await exportNewCopy(10_000), await exportNewCopy(20_000)]
     const both = await createSidecar({ '1.tar': older, '2.tar': newer })
-    await expect(both.start()).rejects.toThrow('replace the whole seed with one new full export')
+    await expect(both.start()).rejects.toThrow(/replace the whole seed with one new full export.*rejected/s)
     await using mirror = await (await createSidecar({ '2.tar': newer })).start()
     expect((await mirror.archive('acme/again', '1.0.0', 'linux_amd64')).status).toBe(200)
   })
