@@ -125,6 +125,7 @@ describe('--version-file', () => {
   test.each([
     ['ci/.terraform-version', '1.9'],
     ['tools.toml', 'tools.terraform = "1.9"'],
+    ['TOOLS.TOML', 'tools.terraform = "1.9"'],
     ['tools', 'node 24\nterraform 1.9'],
     ['VERSION', '1.9'],
   ])('--version-file %s overrides all other version sources', async (name, text) => {

@@ -51,7 +51,7 @@ export async function readProgramVersionPinsFromFile(
 ): Promise<ProgramVersionPin[]> {
   if (source === '') throw cliUsageError('--version-file is empty; name a file, or omit the option')
   const content = await readText(source)
-  const name = source.endsWith('.toml') ? 'mise.toml' : basename(source)
+  const name = /\.toml$/i.test(source) ? 'mise.toml' : basename(source)
   const isKnown = listVersionPinFilePaths({}, () => undefined).includes(name)
   for (const format of isKnown ? [name] : ['.tool-versions', ...(only ? [getVersionPinFileName(only)] : [])]) {
     const pins = parseVersionPinFile(format, content)
