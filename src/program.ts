@@ -95,7 +95,7 @@ function addServerCommands(program: Command, serve: ProgramParts['serve']): void
     .argument('[nothing...]')
     .usage('[options]')
     .addHelpText('after', SERVE_HELP)
-    .showHelpAfterError(`(${HOW_TO_SET})`)
+    .showHelpAfterError(`(a command must come before its options; for serve, ${HOW_TO_SET})`)
     .action(async ([unknown]: string[], options: ConfigCliOptions) => {
       if (unknown !== undefined) rejectUnknown(unknown)
       if (program.args[0] !== 'serve') process.stdout.write(NO_COMMAND)

@@ -120,16 +120,17 @@ async function list(command: Command, text: string | undefined, options: Options
     limit: all ? MAX_LIMIT : limit,
   }
   const paging = { json, all, hasCursor: true }
+  const cached = cursor === undefined ? 'is cached' : 'follows this cursor; omit --cursor to start at the first page'
   if (options.repositories) {
     const pages = client.pages({ path: ['repositories'], query, schema: CachedRepositoryPage })
-    await printPaginatedList(pages, { ...paging, columns: repositoryColumns, empty: 'no such repository is cached' })
+    await printPaginatedList(pages, { ...paging, columns: repositoryColumns, empty: `no such repository ${cached}` })
   } else if (modules) {
     const pages = pageCachedAndInHouseItems(client, { path: ['modules'], query, schema: CachedModulePage })
     await printPaginatedList(pages, {
       ...paging,
       columns: moduleColumns,
       toJson: toItemJsonRow,
-      empty: 'no such module is cached',
+      empty: `no such module ${cached}`,
     })
   } else {
     const pages = pageCachedAndInHouseItems(client, { path: ['packages'], query, schema: CachedPackagePage })
@@ -137,7 +138,7 @@ async function list(command: Command, text: string | undefined, options: Options
       ...paging,
       columns: packageColumns,
       toJson: toItemJsonRow,
-      empty: 'no such package is cached',
+      empty: `no such package ${cached}`,
     })
     if (!json) await mentionOtherKinds(client, options)
   }

@@ -27,8 +27,11 @@ export function expandItemNamePrefix(text: string, names: readonly string[]): It
   const candidates = hasGitSourcePrefix(text) ? expandRepository(text, names) : expandItem(text, names)
   const [prefix, ...others] = candidates.filter((each) => names.some((name) => matchesNamePrefix(name, each)))
   const quoted = JSON.stringify(redactInput(text))
-  if (prefix === undefined)
-    return { problem: `nothing that is cached matches ${quoted}; terramirror list shows the names` }
+  if (prefix === undefined) {
+    const isParent = !text.endsWith('/') && 'prefix' in expandItemNamePrefix(`${text}/`, names)
+    const remedy = isParent ? 'add a final slash to match the names below it' : 'terramirror list shows the names'
+    return { problem: `nothing that is cached matches ${quoted}; ${remedy}` }
+  }
   if (others.length === 0) return { prefix }
   const choices = [prefix, ...others].map((each) => each.trim()).join(' or ')
   return { problem: `${quoted} is cached from ${others.length + 1} origins; name one: ${choices}`, isAmbiguous: true }

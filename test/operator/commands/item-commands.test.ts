@@ -89,6 +89,12 @@ describe('terramirror list', () => {
     expect(json(await run('list', '--json'))).toEqual({ items: [], next: null })
   })
 
+  test('an empty page after --cursor does not claim that nothing is cached', async () => {
+    api.respondWith('GET packages', CachedPackagePage, { items: [], next: null })
+    const { code, stderr } = await run('list', '--cursor', 'junk')
+    expect([code, stderr]).toEqual([0, expect.stringContaining('no such package follows this cursor')])
+  })
+
   test('--modules lists modules', async () => {
     api.respondWith('GET modules', CachedModulePage, { items: [sampleModule()], next: null })
     const { stdout } = await run('list', '--modules', '--name', 'vpc', '--type', 'aws')

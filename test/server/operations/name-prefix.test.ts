@@ -13,3 +13,14 @@ test.each([
   const { prefix } = expandItemNamePrefix(`acme/net/aws ${version}`, VERSIONS.map(nameOf)) as { prefix: string }
   expect(VERSIONS.filter((each) => matchesNamePrefix(nameOf(each), prefix))).toEqual(expected)
 })
+
+test.each([
+  ['acme/net', true],
+  ['git::https://git.example/acme/team', true],
+  ['acme/ne', false],
+  ['acme/other/', false],
+])('the error for the prefix %s suggests a final slash only if that would match', (text, isSuggested) => {
+  const names = [nameOf('1.1.0'), 'git::https://git.example/acme/team/net']
+  const { problem } = expandItemNamePrefix(text, names) as { problem: string }
+  expect(problem.includes('slash')).toBe(isSuggested)
+})

@@ -229,6 +229,7 @@ describe('command-line usage', () => {
     [['purg'], /^error: unknown command 'purg'; did you mean purge\?\n$/],
     [['purg', '--help'], /^error: unknown command 'purg'; did you mean purge\?\n$/],
     [['--config', 'x.yaml', 'stats'], /^error: the command 'stats' must come before its options\n$/],
+    [['--json', 'stats'], /^error: unknown option '--json'\n\(a command must come before its options; /],
     [['serve', 'extra'], /^error: serve does not accept 'extra'; .* --set listen\.port=9000\n$/],
     [['mode=sealed'], /^error: 'mode=sealed' must follow --set; with npm: npm start -- --set mode=sealed\n$/],
   ])('the arguments %j print a usage error and exit with 2', async (args, expected) => {
