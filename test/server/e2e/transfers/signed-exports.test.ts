@@ -287,7 +287,7 @@ describe.runIf(hasGpg)('signed exports', () => {
       expect(JSON.parse(stdout).signer).toMatchObject({ fingerprint: fingerprintOf(rsa), keyExpired: false })
     })
 
-    test("the air-gap guide's signing commands create an export that the built-in mirror verifies", async () => {
+    test("the air-gap guide's signing commands keep the key private, and create an export that the built-in mirror verifies", async () => {
       const env = {
         TERRAMIRROR_ADMIN_TOKEN: await readAdminToken(online),
         GNUPGHOME: gpg.home,
@@ -296,10 +296,13 @@ describe.runIf(hasGpg)('signed exports', () => {
       }
       const machine = await SimulatedUserMachine.create(testbed.newPath(), env)
       await runAdminCommand(online, 'pin', 'set', 'infra', `${REGISTRY_HOST}/acme/one`)
-      await machine.write('passphrase.txt', 'secret\n')
-      const batch = 'gpg() { command gpg --batch --pinentry-mode loopback --passphrase secret "$@"; }\n'
+      const [createKey = '', sign = ''] = readDocsCodeBlocks('air-gapped.md', 'sh', 'Sign your')
+      const batch = 'umask 022; gpg() { command gpg --batch --pinentry-mode loopback --passphrase secret "$@"; }\n'
       const server = ` --server ${online.adminUrl} --ca-file ${online.dataDir}/trust/ca.pem`
-      await machine.run(batch + readDocsCodeBlocks('air-gapped.md', 'sh', 'Sign your').join('').trimEnd() + server)
+      await machine.run(`${batch}${createKey}echo secret > ~/export-signing/passphrase.txt\n${sign.trimEnd()}${server}`)
+      const readableByOthers = await machine.run('find * -type d ! -perm -o=x -prune -o -type f -perm -o=r -print')
+      expect(readableByOthers).toContain('export-keys.asc')
+      expect(readableByOthers).not.toMatch(/key\.asc|passphrase/)
       await writeFiles(
         { 'config.yaml': `origins: [${REGISTRY_HOST}]\ntrustedExportKeys: ${machine.home}/export-keys.asc\n` },
         env.TERRAMIRROR_CONFIG_DIR,
