@@ -23,7 +23,9 @@ function hostsOf(page: string): object {
   return block === undefined ? {} : { origins: parse(block).origins }
 }
 
-const load = (settings: object) => loadConfig({ skipsFile: true, adjust: () => settings, set: [], cwd: '/', env: {} })
+/** Leaves out `hosts`, whose secrets are in files. */
+const load = ({ hosts: _, ...settings }: Record<string, unknown>) =>
+  loadConfig({ skipsFile: true, adjust: () => settings, set: [], cwd: '/', env: {} })
 
 test.each(examples)(
   'access example $index of $page has no warning, and is enforced for both clients',

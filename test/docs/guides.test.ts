@@ -104,9 +104,7 @@ describe.runIf(terraformAvailable() && findGitHttpBackend())('the commands in th
     const printed = await online.run(createToken)
     const [TERRAMIRROR_TOKEN = ''] = /tmr_[\w-]{43}/.exec(printed) ?? []
     const [digest = ''] = /[0-9a-f]{64}/.exec(printed) ?? []
-    const settings = readDocsCodeBlocks('company-setup.md', 'yaml')
-      .join('')
-      .replace('auth:\n  identities', '  identities')
+    const [settings = ''] = readDocsCodeBlocks('company-setup.md', 'yaml', 'The finished')
     const atOnline = await configure(online, settings.replace(/(9f2c)+/, digest))
     await online.write('github-token', 'github-secret\n')
     await using _ = await online.serve(start)
@@ -216,6 +214,12 @@ describe.runIf(terraformAvailable() && findGitHttpBackend())('the commands in th
     }
     expect(await second.run(secrets + list)).toContain('hashicorp/null')
   })
+})
+
+test("the company guide's settings, pasted in order, are its finished configuration", () => {
+  const steps = readDocsCodeBlocks('company-setup.md', 'yaml')
+  const finished = steps.pop() ?? ''
+  expect(parse(steps.join(''))).toEqual(parse(finished))
 })
 
 test.runIf(hasHelm)('the chart deploys the image that the Kubernetes guide pushes, and accepts its values', () => {
