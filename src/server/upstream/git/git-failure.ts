@@ -8,6 +8,9 @@ const URLS = /\b[a-z+]+:\/\/\S+?(?=(?:':?)?(?:\s|$))/gi
 
 export const GIT_DISK_FULL_PATTERN = /no space left on device|disk quota exceeded|out of diskspace/i
 
+/** Git got status 401, and had no password to send. Its own words are about a prompt, which nobody could see. */
+const NO_LOGIN = /could not read (?:user|pass)/i
+
 const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
 
 type Explain = (fields: { host: string; upstreamUrl: string }, gitMessage: string, stderr: string) => MirrorError
@@ -61,11 +64,11 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
   ],
   [
     /permission denied|could not read (?:user|pass)|authentication failed|error: 40[13]|access denied/i,
-    (fields, gitMessage) =>
+    (fields, gitMessage, stderr) =>
       statusError(
         fields,
         401,
-        `${gitMessage}; set or check the credentials in hosts.${fields.host} of the configuration`,
+        `${NO_LOGIN.test(stderr) ? 'the host requires a login' : gitMessage}; set or check the credentials in hosts.${fields.host} of the configuration`,
       ),
   ],
   [NOT_FOUND, (fields, gitMessage) => statusError(fields, 404, gitMessage)],
@@ -141,9 +144,9 @@ function withoutNames(stderr: string): string {
 
 /** The most informative line, in printable ASCII. URLs are removed, because they may contain secrets. */
 export function summarizeGitStderr(stderr: string): string {
-  const lines = stderr.split('\n').map((line) => line.trim())
-  const line =
-    lines.find((text) => /^(?:fatal|error|remote|ssh|.*denied)/i.test(text)) ?? lines.find((text) => text !== '')
+  // Hosts frame their messages with lines that are empty but for a prefix or a rule.
+  const lines = stderr.split('\n').flatMap((line) => (/^(?:\w+:)?[\s=*-]*$/.test(line) ? [] : line.trim()))
+  const line = lines.find((text) => /^(?:fatal|error|remote|ssh|host key ver|.*denied)/i.test(text)) ?? lines[0]
   return redactSecrets(line ?? 'git gave no reason', '(redacted)')
     .replaceAll(URLS, '(URL)')
     .replaceAll(/[^\x20-\x7e]/g, '?')

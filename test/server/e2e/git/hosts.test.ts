@@ -113,6 +113,19 @@ describe.runIf(findGitHttpBackend())('git hosts', () => {
   })
 
   test.each([
+    ['is missing', {}],
+    ['is rejected', { token: 'expired' }],
+  ])('if the token for a git host %s, the error is not about a prompt', async (_, credentials) => {
+    await using forge = await FakeGitForge.start(HOST)
+    await forge.publish(['acme/net.git'])
+    forge.requiredLogin = 'Bearer planted'
+    await using mirror = await startMirror(forge.options({}, credentials))
+    const { stdout, stderr } = await runAdminCommand(mirror, 'warm', `git::${URL}?ref=v1.0.0`)
+    expect(stdout + stderr).toContain(`set or check the credentials in hosts.${HOST}`)
+    expect(stdout + stderr + mirror.logText).not.toMatch(/askpass|prompt/)
+  })
+
+  test.each([
     ['bitbucket.org', 'ATCTT-planted', `Basic ${btoa('x-token-auth:ATCTT-planted')}`],
     ['bitbucket.org', 'ATATT-planted', `Basic ${btoa('x-bitbucket-api-token-auth:ATATT-planted')}`],
     [HOST, 'planted', 'Bearer planted'],

@@ -228,7 +228,7 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
     const logins = sshHost.logins
     const response = await requestRejectedModule(mirror, sshHost.source(net.path))
     expect([response.status, response.json().code], response.json().error).toEqual([502, 'UPSTREAM_TLS'])
-    expect(response.json().error).toMatch(/host key of 127\.0\.0\.1:\d+ is not known.*knownHostsFile/)
+    expect(response.json().error).toMatch(/host key of 127\.0\.0\.1:\d+ is not known: Host key .*knownHostsFile/)
     expect(sshHost.logins).toBe(logins)
   })
 

@@ -12,6 +12,16 @@ test("the error for a git host's untrusted certificate names the caFile setting,
   })
 })
 
+const NO_REMOTE = 'fatal: Could not read from remote repository.\n\nPlease make sure you have the correct access rights'
+
+test.each([
+  ['Gitea over ssh', 'error:\nerror: Cannot find repository: a/b\nerror:\n', 'error: Cannot find repository: a/b'],
+  ['a host with a banner', 'remote: \nremote: =======\nremote: \nremote: No access\n', 'remote: No access'],
+  ['ssh', 'Host key verification failed.\r\n', 'Host key verification failed.'],
+])('errors quote the line in which %s gives its reason', (_, stderr, line) => {
+  expect(summarizeGitStderr(stderr + NO_REMOTE)).toBe(line)
+})
+
 test("a quoted URL in git's stderr is redacted", () => {
   expect(summarizeGitStderr(STDERR)).toContain("access '(URL)': server")
 })
