@@ -342,7 +342,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       code: 127,
       summary: 'no-such-program: command not found',
     })
-    expect((await laptop.exec(['tofu'], { env: { PATH: '/nowhere' } })).summary).toContain('terramirror install tofu@')
+    expect((await laptop.exec(['tofu'], { env: { PATH: '/nowhere' } })).summary).toMatch(
+      /terramirror install tofu@.*programs: \{\}/,
+    )
     expect((await laptop.exec(['sh', '-c', 'kill -TERM $$'])).code).toBe('SIGTERM')
   })
 

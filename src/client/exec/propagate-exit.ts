@@ -19,7 +19,7 @@ export async function propagateExitStatus(
     if (!error.syscall?.startsWith('spawn')) throw error
     const isMissing = error.code === 'ENOENT'
     const advice = /^(?:terraform|tofu|terragrunt)$/.test(program ?? '')
-      ? `. Add it to your PATH, or run "terramirror install ${program}@VERSION"`
+      ? `. Add it to your PATH, or run "terramirror install ${program}@VERSION" (a shared mirror needs "programs: {}" for that)`
       : ''
     printNotice(isMissing ? `${program}: command not found${advice}` : `cannot run ${program} (${error.code})`)
     return isMissing ? 127 : 126

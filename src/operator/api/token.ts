@@ -64,7 +64,7 @@ async function readToken(
 function explain(errno: string, file: string): string {
   const others = `${ADMIN_TOKEN_VARIABLE} or --token-file FILE`
   if (errno === 'ENOENT') {
-    return `no mirror found: ${file} does not exist. Start the mirror, or pass --config FILE, --local, or --server URL with ${others} or a login (--mirror URL)`
+    return `no mirror found: ${file} does not exist. If the mirror is running, run this in its directory, or pass --config FILE, or --server URL with ${others} or a login (--mirror URL). Otherwise start it, or pass --local`
   }
   if (errno === 'EACCES')
     return `no token: permission denied for ${file}; run this as the user of the mirror, or give ${others}`

@@ -15,6 +15,7 @@ import type { GitRepositoryService } from '../mirror/repositories/git-repository
 import type { AllowedUpstreamSources } from '../mirror/upstreams.ts'
 import type { CallerAccessView } from '../mirror/view.ts'
 import type { RepositoryFileReader } from '../operations/wanted/lacks-directory.ts'
+import { ADMIN_PORT_HINT } from './request-listener.ts'
 import { getMirrorBaseUrl, type LinkParts } from './requests/base-url.ts'
 import type { ClientRequestParts } from './requests/client-request-context.ts'
 import { getRequestLogContext, type HonoNodeEnv } from './requests/request-log-context.ts'
@@ -153,7 +154,8 @@ function routeNotFound(path: string, root: URL): MirrorError {
       ? `network_mirror { url = "${baseUrl}" }`
       : `host "REGISTRY" { services = { "${registry.service}" = "${baseUrl}" } }, where REGISTRY is the host of the source addresses`
   const message = `nothing is served at this path; Terraform and OpenTofu reach this mirror with ${setting} (with the trailing slash)`
-  return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
+  const hint = /^\/(?:admin|console)(?:\/|$)/.test(path) ? `. ${ADMIN_PORT_HINT}` : ''
+  return new MirrorError('ROUTE_NOT_FOUND', message + hint, { baseUrl })
 }
 
 function uncompressedDisabledError(root: URL): MirrorError {

@@ -14,6 +14,9 @@ import type { TrustedProxies } from './requests/trusted-proxies.ts'
 import { isGitUserAgent } from './requests/user-agent.ts'
 import { toErrorResponse } from './responses/error-response.ts'
 
+/** For operators who send their requests to the port for clients. */
+export const ADMIN_PORT_HINT = 'The admin API and the console have their own port (admin.listen; default 8444)'
+
 export interface RequestListenerParts {
   readonly recorder: Pick<RequestLogAndMetricsRecorder, 'end'>
   /**
@@ -88,7 +91,8 @@ export function findBadMethodOrUrlError(
 ): MirrorError | undefined {
   const { method = '', url = '' } = incoming
   if (method !== 'GET' && method !== 'HEAD' && !isGitPost(incoming)) {
-    return new MirrorError('METHOD_NOT_ALLOWED', `${method} is not served here; use GET or HEAD`, { method })
+    const message = `${method} is not served here; use GET or HEAD. ${ADMIN_PORT_HINT}`
+    return new MirrorError('METHOD_NOT_ALLOWED', message, { method })
   }
   return findMaliciousRequestTargetError(url)
 }

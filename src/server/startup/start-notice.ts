@@ -43,6 +43,7 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
   ]
   if (config.clientConfigDir !== undefined) {
     lines.push(`The CLI and git configuration for clients is in ${config.clientConfigDir}.`)
+    lines.push('Use those files instead of the URL above: clients reject a network mirror over plain http.')
     return [...lines, ...operatorLines(config, server), ''].join('\n')
   }
   // Its clients need no configuration, and the usual one would name the wrong CA.

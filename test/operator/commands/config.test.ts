@@ -201,7 +201,7 @@ describe('a directory without a mirror', () => {
     ])
   })
 
-  test('operator commands report "no mirror found"', async () => {
-    expect((await runIn({}, 'stats')).stderr).toMatch(/^no mirror found: /)
+  test('operator commands report "no mirror found", and allow for one that runs elsewhere', async () => {
+    expect((await runIn({}, 'stats')).stderr).toMatch(/^no mirror found: .* If the mirror is running, .*its directory/)
   })
 })

@@ -120,6 +120,11 @@ describe('the startup notice', () => {
     expect(text).not.toContain('network_mirror {')
   })
 
+  it("a sidecar's notice says that its http URL is not for a network_mirror block", async () => {
+    const sidecar = ['mode=sealed', 'listen.tls=off', 'listen.host=127.0.0.1', 'clientConfigDir=/client']
+    expect(await notice(sidecar, { url: 'http://127.0.0.1:8443/' })).toMatch(/is in \/client\..*reject.* plain http/s)
+  })
+
   it('the notice uses publicUrl behind a proxy that terminates TLS', async () => {
     const publicUrl = 'https://mirror.example.com/behind/'
     const started = { url: publicUrl, caBundleFile: undefined, caFile: undefined }

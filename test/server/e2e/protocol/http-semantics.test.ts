@@ -57,6 +57,16 @@ describe('methods', () => {
       expect(origin.connections).toBe(0)
     },
   )
+
+  test.each([
+    ['POST', '/admin/api/v1/warm', 405],
+    ['POST', '/warm', 405],
+    ['GET', '/admin/api/v1/jobs', 404],
+    ['GET', '/console/', 404],
+  ])('%s %s at the port for clients names the admin port', async (method, path, status) => {
+    const response = await mirror.request(path, { method })
+    expect([response.status, response.json().error]).toEqual([status, expect.stringMatching(/admin\.listen.*8444/)])
+  })
 })
 
 describe('HEAD requests', () => {

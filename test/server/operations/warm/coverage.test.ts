@@ -41,6 +41,17 @@ describe('the coverage report', () => {
     expect(restarted.jobs.get(job.id).coverage).toEqual(job.coverage)
   })
 
+  it('the remedy for a missing platform is about the platform, and for a missing provider about the address', async () => {
+    const parts = createWarmFixture()
+    await parts.providersUpstream.publish('acme/widget', '1.0.0')
+    const configuration = { 'a.tf': requireProvider('widget'), 'b.tf': requireProvider('nothing') }
+    const { job } = await runWarmJob(parts, { configuration, platforms: ['plan9_amd64'] })
+    expect(job.coverage?.notCovered.map(({ remedy }) => remedy.match(/platform|address/)?.[0])).toEqual([
+      'platform',
+      'address',
+    ])
+  })
+
   it.each<[string, number, Partial<WarmJobRequest>]>([
     ['an optional root', 1, { configurationRoots: ['', 'sub'], checkout: { optional: ['sub'] } }],
     ['an optional file', 1, { configuration: { 'link.tf': callModule('./sub') }, checkout: { optional: ['link.tf'] } }],
