@@ -53,9 +53,10 @@ export function renderPager(
   url: URL,
   summary: HtmlContent,
   cursors: { next?: string | undefined; previous?: string | undefined },
+  fragment = '',
 ): HtmlMarkup {
   const link = (label: string, cursor: string | undefined) =>
-    cursor !== undefined && html`<a class="button" href="${updateQueryString(url, { cursor })}">${label}</a>`
+    cursor !== undefined && html`<a class="button" href="${updateQueryString(url, { cursor })}${fragment}">${label}</a>`
   return html`<nav class="pager" aria-label="Pages"><span>${summary}</span><div>${link('Previous', cursors.previous)}${link('Next', cursors.next)}</div></nav>`
 }
 

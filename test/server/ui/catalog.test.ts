@@ -25,7 +25,7 @@ beforeAll(async () => {
     await origin.publish({ provider, version: '1.0.0', platforms: [LINUX] })
   const readme = `# Network\n\n${XSS_PAYLOAD}\n\n[click](javascript:alert(1))`
   publishModuleFiles(origin, 'acme/net/aws', '1.0.0', {
-    'main.tf': '# net',
+    'main.tf': 'variable "cidr" {}\nvariable "tags" { default = {} }\nvariable "a\\nb" {}',
     'README.md': readme,
     'sub/README.md': 'wrong',
   })
@@ -73,6 +73,14 @@ describe('the catalog', () => {
   ])('redirects a browser from %s to the catalog, but gives other clients ROUTE_NOT_FOUND', async (path, target) => {
     expect((await fetchHtmlPage(mirror, path)).headers.location).toBe(mirror.url + target)
     expect((await mirror.request(path)).json().code).toBe('ROUTE_NOT_FOUND')
+  })
+
+  test("a module's page starts with its README, and its snippet names the required inputs", async () => {
+    const { html, text } = await fetchHtmlPage(mirror, `/browse/modules/${SHARED_REGISTRY_HOST}/acme/net/aws`)
+    const sections = ['readme', 'inputs', 'outputs', 'dependencies', 'versions']
+    expect(html.match(new RegExp(`(?<= id=")(?:${sections.join('|')})(?=")`, 'g'))).toEqual(sections)
+    for (const id of sections.slice(1)) expect(html).toContain(`href="#${id}"`)
+    expect(text).toMatch(/version = \S+ \S+ # Required inputs: # cidr = \}/)
   })
 
   test('serves 40 concurrent views of a module page', async () => {

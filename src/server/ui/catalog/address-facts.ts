@@ -88,7 +88,10 @@ export function paginateCatalogVersions({ url }: CatalogPageContext, versions: r
   const toggle =
     few.length < versions.length &&
     html`<a href="${updateQueryString(url, { all: showsAll ? '' : '1' })}#versions">${label}</a>`
-  return { rows: page.rows, footer: Boolean(toggle || page.next || page.previous) && renderPager(url, toggle, page) }
+  return {
+    rows: page.rows,
+    footer: Boolean(toggle || page.next || page.previous) && renderPager(url, toggle, page, '#versions'),
+  }
 }
 
 /** A version, as a link to its details if it is cached or in-house. */

@@ -29,10 +29,11 @@ import { renderReadme } from './readme.ts'
 
 const MAX_DEPENDENCIES = 50
 const MAX_PROBLEMS = 10
+const MAX_SNIPPET_INPUTS = 20
 
 type ModuleOutput = ModuleDocs['outputs'][number]
 
-/** A module: its snippet and versions, and the inputs, outputs, dependencies and README of one version. */
+/** A module: its snippet and versions, and the README, inputs, outputs and dependencies of one version. */
 export async function renderCatalogModulePage(context: CatalogPageContext, cached: CatalogEntry): Promise<HtmlMarkup> {
   const { catalog, viewer } = context
   const { version, constraint, source } = selectCatalogVersionFromUrl(context, cached)
@@ -46,11 +47,12 @@ export async function renderCatalogModulePage(context: CatalogPageContext, cache
     ? html`<div class="prose">${await renderReadme(docs.readme)}</div>`
     : html`<p class="soft">This version has no README.</p>`
   const calls = details?.calls ?? docs?.calls
-  const code = `module "${toTerraformIdentifier(cached.path.split('/')[1] ?? '')}" {\n  source  = "${source}"\n  version = "${constraint}"\n}\n`
+  const code = `module "${toTerraformIdentifier(cached.path.split('/')[1] ?? '')}" {\n  source  = "${source}"\n  version = "${constraint}"\n${formatRequiredInputs(docs)}}\n`
+  const sections = [...(docs ? ['Inputs', 'Outputs'] : []), ...(calls ? ['Dependencies'] : []), 'Versions']
   const facts = {
     ...(details && { 'SHA-256': html`${renderShortDigest(details.digest)} <small>modules are not signed</small>` }),
     Cached: renderCachedVersionCount(cached, versions),
-    ...(docs?.readme && { Documentation: html`<a href="#readme">README</a>` }),
+    Sections: html`${sections.map((title, n) => html`${n > 0 && ', '}<a href="#${title.toLowerCase()}">${title}</a>`)}`,
   }
   const { rows, footer } = paginateCatalogVersions(context, versions)
   const versionTable = renderHtmlTable('Versions, newest first', rows, [
@@ -65,10 +67,19 @@ export async function renderCatalogModulePage(context: CatalogPageContext, cache
     { title: 'Size', style: 'number', cell: ({ items: [item] }) => item && formatSizeForPage(item.size) },
   ])
   return html`${renderCatalogEntryHeader(context, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
-${calls && renderSection('Dependencies', `Version ${version}`, await dependencies(context, calls))}
-${renderSection('Versions', '', html`${versionTable}${footer}`)}
+${renderSection('README', `Version ${version}`, failure ?? readme)}
 ${docs && documentation(docs, version)}
-${renderSection('README', `Version ${version}`, failure ?? readme)}`
+${calls && renderSection('Dependencies', `Version ${version}`, await dependencies(context, calls))}
+${renderSection('Versions', '', html`${versionTable}${footer}`)}`
+}
+
+/** As comments, so that the snippet stays valid. A name that is no identifier could add code to it. */
+function formatRequiredInputs(docs: ModuleDocs | undefined): string {
+  const required =
+    docs?.inputs.filter((input) => input.default === undefined && /^[\p{L}\d_-]+$/u.test(input.name)) ?? []
+  const lines = required.slice(0, MAX_SNIPPET_INPUTS).map(({ name }) => `  # ${name} =\n`)
+  if (required.length > lines.length) lines.push(`  # and ${required.length - lines.length} more\n`)
+  return lines.length === 0 ? '' : `\n  # Required inputs:\n${lines.join('')}`
 }
 
 async function dependencies(
