@@ -8,6 +8,8 @@ const KINDS = {
   stack: /\.tf(?:component|stack)\.(?:hcl|json)$/,
   terragruntUnit: /^terragrunt\.hcl(?:\.json)?$/,
   terragruntStack: /^terragrunt\.stack\.hcl$/,
+  terragruntUnitAutoinclude: /^terragrunt\.autoinclude\.hcl$/,
+  terragruntStackAutoinclude: /^terragrunt\.autoinclude\.stack\.hcl$/,
   terragruntValues: /^terragrunt\.values\.hcl$/,
 } as const
 

@@ -186,6 +186,46 @@ describe('a Terragrunt stack', () => {
     expect(listInitRuns(needs).map(providersOf)).toEqual([[], ['hashicorp/aws 4.0.0'], ['hashicorp/aws 5.0.0']])
   })
 
+  it.each<[string, Record<string, string>, string]>([
+    [
+      'a unit',
+      { 'u/terragrunt.autoinclude.hcl': block('locals', 'v = "v2"') + unit('github.com/a/b?ref=#{local.v}') },
+      'u',
+    ],
+    [
+      'a unit, with the files that it includes',
+      {
+        'u/terragrunt.autoinclude.hcl': block('include "x"', 'path = "../x.hcl"'),
+        'x.hcl': unit('github.com/a/b?ref=v2'),
+      },
+      'u',
+    ],
+    ['a unit of a stack', { 'u/terragrunt.autoinclude.hcl': unit('github.com/a/b?ref=v2') }, 'live'],
+    ['a stack', { 'live/terragrunt.autoinclude.stack.hcl': stack('unit', 'github.com/a/b?ref=v2', '1') }, 'live'],
+    [
+      'a unit, unless its stack generates that file',
+      {
+        'u/terragrunt.autoinclude.hcl': block('generate "v"', 'path = "v.tf"', 'contents = run_cmd("x")'),
+        'live/terragrunt.stack.hcl': block(
+          'unit "a"',
+          'source = "../u"\npath = "a"',
+          block('autoinclude', unit('github.com/a/b?ref=v2')),
+        ),
+      },
+      'live',
+    ],
+  ])('a hand-written autoinclude file overrides %s', async (_, files, directory) => {
+    const own = {
+      'u/terragrunt.hcl': unit('github.com/a/b?ref=v1'),
+      'live/terragrunt.stack.hcl': stack('unit', '../u', '1'),
+    }
+    const needs = await scanRequirements({ ...own, ...files }, directory)
+    expect(listInitRuns(needs).flatMap(({ calls }) => calls.map(({ source }) => source))).toEqual([
+      'github.com/a/b?ref=v2',
+    ])
+    expect(formatScanProblems(await follow(needs, { 'main.tf': '' }))).toEqual([])
+  })
+
   it('a file that only a remote unit reads is reported as not sent, not treated as missing', async () => {
     const needs = await scanRequirements({ 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c', '1') }, 'live')
     const ref = (name: string) => ({

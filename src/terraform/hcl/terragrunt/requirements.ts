@@ -3,7 +3,7 @@ import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../protocol/default-registry.ts'
 import { createLazyHclObject, EMPTY_EVALUATION_SCOPE } from '../evaluation.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../file-names.ts'
-import { getBlocksOfType } from '../hcl-body.ts'
+import { getBlocksOfType, type HclBlock } from '../hcl-body.ts'
 import {
   type CalledModuleScanner,
   type EvaluatedModuleCall,
@@ -63,19 +63,20 @@ export async function scanTerragruntUnit(
   const own = await openFile(unit, 'terragruntUnit', visible, scan, generated)
   if (own === undefined) return await scanRootModule(unit, scan)
   const at = ({ path }: TerragruntConfigLayer, line: number) => createRequirementLocation({ tree, path }, line, scan)
-  const included = own.includes.map((block) =>
-    evaluateHclOrReportProblem('the include block', at(own, block.line), scan, () => {
-      const { path } = own.included(block)
+  const withIncludes = (file: TerragruntFile) => [...file.includes.flatMap((block) => include(file, block) ?? []), file]
+  const include = (file: TerragruntFile, block: HclBlock) =>
+    evaluateHclOrReportProblem('the include block', at(file, block.line), scan, () => {
+      const { path } = file.included(block)
       if (getTerraformFileKind(posix.basename(path)) === 'terragruntUnit') {
         const parent = getSourceTreeParentPath(path)
         scan.requirements.called.add(parent)
         if (tree.absolute(unit.path).startsWith(posix.join(tree.absolute(parent), '/')))
           scan.requirements.parents.add(parent)
       }
-      return own.layersOf(block)
-    }),
-  )
-  const layers = [...included.flatMap((each) => each ?? []), own, ...(generated?.overrides ?? [])]
+      return file.layersOf(block)
+    })
+  const auto = await openFile(unit, 'terragruntUnitAutoinclude', visible, scan, generated)
+  const layers = [...withIncludes(own), ...(auto ? withIncludes(auto) : (generated?.overrides ?? []))]
   const given = (name: string) => tree.files.environment?.get(name)
   for (const name of SOURCE_VARIABLES.filter(given)) {
     const reason = `${name} can replace the source of this unit, and is not applied`
@@ -150,7 +151,9 @@ export async function scanTerragruntStack(
         () => [{ ...file, path: file.included(block).path, body: file.included(block).body }],
       ) ?? [],
   )
-  const all = [...included, file, ...(generated?.overrides ?? [])].flatMap((layer) =>
+  const auto = await openFile(stack, 'terragruntStackAutoinclude', visible, scan, generated)
+  const last = auto ? [{ ...auto, scope: file.scope }] : (generated?.overrides ?? [])
+  const all = [...included, file, ...last].flatMap((layer) =>
     layer.body.blocks.map((block) => [`${block.type} ${block.labels[0]}`, { layer, ...block }] as const),
   )
   for (const { layer, type, labels, body, line } of new Map(all).values()) {
@@ -206,13 +209,15 @@ async function openFile(
       .filter((name) => getTerraformFileKind(name) === wanted)
       .map((name) => ({ tree, path: joinSourceTreePath(path, name) }))[0]
   const [file, valuesFile] = [find(kind), find('terragruntValues')]
+  // A stack writes its `autoinclude` block over that file.
+  if (file === undefined || (kind.endsWith('Autoinclude') && generated?.overrides.length)) return undefined
   const written = valuesFile && parseScannedFileOrReport(valuesFile, scan, () => tree.parse(valuesFile.path, {}))
   const values = () => {
     if (written === undefined) throw new CatchableHclError('it needs the values of a stack')
     return createLazyHclObject(written.attributes, () => EMPTY_EVALUATION_SCOPE)
   }
   const context = { directory, visible: visible.tree, original: path, values: generated?.values ?? values }
-  return file && parseScannedFileOrReport(file, scan, () => new TerragruntFile(file.path, context))
+  return parseScannedFileOrReport(file, scan, () => new TerragruntFile(file.path, context))
 }
 
 /** Translates a source of Terragrunt into that of a module block, and follows it. */
