@@ -2,6 +2,8 @@ import { ReadableStream } from 'node:stream/web'
 import type { Context } from 'hono'
 import type { DeepReadonly } from '../../admin-api/common.ts'
 import type { JobEvent } from '../../admin-api/jobs.ts'
+import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
+import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 
@@ -46,36 +48,23 @@ async function* streamFrames(
 ): AsyncGenerator<Uint8Array> {
   const iterator = events[Symbol.asyncIterator]()
   try {
-    let next = iterator.next()
+    let next: ReturnType<typeof iterator.next> | undefined
     while (!signal.aborted) {
-      const result = await raceWithTimeout(next, keepAliveMs, signal)
+      next ??= awaitUnlessAborted(iterator.next(), signal)
+      const result = (await settledWithin(next, keepAliveMs)) ? await next : undefined
       if (result?.done) return
       const frame = Buffer.from(result === undefined ? ': \n\n' : formatEvent(result.value))
       onSent(frame.length)
       yield frame
       if (result === undefined) continue
       if (isLast(result.value)) return
-      next = iterator.next()
+      next = undefined
     }
   } catch (error) {
     if (!signal.aborted) throw error
   } finally {
     // Not awaited: it may wait for an event that never comes.
     iterator.return?.()?.catch(() => undefined)
-  }
-}
-
-/** Resolves to undefined on timeout or abort. */
-async function raceWithTimeout<T>(promise: Promise<T>, ms: number, signal: AbortSignal): Promise<T | undefined> {
-  const waited = Promise.withResolvers<undefined>()
-  const end = (): void => waited.resolve(undefined)
-  const timer = setTimeout(end, ms)
-  signal.addEventListener('abort', end, { once: true })
-  try {
-    return await Promise.race([promise, waited.promise])
-  } finally {
-    clearTimeout(timer)
-    signal.removeEventListener('abort', end)
   }
 }
 

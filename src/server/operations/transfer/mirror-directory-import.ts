@@ -174,9 +174,7 @@ async function readText({ name, size, content }: TarEntry): Promise<string> {
     const problem = `${name} is larger than ${MAX_LOCK_FILE_BYTES} bytes`
     throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
   }
-  const chunks: Uint8Array[] = []
-  for (let next = await content.next(); next.done !== true; next = await content.next()) chunks.push(next.value)
-  return Buffer.concat(chunks).toString('utf8')
+  return Buffer.concat(await Array.fromAsync(content)).toString('utf8')
 }
 
 function checksumMismatchError(id: PackageId, actual: Sha256, expected: string): MirrorError<'CHECKSUM_MISMATCH'> {

@@ -100,9 +100,7 @@ async function toEntry({ name, size }: { name: string; size: number }, content: 
 
 async function readText(name: string, size: number, content: Content): Promise<string> {
   if (size > MAX_RECORD_BYTES) throw invalidExportError(`${name} is too large for a record`)
-  const chunks: Uint8Array[] = []
-  for (let next = await content.next(); next.done !== true; next = await content.next()) chunks.push(next.value)
-  return Buffer.concat(chunks).toString('utf8')
+  return Buffer.concat(await Array.fromAsync(content)).toString('utf8')
 }
 
 function assertOurFormat(text: string): void {
