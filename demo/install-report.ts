@@ -35,7 +35,7 @@ export async function showSigners({ screen, cache }: DemoContext): Promise<strin
     return authentication?.rule === 'signed-checksums' ? [{ address, version, ...authentication.signer }] : []
   })
   screen.facts('verified', [
-    `${signed.length} of ${archives.length} archives by their SHA256SUMS, and these by their signatures:`,
+    `${signed.length} of ${archives.length} archives against their SHA256SUMS, which are signed:`,
     ...signers.map(
       ({ address, version, keyId, userId }) => `${shortName(address)} ${version} by key ${keyId}, ${userId}`,
     ),
@@ -56,7 +56,7 @@ export async function showListedHashes({ screen, mirror, cache }: DemoContext): 
     )
     lines.push(...(archives[platform]?.hashes ?? []).map((hash) => `  ${hash}`))
   }
-  screen.facts('stated', lines)
+  screen.facts('hashes', lines)
   return listed
 }
 

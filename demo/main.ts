@@ -39,7 +39,7 @@ async function main(args: readonly string[]): Promise<number> {
     return 0
   } catch (error) {
     if (interrupted.aborted) {
-      process.stderr.write('demo: interrupted; everything it started is gone\n')
+      process.stderr.write('demo: interrupted; its processes have stopped\n')
       return INTERRUPTED
     }
     process.stderr.write(`demo: ${describe(error)}\n`)
@@ -55,7 +55,7 @@ async function runDemo(screen: DemoScreen, { keep }: DemoOptions, signal: AbortS
   } finally {
     if (!keep) await directory[Symbol.asyncDispose]()
   }
-  screen.print(keep ? `  kept: ${directory.path}` : `  ${directory.path} is removed`)
+  screen.print(keep ? `  kept: ${directory.path}` : `  removed: ${directory.path}`)
 }
 
 /** Aborts on the first termination signal, or when the output pipe closes. Later signals are ignored. */
@@ -77,6 +77,6 @@ function createScreen({ plain }: DemoOptions): DemoScreen {
 }
 
 function describe(error: unknown): string {
-  if (error instanceof BrokenPromise) return `a promise was broken: ${error.message}`
+  if (error instanceof BrokenPromise) return `a check failed: ${error.message}`
   return error instanceof Error ? error.message : String(error)
 }

@@ -7,7 +7,7 @@ export async function serveShowcase(write: (text: string) => void, signal: Abort
   write(`Filling the mirror of a made-up company with a month of traffic. All files, signing keys and callers are invented,
 and nothing is downloaded from the network. This takes about a minute and 1.2 GB of temporary space…
 `)
-  await using showcase = await startShowcaseMirror('full', signal)
+  await using showcase = await startShowcaseMirror('full', signal, (step) => write(`  ${step}…\n`))
   await simulateIncidents(showcase)
   const { mirror, tokens } = showcase
   if (signal.aborted) return

@@ -54,7 +54,11 @@ export interface ShowcaseMirror extends AsyncDisposable {
  * Starts a made-up company's mirror on this machine, and populates it with real requests. Its clock is set back
  * meanwhile, so that it has a history. The newest releases are still below their minimum age.
  */
-export async function startShowcaseMirror(size: keyof typeof SIZES, signal?: AbortSignal): Promise<ShowcaseMirror> {
+export async function startShowcaseMirror(
+  size: keyof typeof SIZES,
+  signal?: AbortSignal,
+  onProgress?: (step: string) => void,
+): Promise<ShowcaseMirror> {
   const { days, callers, scale } = SIZES[size]
   await using opened = new AsyncDisposableStack()
   const origin = opened.use(
@@ -64,7 +68,9 @@ export async function startShowcaseMirror(size: keyof typeof SIZES, signal?: Abo
   const directory = opened.use(await mkdtempDisposable(join(tmpdir(), 'terramirror-showcase-'))).path
   const publishOptions = { origin, inHouseDir: join(directory, 'in-house'), callers, scale, signal }
   await mkdir(publishOptions.inHouseDir)
+  onProgress?.('Publishing providers')
   await publishProviders(publishOptions)
+  onProgress?.('Publishing modules')
   await publishModules(publishOptions)
   const repository = await publishRepository(origin, opened)
   const issuer = new TestJwtSigningKey().publishAt(origin)
@@ -86,7 +92,9 @@ export async function startShowcaseMirror(size: keyof typeof SIZES, signal?: Abo
   const replayAdminActions = scheduleAdminActions(mirror, (name) =>
     name.includes('/') ? issuer.jwt({ repository: name, sub: `repo:${name}` }) : getToken(name),
   )
-  for (const { caller, age } of scheduleRuns(callers, days)) {
+  const runs = scheduleRuns(callers, days)
+  for (const [done, { caller, age }] of runs.entries()) {
+    if (done % 20 === 0) onProgress?.(`Running init: ${done} of ${runs.length} done`)
     daysBehind = age
     signal?.throwIfAborted()
     await Promise.all(

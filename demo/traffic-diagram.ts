@@ -14,11 +14,11 @@ export interface InstallTraffic {
 export function drawTrafficDiagram(traffic: InstallTraffic): string[] {
   const client = box([traffic.client])
   const mirror = box(['Terramirror'])
-  const origin = box([traffic.fetched === undefined ? 'origin: gone' : 'origin registry'])
+  const origin = box([traffic.fetched === undefined ? 'origin: stopped' : 'origin registry'])
   const left = arrows(`${traffic.clientRequests} requests`, formatSize(traffic.receivedBytes))
   const right =
     traffic.fetched === undefined
-      ? noArrows('no way there')
+      ? noArrows('unreachable')
       : arrows(`${traffic.fetched.requests} requests`, `${traffic.fetched.archives} archives`)
   const rows = client.map((line, row) => `${line}${left[row]}${mirror[row]}${right[row]}${origin[row]}`)
   const indent = ' '.repeat((client[0]?.length ?? 0) + (left[0]?.length ?? 0))

@@ -37,8 +37,8 @@ export async function runDemoWalkthrough(
   directory: DemoDirectory,
   signal: AbortSignal,
 ): Promise<void> {
-  screen.print('Terramirror, shown on this machine alone: an origin registry, a mirror, and a client that installs')
-  screen.print('two providers. Every fact is read from their logs, documents and files while it happens.')
+  screen.print('This demo runs only on this machine: an origin registry, a mirror, and a client that installs')
+  screen.print('two providers. All results are read from their logs, responses and files as they run.')
 
   screen.heading('1. Start an origin and a mirror')
   await using origin = await DemoOrigin.start(directory.env, signal)
@@ -110,7 +110,7 @@ async function installFirst(context: DemoContext, directory: string): Promise<Ma
   const { ok, clientRequests } = await install(context, directory, { upgrade: false })
   const fetched = await origin.newRequests()
   await showTrafficDiagram(context, clientRequests, fetched)
-  screen.facts('asked', [summarizeClientRequests(clientRequests)])
+  screen.facts('requests', [summarizeClientRequests(clientRequests)])
   screen.facts('fetched', [summarizeOriginRequests(fetched)])
   const keyIds = await showSigners(context)
   const listed = await showListedHashes(context)
@@ -120,39 +120,39 @@ async function installFirst(context: DemoContext, directory: string): Promise<Ma
   const expected = origin.facts.published
   check(screen, ok && installed.size === expected.length, `${client.program} installed ${installed.size} providers`)
   const originKeyIds = expected.map(({ keyId }) => keyId).toSorted()
-  check(screen, keyIds.join() === originKeyIds.join(), 'the keys that vouched are the keys that the origin signs with')
+  check(screen, keyIds.join() === originKeyIds.join(), "the signatures were verified with the origin's keys")
   const locked = await readLockFileHashes(directory)
   const known = locked.length > 0 && locked.every((hash) => listed.has(hash))
-  check(screen, known, `the ${locked.length} hashes in the lock file are hashes that the mirror stated`)
+  check(screen, known, `the ${locked.length} hashes in the lock file match those that the mirror lists`)
   return installed
 }
 
 async function installTamperedVersion(context: DemoContext, directory: string): Promise<void> {
   const { screen, origin, mirror, cache, client } = context
-  screen.heading('3. The origin falsifies a new version')
+  screen.heading('3. The origin serves a tampered version')
   const { provider, version, keyId } = await origin.tamper()
   const source = `${origin.facts.host}/${provider}`
   screen.facts('origin', [
-    `publishes ${provider} ${version}, signed with key ${keyId} like the last,`,
-    'and changes one byte of its archives on their way',
+    `publishes ${provider} ${version}, signed with key ${keyId} as before,`,
+    'but changes one byte of each archive that it sends',
   ])
   check(screen, await mirror.waitUntilListed(source, version), `the mirror lists ${version}`)
   await origin.newRequests()
   const { ok, clientRequests } = await install(context, directory, { upgrade: true })
   const fetched = (await origin.newRequests()).filter(({ kind }) => kind === 'archive')
   screen.facts('fetched', [
-    `${summarizeOriginRequests(fetched)} from the origin, which answered ${fetched.map(({ status }) => status).join(', ')}`,
+    `${summarizeOriginRequests(fetched)} from the origin, which returned ${fetched.map(({ status }) => status).join(', ')}`,
   ])
   const rejection = clientRequests.findLast(({ err }) => err !== undefined)
-  screen.facts('refused', [
+  screen.facts('rejected', [
     `${rejection?.status} ${rejection?.err?.code}`,
-    rejection?.err?.message ?? 'the log of the mirror has no refusal',
+    rejection?.err?.message ?? 'the mirror logged no error',
   ])
 
   check(
     screen,
     !ok && rejection?.err?.code === 'CHECKSUM_MISMATCH',
-    `the mirror refused it, and ${client.program} failed`,
+    `the mirror rejected it, and ${client.program} failed`,
   )
   const packageDirs = [...(await hashInstalledProviders(directory)).keys()]
   check(
@@ -161,7 +161,11 @@ async function installTamperedVersion(context: DemoContext, directory: string): 
     `nothing of ${version} was installed`,
   )
   const blobs = await cache.blobs()
-  check(screen, !blobs.some(({ digest }) => digest === rejection?.err?.actual), 'the false bytes are not in the cache')
+  check(
+    screen,
+    !blobs.some(({ digest }) => digest === rejection?.err?.actual),
+    'the tampered archive is not in the cache',
+  )
 }
 
 async function installWithoutOrigin(
@@ -170,7 +174,7 @@ async function installWithoutOrigin(
   before: ReadonlyMap<string, string>,
 ): Promise<void> {
   const { screen, origin, client } = context
-  screen.heading('4. The origin is gone; install again elsewhere')
+  screen.heading('4. Stop the origin, and install in another directory')
   screen.command(`kill ${origin.pid}`)
   screen.facts('origin', [`process ${origin.pid} ended (${await origin.stop()})`])
   const { shorten } = context.directory
@@ -181,8 +185,8 @@ async function installWithoutOrigin(
   screen.command(client.setUp)
   const { ok, clientRequests } = await install(context, directory, { upgrade: false })
   await showTrafficDiagram(context, clientRequests, undefined)
-  screen.facts('asked', [summarizeClientRequests(clientRequests)])
-  screen.facts('answered', [summarizeCacheOutcomes(clientRequests)])
+  screen.facts('requests', [summarizeClientRequests(clientRequests)])
+  screen.facts('responses', [summarizeCacheOutcomes(clientRequests)])
   const loggedError = clientRequests.find(({ err }) => err !== undefined)?.err
   if (loggedError !== undefined) screen.facts('log', [`${loggedError.code}: ${loggedError.message}`])
 
@@ -196,9 +200,9 @@ async function installWithoutOrigin(
 }
 
 async function stopMirror({ screen, mirror }: DemoContext): Promise<void> {
-  screen.heading('5. End')
+  screen.heading('5. Stop the mirror')
   const outcome = await mirror.stop()
-  check(screen, outcome === 0, `the mirror stopped in good order, with exit code ${outcome}`)
+  check(screen, outcome === 0, `the mirror shut down cleanly, with exit code ${outcome}`)
 }
 
 /** Shows the command, runs the client, and returns the client's requests from the mirror's log. */

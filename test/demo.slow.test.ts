@@ -168,7 +168,7 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
   })
 
   test('prints request counts, and why the tampered version was rejected', () => {
-    expect(run.output()).toContain('asked     2 index.json, 2 VERSION.json, 2 archive (HEAD), 2 archive')
+    expect(run.output()).toContain('requests  2 index.json, 2 VERSION.json, 2 archive (HEAD), 2 archive')
     expect(run.output()).toMatch(
       /fetched {3}1 discovery, \d version list, 6 download, 2 SHA256SUMS, 2 signature, 2 archive/,
     )
@@ -185,7 +185,7 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
     const losesBlobs = `#!/bin/sh\ncase "$PWD" in */second) /bin/rm -rf ../data/blobs/sha256 ;; esac\nexec ${terraform} "$@"\n`
     const broken = await startDemo([], { terraform: losesBlobs })
     expect(await broken.code()).toBe(1)
-    expect(broken.output()).toMatch(/a promise was broken: terraform installed the same/)
+    expect(broken.output()).toMatch(/a check failed: terraform installed the same/)
     expect(await readdir(broken.tempDir)).toEqual([])
     expectProcessesGone(broken.output())
   })
