@@ -146,7 +146,7 @@ function withoutNames(stderr: string): string {
 export function summarizeGitStderr(stderr: string): string {
   // Hosts frame their messages with lines that are empty but for a prefix or a rule.
   const lines = stderr.split('\n').flatMap((line) => (/^(?:\w+:)?[\s=*-]*$/.test(line) ? [] : line.trim()))
-  const line = lines.find((text) => /^(?:fatal|error|remote|ssh|host key ver|.*denied)/i.test(text)) ?? lines[0]
+  const line = lines.find((text) => /^(?:fatal|error|remote|ssh(?!-keygen)|host key|.*denied)/i.test(text)) ?? lines[0]
   return redactSecrets(line ?? 'git gave no reason', '(redacted)')
     .replaceAll(URLS, '(URL)')
     .replaceAll(/[^\x20-\x7e]/g, '?')
