@@ -300,6 +300,8 @@ export const MirrorStatistics = z.object({
     .optional(),
   /** The warnings about the access rules that are in use. Missing if there are none. */
   accessWarnings: z.array(z.string()).optional(),
+  /** The pin sets whose records cannot be read, and which protect nothing. Missing if there are none. */
+  damagedPinSets: z.array(z.string()).optional(),
   /** True if the mirror has `trustedExportKeys`, and missing otherwise. */
   requiresSignedImports: z.boolean().optional(),
 })

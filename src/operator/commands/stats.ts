@@ -41,6 +41,7 @@ function formatStatistics(statistics: MirrorStatistics): string {
     ['started', `${startedAt} (${formatTimeAgo(startedAt)})`],
     ['last reload', statistics.reload && formatReload(statistics.reload)],
     ['needs restart', statistics.reload?.needsRestart],
+    ['damaged pin sets', statistics.damagedPinSets],
     ['packages', cached(packages)],
     ['modules', cached(modules)],
     ['repositories', statistics.repositories && cached(statistics.repositories)],

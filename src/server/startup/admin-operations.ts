@@ -158,6 +158,7 @@ export function createAdminOperations(
         ...(await statistics.read()),
         reload: lastReload(),
         ...(config.accessWarnings?.length && { accessWarnings: config.accessWarnings }),
+        ...(mirror.pins.unreadable.size > 0 && { damagedPinSets: [...mirror.pins.unreadable] }),
         ...(config.trustedExportKeys && { requiresSignedImports: true }),
       }),
     },

@@ -47,7 +47,10 @@ export class PinSetStore {
   static async open(parts: PinSetStoreParts): Promise<PinSetStore> {
     const sets = new PinSetStore(parts)
     for (const name of await parts.records.children(['pins'])) {
-      const parsed = pinSetRecordSchema.safeParse(await parts.records.get(['pins', name]))
+      const record = await parts.records.get(['pins', name])
+      // A record that is not JSON is now in the quarantine. The next start must know of the set too.
+      if (record === undefined) await parts.records.put(['pins', name], { damaged: true }).catch(() => undefined)
+      const parsed = pinSetRecordSchema.safeParse(record)
       if (parsed.success) sets.#addToIndex({ name, ...parsed.data })
       else sets.unreadable.add(name)
     }

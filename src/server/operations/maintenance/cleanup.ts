@@ -2,6 +2,7 @@ import type { PurgeResult, PurgeUnpinnedRequest, PurgeUnpinnedResult } from '../
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
+import { pluralize } from '../../../base/plural.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import type { ItemSelector } from '../../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByName } from '../../../terraform/protocol/programs.ts'
@@ -72,6 +73,7 @@ export class UnpinnedItemCleanup {
     const warnings = pins.list().flatMap(({ name, incomplete }) => {
       return incomplete === undefined ? [] : `the pin set ${name} may lack items that are needed, because ${incomplete}`
     })
+    warnings.push(...this.#warnOfOutdatedPins(chosen))
     if (unusedFor !== undefined && !hasUses && chosen.length > 0)
       warnings.push(
         "the mirror has no record of any client's request, so only the times of imports and downloads count",
@@ -87,6 +89,19 @@ export class UnpinnedItemCleanup {
       ...(dryRun && { items: removed.map(describe) }),
       warnings,
     }
+  }
+
+  /** Roots may already choose a version that was imported after their set was warmed. */
+  #warnOfOutdatedPins(chosen: readonly UnpinnedItemCleanupCandidate[]): string[] {
+    const { pins, lastUseOf } = this.#parts
+    const imported = chosen.filter(({ name }) => lastUseOf(toLastImportTimeKey(stripPlatformFromName(name))) > 0)
+    return pins.list().flatMap(({ name, updatedAt }) => {
+      const later = imported.filter(({ cachedAt }) => cachedAt > Date.parse(updatedAt)).length
+      const advice = 'if its code needs the new versions, warm it again with --pin'
+      return later === 0
+        ? []
+        : `the pin set ${name} is older than the import of ${pluralize(later, 'unpinned item')}; ${advice}`
+    })
   }
 
   /** No one can have pinned the new items yet, and the import would report them as cached. */

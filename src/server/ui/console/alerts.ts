@@ -31,13 +31,14 @@ export async function findConsoleAlerts(
   context: ConsolePageContext,
   { statistics, origins, rejections, jobs }: OverviewPageData,
 ): Promise<ConsoleAlert[]> {
-  const { reload, accessWarnings = [] } = statistics
+  const { reload, accessWarnings = [], damagedPinSets = [] } = statistics
   const recent = rejections.filter(({ lastAt }) => context.now - lastAt < RECENT_MS)
   const alerts = [
     ...checkRejectedReload(reload),
     ...origins.flatMap(checkOriginHealth),
     ...origins.flatMap(checkSigningKey),
     ...checkStorage(recent),
+    ...damagedPinSets.map(toDamagedPinSetAlert),
     ...checkPendingRestart(reload),
     ...(await checkVerificationFailures(context, recent)),
     ...checkLatestJobs(jobs, context.now),
@@ -86,6 +87,11 @@ function checkStorage(rejections: DeepReadonly<RejectedRequestSummary[]>): Conso
   const failure = rejections.findLast(({ code }) => /^(?:STORAGE|BUCKET)_/.test(code))
   if (failure === undefined) return []
   return [{ severity: 'bad', title: 'Storage failed in the last 24 hours', text: failure.message }]
+}
+
+function toDamagedPinSetAlert(name: string): ConsoleAlert {
+  const text = 'Its items can be evicted or purged. Create the set again, or delete it with "terramirror pin delete".'
+  return { severity: 'bad', title: `The pin set ${name} is damaged`, text }
 }
 
 function checkPendingRestart(reload: DeepReadonly<MirrorStatistics['reload']>): ConsoleAlert[] {

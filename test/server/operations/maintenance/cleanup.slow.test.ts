@@ -176,6 +176,32 @@ describe.runIf(findGitHttpBackend())('purge --unpinned on a sealed mirror', () =
     expect(await cached(mirror)).toEqual(ALL)
   })
 
+  test('a pin set that is not JSON stops cleanups and is reported, however often the mirror restarts', async () => {
+    await using mirror = await startSealed()
+    await run(mirror, 'pin', 'set', 'infra', 'acme/alpha')
+    await writeFile(join(mirror.dataDir, 'state/records/pins/infra.json'), '{ "items')
+    for (let start = 0; start < 2; start++) {
+      await mirror.restart()
+      expect((await purge(mirror, { prefix: 'acme/' })).json.error).toContain('infra cannot be read')
+    }
+    expect(await run(mirror, 'stats')).toMatch(/damaged pin sets +infra/)
+    await run(mirror, 'pin', 'set', 'infra', 'acme/alpha')
+    expect((await requestAdmin(mirror, '/stats')).json).not.toHaveProperty('damagedPinSets')
+  })
+
+  test('a cleanup warns if it removes items that were imported after a pin set was last warmed', async () => {
+    await using mirror = await startSealed()
+    const warnings = async () => (await purge(mirror, { dryRun: true })).json.warnings
+    await run(mirror, 'pin', 'set', 'infra', 'acme/alpha')
+    await purge(mirror, { prefix: 'acme/alphabet' })
+    days += 1
+    await run(mirror, 'import', tar)
+    expect(await warnings()).toEqual([expect.stringContaining('infra is older than the import of 1 unpinned item;')])
+    days += 1
+    await run(mirror, 'pin', 'set', 'infra', 'acme/alpha')
+    expect(await warnings()).toEqual([])
+  })
+
   test('never treats a complete address as a prefix of another, even after that item is gone', async () => {
     await using mirror = await startSealed()
     for (const prefix of [`${REGISTRY_HOST}/acme/alpha`, `${REPOSITORY}.git`]) {
