@@ -99,12 +99,12 @@ export class GitRepositoryService {
   }
 
   /**
-   * Whether git finds a tag, a branch or a commit in a clone of a repository.
+   * Whether git finds a tag, a branch or a commit in a clone of a repository. Does not count as a use.
    * @throws the same errors as `serveUploadPack`
    */
   async hasRef(view: CallerAccessView, address: RepositoryAddress, ref: string, signal: AbortSignal): Promise<boolean> {
     const { space, gitStore } = this.#parts
-    await this.refresh(address)
+    await space.use(address, () => this.#refresh(address))
     await this.#assertNewNameVisible(view, address)
     return (await space.use(address, () => gitStore.resolve(address, ref, signal)))?.isInClone === true
   }

@@ -332,7 +332,11 @@ test.runIf(findGitHttpBackend())(
       await airGap.sealed.request(
         `/v1/client/explain-ref?${new URLSearchParams({ repository: getGitItemName('named'), ref, directory: 'new' })}`,
       )
+    const listRepositories = async () =>
+      (await runAdminCommand(airGap.sealed, 'list', '--repositories', '--json')).stdout
+    const before = await listRepositories()
     const { stdout } = await runAdminCommand(airGap.sealed, 'wanted')
     expect(stdout.match(/named\/\/new .*/g)).toEqual(['named//new v2.0.0'])
+    expect(await listRepositories(), 'reading the list is not a use of the repository').toBe(before)
   },
 )
