@@ -103,11 +103,11 @@ async function exportTo(command: Command, file: string, options: Options & { arg
   const client = await createAdminClient(command, options)
   const prefix = await resolveItemNamePrefix(client, args, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
-  const { items, omitted, bytes, sha256 } = await receive(client, { query, after, write, quiet, strict })
+  const { items, omitted, bytes, sha256, warnings } = await receive(client, { query, after, write, quiet, strict })
   if (!isPiped && !layout) await warnOfLeftoverExportSignatures(file, signing?.file)
   const signed = signing && { signature: signing.file, signer: signing.signer }
-  if (json)
-    return await printJson({ file, items, ...(after && { omitted }), bytes, ...(layout ? {} : { sha256 }), ...signed })
+  const result = { file, items, ...(after && { omitted }), bytes, ...(layout ? {} : { sha256 }), ...signed }
+  if (json) return await printJson({ ...result, ...(warnings && { warnings: warnings.split('\n') }) })
   const summary = layout
     ? `exported ${pluralize(items, 'archive')} to ${file}, ${prettyBytes(bytes)}`
     : `exported ${pluralize(items, 'item')}${after ? ` (${omitted} omitted)` : ''}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
@@ -139,7 +139,7 @@ function receive(
     quiet,
     strict,
   }: ExportRequest & { write: ExportOutputWriter; quiet: boolean; strict: boolean },
-): Promise<{ items: number; omitted: number; bytes: number; sha256: string }> {
+): Promise<{ items: number; omitted: number; bytes: number; sha256: string; warnings: string }> {
   // A response that is not read to its end would keep the process waiting for it.
   const cancel = new AbortController()
   const hash = createHash('sha256')
@@ -151,8 +151,8 @@ function receive(
       const [items = 0, omitted = 0, total = 0] = ['items', 'omitted', 'bytes'].map((name) =>
         Number(headers[`terramirror-${name}`]),
       )
-      const warning = headers['terramirror-warning']
-      if (typeof warning === 'string') printNotice(unescapeText(warning).trimEnd())
+      const warnings = unescapeText(String(headers['terramirror-warning'] ?? '')).trimEnd()
+      if (warnings !== '') printNotice(warnings)
       if (items === 0) throw noMatchError(query)
       if (strict) assertNoGaps(headers['terramirror-gaps'], client)
       const measured = async function* () {
@@ -163,7 +163,7 @@ function receive(
         }
       }
       await write(measured())
-      return { items, omitted, bytes, sha256: hash.digest('hex') }
+      return { items, omitted, bytes, sha256: hash.digest('hex'), warnings }
     },
   ).finally(() => cancel.abort())
 }

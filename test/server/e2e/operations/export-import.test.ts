@@ -190,7 +190,8 @@ describe('an export', () => {
       `${REGISTRY_HOST}/acme/gadget 2.0.0`,
       `${REGISTRY_HOST}/acme/absent 1.0.0`,
     )
-    const { stderr } = await run(online, 'export', join(directory, 'part.tar'), '--pins', 'release')
+    const { stdout, stderr } = await run(online, 'export', join(directory, 'part.tar'), '--pins', 'release', '--json')
+    expect(JSON.parse(stdout).warnings).toEqual([expect.stringContaining('acme/absent 1.0.0 is left out')])
     expect(stderr.match(/\S+ \S+ is left out/g)).toEqual([`${REGISTRY_HOST}/acme/absent 1.0.0 is left out`])
     const count = async (...args: string[]) => {
       const { code, stdout, stderr } = await run(online, 'export', join(directory, 'part.tar'), ...args, '--json')
