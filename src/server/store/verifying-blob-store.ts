@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { MirrorError } from '../../base/errors.ts'
+import { isFresh } from '../../base/runtime/age.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
 import type { BlobStat, BlobStore, IncomingBlob, OpenBlobHandle } from './blob-store.ts'
 import { sha256Hex } from './digest.ts'
@@ -148,7 +149,7 @@ export class VerifyingBlobStore implements BlobStore {
   #isChecked(stat: BlobStat): boolean {
     const check = this.#checks.get(stat.digest)
     if (check === undefined || check.fingerprint !== stat.fingerprint) return false
-    return this.#options.now() - check.atMs < this.#options.recheckAfterMs()
+    return isFresh(this.#options.now() - check.atMs, this.#options.recheckAfterMs())
   }
 
   #markChecked(stat: BlobStat): void {

@@ -96,6 +96,15 @@ test("corruption that keeps a blob's size and mtime is detected after the rechec
   expect(damaged).toEqual([digest])
 })
 
+test('a clock that is set back does not delay the next check', async () => {
+  const { digest } = await store.put(randomBytes(5000))
+  await utimes(pathOf(digest), 1000, 1000)
+  expect(await canOpen(store, digest)).toBe(true)
+  await flipBit(digest)
+  nowMs = -1
+  expect(await canOpen(store, digest)).toBe(false)
+})
+
 test('a blob whose file has changed is verified again on its next use', async () => {
   const bytes = randomBytes(5000)
   const { digest } = await store.put(bytes)
