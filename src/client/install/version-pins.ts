@@ -4,11 +4,11 @@ import { tryOrUndefined } from '../../base/errors.ts'
 import { readTextFileOrProblem } from '../../base/files/text-file.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import type { MirroredProgram, ProgramName } from '../../terraform/protocol/programs.ts'
-import { readTomlValues } from '../../terraform/protocol/toml-values.ts'
 import {
   getVersionPinFileName,
   listVersionPinFilePaths,
   parseVersionPinFile,
+  readDefaultMiseEnv,
 } from '../../terraform/protocol/version-files.ts'
 
 /** The version of a program as it is written in `source`, which is a file or a variable. */
@@ -104,9 +104,8 @@ async function findMiseSettings(directories: readonly string[]): Promise<NodeJS.
   }
   if (env.MISE_ENV || env.MISE_PROFILE) return env
   for (const directory of directories) {
-    const values = [...readTomlValues(await readIfPresent(join(directory, '.miserc.toml')))]
-    const names = values.filter(({ key }) => key.join() === 'env').map(({ text }) => text)
-    if (names.length > 0) return { MISE_ENV: names.join() }
+    const MISE_ENV = readDefaultMiseEnv(await readIfPresent(join(directory, '.miserc.toml')))
+    if (MISE_ENV !== '') return { MISE_ENV }
   }
   return env
 }

@@ -159,27 +159,34 @@ function recordVersionFiles(
   local: ConfinedLocalDirectory,
 ): void {
   const visited = new Set<string>()
-  for (let { path } of candidates) {
-    for (; !visited.has(path) && local.contains(path); path = joinSourceTreePath(path, '..')) {
-      visited.add(path)
+  for (const candidate of candidates) {
+    const paths = listPathsUpward(candidate.path, local)
+    const defaults = paths.map((path) => recorded.readDefaultMiseEnv(path))
+    const MISE_ENV = [process.env.MISE_ENV, process.env.MISE_PROFILE, ...defaults].find(Boolean) ?? ''
+    for (const path of paths.filter((each) => !visited.has(`${MISE_ENV}\0${each}`))) {
+      visited.add(`${MISE_ENV}\0${path}`)
       const list = (below: string) =>
         tryOrUndefined(() => local.list(joinSourceTreePath(path, below)).map(({ name }) => name))
-      const files = listVersionPinFilePaths(process.env, list)
+      const files = listVersionPinFilePaths({ MISE_ENV }, list)
         .map((name) => joinSourceTreePath(path, name))
         .filter((file) => local.find(file)?.kind === 'file')
       for (const file of files) if (recorded.texts.size < MAX_FILES) recorded.recordVersionFile(file)
-      if (posix.join(local.top, path) === '/') break
     }
   }
 }
 
 /** The units of a stack may be in other repositories, and include any `.hcl` file from its directory upward. */
 function readSharedFiles(stack: string, recorded: WarmInputCollector, local: ConfinedLocalDirectory): void {
-  for (let path = stack; local.contains(path); path = joinSourceTreePath(path, '..')) {
+  for (const path of listPathsUpward(stack, local)) {
     for (const { name } of local.list(path))
       if (/^[^.].*\.hcl$/.test(name)) recorded.files.read(joinSourceTreePath(path, name))
-    if (posix.join(local.top, path) === '/') return
   }
+}
+
+/** A directory and those above it, up to the top of the work tree. */
+function listPathsUpward(path: string, local: ConfinedLocalDirectory): string[] {
+  if (!local.contains(path)) return []
+  return [path, ...(posix.join(local.top, path) === '/' ? [] : listPathsUpward(joinSourceTreePath(path, '..'), local))]
 }
 
 /** A directory that another one calls is a module, unless there is evidence that `init` runs in it. */

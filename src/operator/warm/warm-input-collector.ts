@@ -8,7 +8,7 @@ import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceFileSystem } from '../../terraform/hcl/source-tree.ts'
 import { TerragruntVariableFile } from '../../terraform/hcl/terragrunt/variable-file.ts'
 import type { HclObjectValue } from '../../terraform/hcl/value.ts'
-import { redactVersionPinFile } from '../../terraform/protocol/version-files.ts'
+import { readDefaultMiseEnv, redactVersionPinFile } from '../../terraform/protocol/version-files.ts'
 
 /** The API's limits. */
 const MAX_FILE_BYTES = 1_000_000
@@ -139,6 +139,12 @@ export class WarmInputCollector {
   recordVersionFile(path: string): void {
     const text = this.texts.get(path) ? undefined : this.#read(path, true)
     if (text !== undefined) this.record(path, redactVersionPinFile(path, text))
+  }
+
+  /** Does not send the file. */
+  readDefaultMiseEnv(directory: string): string {
+    const path = joinSourceTreePath(directory, '.miserc.toml')
+    return this.#local.find(path)?.kind === 'file' ? readDefaultMiseEnv(this.#read(path, true) ?? '') : ''
   }
 
   /** Without a work tree, a Terragrunt project reaches up to a directory that has `.hcl` files itself. */

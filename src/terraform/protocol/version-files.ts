@@ -50,6 +50,11 @@ export function listVersionPinFilePaths(
   ]
 }
 
+/** The default for `MISE_ENV` in the text of a `.miserc.toml`, or an empty string. */
+export function readDefaultMiseEnv(content: string): string {
+  return [...readTomlValues(content)].flatMap(({ key, text }) => (key.join() === 'env' ? text : [])).join()
+}
+
 /** Returns the first version that the file pins for each program, or nothing if it is not a version file. */
 export function parseVersionPinFile(path: string, content: string): VersionFilePin[] {
   const tools = isMiseFile(path) ? readMiseTools(content) : readTools(path.slice(path.lastIndexOf('/') + 1), content)

@@ -56,6 +56,18 @@ async function read(path = '', options: Partial<Parameters<typeof scanDirectoryF
   }
 }
 
+test('warm sends the files of mise that the nearest .miserc.toml selects, as install reads them', async () => {
+  const pin = '[tools]\nterraform = "1.9.0"\n'
+  await write({
+    '.miserc.toml': 'env = ["ci"]\n',
+    'b/.miserc.toml': 'env = ["dev"]\n',
+    ...Object.fromEntries(['a/main.tf', 'b/main.tf'].map((name) => [name, '# empty'])),
+    ...Object.fromEntries(['a/mise.ci', 'b/mise.ci', 'mise.dev', 'mise.prod'].map((name) => [`${name}.toml`, pin])),
+  })
+  const sent = Object.keys((await read()).configuration ?? {})
+  expect(sent.filter((name) => name.endsWith('.toml'))).toEqual(['a/mise.ci.toml', 'mise.dev.toml'])
+})
+
 describe("warm's search for root modules", () => {
   const files = {
     'main.tf': `${moduleBlock('./modules/net')}# source = "./commented"\n`,
