@@ -52,7 +52,7 @@ export async function* subscribeToJobEvents(
       }
     } catch (error) {
       signal.throwIfAborted()
-      if (lastEventAt === undefined || !isTransient(error)) throw error
+      if (lastEventAt === undefined || !isTransient(error)) throw withWatchAdvice(error, id, lastEventAt)
       reason = error.message
     }
     if (lastEventAt === undefined) throw new AdminApiUnreachableError(reason)
@@ -64,6 +64,12 @@ export async function* subscribeToJobEvents(
     pause = Math.min(Math.max(2 * pause, FIRST_PAUSE_MS), LONGEST_PAUSE_MS)
     await sleep(pause, undefined, { signal }).catch(() => signal.throwIfAborted())
   }
+}
+
+/** Only the API's own errors are about the job. Others, such as an expired token, leave a known job running. */
+function withWatchAdvice(error: unknown, id: string, lastEventAt: number | undefined): unknown {
+  if (lastEventAt === undefined || !(error instanceof CommandError) || error instanceof AdminApiError) return error
+  return new CommandError(`${error.message}\nthe job continues: terramirror jobs watch ${id}`, error)
 }
 
 function isTransient(error: unknown): error is CommandError {

@@ -119,6 +119,14 @@ describe('subscribeToJobEvents', () => {
     expect(api.requests).toHaveLength(1)
   })
 
+  test('says that the job continues if the token has expired at a reconnect', async () => {
+    api.route('GET jobs/job-1/events', () => ({ status: 401, body: adminErrorBody('UNAUTHORIZED', 'expired') }))
+    await expect(follow({ isStarted: true })).rejects.toMatchObject({
+      exitCode: 1,
+      message: expect.stringMatching(/the job continues.*jobs watch job-1/),
+    })
+  })
+
   test('fails if the job no longer exists after a reconnect', async () => {
     let streams = 0
     api.route('GET jobs/job-1/events', () => {
