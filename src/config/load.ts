@@ -157,7 +157,11 @@ async function openDocument({
   const [, ignored] = file === undefined ? listDefaultMirrorConfigFiles(cwd) : []
   if (ignored !== undefined) onWarning?.(`${ignored} is ignored, because ${name} exists too; delete one of them`)
   if (file === undefined && !existsSync(path) && existsSync(resolve(cwd, 'config.yml')))
-    onWarning?.('config.yml is ignored, because it does not look like a configuration of the mirror; --config reads it')
+    onWarning?.(
+      findMirrorConfigFile(cwd, true) === 'config.yml'
+        ? 'config.yml is ignored here, because most of its keys are not settings, but "serve" reads it; --config checks it'
+        : 'config.yml is ignored, because it does not look like a configuration of the mirror; --config reads it',
+    )
   try {
     const bytes = await (read?.(path, true) ?? readFile(path))
     if (onFile !== undefined && (await stat(path)).isFile()) onFile({ path })

@@ -39,7 +39,10 @@ export function diagnoseProviderInstallationBlock(file: LoadedCliConfigFile): Cl
   return { findings, mirrors: results.flatMap((each) => each.mirrors) }
 }
 
-function checkMirrorUrl({ text, line }: StringWithLine, { formatLocation }: LoadedCliConfigFile): CliConfigCheckResult {
+function checkMirrorUrl(
+  { text, line }: StringWithLine,
+  { formatLocation, context }: LoadedCliConfigFile,
+): CliConfigCheckResult {
   const where = formatLocation(line)
   const problem = (fault: string, remedy: string) => ({
     findings: [report.problem(`${where}: ${fault}`, remedy)],
@@ -72,9 +75,15 @@ function checkMirrorUrl({ text, line }: StringWithLine, { formatLocation }: Load
     )
   }
   const base = new URL('../', url)
-  const query = url.search === '' ? [] : [report.warning(`${where}: clients drop the query of the url`, 'Remove it.')]
+  const findings =
+    url.search === '' ? [] : [report.warning(`${where}: clients drop the query of the url`, 'Remove it.')]
+  // Without a running mirror, the settings may be the defaults on a client's machine.
+  if (url.pathname.endsWith('-uncompressed/') && context.isRunning && !context.config.archives.uncompressed) {
+    const fault = `${where}: this mirror does not serve uncompressed providers, so init fails at that url`
+    findings.push(report.warning(fault, 'Set archives.uncompressed and restart, or end the url with /providers/.'))
+  }
   base.search = ''
-  return { findings: query, mirrors: [base] }
+  return { findings, mirrors: [base] }
 }
 
 function checkPatterns(

@@ -15,6 +15,7 @@ import { sendDoctorProbeRequest } from './probe-request.ts'
 
 /** A placeholder for any repository on a host. */
 const SAMPLE_REPOSITORY = 'owner/name.git'
+const USER_INFO = /\/\/[^/]*@/
 
 type Git = (...args: string[]) => Promise<string>
 
@@ -60,7 +61,7 @@ async function checkHost(
     return report.skipped(
       'git on this machine contacts the host directly; `client-config --git` prints what clients need',
     )
-  const other = targets.find((target) => !target.startsWith(mirrorPrefix))
+  const other = targets.find((target) => !target.replace(USER_INFO, '//').startsWith(mirrorPrefix))
   if (other !== undefined) {
     return report.problem(
       `another insteadOf rule redirects git on this machine to ${URL.parse(other)?.host || 'another address'}`,
@@ -77,6 +78,10 @@ async function checkHost(
       'Add the missing insteadOf rules: `client-config --git gitconfig` prints all of them.',
     )
   }
+  if (fault === undefined && context.config.auth?.anonymous === 'refuse' && !(await hasCredentials(git, targets))) {
+    const text = 'git on this machine uses the mirror, but has no header, password or credential helper for its token'
+    return report.warning(text, 'Add the token: `client-config --git gitconfig --token` prints the setting.')
+  }
   if (fault === undefined) return report.ok('git on this machine uses the mirror')
   return report.problem(
     `git on this machine uses the mirror, but does not trust its certificate: ${variable ? 'GIT_SSL_CAINFO' : 'sslCAInfo'} ${fault}`,
@@ -84,6 +89,11 @@ async function checkHost(
       ? `That variable overrides ${key}: unset it, or set it to a bundle with the mirror's CA.`
       : `Set ${key} to a file with the mirror's CA: git ignores SSL_CERT_FILE on many systems.`,
   )
+}
+
+async function hasCredentials(git: Git, [url = '']: readonly string[]): Promise<boolean> {
+  const has = async (key: string) => (await readSetting(git, '--get-urlmatch', key, url)) !== ''
+  return USER_INFO.test(url) || (await has('http.extraHeader')) || (await has('credential.helper'))
 }
 
 /** Describes what is wrong with git's CA file. `file` is empty if none is set. */
@@ -111,7 +121,7 @@ async function findCaFileProblem(
 }
 
 /**
- * Returns the URLs, without credentials, to which `insteadOf` rules rewrite the prefixes in `forms`, and the prefixes
+ * Returns the URLs, with any credentials, to which `insteadOf` rules rewrite the prefixes in `forms`, and the prefixes
  * that no rule covers. A rule may apply to only one owner or repository.
  */
 async function findTargets(git: Git, forms: readonly string[]): Promise<{ targets: string[]; bypassing: string[] }> {
@@ -120,7 +130,7 @@ async function findTargets(git: Git, forms: readonly string[]): Promise<{ target
   const targets: string[] = []
   for (const prefix of new Set([...forms, ...prefixes.filter((each) => forms.some((form) => each.startsWith(form)))])) {
     const target = await git('ls-remote', '--get-url', prefix + SAMPLE_REPOSITORY)
-    if (target !== prefix + SAMPLE_REPOSITORY) targets.push(target.replace(/\/\/[^/]*@/, '//'))
+    if (target !== prefix + SAMPLE_REPOSITORY) targets.push(target)
   }
   const overlaps = (form: string) =>
     prefixes.some((each) => each !== '' && (each.startsWith(form) || form.startsWith(each)))

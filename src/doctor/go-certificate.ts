@@ -14,7 +14,6 @@ const EXPIRY_WARNING_MS = 14 * DAY_MS
 const MIN_RSA_BITS = 1024
 const RECOMMENDED_RSA_BITS = 2048
 const MAX_RSA_BITS = 8192
-const MAX_DEPTH = 8
 
 export interface CertificateChainRequirements {
   /** Names and addresses that clients use. */
@@ -42,7 +41,7 @@ export async function diagnoseCertificateChain(
   const [leaf] = chain
   if (leaf === undefined)
     return [report.problem('there is no certificate', 'Use a file with a certificate chain in PEM format.')]
-  const { path, end } = findPath(chain, requirements.roots)
+  const { path, end } = findPath(leaf, chain, requirements.roots)
   return [
     ...(await checkNames(leaf, requirements, report)),
     ...checkKeyUsage(leaf, report),
@@ -163,20 +162,19 @@ async function checkNameConstraints(
 /** How a path ends: at something trusted, at a root that is not, or at an issuer that is missing. */
 type PathEnd = { readonly kind: 'trusted' } | { readonly kind: 'untrusted' | 'open'; readonly last: X509Certificate }
 
-function findPath(chain: readonly X509Certificate[], roots: readonly X509Certificate[]) {
+function findPath(leaf: X509Certificate, chain: readonly X509Certificate[], roots: readonly X509Certificate[]) {
   const path: X509Certificate[] = []
-  let current = chain[0]
-  while (current !== undefined && path.length < MAX_DEPTH) {
-    const at: X509Certificate = current
+  // Ends, because no certificate of the chain is taken twice.
+  for (let at = leaf; ; ) {
     path.push(at)
     if (roots.some(({ raw }) => raw.equals(at.raw))) return { path, end: { kind: 'trusted' } as PathEnd }
     const root = roots.find((each) => hasIssued(each, at))
     if (root !== undefined) return { path: [...path, root], end: { kind: 'trusted' } as PathEnd }
     if (hasIssued(at, at)) return { path, end: { kind: 'untrusted', last: at } as PathEnd }
-    current = chain.find((each) => !path.includes(each) && hasIssued(each, at))
-    if (current === undefined) return { path, end: { kind: 'open', last: at } as PathEnd }
+    const issuer = chain.find((each) => !path.includes(each) && hasIssued(each, at))
+    if (issuer === undefined) return { path, end: { kind: 'open', last: at } as PathEnd }
+    at = issuer
   }
-  return { path, end: { kind: 'trusted' } as PathEnd }
 }
 
 function checkTrustAnchor(

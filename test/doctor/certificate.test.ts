@@ -126,6 +126,17 @@ describe("doctor's check of certificate files", () => {
     expect(whole.linesStartingWith('ok certificate')).not.toBe('')
   })
 
+  test('follows a long chain to its end', async () => {
+    let [issuer, chain] = [ca, ca.pem]
+    for (let depth = 0; depth < 9; depth++) {
+      issuer = await issuer.issue({ isAuthority: true, names: [] })
+      chain = issuer.pem + chain
+    }
+    const { pem, keyPem } = await issuer.issue({})
+    const findings = await examineFiles({ cert: pem + chain, key: keyPem }, undefined)
+    expect(findings.linesStartingWith('warning certificate')).toContain('is not trusted')
+  })
+
   test('warns about a certificate from a CA that clients do not trust', async () => {
     const { pem, keyPem } = await ca.issue({})
     const findings = await examineFiles({ cert: pem + ca.pem, key: keyPem }, undefined)

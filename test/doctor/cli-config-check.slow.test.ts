@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { diagnoseCliConfigFile, loadCliConfigForDoctor } from '../../src/doctor/cli-config-check.ts'
+import { diagnoseProviderInstallationBlock } from '../../src/doctor/client-installation.ts'
 import type { DoctorContext } from '../../src/doctor/doctor-context.ts'
 import { parseCliConfig } from '../../src/terraform/hcl/cli-config.ts'
 import { HclFileError } from '../../src/terraform/hcl/hcl-file-error.ts'
@@ -56,6 +57,22 @@ async function examine(file: string, env: NodeJS.ProcessEnv = {}) {
   const lines = fileFindings.map(({ verdict, text, remedy }) => `${verdict} ${text}. ${remedy}`)
   return { problems, lines, complaints: lines.filter((line) => !line.startsWith('ok')) }
 }
+
+test.for([
+  [true, false, 1],
+  [true, true, 0],
+  [false, false, 0],
+] as const)(
+  'doctor warns about the uncompressed URL only if a running mirror lacks it (running: %s, setting: %s)',
+  async ([isRunning, isOn, count]) => {
+    const config = await loadConfig({ set: [`archives.uncompressed=${isOn}`], cwd: directory, env: {} })
+    const url = 'https://localhost:8443/providers-uncompressed/'
+    const file = await write('uncompressed.rc', `provider_installation {\n network_mirror {\n url = "${url}"\n }\n}\n`)
+    const read = await loadCliConfigForDoctor(file, directory, { ...context, config, isRunning })
+    const { findings } = 'verdict' in read ? { findings: [read] } : diagnoseProviderInstallationBlock(read)
+    expect(findings.filter(({ text }) => text.includes('does not serve uncompressed'))).toHaveLength(count)
+  },
+)
 
 /** How a real client treats the file at startup, and the line of the error if it reports one. */
 async function readWith(program: string, text: string): Promise<{ verdict: string; line: number | undefined }> {

@@ -25,11 +25,19 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
   ],
   ['does not trust the mirror', RULE, 'problem', /does not trust its certificate/],
   [
-    'uses the mirror with a token',
+    'uses the mirror with the required token',
     RULE.replace('//localhost', '//ci:planted@localhost') + TRUST,
     'ok',
     /uses the mirror$/,
   ],
+  ['lacks the required token', RULE + TRUST, 'warning', /has no header, password or credential helper/],
+  [
+    'sends the required token',
+    `${RULE}${TRUST}\textraHeader = Authorization: Bearer planted`,
+    'ok',
+    /uses the mirror$/,
+  ],
+  ['has a helper for the required token', `${RULE}${TRUST}[credential]\n\thelper = store`, 'ok', /uses the mirror$/],
   ['would download files from LFS', RULE + TRUST + LFS, 'warning', /git-lfs is active/],
   ['skips files in LFS', `${RULE}${TRUST}${LFS} --skip`, 'ok', /uses the mirror$/],
   ['names a missing CA file', RULE + TRUST.replace('ca.pem', 'gone'), 'problem', /sslCAInfo names .*gone.*ENOENT/],
@@ -48,7 +56,7 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
     'problem',
     /another insteadOf rule redirects git .* to git\.acme\.example/,
   ],
-])('doctor detects that git on this machine %s', async ([, gitConfig, verdict, message, override]) => {
+])('doctor detects that git on this machine %s', async ([name, gitConfig, verdict, message, override]) => {
   await using directory = await createTempDirectory()
   const file = join(directory.path, 'gitconfig')
   await writeFile(file, gitConfig)
@@ -57,6 +65,7 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
   await writeFile(join(directory.path, 'data/trust/ca.pem'), own)
   await writeFile(join(directory.path, 'other.pem'), other)
   const set = ['git={git.acme.example: {include: ["**"]}}']
+  if (name.includes('required token')) set.push(`auth={tokens: {ci: {sha256: ${'ab'.repeat(32)}}}}`)
   const context = {
     config: await loadConfig({ set, cwd: directory.path, env: {} }),
     env: {

@@ -126,6 +126,7 @@ describe('terramirror config', () => {
     const files = { 'config.yml': 'version: 0.1\nlog: { level: loud }\nstorage: {}\nhttp: {}\nauth: { htpasswd: x }\n' }
     expect(await runIn(files, 'config')).toMatchObject({ code: 1, stderr: expect.stringMatching(/^config.yml/) })
     expect(await runIn(files, 'client-config')).toEqual(await runIn({}, 'client-config'))
+    expect((await runIn(files, 'doctor', '--offline')).stdout).toContain('but "serve" reads it')
   })
 
   test('a command with --server and a token ignores an invalid configuration file in its directory', async () => {
