@@ -22,7 +22,7 @@ import { resolveToolPath } from './tools.ts'
 const UNITS = 12
 const MAIN = `terraform {\n  required_providers {\n    big = { source = "${BENCH_REGISTRY_HOST}/${MEDIUM_PROVIDER.provider}" }\n  }\n}\n`
 
-const METHOD = `\`terragrunt run --all init\` initializes ${UNITS} units that share a provider of 400 MB. The runner is empty, and the mirror has the provider cached.
+const METHOD = `\`terragrunt run --all init\` initializes ${UNITS} units that share a provider of 400 MB, unpacked. The runner is empty, and the mirror has the provider cached.
 Terragrunt's provider cache downloads from the same mirror. Disk space includes the cache, and counts hard links once.`
 
 /** How long `init` takes in a repository with many root modules. */

@@ -25,7 +25,7 @@ const INDEX = 'bench/documents/index.json'
 
 const METHOD = `\`wrk -t1 -c64\` runs on one core and the server on the other, for ${SECONDS} s each time. The provider has ${METADATA_BENCH_PLATFORMS.length} platforms and 400
 versions. nginx serves the same bytes as the mirror, either from files with \`open_file_cache\` ("static") or from its \`proxy_cache\`.
-In the "logged" rows, both servers write a line to a file for each request.`
+In the "logged" rows, both servers write a line to a file for each request. Requests use plain HTTP, unless a row says TLS.`
 
 const TOKEN_METHOD = `\`VERSION.json\` over TLS, measured like the other metadata. Requests with credentials always go through Node's HTTP server. The
 requests without a token carry a cookie, so that they take the same path.`

@@ -25,7 +25,7 @@ const CLIENTS = Object.entries({ Terraform: 'terraform', OpenTofu: 'tofu' } as c
 const TTL_MS = 15_000
 const QUIET_MS = 3_000
 
-const METHOD = `Each client runs \`init\` in a new directory, and installs a provider of 210 MB. "CPU" is the client's CPU time.
+const METHOD = `Each client runs \`init\` in a new directory, and installs a provider that unpacks to 210 MB. "CPU" is the client's CPU time.
 
 - The origin is limited to 50 MB/s. The lock file is the one that the client writes with the origin.
 - nginx is a network mirror of static files. It lists only \`zh:\`, which is the least work for a client.

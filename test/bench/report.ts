@@ -12,6 +12,9 @@ const SUMMARY = `## Performance
 These figures are medians from machines with two cores, which the clients, the origin and the mirror shared over loopback. Speeds on shared machines vary
 by a factor of two, so compare only the rows of one table. [All figures](internals/performance-figures.md) has the ranges and the hardware. Run
 \`npm run bench\` to measure on your own machine.
+
+An empty runner has no cached providers, but its tools are already installed. If each job [installs the \`terramirror\` command](ci.md) for \`exec\`,
+add a download of 54 MB and 2.7 s of CPU time.
 `
 
 interface SummaryTable {
@@ -24,7 +27,7 @@ const TABLES: readonly SummaryTable[] = [
   {
     introduction: `### A plain \`init\`
 
-The client has only a \`network_mirror\` URL and a lock file, and installs a cached provider of 210 MB. The origin sends 50 MB/s.
+The client has only a \`network_mirror\` URL and a lock file, and installs a cached provider that unpacks to 210 MB. The origin sends 50 MB/s.
 `,
     rows: ['Terraform', 'OpenTofu'].flatMap((client) =>
       ['origin', 'nginx', 'mirror', 'uncompressed URL'].map(
@@ -35,9 +38,9 @@ The client has only a \`network_mirror\` URL and a lock file, and installs a cac
   {
     introduction: `### One root module
 
-\`terraform init\` runs in a new directory, with a lock file and a provider as large as hashicorp/aws. The origin sends 50 MB/s. The client spends most of
-the time unpacking. Any cache of unpacked providers avoids that work. The client still hashes the provider, so
-all caches gain less on a CPU without SHA extensions.
+\`terraform init\` runs in a new directory, with a lock file and a provider as large as hashicorp/aws: 150 MB zipped, and 700 MB unpacked.
+The origin sends 50 MB/s. The client spends most of the time unpacking. Any cache of unpacked providers avoids that work. The client still hashes the
+provider, so all caches gain less on a CPU without SHA extensions.
 `,
     rows: [
       ['empty runner, from the origin', 'terraform init', 'from the origin'],
@@ -57,7 +60,7 @@ all caches gain less on a CPU without SHA extensions.
   {
     introduction: `### Many root modules
 
-Terragrunt initializes twelve units that share a provider of 400 MB, on an empty runner. \`exec\` starts a Node.js process for each unit, so it is
+Terragrunt initializes twelve units on an empty runner. They share a provider that unpacks to 400 MB. \`exec\` starts a Node.js process for each unit, so it is
 a little slower than Terragrunt's provider cache. In return, it writes the same lock files as a plain \`init\`.
 `,
     rows: [
@@ -71,10 +74,11 @@ a little slower than Terragrunt's provider cache. In return, it writes the same 
   {
     introduction: `### The server
 
-The peer is nginx, with the same files and TLS in the same run. The mirror verifies an archive before it sends it, so a first download takes longer.
+The peer is nginx, with the same files and TLS in the same run. Clients send no token. The mirror verifies an archive before it sends it, so a first
+download takes longer.
 `,
     rows: [
-      ['throughput of metadata, compared with nginx', 'Metadata', '`VERSION.json` ('],
+      ['throughput of metadata, compared with nginx', 'Metadata', '`VERSION.json` over TLS'],
       ['throughput of cached archives, compared with nginx', 'Cached archives', '8 clients, compared with nginx'],
       [
         'time of a first download at 50 MB/s, compared with a direct download',

@@ -25,8 +25,8 @@ export function formatSizingGuide(morning: BenchReportSection): string {
   return `### Sizing
 
 This table is calculated from the CPU time and memory of [a morning of CI](internals/performance-figures.md#a-morning-of-ci), with the network and the cores
-${LOAD * 100}% busy. Each runner downloads ${initMB} MB every ${MINUTES_PER_JOB} minutes. If your runners download twice as much, the same machine serves half as many runners.
-For comparison, hashicorp/aws alone is 150 MB.
+${LOAD * 100}% busy. Each runner downloads ${initMB} MB of zipped providers every ${MINUTES_PER_JOB} minutes, and nothing else. If your runners download twice as much, the same
+machine serves half as many runners. Installing the command in each job almost doubles the download, and hashicorp/aws alone more than doubles it.
 
 | runners | \`init\`s per minute | network | cores | memory |
 |---|---|---|---|---|
