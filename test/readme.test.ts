@@ -60,12 +60,12 @@ describe('docs/troubleshooting.md', () => {
 describe('the client configuration', () => {
   it('the README shows the same client configuration that the server prints at startup', async () => {
     const config = await loadConfig({ set: [], cwd: join(ROOT, 'docs'), env: {} })
-    const directory = '/path/to/terramirror/data/trust'
+    const directory = '/data/trust'
     const files = { caBundleFile: `${directory}/ca-bundle.pem`, caFile: `${directory}/ca.pem`, adminUrl: undefined }
     const notice = formatStartNotice(config, { url: 'https://localhost:8443/', ...files })
     const pasted = notice.slice(notice.indexOf('dir='), notice.indexOf('terraform init') + 'terraform init'.length)
     expect(pasted).toContain('network_mirror')
-    expect(readme).toContain(pasted.replaceAll("'/path", '/path').replaceAll("pem'", 'pem'))
+    expect(readme).toContain(pasted.replace(/'?\/(data\/.*\.pem)'?/, '"$$$1"'))
   })
 
   it('the URL of the network mirror ends with a slash in every page', () => {
@@ -111,10 +111,11 @@ describe('references in the documentation', () => {
     }
   })
 
-  it('the README links to every page of the manual', () => {
-    const listed = pages.filter((page) => /^docs\/[^/]+$/.test(page))
+  it('the table of contents links to every page of the manual', () => {
+    const contents = readFileSync(join(ROOT, 'docs/README.md'), 'utf8')
+    const listed = docs.filter((name) => /^[^/]+\.md$/.test(name) && name !== 'README.md')
     expect(listed.length).toBeGreaterThan(20)
-    for (const page of listed) expect(readme, `README.md lists ${page}`).toContain(`(${page})`)
+    for (const page of listed) expect(contents, `docs/README.md lists ${page}`).toContain(`(${page})`)
   })
 
   it('design decisions are listed and numbered without gaps', () => {

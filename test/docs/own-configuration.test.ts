@@ -91,7 +91,9 @@ async function createUser(settings: string, directory: string) {
 /** The lines that come before `terraform init`. */
 function readSetup(name: string): string {
   const [lines = 'false'] = /^dir=.*?(?=^terraform init)/ms.exec(texts.get(name) ?? '') ?? []
-  return lines.replace('https://localhost:8443/', mirror.url).replace('/path/to/terramirror/data', mirror.dataDir)
+  return lines
+    .replace('https://localhost:8443/', mirror.url)
+    .replace(/\$data|\/path\/to\/terramirror\/data/, mirror.dataDir)
 }
 
 function init(program: string): string {

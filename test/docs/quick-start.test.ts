@@ -67,17 +67,18 @@ test.runIf(terraformAvailable() && hasPrograms('curl'))('the three uses in the R
   await origin.publish({ provider: 'hashicorp/null', version: '3.2.4' })
   await using directory = await createTempDirectory()
   const sandbox = await clone(directory.path, origin)
-  const [, networkMirror = '', warm = '', sidecar = '', runner = ''] = readDocsCodeBlocks('../README.md', 'sh').map(
-    (block) => adapt(block, sandbox),
-  )
+  const [, install = '', networkMirror, , warm, sidecar, runner] = readDocsCodeBlocks('../README.md', 'sh')
+  // Installing takes seconds, so only `.ci/readme` runs that line and `exec`.
+  const setup = install.replace(/^curl .*/m, 'terramirror() { node /path/to/terramirror/dist/terramirror.js "$$@"; }')
+  const step = (block = 'false') => adapt(`cd /path/to/terramirror\n${setup}cd ~\n${block}`, sandbox)
   const installed = { code: 0, output: expect.stringContaining('Installed hashicorp/null v3.2.4') }
   await writeFile(join(sandbox.home, 'main.tf'), 'resource "null_resource" "example" {}\n')
 
   await using _mirror = await startMirror('npm start', sandbox)
-  expect(await run(networkMirror, sandbox)).toEqual(installed)
-  expect(await run(warm, sandbox)).toEqual({ code: 0, output: expect.stringContaining('"state":"done"') })
-  await using _sidecar = await startMirror(`cd ~ && ${sidecar}`, sandbox)
-  expect(await run(runner, sandbox)).toEqual(installed)
+  expect(await run(step(networkMirror), sandbox)).toEqual(installed)
+  expect(await run(step(warm), sandbox)).toEqual({ code: 0, output: expect.stringContaining('"state":"done"') })
+  await using _sidecar = await startMirror(step(sidecar?.replace(/ &$/m, '')), sandbox)
+  expect(await run(step(runner), sandbox)).toEqual(installed)
   expect(origin.count(`archive hashicorp/null 3.2.4 ${CURRENT_PLATFORM}`)).toBe(1)
 })
 

@@ -9,9 +9,6 @@ import { type PublicSiteInfo, renderPublicPage } from './public-layout.ts'
 
 /** Stands in for the mirror while relative links are resolved. */
 const BASE = 'https://manual.invalid/'
-const INDEX_IN_README = /\n## Documentation\r?\n(.*?)(?:\n## |$)/s
-/** Matches the text just before a relative URL in sanitized HTML. */
-const RELATIVE_URL = /(<(?:a|img) [^>]*?(?:href|src)=")(?!\w+:)(#?)/g
 
 /**
  * Renders a Markdown file of the manual. `docs/` is the index, or the search results with `?q=`. Returns undefined for
@@ -26,7 +23,7 @@ export async function renderManualPage(
   if (path === 'docs/') {
     const query = (url.searchParams.get('q') ?? '').trim().slice(0, MAX_MANUAL_SEARCH_QUERY_LENGTH)
     const main = html`${renderPageHeading('Manual', 'The documentation of the version that runs here.', searchForm(site, query))}
-${query === '' ? raw(await renderIndex(manual, site)) : resultList(await searchDocumentation(manual, query), site)}`
+${query === '' ? raw(await renderIndex(manual)) : resultList(await searchDocumentation(manual, query), site)}`
     return renderPublicPage(site, 'Manual', { title: query === '' ? 'Manual' : `${query} · Manual`, main })
   }
   const text = path.endsWith('.md') ? await manual.read(path) : undefined
@@ -49,12 +46,11 @@ function render(manual: InstalledManual, path: string, text: string, topLevel: n
   return renderMarkdown(text, { isServed, topLevel, idPrefix: '' })
 }
 
-/** The README's section, with its links adjusted to work from `docs/`. */
-async function renderIndex(manual: InstalledManual, { root }: PublicSiteInfo): Promise<string> {
-  const [, section = ''] = INDEX_IN_README.exec(String(await manual.read('README.md'))) ?? []
-  const { html: content } = render(manual, 'README.md', section.replaceAll(/^##/gm, ''), 2)
-  const linked = content.replaceAll(RELATIVE_URL, (_, tag, hash) => tag + root + (hash && 'README.md#'))
-  return `<div class="prose contents">${linked}</div>`
+/** The table of contents without its title, because the page has its own heading. */
+async function renderIndex(manual: InstalledManual): Promise<string> {
+  const path = 'docs/README.md'
+  const text = String((await manual.read(path)) ?? '').replace(/^# .*/, '')
+  return `<div class="prose contents">${render(manual, path, text.replaceAll(/^#/gm, ''), 2).html}</div>`
 }
 
 /** Lets long names wrap at their dots. Labels each cell with its column title, because phones stack the cells. */

@@ -132,10 +132,14 @@ describe('the manual', () => {
     )
   }, 120_000)
 
-  test('the manual index matches the README, and its links work behind a path prefix', async () => {
-    const [index, readme] = await Promise.all([fetchHtmlPage(mirror, '/docs/'), fetchHtmlPage(mirror, '/README.md')])
-    expect(readme.text).toContain(`Documentation ${index.text.split(' Search ')[1]}`)
-    expect(index.html).toContain('href="../docs/configuration.md"')
+  test('the manual index shows the table of contents, and its links work behind a path prefix', async () => {
+    const [index, contents] = await Promise.all([
+      fetchHtmlPage(mirror, '/docs/'),
+      fetchHtmlPage(mirror, '/docs/README.md'),
+    ])
+    expect(contents.text).toContain(`Manual ${index.text.split(' Search ')[1]}`)
+    expect(index.html.match(/<h[1-3]\b/g)?.join('')).toMatch(/^<h1(?:<h2)+$/)
+    expect(index.html).toContain('href="configuration.md"')
     expect(index.html).toContain('action="../docs/"')
   })
 
@@ -152,7 +156,6 @@ describe('the manual', () => {
   })
 
   test('redirects a browser from a moved manual page to its new location', async () => {
-    expect((await fetchHtmlPage(mirror, '/docs/README.md')).headers.location).toBe(`${mirror.url}README.md`)
     const { location } = (await fetchHtmlPage(mirror, '/docs/git-sandbox.md')).headers
     expect(location).toBe(`${mirror.url}docs/security.md#git-sandbox`)
   })

@@ -22,7 +22,6 @@ export const EXTRA_MANUAL_FILES = [
 
 /** Where the content of each former page is now. Links to the former page keep working. */
 const RENAMED: Readonly<Record<string, string>> = {
-  'docs/README.md': 'README.md',
   'docs/architecture.md': 'docs/internals/architecture.md',
   'docs/browsing.md': 'docs/console.md#catalog-and-manual',
   'docs/client-behavior.md': 'docs/internals/client-behavior.md',

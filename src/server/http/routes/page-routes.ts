@@ -119,7 +119,7 @@ async function sendManual(context: Context<HonoNodeEnv>, parts: PublicPageRouteP
     const page = await (await parts.pages()).manual(path, toBrowsePageRequest(context, parts))
     if (page !== undefined) return sendHtml(context, page, vary)
   }
-  const file = await parts.manual.read(path === 'docs/' ? 'README.md' : path)
+  const file = await parts.manual.read(path === 'docs/' ? 'docs/README.md' : path)
   if (file === undefined) return await context.notFound()
   return sendNoStoreBody(context, file, {
     ...vary,

@@ -203,9 +203,9 @@ describe('/docs/', () => {
 
   test.each([
     ['/docs/provider-registry-door.md', 'internals/protocols.md'],
-    ['/docs/README.md', '../README.md'],
-    ['/docs/', '../README.md'],
-  ])('links to the former page %s lead to %s', async (path, current) => {
+    ['/docs/README.md', 'README.md'],
+    ['/docs/', 'README.md'],
+  ])('links to %s lead to %s', async (path, current) => {
     const { status, body } = await mirror.request(path)
     expect([status, body.toString()]).toEqual([200, await readFile(new URL(current, manual), 'utf8')])
   })
