@@ -90,19 +90,34 @@ function toCursorKey({ at, requestId, action, part }: AuditLogLine): string {
 }
 
 function createFilter({ who, action, target, result, since, until }: AuditFilters): (line: AuditLogLine) => boolean {
-  const fold = (text?: string | null) => text?.toLowerCase() ?? ''
-  const targetPart = replaceVersionAtSignWithSpace(fold(target))
-  // Versions have no platform, and repositories no `.git`.
-  const versionPart = stripPlatformFromName(targetPart).replace(/(?<=\w)\.git(?= |$)/, '')
+  const matchesTarget = createTargetFilter(fold(target))
   const first = since === undefined ? Number.NEGATIVE_INFINITY : Date.parse(since)
   const last =
     until === undefined ? Number.POSITIVE_INFINITY : Date.parse(until) + (until.includes('T') ? 0 : DAY_MS - 1)
   return (line) =>
     [line.who, line.identity, line.subject, line.client, line.signer].some((name) => fold(name).includes(fold(who))) &&
     fold(line.action).startsWith(fold(action)) &&
-    (fold(line.target).includes(targetPart) ||
-      (line.versions ?? []).some((name) => fold(name).includes(versionPart))) &&
+    matchesTarget(line) &&
     (result === undefined || line.result === result) &&
     Date.parse(line.at) >= first &&
     Date.parse(line.at) <= last
+}
+
+/** Accepts the spellings that commands take. An entry about a whole repository is about each of its refs too. */
+function createTargetFilter(text: string): (line: AuditLogLine) => boolean {
+  const name = replaceVersionAtSignWithSpace(
+    text
+      .replace(/(?<=\w)\.git(?:[@ ]|$)/, ' ')
+      .replace(/(?:\.git)?\?ref=/, ' ')
+      .trimEnd(),
+  )
+  const version = stripPlatformFromName(name)
+  const [address = ''] = name.split(' ')
+  return ({ target, versions = [] }) =>
+    [replaceVersionAtSignWithSpace(text), name].some((part) => fold(target).includes(part)) ||
+    versions.map(fold).some((each) => each.includes(version) || (!each.includes(' ') && each.endsWith(address)))
+}
+
+function fold(text?: string | null): string {
+  return text?.toLowerCase() ?? ''
 }

@@ -87,7 +87,14 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
     const { change } = context.var
     const { pins, scope, layout, after } = selection
     const prefix = redactPasswordInNamePrefix(selection.prefix)
-    await change.begin(change.target, { prefix, pins, since, scope, layout, after: after && true })
+    await change.begin(change.target, {
+      prefix,
+      pins: pins && redactPasswordInNamePrefix(pins),
+      since,
+      scope,
+      layout,
+      after: after && true,
+    })
     const prepared = await parts.export.prepare(
       { ...selection, since: since === undefined ? undefined : Date.parse(since) },
       raw.signal,

@@ -127,6 +127,17 @@ test('a search by target warns of entries that name only some of their versions'
   expect(await search('--target', 'z 1', '--action', 'pin')).not.toContain('name only some')
 })
 
+test.each(['acme/net', 'acme/net.git', 'acme/net v1', 'acme/net.git v1', 'acme/net.git@v1', 'acme/net.git?ref=v1'])(
+  'a search for %s finds the entries about that ref and about its whole repository',
+  async (target) => {
+    const audit = await (await createMemoryAuditLog()).open()
+    const names = { added: 'net v1', purged: 'net', other: 'dns v1' }
+    for (const [requestId, name] of Object.entries(names))
+      await audit.record([{ ...PIN, requestId, versions: [`git::https://a.example/acme/${name}`] }])
+    expect(idsOf(await searchAuditLog({ audit }, { limit: 9, target }))).toEqual(['purged', 'added'])
+  },
+)
+
 test('a search by target warns of an import that a crash ended', async () => {
   const { open } = await createMemoryAuditLog()
   await new AuditedChange(await open(), 'import').begin('import')

@@ -166,10 +166,10 @@ export class AuditLog {
   }
 }
 
-/** A stored line can be any JSON. An import that was rejected halfway is a change. */
+/** A stored line can be any JSON. A rejected reload, or an import that was rejected halfway, is no denial. */
 function classify(line: unknown): LineClass {
   const { action, result, versions, part } = Object(line)
-  if (result === 'refused' && versions === undefined) return 'denial'
+  if (result === 'refused' && versions === undefined && action !== 'configure') return 'denial'
   if (typeof action !== 'string' || !action.startsWith('export')) return 'change'
   return part === undefined ? 'export' : 'exportPart'
 }

@@ -59,7 +59,14 @@ export function renderAuditSentence(context: ConsolePageContext, line: AuditLogL
     return phrase ? [html`, ${phrase}`] : []
   })
   const isSet = action === 'pin' && !rest.includes('/')
-  const verb = result !== 'done' ? `Tried to ${tried}` : isSet ? (job ? 'Asked to update' : 'Updated') : done
+  const verb =
+    result !== 'done' || line.effect === 'kept'
+      ? `Tried to ${tried}`
+      : isSet
+        ? job
+          ? 'Asked to update'
+          : 'Updated'
+        : done
   const object = renderObject(context, line, rest)
   return html`${verb}${object && html` ${object}`}${phrases}${job && html` (${renderJob(job)})`}`
 }
