@@ -72,7 +72,8 @@ async function downloadSigned(url: string, { keysUrl, fingerprints }: NodeReleas
   const keys: PublicSigningKey[] = []
   for (const fingerprint of fingerprints)
     keys.push({ asciiArmor: await (await download(`${keysUrl}${fingerprint}.asc`)).text(), document: {} })
-  const rules = { now: new Date(), expiredKeys: 'accept', upstreamUrl: url } as const
+  // Like publishers in a registry, releasers extend a key without updating its published copy. Revocations still count.
+  const rules = { now: new Date(), expiredKeys: 'accept', areKeysFromRegistry: true, upstreamUrl: url } as const
   const signer = (await verifyOpenPgpSignature(data, signature, keys, rules)).fingerprint.toUpperCase()
   if (!fingerprints.includes(signer)) throw new Error(`${url} is signed by ${signer}, which is not a release key`)
   return data

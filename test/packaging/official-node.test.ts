@@ -9,8 +9,9 @@ import { expect, test } from 'vitest'
 import { getLockedNpmPackage } from '../../packaging/lock-file.ts'
 import { getNodePackagePath } from '../../packaging/node-runtime.ts'
 import { verifyPackagedNode } from '../../packaging/official-node.ts'
-import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
+import { createOriginSigningKey, type OriginSigningKey } from '../fixtures/origin/origin-key.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
+import { createUncheckedSigner, generateBackdatedKey, SECONDS_PER_DAY } from '../terraform/verify/signature-case.ts'
 
 const [releaser, untrustedKey] = await Promise.all([createOriginSigningKey(), createOriginSigningKey()])
 const { version } = getLockedNpmPackage(getNodePackagePath('arm64'))
@@ -35,7 +36,11 @@ async function createRelease(binary: string, { key = releaser, listedAs = NAME }
 }
 
 /** Verifies a package with this binary against a server with these files. */
-async function verify(binary: string, files: Record<string, Buffer | string | undefined>): Promise<void> {
+async function verify(
+  binary: string,
+  files: Record<string, Buffer | string | undefined>,
+  fingerprint = FINGERPRINT,
+): Promise<void> {
   await using server = createServer(({ url = '' }, response) => {
     response.writeHead(files[url] === undefined ? 404 : 200).end(files[url])
   })
@@ -44,7 +49,7 @@ async function verify(binary: string, files: Record<string, Buffer | string | un
   await using directory = await createTempDirectory()
   const file = join(directory.path, 'package.tar.gz')
   await writeFile(file, await pack('terramirror/node/bin/node', binary))
-  await verifyPackagedNode(file, 'arm64', { releasesUrl: url, keysUrl: url, fingerprints: [FINGERPRINT] })
+  await verifyPackagedNode(file, 'arm64', { releasesUrl: url, keysUrl: url, fingerprints: [fingerprint] })
 }
 
 const official = await createRelease('official')
@@ -53,6 +58,18 @@ const unlisted = await createRelease('changed', { listedAs: 'node-v1.0.0-linux-a
 
 test('a package with the official Node.js is accepted', async () => {
   await expect(verify('official', official)).resolves.toBeUndefined()
+})
+
+test('a release key counts even if its published copy had expired when it signed, but not if it is revoked', async () => {
+  const verifyWith = async (key: OriginSigningKey) => {
+    const fingerprint = key.fingerprint.toUpperCase()
+    const files = { ...(await createRelease('official', { key })), [`/${fingerprint}.asc`]: key.asciiArmor }
+    await verify('official', files, fingerprint)
+  }
+  const pair = await generateBackdatedKey({ keyExpirationTime: SECONDS_PER_DAY })
+  const expired = { ...createUncheckedSigner(pair), fingerprint: pair.publicKey.getFingerprint() }
+  await expect(verifyWith(expired)).resolves.toBeUndefined()
+  await expect(verifyWith(await createOriginSigningKey({ revoked: true }))).rejects.toThrow('revoked')
 })
 
 test.each([
