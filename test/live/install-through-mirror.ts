@@ -3,12 +3,21 @@ import { delimiter, join } from 'node:path'
 import { expect } from 'vitest'
 import { type LaptopRunResult, LOCK_FILE, TestLaptop, waitForProcessResult } from '../client/laptop.ts'
 import type { TestMirror } from '../fixtures/mirror-fixture.ts'
+import { requestModuleDownload } from '../fixtures/module-client.ts'
 
 export const PROGRAM_VERSIONS = { terraform: '1.11.4', tofu: '1.11.5', terragrunt: '1.0.6' }
-/** One from HashiCorp, and one that its own publisher signs. */
-export const PROVIDER_VERSIONS = { 'hashicorp/null': '3.2.3', 'integrations/github': '6.4.0' }
+/** One from HashiCorp, one that its own publisher signs, and one whose key has expired in the registry's copy. */
+export const PROVIDER_VERSIONS = {
+  'hashicorp/null': '3.2.3',
+  'integrations/github': '6.4.0',
+  'opensearch-project/opensearch': '2.3.1',
+}
 /** Neither requires a provider. */
 export const MODULE_VERSIONS = { 'cloudposse/label/null': '0.25.0', 'hashicorp/subnets/cidr': '1.0.0' }
+
+export const REGISTRY_BY_CLIENT = { terraform: 'registry.terraform.io', tofu: 'registry.opentofu.org' }
+/** Holds back dated versions of the last ten years. The exception shows that nothing else hides the modules. */
+export const AGE_POLICY = { minimumAge: '3650d', minimumAgeFor: { '*/hashicorp/subnets/cidr': '1d' } }
 
 const PROVIDERS_HCL = Object.entries(PROVIDER_VERSIONS)
   .map(([source, version]) => `    ${source.split('/')[1]} = { source = "${source}", version = "${version}" }\n`)
@@ -40,6 +49,7 @@ export async function expectInstallsThroughMirror(
   Object.assign(laptop.env, variables, { PATH: bin + delimiter + laptop.env.PATH })
 
   for (const program of [client, 'terragrunt'] as const) {
+    await expectSuccess(laptop.terramirror(['install', `${program}@latest`, '--dir', join(laptop.home, 'latest')]))
     const version = PROGRAM_VERSIONS[program]
     await expectSuccess(laptop.terramirror(['install', `${program}@${version}`, '--dir', bin]))
     expect(await expectSuccess(waitForProcessResult(laptop.start([join(bin, program), '--version'])))).toContain(
@@ -68,4 +78,15 @@ export async function expectInstallsThroughMirror(
     expect(code, `${stdout}${stderr}\nThe mirror's log:\n${mirror.logText}`).toBe(0)
     return stdout
   }
+}
+
+/** For a mirror with `AGE_POLICY`. Uses modules, because a provider without a date is dated by its signature. */
+export async function expectReleaseDates(mirror: TestMirror, client: 'terraform' | 'tofu'): Promise<void> {
+  const isServed: Record<string, boolean> = {}
+  for (const [module, version] of Object.entries(MODULE_VERSIONS)) {
+    const { status } = await requestModuleDownload(mirror, `${REGISTRY_BY_CLIENT[client]}/${module}`, version)
+    expect([200, 204, 404], mirror.logText).toContain(status)
+    isServed[module] = status !== 404
+  }
+  expect(isServed, mirror.logText).toEqual({ 'cloudposse/label/null': false, 'hashicorp/subnets/cidr': true })
 }

@@ -2,7 +2,12 @@ import { test } from 'vitest'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { PROGRAM } from '../programs.ts'
 import { NO_UPSTREAM_ORIGIN } from '../server/in-house/in-house-fixture.ts'
-import { expectInstallsThroughMirror } from './install-through-mirror.ts'
+import {
+  AGE_POLICY,
+  expectInstallsThroughMirror,
+  expectReleaseDates,
+  REGISTRY_BY_CLIENT,
+} from './install-through-mirror.ts'
 
 test.each(['terraform', 'tofu'] as const)(
   '%s, providers and modules install through a mirror from the public sites',
@@ -13,4 +18,14 @@ test.each(['terraform', 'tofu'] as const)(
     await expectInstallsThroughMirror(mirror, client)
   },
   600_000,
+)
+
+test.each(['terraform', 'tofu'] as const)(
+  'the registry of %s gives the release dates that minimumAge needs',
+  async (client) => {
+    const config = { origins: { [REGISTRY_BY_CLIENT[client]]: {} }, policy: AGE_POLICY }
+    await using mirror = await spawnMirror({ origin: NO_UPSTREAM_ORIGIN, program: PROGRAM, config })
+    await expectReleaseDates(mirror, client)
+  },
+  120_000,
 )
