@@ -1,5 +1,4 @@
-# See docs/install.md. A release pins the base image by its digest:
-#   docker build --build-arg BASE=node:24-trixie-slim@sha256:… --build-arg VERSION=… --build-arg REVISION=… .
+# See docs/install.md. A release uses the newest base image with this tag, and records its digest in the provenance.
 ARG BASE=node:24-trixie-slim
 
 FROM ${BASE} AS build
@@ -14,7 +13,9 @@ COPY src ./src
 # Shown by `terramirror --version`.
 ARG REVISION
 # Bundles all dependencies, so the final image installs no npm package.
-RUN node packaging/application.ts /app
+# COPY keeps the modes of the clone, which may be private, and Docker's legacy builder has no COPY --chmod.
+RUN node packaging/application.ts /app \
+ && chmod -R u=rwX,go=rX /app packaging/files/image-config.yaml
 
 FROM ${BASE}
 # git, openssh-client: for modules from git. ca-certificates: the public roots that clients get together with our own.
@@ -28,7 +29,7 @@ RUN apt-get update \
  && echo 'import("/app/dist/terramirror.js")' >> /usr/local/bin/terramirror \
  && chmod 0755 /usr/local/bin/terramirror \
  && install --directory --owner=65532 --group=0 --mode=0775 /data
-COPY packaging/files/image-config.yaml /etc/terramirror/config.yaml
+COPY --from=build /src/packaging/files/image-config.yaml /etc/terramirror/config.yaml
 COPY --from=build /app /app
 
 ARG VERSION=0.0.0

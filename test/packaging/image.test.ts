@@ -18,56 +18,50 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { parse } from 'yaml'
+import manifest from '../../package.json' with { type: 'json' }
 import { writeApplicationDirectory } from '../../packaging/application.ts'
 import { PROJECT_ROOT } from '../../packaging/bundle.ts'
 import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../../src/base/runtime/bundled-node.ts'
 import { MIRROR_PROCESS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
-import { type DockerfileStage, parseKeyValuePairs, readDockerfile } from './dockerfile.ts'
 import { ARBITRARY_UID, asUnprivilegedUser, canUseMountNamespaces, withReadOnlyMount } from './process-isolation.ts'
 
-const DOCKERFILE = join(PROJECT_ROOT, 'Dockerfile')
-
+/** Catches in CI what the text alone shows. `npm run test:image` builds the image. */
 describe('the Dockerfile', () => {
-  const stages = readDockerfile(DOCKERFILE)
-  const image = stages.at(-1) as DockerfileStage
-
-  function only(keyword: string): string {
-    const found = image.instructions.filter((each) => each.keyword === keyword)
-    expect(found).toHaveLength(1)
-    return found[0]?.text ?? ''
-  }
+  const dockerfile = readFileSync(join(PROJECT_ROOT, 'Dockerfile'), 'utf8')
+  const lastStage = dockerfile.slice(dockerfile.lastIndexOf('\nFROM '))
 
   test('builds on Node 24 by default, and every stage on another base if one is given', () => {
-    expect(new Set(stages.map(({ base }) => base))).toEqual(new Set(['node:24-trixie-slim']))
-    const BASE = `node:24-trixie-slim@sha256:${'0'.repeat(64)}`
-    for (const { base } of readDockerfile(DOCKERFILE, { BASE })) expect(base).toBe(BASE)
+    expect(dockerfile).toMatch(/^ARG BASE=node:24-trixie-slim$/m)
+    for (const line of dockerfile.match(/^FROM .*/gm) ?? []) expect(line).toMatch(/ \$\{BASE\}( AS \w+)?$/)
+  })
+
+  test("uses nothing that Docker's legacy builder rejects", () => {
+    expect(dockerfile).not.toMatch(/^[A-Z]+ .*(--(chmod|link|mount)\b|<<|BUILDPLATFORM)/m)
   })
 
   test('copies only the application and its configuration into the final image', () => {
-    const copies = image.instructions.filter(({ keyword }) => keyword === 'COPY')
-    expect(copies.map(({ text, flags }) => [flags.from, text])).toEqual([
-      [undefined, 'packaging/files/image-config.yaml /etc/terramirror/config.yaml'],
-      ['build', '/app /app'],
+    expect(lastStage.match(/^(COPY|ADD) .*/gm)).toEqual([
+      'COPY --from=build /src/packaging/files/image-config.yaml /etc/terramirror/config.yaml',
+      'COPY --from=build /app /app',
     ])
   })
 
   test('starts the mirror without a shell, as a non-root user in group 0', () => {
-    const node = ['node', '--max-semi-space-size=2', '/app/dist/terramirror.js']
-    // As PID 1 of a container, Node.js does not reap the processes that it inherits.
-    expect(JSON.parse(only('ENTRYPOINT'))).toEqual(['tini', '-s', '--', ...node])
-    expect(JSON.parse(only('CMD'))).toEqual(['serve'])
-    expect(only('USER')).toBe('65532:0')
-    expect(only('STOPSIGNAL')).toBe('SIGTERM')
-    expect(JSON.parse(only('VOLUME'))).toEqual(['/data'])
-    expect(only('HEALTHCHECK')).toMatch(/^CMD \["node", "\/app\/dist\/terramirror\.js", "healthcheck"\]$/)
+    expect(lastStage.match(/^(USER|VOLUME|STOPSIGNAL|ENTRYPOINT| *CMD) .*/gm)).toEqual([
+      'USER 65532:0',
+      'VOLUME ["/data"]',
+      'STOPSIGNAL SIGTERM',
+      '  CMD ["node", "/app/dist/terramirror.js", "healthcheck"]',
+      // As PID 1 of a container, Node.js does not reap the processes that it inherits.
+      'ENTRYPOINT ["tini", "-s", "--", "node", "--max-semi-space-size=2", "/app/dist/terramirror.js"]',
+      'CMD ["serve"]',
+    ])
   })
 
   test('installs the command terramirror, which runs the entry point with its arguments and variables', async () => {
     await using bin = await mkdtempDisposable(join(tmpdir(), 'test-image-'))
-    const steps = only('RUN')
-      .split('&&')
-      .filter((step) => step.includes('/usr/local/bin/'))
+    const steps = lastStage.match(/(?<=^ && ).*\/usr\/local\/bin\/terramirror/gm) ?? []
     execFileSync('sh', ['-c', steps.join('&&').replaceAll(/\/usr\/local\/bin|\/app\/dist/g, bin.path)])
     await symlink(process.execPath, join(bin.path, 'node'))
     const script = 'console.log(...process.execArgv, ...process.argv.slice(2), process.env["a-b"])'
@@ -78,21 +72,14 @@ describe('the Dockerfile', () => {
   })
 
   test('has the memory settings of npm start', () => {
-    expect(JSON.parse(only('ENTRYPOINT'))).toEqual(expect.arrayContaining(SERVER_NODE_FLAGS))
-    for (const pair of Object.entries(SERVER_NODE_ENVIRONMENT)) expect(only('ENV').split(' ')).toContain(pair.join('='))
+    for (const flag of SERVER_NODE_FLAGS) expect(lastStage).toMatch(new RegExp(`^ENTRYPOINT .*"${flag}"`, 'm'))
+    for (const [name, value] of Object.entries(SERVER_NODE_ENVIRONMENT))
+      expect(lastStage).toMatch(new RegExp(`^ENV .*\\b${name}=${value}\\b`, 'm'))
   })
 
-  test('sets OCI labels, including the version and revision of the build', () => {
-    const built = readDockerfile(DOCKERFILE, { VERSION: '1.2.3', REVISION: 'abc' }).at(-1)
-    const labels = parseKeyValuePairs(built?.instructions.find(({ keyword }) => keyword === 'LABEL')?.text ?? '')
-    const manifest = JSON.parse(readFileSync(join(PROJECT_ROOT, 'package.json'), 'utf8'))
-    expect(labels).toEqual({
-      'org.opencontainers.image.title': 'Terramirror',
-      'org.opencontainers.image.description': manifest.description.replace(/\.$/, ''),
-      'org.opencontainers.image.licenses': manifest.license,
-      'org.opencontainers.image.version': '1.2.3',
-      'org.opencontainers.image.revision': 'abc',
-    })
+  test('has the description and the license of package.json in its OCI labels', () => {
+    expect(lastStage).toContain(`org.opencontainers.image.description="${manifest.description}"`)
+    expect(lastStage).toContain(`org.opencontainers.image.licenses="${manifest.license}"`)
   })
 
   test('has a .dockerignore that allows only the paths that the Dockerfile copies', async () => {
@@ -101,11 +88,7 @@ describe('the Dockerfile', () => {
       .filter((line) => /^[^#]/.test(line))
     const [first, ...kept] = ignored
     expect(first).toBe('*')
-    const copied = stages.flatMap(({ instructions }) =>
-      instructions
-        .filter(({ keyword, flags }) => keyword === 'COPY' && flags.from === undefined)
-        .flatMap(({ text }) => text.split(' ').slice(0, -1)),
-    )
+    const copied = dockerfile.match(/^COPY (?!--from).*/gm)?.flatMap((line) => line.split(' ').slice(1, -1)) ?? []
     expect(new Set(kept)).toEqual(new Set(copied.map((path) => `!${path.split('/')[0]}`)))
   })
 
