@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { renameSync, rmdirSync } from 'node:fs'
+import { readFileSync, renameSync, rmdirSync } from 'node:fs'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -61,24 +61,36 @@ function writeChart(version: string): void {
   rmdirSync(destination)
 }
 
+/**
+ * The Dockerfile, with a build stage that runs natively for every target, because npm can crash under QEMU. The file
+ * itself cannot say so: Docker's legacy builder and buildah 1.28 have no `BUILDPLATFORM`.
+ */
+export function readReleaseDockerfile(): string {
+  const dockerfile = readFileSync(join(PROJECT_ROOT, 'Dockerfile'), 'utf8')
+  return dockerfile.replace(/^FROM (?=\S+ AS build$)/m, 'FROM --platform=$BUILDPLATFORM ')
+}
+
 /** An OCI archive for both CPU types. BuildKit adds an SBOM for each, and provenance that names the base's digest. */
 function writeImage(version: string): void {
-  run('docker', [
+  const args = [
     ...['buildx', 'build', '--pull', '--platform=linux/amd64,linux/arm64', '--sbom=true', '--provenance=mode=max'],
     ...[`--build-arg=VERSION=${version}`, `--build-arg=REVISION=${run('git', ['rev-parse', 'HEAD'])}`],
     ...[
       `--tag=terramirror:${version}`,
       `--output=type=oci,dest=${join(RELEASE_OUTPUT_DIRECTORY, `terramirror-${version}-image.tar`)}`,
+      '--file=-',
       '.',
     ],
-  ])
+  ]
+  run('docker', args, readReleaseDockerfile())
 }
 
-function run(program: string, args: readonly string[]): string {
+function run(program: string, args: readonly string[], input?: string): string {
   return execFileSync(program, args, {
     cwd: PROJECT_ROOT,
     encoding: 'utf8',
-    stdio: ['ignore', 'pipe', 'inherit'],
+    input,
+    stdio: [input === undefined ? 'ignore' : 'pipe', 'pipe', 'inherit'],
   }).trim()
 }
 

@@ -48,8 +48,40 @@ jobs:
           compression-level: 0
           retention-days: 7
 
+  image:
+    name: start the image on ${{ matrix.runner }}
+    needs: build
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 10
+    steps:
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: build
+      - run: command -v skopeo || { sudo apt-get update && sudo apt-get install --yes skopeo; }
+      # "docker load" may not accept an archive for several CPU types, so skopeo picks this runner's image.
+      - name: Load the image
+        run: |
+          skopeo copy "oci-archive:build/release/terramirror-${GITHUB_REF_NAME#v}-image.tar" docker-archive:image.tar:terramirror:latest
+          docker load --input image.tar
+      - name: Start, use and stop the mirror
+        run: |
+          docker run -d --name mirror -p 127.0.0.1:8443:8443 -v terramirror:/data --read-only --tmpfs /tmp --stop-timeout 45 terramirror
+          trap 'docker logs mirror' EXIT
+          timeout 60 sh -c 'until docker exec mirror terramirror healthcheck; do sleep 1; done'
+          docker exec mirror terramirror --version | grep -F "${GITHUB_REF_NAME#v}"
+          docker exec mirror terramirror stats
+          docker exec mirror git --version
+          docker exec mirror cat /data/trust/ca.pem >ca.pem
+          curl -fsS --cacert ca.pem --output install.sh https://localhost:8443/install.sh
+          docker stop mirror
+          [ "$(docker wait mirror)" = 0 ]
+
   publish:
-    needs: [ci, build]
+    needs: [ci, build, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

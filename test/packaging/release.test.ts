@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { globSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { PROJECT_ROOT } from '../../packaging/bundle.ts'
-import { extractReleaseNotes } from '../../packaging/release.ts'
+import { extractReleaseNotes, readReleaseDockerfile } from '../../packaging/release.ts'
 import { findPrograms } from '../clients.ts'
 import { hasPrograms } from '../prerequisites.ts'
 
@@ -21,6 +21,13 @@ test('no release is built for a tag that differs from the version in package.jso
     status: 1,
     stderr: expect.stringContaining('the tag is v0.0.0, but package.json has the version'),
   })
+})
+
+test('a release builds the application natively, and only the last stage for each CPU type', () => {
+  expect(readReleaseDockerfile().match(/^FROM \S+/gm)).toEqual([
+    'FROM --platform=$BUILDPLATFORM',
+    expect.stringMatching(/^FROM \$\{BASE\}$/),
+  ])
 })
 
 test.runIf(hasPrograms('actionlint'))('actionlint accepts the GitHub workflows', () => {
