@@ -35,7 +35,7 @@ interface Subject {
   readonly laterGraceMs?: number
 }
 
-const OUTCOMES = { fresh: 'hit', refreshed: 'miss', stale: 'stale', paused: 'stale', gone: 'VERSION_NOT_FOUND' }
+const OUTCOMES = { fresh: 'hit', refreshed: 'miss', stale: 'stale', gone: 'VERSION_NOT_FOUND' }
 /** No deadline ends a wait in these tests. */
 const createContext = () => createTestContext(600_000)
 
@@ -72,7 +72,7 @@ const SUBJECTS: Record<string, Subject> = {
     },
   },
   'service discovery': {
-    outcomes: { fresh: '/v1/', refreshed: '/v1/', stale: '/v1/', paused: '/v1/', gone: '/v1/' },
+    outcomes: { fresh: '/v1/', refreshed: '/v1/', stale: '/v1/', gone: '/v1/' },
     async open(query) {
       const [clock, { hostname }] = [new ManualClock(), widgetProviderAddress]
       const client = new MemoryOriginClient().on(`https://${hostname}/.well-known/terraform.json`, () =>
@@ -88,7 +88,7 @@ const SUBJECTS: Record<string, Subject> = {
     },
   },
   'a module on a branch': {
-    outcomes: { refreshed: 'hit', paused: 'hit', gone: 'stale' },
+    outcomes: { refreshed: 'hit', gone: 'stale' },
     async open(query) {
       const { upstream, archives, clock } = createModuleTestParts()
       Object.assign(upstream, { commit: 'a'.repeat(40), moving: true })
@@ -97,7 +97,7 @@ const SUBJECTS: Record<string, Subject> = {
     },
   },
   'a git repository': {
-    outcomes: { refreshed: 'hit', paused: 'hit', gone: 'stale' },
+    outcomes: { refreshed: 'hit', gone: 'stale' },
     graceMs: 15_000,
     laterGraceMs: 1_500,
     async open(query) {
@@ -173,7 +173,7 @@ describe.each(Object.entries(SUBJECTS))('caching of %s', (_, subject) => {
   test('stale data is served during an outage, and the origin is retried only after a backoff', async () => {
     clock.advance(testFreshness.freshForMs)
     query.mockRejectedValueOnce(originUnreachableError())
-    expect([await get(), await get()]).toEqual([outcomes.stale, outcomes.paused])
+    expect([await get(), await get()]).toEqual([outcomes.stale, outcomes.stale])
     expect(query).toHaveBeenCalledOnce()
     clock.advance(testFreshness.backOffMs)
     expect(await get()).toBe(outcomes.refreshed)
