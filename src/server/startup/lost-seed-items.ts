@@ -31,6 +31,8 @@ export async function dropLostSeedItems(
   const change = new AuditedChange(audit, 'purgeSeed')
   await change.run('items of a removed seed file', async () => {
     for (const item of lost) {
+      // An import may have restored it meanwhile.
+      if (await blobs.stat(item.digest)) continue
       await removal.remove(item, 'purged')
       ;(inventory.has(item.name) ? pinned : removed).push(item.name)
       if (!inventory.has(item.name)) change.note('removed', [item.name])
