@@ -127,7 +127,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(await run()).toEqual({
       code: 0,
       summary: expect.stringMatching(
-        /^4 cache hits, 0 downloads, 1 provider prepared through the built-in mirror\. Verified: [^:]+$/,
+        /^2 cache hits, 0 downloads, 2 stale, 1 provider prepared through the built-in mirror\. Verified: [^:]+$/,
       ),
     })
   })
@@ -241,7 +241,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     const cwd = await laptop.project({ 'main.tf': formatRequiredProviders({ forged: '1.0.0' }) })
     expect(await laptop.exec(init, { cwd })).toMatchObject({
       code: 1,
-      summary: expect.stringMatching(/Rejected: .*\(SIGNATURE_REQUIRED\), request \S+$/),
+      summary: expect.stringMatching(/Rejected: .*\(SIGNATURE_REQUIRED\), request \S+, required by main\.tf:3$/),
     })
   })
 
@@ -403,7 +403,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(await offline.exec(init, { cwd: there })).toMatchObject({
       code: 0,
       summary: expect.stringMatching(
-        /^4 cache hits, 0 downloads, 1 provider prepared through the built-in mirror\. Verified: [^:]+$/,
+        /^2 cache hits, 0 downloads, 2 stale, 1 provider prepared through the built-in mirror\. Verified: [^:]+$/,
       ),
     })
   })

@@ -140,7 +140,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(purged).toMatchObject({ code: 0 })
     expect(await readdir(join(laptop.cache, 'extra'))).toEqual([])
     const offline = await laptop.exec(init, { cwd: await laptop.project(EVERYTHING) })
-    expect(offline).toMatchObject({ code: 0, summary: expect.stringContaining('3 cache hits, 0 downloads') })
+    expect(offline).toMatchObject({ code: 0, summary: expect.stringContaining('2 cache hits, 0 downloads, 1 stale') })
     expect((await laptop.exec(init, { cwd: await laptop.project(GADGET), env: OTHER_PROXY })).code).toBe(1)
   })
 

@@ -73,7 +73,7 @@ async function expectListedAndExported(publisher: TestMirror, mirror: TestMirror
   expect((await fetchHtmlPage(mirror, '/browse/modules?q=network')).text).toContain('1.1.0 3 versions')
   const { text, html } = await fetchHtmlPage(mirror, `/browse/modules/${IN_HOUSE_MODULE}`)
   expect(text).toMatch(
-    /1 of 3 versions.*team\/tool.*cidr required .* string .*id Of the network.*Networks for everyone/,
+    /1 of 3 versions.*Networks for everyone.*cidr required .* string .*id Of the network.*team\/tool/,
   )
   expect(html).not.toContain(XSS_PAYLOAD)
   expect((await fetchHtmlPage(mirror, `/browse/modules/${IN_HOUSE_MODULE}?version=1.0.0`)).text).toContain(

@@ -124,6 +124,7 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
     expect(await page.getByRole('rowheader').allTextContents()).toEqual([expect.stringContaining('vpc/aws')])
     await page.getByRole('link', { name: 'Audit' }).click()
     await page.getByLabel('Target').fill('random 3.9.0')
+    await page.getByLabel('Action').fill('clear')
     await page.getByLabel('Result').selectOption('Done')
     await page.getByLabel('From').fill('2020-01-01')
     await page.getByRole('button', { name: 'Filter' }).click()
