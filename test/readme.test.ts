@@ -65,7 +65,8 @@ describe('the client configuration', () => {
     const notice = formatStartNotice(config, { url: 'https://localhost:8443/', ...files })
     const pasted = notice.slice(notice.indexOf('dir='), notice.indexOf('terraform init') + 'terraform init'.length)
     expect(pasted).toContain('network_mirror')
-    expect(readme).toContain(pasted.replace(/'?\/(data\/.*\.pem)'?/, '"$$$1"'))
+    const shown = readme.replace(/"\$\{data:-[^}]*\}(.*)"/, '/data$1')
+    expect(shown).toContain(pasted.replace(/'(\/data\/.*\.pem)'/, '$1'))
   })
 
   it('the URL of the network mirror ends with a slash in every page', () => {
