@@ -22,7 +22,8 @@ export async function withRefAudit<T>(
     return await work()
   } finally {
     const after = await read()
-    for (const ref of new Set([...before.keys(), ...after.keys()])) {
+    // No update empties a copy, so it was purged meanwhile, or cannot be read.
+    for (const ref of after.size === 0 ? [] : new Set([...before.keys(), ...after.keys()])) {
       if (before.get(ref) === after.get(ref) || shortRefName(ref) === ref) continue
       const effect = !before.has(ref) ? 'added' : after.has(ref) ? 'replaced' : 'removed'
       audit.note(effect, [`${name} ${shortRefName(ref)}`])
