@@ -81,6 +81,8 @@ describe.runIf(canBuild)('the container image, built from a clone with umask 077
     }
     if (!banner.includes('terraform init')) expect.unreachable(await log)
     const [pid = ''] = (await readFile(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8')).split(' ')
+    // Changing the user cancels --kill-child.
+    onTestFinished(() => void (child.exitCode === null && process.kill(Number(pid), 'SIGKILL')))
     const enter = async (...words: string[]) =>
       (await run('nsenter', ['--target', pid, '--net', ...words], { cwd: directory })).stdout
     const exec = (...words: string[]) => enter('--mount', '--pid', '--root', ...asUser(User, '/'), ...words)
@@ -181,6 +183,8 @@ describe.runIf(canBuild)('the container image, built from a clone with umask 077
       ...string[],
     ]
     await using mirror = await spawnMirror({ origin, directory: volume, program })
+    // SIGKILL would end only tini.
+    await using _stop = { [Symbol.asyncDispose]: async () => void (await mirror.stopWith('SIGTERM')) }
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status, mirror.logText).toBe(200)
     const hashes = async () => (await mirror.version('acme/widget', '1.0.0')).json().archives.linux_amd64.hashes
     await expect.poll(hashes, { timeout: MINUTE }).toEqual([expect.any(String), expect.stringMatching(/^h1:/)])
