@@ -77,9 +77,19 @@ describe.skipIf(findGitHttpBackend() === undefined)('a purge at one replica', ()
     await testbed?.[Symbol.asyncDispose]()
   })
 
-  describe.each(KINDS)('races with a $kind purge', ({ kind, purge, use }) => {
+  describe.each(KINDS)('races with a $kind purge', ({ kind, item, purge, use }) => {
     const importAt = (mirror: TestMirror) => run(mirror, 'import', join(exporter.directory, `${kind}.tar`))
     const purgeAt = (mirror: TestMirror) => expectAdminSuccess(mirror, `DELETE ${purge}`)
+
+    test('the audit log names an item that only another replica had cached', async () => {
+      await using fleet = await openFleet()
+      const [cleaner, importer] = [await startSealed(fleet), await startSealed(fleet)]
+      await importAt(importer)
+      await purgeAt(cleaner)
+      expect((await expectAdminSuccess(cleaner, 'GET /audit?action=purge')).items).toMatchObject([
+        { effect: 'forgotten', versions: [kind === 'repository' ? item : `${item} 1.0.0`] },
+      ])
+    })
 
     test('an item imported at another replica during its purge ends up in the bucket under its usual name', async () => {
       await using fleet = await openFleet()

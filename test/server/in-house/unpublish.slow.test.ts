@@ -112,6 +112,14 @@ test('unpublish deletes every copy of a module, and reserves its version number 
   expect(await captureCommandOutput(mirror, 'unpublish', IN_HOUSE_MODULE, '1.1.0', '--yes', '--forget')).toMatch(/^0 /)
   expect(await publish(mirror, { 'main.tf': '# fixed' }, IN_HOUSE_MODULE, '1.1.0')).toMatch(/^0 /)
   expect(await downloadModuleFiles(mirror, '1.1.0')).toEqual({ 'main.tf': '# fixed' })
+  const { items } = (await requestAdmin(mirror, '/audit?result=done')).json
+  const versions = [`${IN_HOUSE_MODULE} 1.1.0`]
+  expect(items.filter(({ action }: { action: string }) => action.endsWith('publish'))).toMatchObject([
+    { action: 'publish', effect: 'added', versions },
+    { action: 'unpublish', effect: 'forgotten', versions },
+    { action: 'unpublish', effect: 'removed', versions },
+    { action: 'publish', effect: 'added', versions },
+  ])
 }, 60_000)
 
 test('an unpublished provider disappears from the cache, and from another mirror with the same directory', async () => {

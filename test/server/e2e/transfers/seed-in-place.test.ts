@@ -242,6 +242,8 @@ describe('after the start', () => {
     await sidecar.reload(mirror)
     expect(mirror.logLines).toContainEqual(expect.objectContaining({ count: 3, items: expect.arrayContaining([ONE]) }))
     expect(await listServed(mirror)).toEqual(['two', 'unsigned'])
+    const audit = await runAdminCommand(mirror, 'audit', '--action', 'purgeSeed', '--target', 'acme/one', '--json')
+    expect(JSON.parse(audit.stdout)).toMatchObject({ items: [{ effect: 'removed', versionCount: 3 }] })
     expect(await runAdminCommand(mirror, 'verify')).toMatchObject({ code: 0 })
     await sidecar.write({ 'a.tar': all })
     await sidecar.reload(mirror)

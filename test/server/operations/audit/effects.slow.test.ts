@@ -1,12 +1,13 @@
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
-import { writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { AuditLogLine } from '../../../../src/admin-api/audit.ts'
 import { getAdminEndpoint, openAdminStream, readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
+import { getBlobFilePath } from '../../../fixtures/cached-archive.ts'
 import { GitTestbed, getGitItemName, moveReleaseTag } from '../../../fixtures/git-testbed.ts'
 import { spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
@@ -75,6 +76,23 @@ test('a purge that a pin prevents is recorded as such', async () => {
   await post(mirror, '/warm?pin=infra', toWarmBody(ALL.slice(0, 1)))
   await requestAdmin(mirror, `/packages/${PROVIDERS[0]}`, { method: 'DELETE' })
   expect(await readAudit(mirror, 'action=purge')).toMatchObject([{ effect: 'kept', versionCount: 1 }])
+})
+
+test.each([
+  [false, 'failed', 'damaged'],
+  [true, 'done', 'repaired'],
+])('a verification with repair=%s names only the versions that were not intact', async (repair, result, effect) => {
+  await using mirror = await startMirror({ origin })
+  await post(mirror, '/warm?wait=true', toWarmBody(ALL))
+  const versions = [`${PROVIDERS[0]} 1.0.0`, `${MODULE} 1.1.0`].sort()
+  const cache = await readCache(mirror)
+  for (const version of versions) await rm(getBlobFilePath(mirror, cache.get(version) ?? ''))
+  await post(mirror, '/verify', { repair })
+  await expect.poll(() => readAudit(mirror, 'action=verifyEnded'), SOON).not.toEqual([])
+  const entries = await readAudit(mirror, 'action=verifyEnded')
+  expect(entries.map((entry) => ({ ...entry, versions: entry.versions?.toSorted() }))).toMatchObject([
+    { result, effect, versions },
+  ])
 })
 
 test.runIf(hasPrograms('git'))(
