@@ -34,7 +34,7 @@ export function withJobAudit<Request extends { readonly startedBy?: JobStarter |
       const [run] = await Promise.allSettled([handler.run(request, context, change)])
       const { aborted, reason } = context.signal
       const error: unknown = aborted ? reason : run.status === 'rejected' ? run.reason : undefined
-      // The next process continues the job, and records all of it.
+      // The next process continues the job, and records its items, but not the git refs that changed here.
       if (isMirrorError(error) && error.is('SHUTTING_DOWN')) throw error
       const { job, items } = context.snapshot()
       for (const item of items) {
