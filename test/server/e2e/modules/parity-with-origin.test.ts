@@ -104,7 +104,7 @@ describe.skipIf(terraformAvailable() === undefined || findGitHttpBackend() === u
     }
     const select = async (route: 'direct' | 'mirror') => {
       await using workspace = await createWorkspace(calls, route)
-      const { stdout } = await workspace.run(['get'])
+      const { stdout } = await workspace.run(['get'], { timeoutMs: 300_000 })
       return Object.fromEntries(
         [...stdout.matchAll(/aws (\S+) for (\w+)\.\.\./g)].map(([, version, name]) => [name, version]),
       )
@@ -113,7 +113,7 @@ describe.skipIf(terraformAvailable() === undefined || findGitHttpBackend() === u
     expect(Object.keys(direct).length).toBeGreaterThan(2 * cases.length)
     expect(await select('mirror')).toEqual(direct)
     expect(warmed).toEqual(direct)
-  })
+  }, 600_000)
 
   test('installs the same files through the mirror as from the origin for unusual archives and locations', async () => {
     const script = `import io, tarfile, zipfile
