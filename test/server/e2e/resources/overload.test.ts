@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { readFile } from 'node:fs/promises'
+import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { request } from 'node:https'
 import { connect } from 'node:tls'
 import { gzipSync } from 'node:zlib'
@@ -165,9 +165,12 @@ test.runIf(HEAVY).for(CASES)(
       PROGRAM_ENTRY_POINT,
     ])
     await using ended = new AsyncDisposableStack()
+    // The usual temporary directory can be a tmpfs, whose files would count against the limit.
+    const directory = ended.adopt(await mkdtemp('/var/tmp/test-overload-'), (path) => rm(path, { recursive: true }))
     // Git outlives a killed mirror for a moment.
     ended.defer(() => expect.poll(() => cgroup.processes()).toEqual([]))
-    await using mirror = await spawnMirror({ ...testbed.options({ log: { level: 'warn', format: 'json' } }), program })
+    const options = testbed.options({ log: { level: 'warn', format: 'json' } })
+    await using mirror = await spawnMirror({ ...options, program, directory })
     const download = async () => await (await openDownload(mirror, mirror.archivePath(...CACHED))).end
     await expect.poll(download, { timeout: 120_000 }).toMatchObject({ sha256 })
     await mirror.request(`/git/${REGISTRY_HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)
