@@ -127,6 +127,20 @@ export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
       terramirror exec -- terraform init`,
   },
   {
+    name: 'air-gap-incremental',
+    since: '9136ed8',
+    mirror: { mode: 'sealed' },
+    files: ROOT_MODULE_FILES,
+    steps: `
+      terramirror warm ${WIDGET_PROVIDER_ADDRESS}@1.0.0 --local --platform ${CURRENT_PLATFORM}
+      terramirror export ~/first.tar --local
+      terramirror warm . --local --strict --platform ${CURRENT_PLATFORM}
+      terramirror export ~/second.tar --local --after ~/first.tar --strict --json
+      admin import ~/first.tar --strict
+      admin import ~/second.tar --strict --json
+      terramirror exec -- terraform init`,
+  },
+  {
     name: 'older-mirror',
     mirror: {},
     keepsMirror: true,
