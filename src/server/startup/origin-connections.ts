@@ -4,7 +4,6 @@ import type { ProxySettings } from '../../base/net/proxy.ts'
 import type { Config, OriginConfig } from '../../config/schema.ts'
 import { findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { HostCredentials } from '../upstream/credentials.ts'
 import type { GitCredentials } from '../upstream/git/git-credentials.ts'
 import type { UpstreamMetricsObserver } from '../upstream/observer.ts'
 import type { OriginClientOptions } from '../upstream/origin-client.ts'
@@ -80,7 +79,7 @@ export function withholdHostCredentials(options: OriginClientOptions, settings: 
   // Other registries can share their host with private repositories, as on GitLab.
   if (findClientByDefaultRegistry(hostname)) sources.push(parseHostPort(hostname))
   const hosts = new Map(options.hosts)
-  const withheld = new Map<HostPort, HostCredentials>()
+  const withheld = new Map<HostPort, GitCredentials>()
   for (const [host, { ca, ...credentials }] of options.hosts) {
     if (sources.includes(parseHostPort(host))) continue
     hosts.set(host, ca === undefined ? {} : { ca })
@@ -91,36 +90,22 @@ export function withholdHostCredentials(options: OriginClientOptions, settings: 
   return { ...options, hosts, withheld: { hosts: withheld, setting, note } }
 }
 
-/** The credentials of an HTTP client, plus the ssh files that only git uses. */
-export function buildGitCredentials(
-  { hosts, withheld }: OriginClientOptions,
-  config: Config,
-): ReadonlyMap<string, GitCredentials> {
-  const sshFilesOf = (host: string) => (withheld?.hosts.has(parseHostPort(host)) ? {} : sshFiles(config.hosts[host]))
-  return new Map([...hosts].map(([host, known]) => [host, { ...known, ...sshFilesOf(host) }]))
-}
-
 function hostCredentials({ hosts }: Config, pem: CaFileContents): OriginClientOptions['hosts'] {
   return new Map(
-    Object.entries(hosts).map(([host, { token, basic, caFile }]) => {
+    Object.entries(hosts).map(([host, { token, basic, sshKeyFile, knownHostsFile, caFile }]) => {
       const ca = caFile === undefined ? undefined : pem.get(caFile)
       return [
         host,
         {
           ...(token === undefined ? {} : { token }),
           ...(basic === undefined ? {} : { basic }),
+          ...(sshKeyFile === undefined ? {} : { sshKeyFile }),
+          ...(knownHostsFile === undefined ? {} : { knownHostsFile }),
           ...(ca === undefined ? {} : { ca }),
         },
       ]
     }),
   )
-}
-
-function sshFiles(host: Config['hosts'][string] | undefined): { sshKeyFile?: string; knownHostsFile?: string } {
-  return {
-    ...(host?.sshKeyFile === undefined ? {} : { sshKeyFile: host.sshKeyFile }),
-    ...(host?.knownHostsFile === undefined ? {} : { knownHostsFile: host.knownHostsFile }),
-  }
 }
 
 function proxySettings({ proxy, noProxy = '' }: Config['upstream']): ProxySettings | undefined {

@@ -27,7 +27,7 @@ import { RegistryProviderUpstream } from '../upstream/registry/registry-provider
 import { ReleaseSiteUpstream } from '../upstream/release-site/release-site-upstream.ts'
 import { trackModuleUpstreamHealth, trackProviderUpstreamHealth } from '../upstream/upstream-health-tracking.ts'
 import { OriginClientPool } from './origin-clients.ts'
-import { buildGitCredentials, type OriginConnectionParts, withholdHostCredentials } from './origin-connections.ts'
+import { type OriginConnectionParts, withholdHostCredentials } from './origin-connections.ts'
 
 /** How long a request waits for a new discovery document before it uses the expired one. */
 const DISCOVERY_GRACE_MS = 1_500
@@ -212,11 +212,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
   #sources(options: OriginClientOptions, client: OriginClient): ModuleSourceFetcher {
     const { config, workspaces } = this.#parts
     const limits = getModuleSizeLimits(config)
-    const git = createOriginGitFetcher(options, {
-      credentials: buildGitCredentials(options, config),
-      workspaces,
-      limits,
-    })
+    const git = createOriginGitFetcher(options, { workspaces, limits })
     return new ModuleSourceFetcher({ client, git, workspaces, limits })
   }
 
@@ -230,12 +226,7 @@ export class OriginUpstreamPool implements AsyncDisposable {
     const url = new URL(settings.url ?? `https://${host}/`)
     const authority = url.protocol === 'ssh:' ? `${url.hostname}:${url.port || 22}` : url.host
     const options = this.clients.optionsFor(authority as Hostname, { ...settings, allowHttp: false, allowedHosts: [] })
-    const credentials = buildGitCredentials(options, config)
-    const fetcher = createOriginGitFetcher(options, {
-      credentials,
-      workspaces,
-      limits: getModuleSizeLimits(config),
-    })
+    const fetcher = createOriginGitFetcher(options, { workspaces, limits: getModuleSizeLimits(config) })
     this.#gitFetchers.set(host, fetcher)
     return fetcher
   }

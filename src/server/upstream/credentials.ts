@@ -1,6 +1,7 @@
 import { getUrlHostAndPort, type HostPort, parseHostPort } from '../../base/net/host-port.ts'
 import { redactSecrets } from '../../base/redaction.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
+import type { GitCredentials } from './git/git-credentials.ts'
 
 /** Credentials for one host: a bearer token or `user:password`. */
 export interface HostCredentials {
@@ -10,11 +11,17 @@ export interface HostCredentials {
 
 /** The entries of `hosts` that an origin with `useHostCredentials: false` must not use for private content. */
 export interface WithheldCredentials {
-  readonly hosts: ReadonlyMap<HostPort, HostCredentials>
+  readonly hosts: ReadonlyMap<HostPort, GitCredentials>
   /** The full name of that setting. */
   readonly setting: string
   /** For the end of an error message. */
   readonly note: string
+}
+
+/** The note for an error at `url`. Undefined unless its host has a login to withhold, and not just a CA. */
+export function findWithheldNote(withheld: WithheldCredentials | undefined, url: URL): string | undefined {
+  const { token, basic } = withheld?.hosts.get(getUrlHostAndPort(url)) ?? {}
+  return (token ?? basic) === undefined ? undefined : withheld?.note
 }
 
 /** The parts of a request, redirected or not, that determine its credentials. */

@@ -8,6 +8,7 @@ import { formatHopsHeader, HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { createUpstreamAuthSelector, type WithheldCredentials } from './credentials.ts'
 import type { OriginConnectionPoolOptions, OriginConnectionPools } from './dispatchers.ts'
+import type { GitCredentials } from './git/git-credentials.ts'
 import type {
   OriginClient,
   UpstreamArchiveRequest,
@@ -43,8 +44,8 @@ export interface OriginClientOptions {
   readonly allowedHosts?: readonly string[]
   /** PEM texts. Trusted in addition to the public roots, for all hosts of this origin. */
   readonly ca: readonly string[]
-  /** Credentials (`basic` is `user:password`) and CAs by `host[:port]`; 443 if no port is given. */
-  readonly hosts: ReadonlyMap<string, { readonly token?: string; readonly basic?: string; readonly ca?: string }>
+  /** Credentials and CAs by `host[:port]`; 443 if no port is given. */
+  readonly hosts: ReadonlyMap<string, GitCredentials>
   /** `hosts` has only the CAs of these hosts. */
   readonly withheld?: WithheldCredentials
   /** Accepts TLS servers without secure renegotiation (RFC 5746). */

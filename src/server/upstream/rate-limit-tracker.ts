@@ -1,7 +1,7 @@
 import { MirrorError } from '../../base/errors.ts'
 import { getUrlHostAndPort, type HostPort } from '../../base/net/host-port.ts'
 import { parseRetryAfter } from './backoff.ts'
-import type { WithheldCredentials } from './credentials.ts'
+import { findWithheldNote, type WithheldCredentials } from './credentials.ts'
 import { findResponseHeader, type StreamingOriginResponse } from './response.ts'
 import { AttemptFailed, toUpstreamErrorFields } from './upstream-errors.ts'
 
@@ -12,10 +12,18 @@ const MAX_PAUSE_MS = 300_000
 /** GitHub states the end of its window as seconds since 1970, HCP Terraform as seconds from now. */
 const MAX_RESET_FROM_NOW = 1_000_000_000
 
-interface Pause {
+/** What a host has said about its limit. */
+export interface RateLimit {
+  readonly status: number
+  /** How long it lasts. */
+  readonly declaredMs?: number | undefined
+  /** It applies only to git clients without a login. */
+  readonly isAnonymousOnly?: boolean
+}
+
+interface Pause extends RateLimit {
   readonly sinceMs: number
   readonly untilMs: number
-  readonly status: number
 }
 
 /** Tracks which hosts are rate limiting us. No request is sent before a limit ends, because that would prolong it. */
@@ -32,8 +40,7 @@ export class HostRateLimitTracker {
   /** @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` while the URL's host limits us */
   assertNotPaused(url: URL): void {
     const pause = this.#pauses.get(getUrlHostAndPort(url))
-    if (pause !== undefined && this.#isActive(pause))
-      throw this.#toFailure(url, pause.status, pause.untilMs - this.#now())
+    if (pause !== undefined && this.#isActive(pause)) throw this.#toFailure(url, pause, pause.untilMs - this.#now())
   }
 
   /**
@@ -49,23 +56,21 @@ export class HostRateLimitTracker {
       if (!isPaused) this.#pauses.delete(authority)
       return
     }
-    throw this.add(url, status, this.#readPauseMs(response))
+    throw this.add(url, { status, declaredMs: this.#readPauseMs(response) })
   }
 
-  /**
-   * Records a rate limit of the URL's host, and returns the error for the request. `declaredMs` is how long the limit
-   * lasts according to the host.
-   */
-  add(url: URL, status: number, declaredMs?: number): AttemptFailed {
+  /** Records a rate limit of the URL's host, and returns the error for the request. */
+  add(url: URL, limit: RateLimit): AttemptFailed {
+    const { declaredMs } = limit
     const authority = getUrlHostAndPort(url)
     const previous = this.#pauses.get(authority)
     // Requests that were sent at the same time are limited together. That is one limit, not several.
     if (declaredMs === undefined && previous !== undefined && this.#isActive(previous))
-      return this.#toFailure(url, previous.status, previous.untilMs - this.#now())
+      return this.#toFailure(url, previous, previous.untilMs - this.#now())
     const pauseMs = declaredMs ?? this.#guessPauseMs(previous)
     const sinceMs = this.#now()
-    this.#pauses.set(authority, { sinceMs, untilMs: sinceMs + pauseMs, status })
-    return this.#toFailure(url, status, pauseMs)
+    this.#pauses.set(authority, { ...limit, sinceMs, untilMs: sinceMs + pauseMs })
+    return this.#toFailure(url, limit, pauseMs)
   }
 
   /** After the clock was set back, a limit of minutes must not last for hours. */
@@ -90,11 +95,14 @@ export class HostRateLimitTracker {
     return Math.min(2 * (previous.untilMs - previous.sinceMs), MAX_GUESSED_PAUSE_MS)
   }
 
-  #toFailure(url: URL, upstreamStatus: number, retryAfterMs: number): AttemptFailed {
+  #toFailure(url: URL, { status: upstreamStatus, isAnonymousOnly }: RateLimit, retryAfterMs: number): AttemptFailed {
     const fields = toUpstreamErrorFields(url)
     const seconds = Math.ceil(retryAfterMs / 1_000)
-    const note = this.#withheld?.hosts.has(getUrlHostAndPort(url)) ? this.#withheld.note : ''
-    const message = `${url.host} is rate limiting this mirror (upstream ${upstreamStatus}, ${fields.upstreamUrl}); the next request is sent in ${seconds} s${note}`
+    const details = `(upstream ${upstreamStatus}, ${fields.upstreamUrl}); the next request is sent in ${seconds} s`
+    // Clients show only the start of a message.
+    const message = isAnonymousOnly
+      ? `${url.host} is rate limiting anonymous clients; set hosts.${url.host}.token to a valid token, which needs no scopes at GitHub ${details}`
+      : `${url.host} is rate limiting this mirror ${details}${findWithheldNote(this.#withheld, url) ?? ''}`
     const failure = new MirrorError('UPSTREAM_RATE_LIMITED', message, { ...fields, upstreamStatus, retryAfterMs })
     return new AttemptFailed(failure, 'rate-limit', retryAfterMs)
   }

@@ -1,8 +1,12 @@
 import { performance } from 'node:perf_hooks'
 import type { Dispatcher } from 'undici'
 import { type BasicAuthLogin, formatBasicAuthHeader } from '../../base/net/basic-auth.ts'
-import { getUrlHostAndPort } from '../../base/net/host-port.ts'
-import type { UpstreamAuthSelector, UpstreamAuthTarget, WithheldCredentials } from './credentials.ts'
+import {
+  findWithheldNote,
+  type UpstreamAuthSelector,
+  type UpstreamAuthTarget,
+  type WithheldCredentials,
+} from './credentials.ts'
 import type { UpstreamMetricsObserver } from './observer.ts'
 import type { OutboundUrlGuard } from './outbound-url-guard.ts'
 import type { HostRateLimitTracker } from './rate-limit-tracker.ts'
@@ -57,7 +61,7 @@ export async function requestFollowingRedirects(
   let note: string | undefined
   for (;;) {
     visited.add(url.href)
-    if (rules.withheld?.hosts.has(getUrlHostAndPort(url))) note = rules.withheld.note
+    note ??= findWithheldNote(rules.withheld, url)
     const response = await send(
       rules,
       { ...request, url, trusted },

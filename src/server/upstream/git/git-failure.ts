@@ -91,6 +91,17 @@ export function findGitRateLimitStatus(error: unknown): number | undefined {
   return error instanceof GitFailed && RATE_LIMIT.test(withoutNames(error.stderr)) ? 429 : undefined
 }
 
+/** Whether git failed with GitHub's message for anonymous clients. */
+export function isAnonymousLimitMessage(error: unknown): boolean {
+  return error instanceof GitFailed && /temporarily limiting/i.test(withoutNames(error.stderr))
+}
+
+/** The host that returned 401 while git had no login for it. After a redirect, it is not the requested one. */
+export function findHostRequiringLogin(error: unknown): URL | undefined {
+  const url = error instanceof GitFailed && /could not read Username for '([^']+)'/.exec(error.stderr)?.[1]
+  return (url && URL.parse(url)) || undefined
+}
+
 /** Whether git failed because a host, or our own proxy, denied access. */
 export function isGitAccessDenied(error: unknown): boolean {
   return (

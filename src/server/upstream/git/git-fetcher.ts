@@ -1,4 +1,5 @@
 import type { Log } from '../../../base/log.ts'
+import { parseHostPort } from '../../../base/net/host-port.ts'
 import type {
   ModuleFileTree,
   ModuleFileTreeEntry,
@@ -119,7 +120,7 @@ export class GitFetcher {
 
   async #startSession(opened: AsyncDisposableStack, signal: AbortSignal): Promise<GitFetchSession> {
     const { workspaces, assertUrlAllowed, dial, limits, idleTimeoutMs, observer, allowFile = false } = this.#options
-    const { credentials, withheld, ca, userAgent } = this.#options
+    const { credentials, withheld, ca, userAgent, log } = this.#options
     const workspace = opened.use(await workspaces.create())
     const received = (host: string, bytes: number): void => observer.received(host, bytes)
     const maxBytes = limits.downloadBytes
@@ -140,6 +141,7 @@ export class GitFetcher {
       opened,
       signal,
       limits,
+      log,
       admit: (source) => this.#admit(source),
     })
   }
@@ -153,7 +155,11 @@ export class GitFetcher {
       this.#assertAllowed(source)
       return source
     }
-    if (host !== url.hostname) throw rejectedModuleSourceError('git::ssh', `${host} requires a key${withheld.note}`)
+    if (host !== url.hostname) {
+      const hasKey = withheld.hosts.get(parseHostPort(host))?.sshKeyFile !== undefined
+      const note = hasKey ? withheld.note : ", but this origin's modules must be public"
+      throw rejectedModuleSourceError('git::ssh', `${host} requires a key${note}`)
+    }
     return this.#admit({ ...source, url: new URL(`https://${host}${url.pathname}`), login: undefined })
   }
 

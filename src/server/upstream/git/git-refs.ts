@@ -2,7 +2,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { type GitModuleSource, remoteTrackingRefToBranchRef } from '../../../terraform/protocol/module-source.ts'
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
-import { type GitEnvironment, runGit } from './git-command.ts'
+import { type GitCommandOptions, type GitEnvironment, runGit } from './git-command.ts'
 
 /** What the ref of a source points to now. */
 export interface ResolvedRemoteRef {
@@ -38,6 +38,15 @@ export async function resolveRemoteRef(
   // A short id does not show the object format, but HEAD does.
   const output = await runGit(['ls-remote', '--quiet', '--', url.href, 'HEAD', ...patterns], { cwd, env, signal })
   return resolveListedRef(source, parseListing(output.toString('utf8')))
+}
+
+/**
+ * Lists all refs with protocol version 0, which needs only a GET request. GitHub's limit on anonymous clients rejects
+ * POST requests, with 401.
+ * @throws GitFailed
+ */
+export async function listRefsWithoutPost(url: URL, options: GitCommandOptions): Promise<Map<string, string>> {
+  return parseListing(String(await runGit(['-c', 'protocol.version=0', 'ls-remote', '--', url.href], options)))
 }
 
 /** Like `resolveRemoteRef`, for refs that are already listed. */

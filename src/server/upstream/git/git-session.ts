@@ -1,6 +1,7 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
 import { formatBasicAuthHeader } from '../../../base/net/basic-auth.ts'
 import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
 import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
@@ -10,18 +11,25 @@ import {
   parseRemoteModuleSource,
   rejectedModuleSourceError,
 } from '../../../terraform/protocol/module-source.ts'
-import type { WithheldCredentials } from '../credentials.ts'
+import { findWithheldNote, type WithheldCredentials } from '../credentials.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
-import type { HostRateLimitTracker } from '../rate-limit-tracker.ts'
+import type { HostRateLimitTracker, RateLimit } from '../rate-limit-tracker.ts'
 import { AttemptFailed } from '../upstream-errors.ts'
 import { type GitCommandOptions, type GitEnvironment, getBareRepositoryCwdAndEnv, runGit } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import type { GitEgressProxy } from './git-egress-proxy.ts'
-import { findGitRateLimitStatus, isGitAccessDenied, translateGitError } from './git-failure.ts'
+import {
+  findGitRateLimitStatus,
+  findHostRequiringLogin,
+  isAnonymousLimitMessage,
+  isGitAccessDenied,
+  isGitNotFoundError,
+  translateGitError,
+} from './git-failure.ts'
 import { type CommitFetchParts, type FetchedCommit, fetchCommitIntoNewRepository } from './git-fetch.ts'
 import { listGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
 import { type GitBlobLocation, GitObjectReader } from './git-object-reader.ts'
-import { resolveRemoteRef } from './git-refs.ts'
+import { listRefsWithoutPost, resolveRemoteRef } from './git-refs.ts'
 import type { PublicCommitFetcher } from './public-commits.ts'
 
 const MAX_SUBMODULES = 100
@@ -43,6 +51,7 @@ export interface GitFetchSessionParts {
   readonly opened: AsyncDisposableStack
   readonly signal: AbortSignal
   readonly limits: ModuleSizeLimits
+  readonly log: Log
   /**
    * Checks a submodule, and returns the source to fetch.
    * @throws MirrorError
@@ -93,10 +102,11 @@ export class GitFetchSession {
     } catch (error) {
       signal.throwIfAborted()
       const limitStatus = findGitRateLimitStatus(error)
-      if (limitStatus !== undefined) throw rateLimits.add(url, limitStatus)
+      if (limitStatus !== undefined) throw this.#pause(url, { status: limitStatus })
       const failure = translateGitError(error, url, proxy.failure)
       if (isTransient(failure)) throw new AttemptFailed(failure, 'connection')
-      if (withheld && failure !== error && isMirrorError(failure)) explainWithheld(failure, url, withheld)
+      if (withheld && failure !== error && isMirrorError(failure))
+        explainWithheld(failure, findHostRequiringLogin(error) ?? url, withheld)
       throw failure
     }
   }
@@ -187,16 +197,48 @@ export class GitFetchSession {
         if (proxy.failure !== undefined || !isGitAccessDenied(error)) throw error
       }
     }
-    return await work(env)
+    try {
+      return await work(env)
+    } catch (error) {
+      const status = await this.#findAnonymousLimitStatus(url, error)
+      throw status === undefined ? error : this.#pause(url, { status, isAnonymousOnly: true })
+    }
+  }
+
+  /** GitHub's limit can be a 401, as for a private repository. Only a public one still lists its refs. */
+  async #findAnonymousLimitStatus(url: URL, error: unknown): Promise<number | undefined> {
+    if (isAnonymousLimitMessage(error)) return findGitRateLimitStatus(error)
+    if (findHostRequiringLogin(error)?.host !== url.host) return undefined
+    const { workspace, env, signal } = this.#parts
+    try {
+      const refs = await listRefsWithoutPost(url, { cwd: workspace.path, env, signal })
+      // Git takes some web pages for an empty list.
+      return refs.size > 0 ? 401 : undefined
+    } catch (listingError) {
+      if (isGitAccessDenied(listingError) || isGitNotFoundError(listingError)) return undefined
+      throw listingError
+    }
+  }
+
+  /** A fetch waits out a limit for minutes, so the log says why at once. */
+  #pause(url: URL, limit: RateLimit): AttemptFailed {
+    const failed = this.#parts.rateLimits.add(url, limit)
+    this.#parts.log.warn({ host: url.host, code: failed.failure.code }, failed.message)
+    return failed
   }
 }
 
 /** Hosts hide a private repository behind a 401, a 404 or a sign-in page. Clients show only the start of a message. */
-function explainWithheld(failure: MirrorError, url: URL, { hosts, setting, note }: WithheldCredentials): void {
-  if (failure.is('UPSTREAM_STATUS') && failure.fields.upstreamStatus === 401)
-    failure.message = `${setting} is false, and ${failure.fields.upstreamUrl} denies anonymous access, so it may be private or deleted; change that setting only if this origin's authors may read your repositories`
-  else if (failure.is('UPSTREAM_STATUS', 'UPSTREAM_INVALID') && hosts.has(getUrlHostAndPort(url)))
-    failure.message += note
+function explainWithheld(failure: MirrorError, url: URL, withheld: WithheldCredentials): void {
+  if (failure.is('UPSTREAM_STATUS') && failure.fields.upstreamStatus === 401) {
+    const denial = `${failure.fields.upstreamUrl} denies anonymous access, so it may be private or deleted`
+    // The source may have had an ssh URL.
+    const { token, basic, sshKeyFile } = withheld.hosts.get(getUrlHostAndPort(url)) ?? {}
+    const hasCredentials = (token ?? basic ?? sshKeyFile) !== undefined
+    failure.message = hasCredentials
+      ? `${withheld.setting} is false, and ${denial}; change that setting only if this origin's authors may read your repositories`
+      : `${denial}, unless a firewall blocks ${url.host}`
+  } else if (failure.is('UPSTREAM_STATUS', 'UPSTREAM_INVALID')) failure.message += findWithheldNote(withheld, url) ?? ''
 }
 
 function isTransient(error: unknown): error is MirrorError {

@@ -5,7 +5,7 @@ import type { GitModuleSource } from '../../../terraform/protocol/module-source.
 import { type GitCommandOptions, type GitEnvironment, getBareRepositoryCwdAndEnv, runGit } from './git-command.ts'
 import { findGitRateLimitStatus, isGitAccessDenied, isGitNotFoundError } from './git-failure.ts'
 import { type CommitFetchParts, type FetchedCommit, fetchCommitIntoNewRepository } from './git-fetch.ts'
-import { parseListing, type ResolvedRemoteRef, resolveListedRef } from './git-refs.ts'
+import { listRefsWithoutPost, type ResolvedRemoteRef, resolveListedRef } from './git-refs.ts'
 
 type Refs = ReadonlyMap<string, string>
 
@@ -59,8 +59,7 @@ export class PublicCommitFetcher {
   }
 
   async #list(url: URL, options: GitCommandOptions): Promise<Refs> {
-    // Version 0 needs only a GET request. GitHub's limit on anonymous clients rejects POST requests, with 401.
-    const refs = parseListing(String(await runGit(['-c', 'protocol.version=0', 'ls-remote', '--', url.href], options)))
+    const refs = await listRefsWithoutPost(url, options)
     this.#recent.set(url.href, refs)
     return refs
   }

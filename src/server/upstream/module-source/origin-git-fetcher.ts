@@ -1,15 +1,12 @@
 import { parseHostPort } from '../../../base/net/host-port.ts'
 import { createProxySelector } from '../../../base/net/proxy.ts'
 import { createSsrfSafeDialer } from '../git/dial.ts'
-import type { GitCredentials } from '../git/git-credentials.ts'
 import { GitFetcher, type GitFetcherOptions } from '../git/git-fetcher.ts'
 import type { OriginClientOptions } from '../origin-client.ts'
 import { createOutboundUrlGuard } from '../outbound-url-guard.ts'
 import { createTlsTrustStore } from '../tls-trust-store.ts'
 
-export type OriginGitFetcherOptions = Pick<GitFetcherOptions, 'workspaces' | 'limits' | 'allowFile'> & {
-  readonly credentials: ReadonlyMap<string, GitCredentials>
-}
+export type OriginGitFetcherOptions = Pick<GitFetcherOptions, 'workspaces' | 'limits' | 'allowFile'>
 
 /** The fetcher for the repositories that an origin points to. It follows the rules of the origin's other requests. */
 export function createOriginGitFetcher(client: OriginClientOptions, git: OriginGitFetcherOptions): GitFetcher {
@@ -19,13 +16,13 @@ export function createOriginGitFetcher(client: OriginClientOptions, git: OriginG
       return token()
     },
   }
-  const { withheld } = client
-  const entry = git.credentials.get(hostname)
+  const { hosts, withheld } = client
+  const entry = hosts.get(hostname)
   const own = withheld?.hosts.has(parseHostPort(hostname)) ? { ...entry, ...current } : (entry ?? current)
   return new GitFetcher({
     ...git,
     withheld,
-    credentials: own === undefined ? git.credentials : new Map([...git.credentials, [hostname, own]]),
+    credentials: own === undefined ? hosts : new Map([...hosts, [hostname, own]]),
     assertUrlAllowed: createOutboundUrlGuard({
       ...client,
       allowHttp: false,
@@ -36,7 +33,7 @@ export function createOriginGitFetcher(client: OriginClientOptions, git: OriginG
       ...client,
       address,
       proxies: createProxySelector(client.proxy),
-      roots: createTlsTrustStore(ca, client.hosts, client.allowLegacyTls),
+      roots: createTlsTrustStore(ca, hosts, client.allowLegacyTls),
     }),
     ca,
     userAgent,

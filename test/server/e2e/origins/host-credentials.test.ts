@@ -217,6 +217,16 @@ describe.runIf(ready)('useHostCredentials', () => {
     expect(listUrlsWithToken()).toEqual([])
   })
 
+  test('no error names the setting if it withheld nothing', async () => {
+    const hosts = { [FORGE]: { caFile: './origin-ca.pem' } }
+    await using fresh = await startMirror({ origin, config: { ...config(), hosts } })
+    const sshLocation = moduleAt(() => ssh.source(secrets.path))
+    const missing = moduleAt(() => `git::${repository('acme/missing')}`)
+    for (const route of [gitLocation, sshLocation, missing, archiveLocation, providerWith('shasums_url')])
+      expect(await route(PUBLIC, fresh)).not.toMatch(/^served$|useHostCredentials/)
+    expect(await gitLocation(PUBLIC, fresh)).toContain('may be private or deleted')
+  })
+
   test('a module that was cached with credentials is still served, and refresh finds it', async () => {
     await using fresh = await startMirror({ origin, config: config({ [PUBLIC]: { useHostCredentials: true } }) })
     const module = publishModule(PUBLIC, `git::${(await withSubmodule(SECRETS)).url}`)
