@@ -49,10 +49,10 @@ function repairHeads(socket: Socket): void {
 /**
  * Accepts bare LF, folded lines and duplicate equal `Content-Length` headers, and drops fields whose name contains a
  * space. With both `Content-Length` and `Transfer-Encoding`, chunked encoding wins and the connection is not reused
- * (RFC 9112, 6.3).
+ * (RFC 9112, 6.3). A 204 has no body, whatever length it declares.
  */
 function repairHead(head: string): string {
-  const [status, ...lines] = head
+  const [status = '', ...lines] = head
     .replace(/\r$/, '')
     .replace(/\r?\n[ \t]+/g, ' ')
     .split(/\r?\n/)
@@ -65,7 +65,9 @@ function repairHead(head: string): string {
     else if (name !== undefined || !/^[\w -]+:/.test(line)) fields.push(line)
     isChunked ||= name?.toLowerCase() === 'transfer-encoding' && value.trim().toLowerCase() === 'chunked'
   }
-  if (isChunked && lengths.size > 0) fields.push('Connection: close')
+  const isBodiless = status.split(' ')[1] === '204'
+  if (isBodiless) lengths.delete('0')
+  if ((isChunked || isBodiless) && lengths.size > 0) fields.push('Connection: close')
   else fields.push(...Array.from(lengths, (length) => `Content-Length: ${length}`))
   return [status, ...fields, '', ''].join('\r\n')
 }

@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks'
 import { pipeline, Readable, type Transform } from 'node:stream'
 import { createBrotliDecompress, createGunzip, createInflate, createZstdDecompress } from 'node:zlib'
 import type { UpstreamMetricsObserver } from './observer.ts'
-import { findResponseHeader, type StreamingOriginResponse } from './response.ts'
+import type { StreamingOriginResponse } from './response.ts'
 import {
   invalidUpstreamResponseError,
   toUpstreamError,
@@ -35,9 +35,9 @@ const DECODERS = new Map<string, () => Transform>([
  * stores echo whatever was set at upload, such as `aws-chunked` or `UTF-8`.
  */
 export function parseContentEncodings(response: StreamingOriginResponse): readonly string[] {
-  const header = findResponseHeader(response, 'content-encoding') ?? ''
-  return header
-    .split(',')
+  const headers = [response.headers['content-encoding'] ?? []].flat()
+  return headers
+    .flatMap((header) => header.split(','))
     .map((name) => name.trim().toLowerCase())
     .filter((name) => DECODERS.has(name))
 }
@@ -62,14 +62,18 @@ export async function* readDecodedBody(
 }
 
 async function* decode(
-  wire: AsyncIterable<Buffer>,
+  wire: AsyncGenerator<Buffer, void, undefined>,
   decoders: readonly Transform[],
   { url, signal }: UpstreamErrorContext,
 ): AsyncGenerator<Buffer, void, undefined> {
+  const first = await wire.next()
+  // registry.terraform.io has marked responses without a body as gzip.
+  if (first.done) return
   let wireError: unknown
   const source = Readable.from(wire, { objectMode: false }).on('error', (error) => {
     wireError = error
   })
+  source.unshift(first.value)
   const decoded = pipeline([source, ...decoders], () => undefined)
   try {
     for await (const chunk of Readable.prototype.iterator.call(decoded)) yield chunk

@@ -11,10 +11,10 @@ export interface StreamingOriginResponse {
   readonly note?: string | undefined
 }
 
-/** One header of a response. Repeated headers are joined by commas (RFC 9110, 5.3). `name` is lowercase. */
+/** A header that has one value. If it is repeated, the first counts, as in Go. `name` is lowercase. */
 export function findResponseHeader(response: StreamingOriginResponse, name: string): string | undefined {
   const value = response.headers[name]
-  return Array.isArray(value) ? value.join(', ') : value
+  return Array.isArray(value) ? value[0] : value
 }
 
 export function findContentLength(response: StreamingOriginResponse): number | undefined {

@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { Duplex } from 'node:stream'
 import { createServer as createTlsServer } from 'node:tls'
+import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { withLenientHeaderParsing } from '../../../src/server/upstream/lenient-responses.ts'
@@ -71,6 +72,51 @@ describe('nonstandard HTTP responses', () => {
       { seed: 1 },
     )
   })
+})
+
+async function fetchRawResponse(response: string) {
+  await using server = await startRecordingServer(({ socket }) => socket.end(response, 'latin1'))
+  await using client = await createTestOriginClient(server, { retries: 0 })
+  return await client.fetchMetadata(metadataRequest(url))
+}
+
+describe('content encodings', () => {
+  const NO_CONTENT = 'HTTP/1.1 204 No Content\r\n'
+  const gzipped = gzipSync('{}').toString('latin1')
+
+  test.each([
+    [NO_CONTENT, '\r\n'],
+    [NO_CONTENT, 'Content-Length: 0\r\n\r\n'],
+    [NO_CONTENT, 'Content-Length: 22\r\n\r\n'],
+    [NO_CONTENT, `Content-Length: 22\r\n\r\n${gzipped}`],
+    [NO_CONTENT, 'Transfer-Encoding: chunked\r\n\r\n'],
+    [OK, 'Content-Length: 0\r\n\r\n'],
+    [OK, 'Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n'],
+    ['HTTP/1.1 404 Not Found\r\n', 'Connection: close\r\n\r\n'],
+  ])('an empty body is never decoded: %j %j', async (status, rest) => {
+    for (const encoding of ['gzip', 'deflate', 'br', 'zstd'])
+      expect((await fetchRawResponse(`${status}Content-Encoding: ${encoding}\r\n${rest}`)).body).toHaveLength(0)
+  })
+
+  test.each([
+    ['before the first declared byte', 'Content-Length: 22\r\n\r\n'],
+    ['before the first chunk', 'Transfer-Encoding: chunked\r\n\r\n'],
+    ['after one byte', `Connection: close\r\n\r\n${gzipped.slice(0, 1)}`],
+    ['before the last byte', `Connection: close\r\n\r\n${gzipped.slice(0, -1)}`],
+  ])('a body that is cut off %s is an error', async (_, rest) => {
+    await expect(fetchRawResponse(`${OK}Content-Encoding: gzip\r\n${rest}`)).rejects.toThrow('was interrupted')
+  })
+})
+
+test('of a repeated header that has one value, the first counts', async () => {
+  const headers = { 'content-type': ['application/json', 'text/plain'], 'x-terraform-get': ['./a,b.zip', './c.zip'] }
+  await using server = await startRecordingServer((request, response) => {
+    if (request.url === '/doc') response.writeHead(302, ['location', '/first', 'location', '/second']).end()
+    else response.setHeaders(new Map(Object.entries(headers))).end()
+  })
+  await using client = await createTestOriginClient(server)
+  const { url: final, mediaType, terraformGet } = await client.fetchMetadata(metadataRequest(url))
+  expect([final.pathname, mediaType, terraformGet]).toEqual(['/first', 'application/json', './a,b.zip'])
 })
 
 describe('authorization of archive downloads', () => {
