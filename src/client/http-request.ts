@@ -1,5 +1,6 @@
 import type { Agent, IncomingMessage } from 'node:http'
 import type { Readable } from 'node:stream'
+import { createGunzip } from 'node:zlib'
 import { MirrorError } from '../base/errors.ts'
 import { type JsonObject, parseJsonObject } from '../base/json.ts'
 import { listDefaultRootCas } from '../base/net/ca-certificates.ts'
@@ -73,11 +74,18 @@ export async function fetchBufferedForCli(
       url,
       status: response.statusCode ?? 0,
       headers: response.headers,
-      body: await readSmallBody(response, url),
+      body: await readDecodedBody(response, url),
     }
   } finally {
     agent.destroy()
   }
+}
+
+/** registry.terraform.io sends gzip even to clients that do not ask for it, and has marked empty bodies as gzip. */
+async function readDecodedBody(response: IncomingMessage, url: URL): Promise<Buffer> {
+  const body = await readSmallBody(response, url)
+  const isGzip = response.headers['content-encoding']?.toLowerCase() === 'gzip'
+  return isGzip && body.length > 0 ? await readSmallBody(createGunzip().end(body), url) : body
 }
 
 /** Like `fetchBufferedForCli`, but follows redirects to https. Only the first host gets the headers. */

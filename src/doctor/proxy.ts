@@ -1,5 +1,6 @@
 import { connect } from 'node:net'
 import { getErrnoCode } from '../base/files/storage-error.ts'
+import { LONG_ADDRESS_ATTEMPT_MS } from '../base/net/address-attempts.ts'
 import { getUnbracketedHostname } from '../base/net/host-port.ts'
 import { createProxySelector } from '../base/net/proxy.ts'
 import type { DoctorContext } from './doctor-context.ts'
@@ -32,7 +33,9 @@ export async function diagnoseUpstreamProxy(
 
 function tryToConnect(host: string, port: number, signal: AbortSignal): Promise<Error | undefined> {
   const { promise, resolve } = Promise.withResolvers<Error | undefined>()
-  const socket = connect({ host, port, signal }, () => resolve(undefined))
+  const socket = connect({ host, port, signal, autoSelectFamilyAttemptTimeout: LONG_ADDRESS_ATTEMPT_MS }, () =>
+    resolve(undefined),
+  )
   socket.once('error', resolve)
   return promise.finally(() => socket.destroy())
 }

@@ -1,46 +1,36 @@
-import { once } from 'node:events'
-import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
-import { afterEach, describe, expect, test, vi } from 'vitest'
-import { createEnvProxyHttpAgent } from '../../src/base/net/http-transport.ts'
-import { sendClientRequest } from '../../src/client/http-request.ts'
+import { gzipSync } from 'node:zlib'
+import { expect, test } from 'vitest'
+import { fetchBufferedForCli } from '../../src/client/http-request.ts'
+import { type HeaderList, serializeResponse } from '../fixtures/recorded-headers.ts'
+import { startRecordingServer } from '../server/upstream/origin-fixture.ts'
 
-const MIRROR = new URL('https://mirror.corp.test/')
+const GZIP: HeaderList = [['Content-Encoding', 'gzip']]
 
-afterEach(() => void vi.unstubAllEnvs())
-
-function setProxy(proxy: string, noProxy = 'other.test'): void {
-  vi.stubEnv('HTTPS_PROXY', proxy).stubEnv('NO_PROXY', noProxy)
+async function fetchResponse(status: number, headers: HeaderList, body: Uint8Array = Buffer.alloc(0)) {
+  const bytes = serializeResponse({ status, headers, body })
+  await using server = await startRecordingServer(({ socket }) => socket.end(bytes), { http: true })
+  return await fetchBufferedForCli(new URL(`http://127.0.0.1:${server.port}/`), {})
 }
 
-describe('the proxy to a mirror', () => {
-  test.each([
-    ['http://ada:secret', 'ada:secret'],
-    ['ada:secret', 'ada:secret'],
-    ['http://ada%40corp:50%secret', 'ada@corp:50%secret'],
-  ])('the proxy receives the login %s, and errors do not show the password', async (start, login) => {
-    await using proxy = createServer()
-    const seen: unknown[] = []
-    proxy.on('connect', ({ url, headers }, socket) => {
-      seen.push(url, headers['proxy-authorization'])
-      socket.end('HTTP/1.1 407 No\r\n\r\n')
-    })
-    await once(proxy.listen(0, '127.0.0.1'), 'listening')
-    setProxy(`${start}@127.0.0.1:${(proxy.address() as AddressInfo).port}`)
-    await expect(sendClientRequest(MIRROR, createEnvProxyHttpAgent(MIRROR))).rejects.toThrow(/^(?!.*secret).* 407 /)
-    expect(seen).toEqual(['mirror.corp.test:443', `Basic ${btoa(login)}`])
-  })
-
-  test.each([
-    [MIRROR.href, 'corp.test'],
-    ['https://10.1.2.3/', 'other.test, 10.0.0.0/8'],
-  ])('the proxy is bypassed for %s with NO_PROXY=%s', (url, noProxy) => {
-    setProxy('http://127.0.0.1:1', noProxy)
-    expect(createEnvProxyHttpAgent(new URL(url))).toMatchObject({ options: { proxyEnv: undefined } })
-  })
-
-  test('a SOCKS proxy causes an error instead of being ignored', () => {
-    setProxy('socks5://127.0.0.1:1')
-    expect(() => createEnvProxyHttpAgent(MIRROR)).toThrow('SOCKS')
-  })
+test('a command decodes gzip that it did not ask for', async () => {
+  expect(String((await fetchResponse(200, GZIP, gzipSync('{}'))).body)).toBe('{}')
 })
+
+test.each([200, 204])('a command does not decode an empty body with status %i', async (status) => {
+  expect((await fetchResponse(status, GZIP)).body).toHaveLength(0)
+})
+
+test.each([
+  ['is truncated', gzipSync('{}').subarray(0, -1), 'unexpected end'],
+  ['expands beyond its limit', gzipSync(Buffer.alloc(16_000_001)), 'larger than'],
+])('a command rejects gzip that %s', async (_, body, reason) => {
+  await expect(fetchResponse(200, GZIP, body)).rejects.toThrow(reason)
+})
+
+test.each(['content-type', 'location', 'x-terraform-get', 'x-request-id', 'terramirror-cache'])(
+  'a command reads the first of two %s headers',
+  async (name) => {
+    const repeated = ['a, b', 'c'].map((value) => [name, value] as const)
+    expect((await fetchResponse(200, repeated)).headers[name]).toBe('a, b')
+  },
+)

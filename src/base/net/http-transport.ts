@@ -1,8 +1,10 @@
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http'
 import { type AgentOptions, Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
+import { setDefaultAutoSelectFamilyAttemptTimeout } from 'node:net'
 import { finished, type Readable } from 'node:stream'
 import { urlToHttpOptions } from 'node:url'
 import { MirrorError } from '../errors.ts'
+import { LONG_ADDRESS_ATTEMPT_MS, wasAddressAbandoned } from './address-attempts.ts'
 import { percentDecode } from './basic-auth.ts'
 import { isLoopbackUrl } from './loopback.ts'
 import { createProxySelector } from './proxy.ts'
@@ -11,6 +13,9 @@ import { createProxySelector } from './proxy.ts'
  * The HTTP transport from every command to a mirror. It throws system errors, and each command has its own messages for
  * them. It uses Node's client, because undici takes longer to load than all the rest of `exec`.
  */
+
+/** If one of these is repeated, the first counts, as in Go. Node.js does that only for the standard headers. */
+const SINGLE_VALUE_HEADERS = /^(?:x-terraform-get|x-request-id|terramirror-.+)$/
 
 export interface HttpTransportRequest {
   readonly method?: string | undefined
@@ -70,9 +75,25 @@ export function getProxyEnvForUrl(url: URL): NodeJS.ProcessEnv | undefined {
  * @param target a URL, or a `protocol`, a `path`, and a host or socket with its TLS options
  * @throws CliHttpTransportError
  */
-export function sendHttpRequest(
+export async function sendHttpRequest(
   target: URL | RequestOptions,
-  { body, connectMs, idleTimeoutMs, agent, ...options }: HttpTransportRequest = {},
+  request: HttpTransportRequest = {},
+): Promise<IncomingMessage> {
+  const response = await sendOnce(target, request).catch((error: unknown) => {
+    if (!wasAddressAbandoned(error)) throw error
+    // Only the default applies to a proxy too. It also spares the command's later connections their first round.
+    setDefaultAutoSelectFamilyAttemptTimeout(LONG_ADDRESS_ATTEMPT_MS)
+    return sendOnce(target, request)
+  })
+  for (const [name, values] of Object.entries(response.headersDistinct)) {
+    if (SINGLE_VALUE_HEADERS.test(name)) response.headers[name] = values?.[0]
+  }
+  return response
+}
+
+function sendOnce(
+  target: URL | RequestOptions,
+  { body, connectMs, idleTimeoutMs, agent, ...options }: HttpTransportRequest,
 ): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const destination = target instanceof URL ? urlToHttpOptions(target) : target
@@ -90,7 +111,9 @@ export function sendHttpRequest(
     if (idleTimeoutMs) request.setTimeout(idleTimeoutMs, () => request.destroy(new Error('it stopped responding')))
     if (typeof body !== 'object') return void request.end(body)
     finished(body, (error) => error && request.destroy(error))
-    body.once('data', onConnected).pipe(request)
+    // Until there is a connection, the body stays unread, so that a second round can send it.
+    const upload = (): void => void body.once('data', onConnected).pipe(request)
+    request.once('socket', (socket) => (socket.connecting ? socket.once('connect', upload) : upload()))
   })
 }
 

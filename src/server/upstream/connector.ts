@@ -1,6 +1,7 @@
 import { isIP, type LookupFunction } from 'node:net'
 import { checkServerIdentity, type SecureContext } from 'node:tls'
 import { buildConnector } from 'undici'
+import { LONG_ADDRESS_ATTEMPT_MS, wasAddressAbandoned } from '../../base/net/address-attempts.ts'
 import { findBlockedAddressError } from './address-guard.ts'
 import { sharedDnsLookup } from './dns-lookup.ts'
 
@@ -27,11 +28,8 @@ const addressAttemptMs = 500
 export function createSsrfSafeConnector(options: SsrfSafeConnectorOptions): buildConnector.connector {
   const { address, hostname } = options
   const allowPrivate = options.allowPrivateAddresses || address !== undefined
-  const connect = buildConnector({
+  const connect = createConnector({
     timeout: options.timeoutMs,
-    allowH2: false,
-    autoSelectFamily: true,
-    autoSelectFamilyAttemptTimeout: addressAttemptMs,
     lookup: createGuardedLookup(allowPrivate),
     ...(options.secureContext && { secureContext: options.secureContext }),
     ...(address && { checkServerIdentity: (_name, certificate) => checkServerIdentity(hostname, certificate) }),
@@ -45,6 +43,20 @@ export function createSsrfSafeConnector(options: SsrfSafeConnectorOptions): buil
     // Returning the socket lets undici cancel the attempt.
     return connect(target, callback)
   }
+}
+
+/** undici's connector for HTTP/1.1, with a second round for a distant host. `timeout` applies to each round. */
+export function createConnector(options: buildConnector.BuildOptions): buildConnector.connector {
+  const build = (autoSelectFamilyAttemptTimeout: number) =>
+    buildConnector({ ...options, allowH2: false, autoSelectFamily: true, autoSelectFamilyAttemptTimeout })
+  const firstRound = build(addressAttemptMs)
+  const secondRound = build(LONG_ADDRESS_ATTEMPT_MS)
+  return (target, callback) =>
+    firstRound(target, (...result) => {
+      const [error] = result
+      if (wasAddressAbandoned(error?.cause)) secondRound(target, callback)
+      else callback(...result)
+    })
 }
 
 function createGuardedLookup(allowPrivate: boolean): LookupFunction {

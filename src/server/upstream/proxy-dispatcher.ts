@@ -4,6 +4,7 @@ import { buildConnector, type Dispatcher, Pool, ProxyAgent } from 'undici'
 import { getUnbracketedHostname } from '../../base/net/host-port.ts'
 import type { HttpProxy } from '../../base/net/proxy.ts'
 import { connectThroughSocks, type SocksProxy } from '../../base/net/socks.ts'
+import { createConnector } from './connector.ts'
 import { sharedDnsLookup } from './dns-lookup.ts'
 import { withLenientHeaderParsing } from './lenient-responses.ts'
 
@@ -25,23 +26,17 @@ export interface HttpProxyDispatcherOptions extends ProxyDispatcherOptions<HttpP
 /** Creates the dispatcher for one server behind a proxy: CONNECT for https, absolute URLs for http. */
 export function createHttpProxyDispatcher(options: HttpProxyDispatcherOptions): Dispatcher {
   const { proxy, connections, maxHeaderSize, timeoutMs, secureContext, proxySecureContext } = options
+  const proxyTls = { allowH2: false, timeout: timeoutMs, lookup: sharedDnsLookup, secureContext: proxySecureContext }
   return new ProxyAgent({
     uri: proxy.url.href,
     ...(proxy.authorization !== undefined && { token: proxy.authorization }),
     connections,
     allowH2: false,
     requestTls: { allowH2: false, timeout: timeoutMs, secureContext },
-    proxyTls: {
-      allowH2: false,
-      timeout: timeoutMs,
-      lookup: sharedDnsLookup,
-      secureContext: proxySecureContext,
-    },
+    proxyTls,
     // Limits the wait for a proxy that never responds to a CONNECT.
-    clientFactory: (origin, poolOptions) => {
-      const { connect } = poolOptions as { connect: buildConnector.connector }
-      return new Pool(origin, { connect: withProxyInErrors(proxy.url, connect), headersTimeout: timeoutMs })
-    },
+    clientFactory: (origin) =>
+      new Pool(origin, { connect: withProxyInErrors(proxy.url, createConnector(proxyTls)), headersTimeout: timeoutMs }),
     factory: (origin, poolOptions) => {
       const connect = withLenientHeaderParsing((poolOptions as { connect: buildConnector.connector }).connect)
       return new Pool(origin, { ...poolOptions, connections, maxHeaderSize, connect })

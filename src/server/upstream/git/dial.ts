@@ -59,14 +59,10 @@ async function dialThroughProxy(
   url: URL,
   { roots, connectTimeoutMs }: TcpDialerOptions,
 ): Promise<Socket> {
-  const { buildConnector, Client } = await import('undici')
+  const { Client } = await import('undici')
+  const { createConnector } = await import('../connector.ts')
   const secureContext = roots.find(proxy.authority)
-  const connect = buildConnector({
-    allowH2: false,
-    timeout: connectTimeoutMs,
-    lookup: sharedDnsLookup,
-    secureContext,
-  })
+  const connect = createConnector({ timeout: connectTimeoutMs, lookup: sharedDnsLookup, secureContext })
   const client = new Client(proxy.url.origin, {
     // undici would expect the certificate of the Host header's name, which is the target and not the proxy.
     connect: ({ servername: _target, ...proxyOptions }, callback) => connect(proxyOptions, callback),
