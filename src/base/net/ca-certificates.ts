@@ -8,12 +8,38 @@ import { getErrnoCode } from '../files/storage-error.ts'
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 
+/** When each certificate of the machine expires, in milliseconds since 1970. */
+let defaultCas: ReadonlyMap<string, number> | undefined
+
 /**
  * The CA certificates that are trusted by default, as PEM: those of Node.js, and the machine's as Go finds them (the
  * system store, `SSL_CERT_FILE`, `SSL_CERT_DIR`). The first call takes 0.1 s.
+ *
+ * Expired ones are left out, because OpenSSL would prefer them to a renewed certificate that a server sends.
  */
 export function listDefaultRootCas(): string[] {
-  return [...new Set([...getCACertificates('default'), ...listSystemCas()])]
+  defaultCas ??= readDefaultCas()
+  const now = Date.now()
+  return [...defaultCas].filter(([, expiresAt]) => now <= expiresAt).map(([pem]) => pem)
+}
+
+/** Parsing is slow, so this skips the roots of Node.js. The system has most of them too, with other line breaks. */
+function readDefaultCas(): Map<string, number> {
+  const unwrap = (pem: string): string => pem.replaceAll('\n', '')
+  const bundled = new Set(getCACertificates('bundled').map(unwrap))
+  const unique = new Map([...getCACertificates('default'), ...listSystemCas()].map((pem) => [unwrap(pem), pem]))
+  const readExpiry = (pem: string): number => new X509Certificate(pem).validToDate.getTime()
+  return new Map([...unique].map(([text, pem]) => [pem, bundled.has(text) ? Infinity : readExpiry(pem)]))
+}
+
+/** Leaves expired certificates out of a CA file too. If it has no others, they stay, so that errors name the expiry. */
+export function dropExpiredCas(pem: string): string {
+  const rest = pem.replaceAll(PEM_CERTIFICATE, (each) => (parseCertificates(each).some(hasExpired) ? '' : each))
+  return rest.includes('CERTIFICATE-----') ? rest : pem
+}
+
+function hasExpired({ validToDate }: X509Certificate): boolean {
+  return validToDate.getTime() < Date.now()
 }
 
 /** Go and OpenSSL accept a list in `SSL_CERT_DIR`. Node.js takes it for one directory, and prints an error. */
@@ -33,7 +59,7 @@ export function listSystemCas(): string[] {
 }
 
 /**
- * The certificates in a file in PEM or DER format; at least one.
+ * The certificates in a file in PEM or DER format; at least one. Expired ones are treated as in `dropExpiredCas`.
  * @throws MirrorError `CONFIGURATION`
  */
 export async function readCaFile(file: string): Promise<X509Certificate[]> {
@@ -41,7 +67,8 @@ export async function readCaFile(file: string): Promise<X509Certificate[]> {
     throw new MirrorError('CONFIGURATION', `cannot read the CA file ${file} (${getErrnoCode(error)})`, {}, error)
   })
   const certificates = parseCertificates(bytes)
-  if (certificates.length > 0) return certificates
+  const current = certificates.filter((each) => !hasExpired(each))
+  if (certificates.length > 0) return current.length > 0 ? current : certificates
   throw new MirrorError('CONFIGURATION', `the CA file ${file} contains no certificate in PEM or DER format`, {})
 }
 

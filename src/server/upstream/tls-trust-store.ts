@@ -1,6 +1,6 @@
 import { constants } from 'node:crypto'
 import { createSecureContext, type SecureContext } from 'node:tls'
-import { listDefaultRootCas } from '../../base/net/ca-certificates.ts'
+import { dropExpiredCas, listDefaultRootCas } from '../../base/net/ca-certificates.ts'
 import { type HostPort, parseHostPort } from '../../base/net/host-port.ts'
 
 /** Which certificates are trusted for which host. */
@@ -32,12 +32,14 @@ export function createTlsTrustStore(
 const contexts = new Map<string, SecureContext>()
 
 function findRoots(ca: readonly string[], allowLegacyTls: boolean): SecureContext {
-  const key = [allowLegacyTls, ...ca].join('\n')
+  const defaults = listDefaultRootCas()
+  // The list gets shorter if a certificate expires while the mirror runs.
+  const key = [allowLegacyTls, defaults.length, ...ca].join('\n')
   const secureOptions = allowLegacyTls ? constants.SSL_OP_LEGACY_SERVER_CONNECT | constants.SSL_OP_NO_RENEGOTIATION : 0
   // `ca` replaces the public roots unless it includes them.
   const roots =
     contexts.get(key) ??
-    createSecureContext({ ca: [...listDefaultRootCas(), ...ca], allowPartialTrustChain: true, secureOptions })
+    createSecureContext({ ca: [...defaults, ...ca.map(dropExpiredCas)], allowPartialTrustChain: true, secureOptions })
   contexts.set(key, roots)
   return roots
 }
