@@ -16,6 +16,7 @@ import {
 } from './discovery-cache.ts'
 import type { OriginClient, UpstreamMetadataResponse } from './http-client.ts'
 import type { UpstreamRequestContext } from './provider-upstream.ts'
+import { getDenialAdvice } from './registry/origin-response.ts'
 
 export interface ServiceDiscoveryOptions {
   readonly hostname: Hostname
@@ -179,16 +180,15 @@ export class ServiceDiscoveryClient {
     if (upstreamStatus === 404 && this.#cache.current === undefined) {
       return new NoDocument(`${hostname} offers no Terraform services: ${upstreamUrl} returned 404`, upstreamUrl)
     }
-    const message = `service discovery of ${hostname} failed: ${upstreamUrl} returned ${upstreamStatus}${hint(upstreamStatus)}`
+    const message = `service discovery of ${hostname} failed: ${upstreamUrl} returned ${upstreamStatus}${hint(new URL(this.#wellKnown), upstreamStatus)}`
     return new MirrorError('UPSTREAM_STATUS', message, { host: response.url.host, upstreamUrl, upstreamStatus })
   }
 }
 
 const NO_SERVICE_CODES = { 'providers.v1': 'NO_PROVIDER_SERVICE', 'modules.v1': 'NO_MODULE_SERVICE' } as const
 
-function hint(status: number): string {
-  if (status === 401) return '; check the token of this origin'
-  if (status === 403) return '; check the token of this origin, and that no firewall or region block is in front of it'
+function hint(url: URL, status: number): string {
+  if (status === 401 || status === 403) return `; ${getDenialAdvice(url, status)}`
   if (status === 404) return ' although the host offered services before'
   return ''
 }

@@ -129,7 +129,7 @@ class ResumableDownload implements ArchiveDownloadStream {
     }
     if (this.#received === 0) throw invalidUpstreamResponseError(response.url, 'it is empty')
     if (isWebPage(this.#start, getResponseMediaType(response)))
-      throw webPageError(this.#options.url, 'an archive', response.note)
+      throw webPageError(this.#options.url, 'an archive', response)
   }
 
   /** Resumes the download where it was interrupted, or else restarts it. Returns true if it was resumed. */

@@ -19,7 +19,8 @@ export interface ResponseStatusCheckOptions extends UpstreamBodyReadOptions {
 }
 
 /**
- * Throws if the status means an outage or a rate limit: 408, 429, 5xx, and a 403 that states a rate limit.
+ * Throws if the status means an outage or a rate limit: 408, 429, 5xx, a 403 that states a rate limit, and a block by
+ * the site's firewall.
  * @throws AttemptFailed where another attempt makes sense, else MirrorError
  */
 export async function assertNoOutageOrRateLimit(
@@ -28,6 +29,7 @@ export async function assertNoOutageOrRateLimit(
 ): Promise<void> {
   try {
     options.rateLimits.assertNotLimited(response)
+    assertNotBlocked(response)
   } catch (error) {
     discardResponseBody(response)
     throw error
@@ -41,6 +43,20 @@ export async function assertNoOutageOrRateLimit(
     'status',
     parseRetryAfter(findResponseHeader(response, 'retry-after'), options.now()),
   )
+}
+
+/**
+ * HashiCorp's firewall blocks some regions with a 404. The error has no status, so that no caller can conclude that a
+ * version, a signature or a date does not exist.
+ */
+function assertNotBlocked(response: StreamingOriginResponse): void {
+  const { status, url } = response
+  const reason = findResponseHeader(response, 'x-amzn-waf-reason')
+  if (reason === undefined || status < 400 || status >= 500) return
+  const fields = toUpstreamErrorFields(url)
+  const blocked = reason === 'geo' ? "this mirror's region" : 'this mirror'
+  const message = `the firewall of ${url.host} blocks ${blocked} (status ${status} with x-amzn-waf-reason, ${fields.upstreamUrl}); use another source, or ask that site's operators`
+  throw new MirrorError('UPSTREAM_UNREACHABLE', message, fields)
 }
 
 /** The error for an unexpected status, with the upstream's explanation. Reads or discards the body. */

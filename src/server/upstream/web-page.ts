@@ -1,4 +1,5 @@
 import type { MirrorError } from '../../base/errors.ts'
+import type { StreamingOriginResponse } from './response.ts'
 import { invalidUpstreamResponseError } from './upstream-errors.ts'
 
 /** How much of a body `isWebPage` needs. Every archive format has control characters within this length. */
@@ -20,9 +21,14 @@ export function isWebPage(body: Buffer, mediaType: string): boolean {
  * The error for such a page. It is an outage, and says nothing about the file. `url` is the requested one, because a
  * host that wants credentials may redirect to another host's sign-in page.
  */
-export function webPageError(url: URL, expected: string, note = ''): MirrorError<'UPSTREAM_INVALID'> {
+export function webPageError(
+  url: URL,
+  expected: string,
+  { url: { host }, note = '' }: Pick<StreamingOriginResponse, 'url' | 'note'>,
+): MirrorError<'UPSTREAM_INVALID'> {
+  const redirect = host === url.host ? '' : `, after a redirect to ${host}`
   return invalidUpstreamResponseError(
     url,
-    `it is a web page instead of ${expected}; a proxy blocks it, or hosts.${url.host} lacks valid credentials${note}`,
+    `it is a web page instead of ${expected}${redirect}; a proxy blocks it, or hosts.${url.host} lacks valid credentials${note}`,
   )
 }

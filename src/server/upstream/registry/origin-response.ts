@@ -2,6 +2,8 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { JsonValue } from '../../../base/json.ts'
 import { measureJsonComplexity } from '../../../base/json-complexity.ts'
 import { redactUrl } from '../../../base/redaction.ts'
+import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import type { UpstreamMetadataResponse } from '../http-client.ts'
 import { extractOriginErrorMessage } from '../origin-error-message.ts'
 
@@ -43,6 +45,15 @@ export function invalidRegistryResponseError(
   return new MirrorError('UPSTREAM_INVALID', message, { host: response.url.host, upstreamUrl, reason }, cause)
 }
 
+/** What to do about a 401 or 403 for an item of the registry at this URL. The public registries have no tokens. */
+export function getDenialAdvice(registry: URL, status: number): string {
+  const isPublic = findClientByDefaultRegistry(registry.host as Hostname) !== undefined
+  if (status !== 403) return 'set or check the token of this origin'
+  return isPublic
+    ? 'check whether a firewall, a proxy or a region block denies access'
+    : 'set or check the token of this origin, and check that no firewall or region block is in front of it'
+}
+
 /**
  * The error for a status that means neither success nor "not found". `what` describes the request, and `ifDenied` is
  * the advice for a 401 or 403.
@@ -50,7 +61,7 @@ export function invalidRegistryResponseError(
 export function unexpectedStatusError(
   response: UpstreamMetadataResponse,
   what: string,
-  ifDenied = 'set or check the token of this origin',
+  ifDenied = getDenialAdvice(response.url, response.status),
 ): MirrorError<'UPSTREAM_STATUS'> {
   const upstreamUrl = redactUrl(response.url)
   const detail = extractOriginErrorMessage(response.body, 'json')

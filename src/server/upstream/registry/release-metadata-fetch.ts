@@ -12,7 +12,7 @@ import { extractOriginErrorMessage } from '../origin-error-message.ts'
 import type { UpstreamProviderReleaseQuery, UpstreamRequestContext } from '../provider-upstream.ts'
 import { isWebPage, webPageError } from '../web-page.ts'
 import type { ChecksumsUrlPredictor, ChecksumsUrls } from './checksums-url-predictor.ts'
-import { parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
+import { getDenialAdvice, parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
 const MAX_METADATA_BYTES = 4_000_000
 const MAX_SUMS_BYTES = 4_000_000
@@ -209,7 +209,7 @@ class ReleaseFetch implements Disposable {
 
   async #fetchFile(url: string, what: string, maxBytes: number, stored?: Uint8Array): Promise<Buffer | MirrorError> {
     if (stored !== undefined) return Buffer.from(stored)
-    const { client, request } = this.#origin
+    const { client, base, request } = this.#origin
     try {
       const response = await client.fetchMetadata({
         url,
@@ -223,8 +223,8 @@ class ReleaseFetch implements Disposable {
       const pageType = what === 'checksums' ? '' : mediaType
       // Object stores report a missing file with 403 and XML.
       const isPage = status === 200 ? isWebPage(body, pageType) : status === 403 && mediaType === 'text/html'
-      if (isPage) return webPageError(new URL(url), `the ${what}`, response.note)
-      return status === 200 ? body : unexpectedStatusError(response, what)
+      if (isPage) return webPageError(new URL(url), `the ${what}`, response)
+      return status === 200 ? body : unexpectedStatusError(response, what, getDenialAdvice(base, status))
     } catch (error) {
       return this.#toMirrorError(error, url)
     }
