@@ -3,11 +3,15 @@ import { createServer as createHttpServer, type IncomingMessage, type Server, ty
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { encodeAsRecorded } from '../../fixtures/recorded-headers.ts'
 
-/** The media type is `application/json` unless a header says otherwise. */
+const DEFAULT_HEADERS = { 'content-type': 'application/json', 'content-length': '' }
+const NOT_FOUND: FakeSiteResponse = { status: 404, body: '{"errors":["Not Found"]}' }
+
 export interface FakeSiteResponse {
   readonly status?: number
-  readonly headers?: Readonly<Record<string, string>>
+  /** As recorded. Default: the media type `application/json`, and a length. */
+  readonly headers?: Readonly<Record<string, string | readonly string[]>>
   readonly body: string | Uint8Array
 }
 
@@ -72,13 +76,10 @@ async function respond(
   request.resume()
   const url = `https://${request.headers.host}${request.url}`
   requestCounts.set(url, (requestCounts.get(url) ?? 0) + 1)
-  const { status, headers, body } = (await site(url)) ?? { status: 404, body: '{"errors":["Not Found"]}' }
-  response.writeHead(status ?? 200, {
-    'content-type': 'application/json',
-    ...headers,
-    ...(status === 204 ? {} : { 'content-length': Buffer.byteLength(body) }),
-  })
-  response.end(status === 204 ? undefined : body)
+  const { status = 200, headers = DEFAULT_HEADERS, body } = (await site(url)) ?? NOT_FOUND
+  const list = Object.entries(headers).flatMap(([name, values]) => [values].flat().map((each) => [name, each] as const))
+  const encoded = encodeAsRecorded({ status, headers: list, body: Buffer.from(body) })
+  response.writeHead(status, encoded.headers.flat()).end(encoded.body)
 }
 
 async function listen(server: Server): Promise<number> {

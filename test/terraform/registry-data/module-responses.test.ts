@@ -1,11 +1,10 @@
 import { expect, test } from 'vitest'
-import { parse } from 'yaml'
 import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
 import { TempSourceDirectory } from '../../fixtures/temp-source-directory.ts'
 import { describeWithTestVectors, readJsonTestVector, readTestVector } from '../protocol/vectors.ts'
 import { toCanonicalVersion } from './client-rules.ts'
 import type { FakeSiteResponse } from './metadata-origin.ts'
-import { createRecordedSite } from './recorded-site.ts'
+import { createRecordedSite, readCassette } from './recorded-site.ts'
 import { startMirrorForFakeSite } from './registry-mirror.ts'
 
 const DIRECTORY = 'responses/'
@@ -96,7 +95,8 @@ describeWithTestVectors('recorded module registry responses', () => {
     for (const list of [
       readTestVector(`${DIRECTORY}${TERRAFORM}/module_consul_aws_versions.json`),
       String(
-        cassette('fetches_module_versions')[`https://${TERRAFORM}/v1/modules/hashicorp/consul/aws/versions`]?.body,
+        readCassette('fetches_module_versions.yml')[`https://${TERRAFORM}/v1/modules/hashicorp/consul/aws/versions`]
+          ?.body,
       ),
     ]) {
       await using registry = await startMirrorForFakeSite(site('hashicorp/consul/aws/versions', { body: list }), {
@@ -122,8 +122,8 @@ describeWithTestVectors('recorded module registry responses', () => {
 
   test('a recorded git:// location is rejected, and a recorded missing module gives 404', async () => {
     const responses = {
-      ...cassette('fetches_the_source_for_a_module_dependency'),
-      ...cassette('raises_DependencyNotFound_when_the_module_does_not_exist'),
+      ...readCassette('fetches_the_source_for_a_module_dependency.yml'),
+      ...readCassette('raises_DependencyNotFound_when_the_module_does_not_exist.yml'),
       [`https://${TERRAFORM}/v1/modules/hashicorp/consul/aws/versions`]:
         '{"modules":[{"versions":[{"version":"0.9.3"}]}]}',
     }
@@ -157,9 +157,7 @@ function buildExchangeResponses(
     const earlier = JSON.parse(String(responses[`${base}/versions`] ?? '{"modules":[{"versions":[]}]}'))
     earlier.modules[0].versions.push({ version })
     responses[`${base}/versions`] = JSON.stringify(earlier)
-    // The server sets its own length and encoding.
-    const { 'content-encoding': _, 'content-length': __, ...kept } = headers
-    responses[`${base}/${version}/download`] = { status: status ?? 204, headers: kept, body }
+    responses[`${base}/${version}/download`] = { status: status ?? 204, headers, body }
     if (exchange.archive !== undefined) responses[`https://${exchange.archive}`] = archive
   }
   return responses
@@ -170,26 +168,4 @@ function site(path: string, reply: FakeSiteResponse) {
     [`https://${TERRAFORM}/.well-known/terraform.json`]: '{"modules.v1":"/v1/modules/"}',
     [`https://${TERRAFORM}/v1/modules/${path}`]: reply,
   })
-}
-
-/** The responses of a VCR cassette, by URL. */
-function cassette(name: string): Record<string, FakeSiteResponse> {
-  interface Interaction {
-    readonly request: { readonly uri: string }
-    readonly response: {
-      readonly status: { readonly code: number }
-      readonly headers: Readonly<Record<string, readonly string[]>>
-      readonly body: { readonly string: string }
-    }
-  }
-  const { http_interactions: interactions }: { http_interactions: Interaction[] } = parse(
-    readTestVector(`${DIRECTORY}${TERRAFORM}/vcr/${name}.yml`),
-  )
-  return Object.fromEntries(
-    interactions.map(({ request, response: { status, headers, body } }) => {
-      const [location] = headers['X-Terraform-Get'] ?? []
-      const kept = location === undefined ? {} : { headers: { 'x-terraform-get': location } }
-      return [request.uri, { status: status.code, body: body.string, ...kept }]
-    }),
-  )
 }

@@ -2,12 +2,11 @@ import { readdirSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
-import { parse } from 'yaml'
 import { sharedData } from '../../shared-data.ts'
 import { describeWithTestVectors, readJsonTestVector, readTestVector } from '../protocol/vectors.ts'
 import { toCanonicalVersion } from './client-rules.ts'
 import type { FakeSiteResponse } from './metadata-origin.ts'
-import { createRecordedSite, signRecordingWithTestKey } from './recorded-site.ts'
+import { createRecordedSite, readCassette, signRecordingWithTestKey } from './recorded-site.ts'
 import { startMirrorForFakeSite } from './registry-mirror.ts'
 
 const DIRECTORY = 'responses/'
@@ -182,7 +181,7 @@ describeWithTestVectors('recorded provider registry responses', () => {
   test.each(CASSETTES)(
     'replaying the cassette $file gives its provider versions, or 404 if it has none',
     async ({ file, host, name, count }) => {
-      const responses = cassette(readTestVector(`${DIRECTORY}${TERRAFORM}/vcr/${file}`))
+      const responses = readCassette(file)
       await using mirror = await startMirrorForFakeSite(createRecordedSite(responses), { hosts: [host] })
       const { status, json } = await mirror.fetchJson(`${host}/${name}/index.json`)
       if (count === undefined) {
@@ -252,19 +251,4 @@ function registry(host: string, responses: Record<string, string>): Record<strin
 function versionsIn(recorded: string): string[] {
   const { versions }: { versions: { version: string }[] } = JSON.parse(recorded)
   return versions.flatMap(({ version }) => toCanonicalVersion(version) ?? []).sort()
-}
-
-/** The responses of a VCR cassette, by URL. */
-function cassette(recorded: string): Record<string, FakeSiteResponse> {
-  interface Interaction {
-    readonly request: { readonly uri: string }
-    readonly response: { readonly status: { readonly code: number }; readonly body: { readonly string: string } }
-  }
-  const { http_interactions: interactions }: { http_interactions: Interaction[] } = parse(recorded)
-  return Object.fromEntries(
-    interactions.map(({ request, response: { status, body } }) => [
-      request.uri,
-      { status: status.code, body: body.string },
-    ]),
-  )
 }

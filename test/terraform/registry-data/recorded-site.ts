@@ -1,4 +1,6 @@
+import { parse } from 'yaml'
 import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
+import { readTestVector } from '../protocol/vectors.ts'
 import type { FakeSiteHandler, FakeSiteResponse } from './metadata-origin.ts'
 
 /** Serves responses by their full URL. Everything else is a 404. */
@@ -7,6 +9,27 @@ export function createRecordedSite(responses: Readonly<Record<string, FakeSiteRe
     const response = Object.hasOwn(responses, url) ? responses[url] : undefined
     return typeof response === 'string' ? { body: response } : response
   }
+}
+
+/** The responses of a VCR cassette in the shared vectors, by URL. */
+export function readCassette(file: string): Record<string, FakeSiteResponse> {
+  interface Interaction {
+    readonly request: { readonly uri: string }
+    readonly response: {
+      readonly status: { readonly code: number }
+      readonly headers: Readonly<Record<string, readonly string[]>>
+      readonly body: { readonly string: string }
+    }
+  }
+  const { http_interactions: interactions }: { http_interactions: Interaction[] } = parse(
+    readTestVector(`responses/registry.terraform.io/vcr/${file}`),
+  )
+  return Object.fromEntries(
+    interactions.map(({ request, response: { status, headers, body } }) => [
+      request.uri,
+      { status: status.code, headers, body: body.string },
+    ]),
+  )
 }
 
 /**
