@@ -5,7 +5,7 @@ import { decodeTextFileOrProblem } from '../base/files/text-file.ts'
 import { findTerraformUserDirectory, listCliConfigFiles } from '../client/exec/user-cli-configuration.ts'
 import { parseCliConfig } from '../terraform/hcl/cli-config.ts'
 import { HclFileError } from '../terraform/hcl/hcl-file-error.ts'
-import { CLI_CONFIG_FILE, TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
+import { TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
 import { diagnoseCliConfigCredentials, findMirrorRoutesInCliConfig } from './access/client-credentials.ts'
 import { stripUrlCredentials } from './access/url-credentials.ts'
 import type { LoadedCliConfigFile } from './cli-config-file.ts'
@@ -31,9 +31,10 @@ export async function diagnoseCliConfigFile(
   const probes = await Promise.all(
     mirrors.map((url) => runDoctorMirrorProbe(url, `client file: ${url.host}`, context, signal)),
   )
+  const others = await loadOtherFiles(cliConfig)
   const rules = [
     ...(await checkPermissions(cliConfig)),
-    ...(await checkOtherFiles(cliConfig)),
+    ...(others === undefined ? checkUnreadFile(cliConfig) : checkOtherFiles(cliConfig, others)),
     ...settings.faults.map(({ line, message }) =>
       report.problem(`${formatLocation(line)}: ${message}`, 'Correct it: clients ignore this part.'),
     ),
@@ -42,14 +43,10 @@ export async function diagnoseCliConfigFile(
     ...hosts.findings,
     ...diagnoseCliConfigCredentials(cliConfig),
   ]
-  const noMirrorProblem = report.problem(
-    `${path} does not point to a mirror`,
-    'To get a configuration that does, run: terramirror client-config.',
-  )
   const pointsToMirror = mirrors.length > 0
   const all = [
     ...rules,
-    ...(pointsToMirror ? [] : [noMirrorProblem]),
+    ...(pointsToMirror ? [] : await diagnoseMirrorInOtherFile(cliConfig, others ?? [], signal)),
     ...checkMirrorUrls(context, mirrors.map(stripUrlCredentials)),
     ...probes.flatMap(({ findings }) => findings),
   ]
@@ -93,13 +90,11 @@ export async function loadCliConfigForDoctor(
   }
 }
 
-/** Warns if the rest of the user's configuration hides the file, or conflicts with it. */
-async function checkOtherFiles({
-  path,
+/** The valid files that clients read together with this one. Undefined if they do not read this one. */
+async function loadOtherFiles({
   absolutePath,
-  settings,
   context,
-}: LoadedCliConfigFile): Promise<DoctorFinding[]> {
+}: LoadedCliConfigFile): Promise<LoadedCliConfigFile[] | undefined> {
   const { env } = context
   const lists = [await listCliConfigFiles('terraform', env), await listCliConfigFiles('tofu', env)]
   const files = new Set(
@@ -108,18 +103,45 @@ async function checkOtherFiles({
       .filter((list) => list.includes(absolutePath))
       .flat(),
   )
-  if (!files.delete(absolutePath)) {
-    // A file elsewhere may be meant for another machine.
-    const directories = [findTerraformUserDirectory(), env.XDG_CONFIG_HOME && resolve(env.XDG_CONFIG_HOME, 'opentofu')]
-    if (!directories.includes(dirname(absolutePath))) return []
-    const variable = ['TF_CLI_CONFIG_FILE', 'TERRAFORM_CONFIG'].find((name) => env[name])
-    const remedy = variable ? `Unset ${variable}, or edit the file that it names.` : `Move it to ${CLI_CONFIG_FILE}.`
-    return [report.warning(`clients do not read ${path}`, remedy)]
-  }
-  if (settings.installations.length === 0) return []
+  if (!files.delete(absolutePath)) return undefined
   const others = await Promise.all([...files].map((file) => loadCliConfigForDoctor(file, '', context)))
+  return others.filter((other) => 'settings' in other)
+}
+
+/** For a file that names no mirror. Clients merge their files, so another one may. */
+async function diagnoseMirrorInOtherFile(
+  { path, settings }: LoadedCliConfigFile,
+  others: readonly LoadedCliConfigFile[],
+  signal: AbortSignal,
+): Promise<DoctorFinding[]> {
+  const other = others.find(
+    (file) => diagnoseProviderInstallationBlock(file).mirrors.length > 0 || diagnoseHostBlocks(file).mirrors.length > 0,
+  )
+  const hasConflict = settings.installations.length > 0 && other?.settings.installations.length !== 0
+  if (other === undefined || hasConflict) {
+    const remedy = 'To get a configuration that does, run: terramirror client-config.'
+    return [report.problem(`${path} does not point to a mirror`, remedy)]
+  }
+  const found = report.ok(`clients read ${path} together with ${other.path}, which points to a mirror`)
+  return [found, ...(await diagnoseCliConfigFile(other, signal))]
+}
+
+/** Warns only about the clients' own directories, because a file elsewhere may be meant for another machine. */
+function checkUnreadFile({ path, absolutePath, context: { env } }: LoadedCliConfigFile): DoctorFinding[] {
+  const directories = [findTerraformUserDirectory(), env.XDG_CONFIG_HOME && resolve(env.XDG_CONFIG_HOME, 'opentofu')]
+  if (!directories.includes(dirname(absolutePath))) return []
+  const variable = ['TF_CLI_CONFIG_FILE', 'TERRAFORM_CONFIG'].find((name) => env[name])
+  const remedy = variable
+    ? `Unset ${variable}, or edit the file that it names.`
+    : 'Add its blocks to your CLI configuration, usually ~/.terraformrc.'
+  return [report.warning(`clients do not read ${path}`, remedy)]
+}
+
+/** Warns if the rest of the user's configuration conflicts with the file. */
+function checkOtherFiles({ settings }: LoadedCliConfigFile, others: readonly LoadedCliConfigFile[]): DoctorFinding[] {
+  if (settings.installations.length === 0) return []
   return others.flatMap((other) => {
-    if ('verdict' in other || other.settings.installations.length === 0) return []
+    if (other.settings.installations.length === 0) return []
     const text = `${other.path} has a provider_installation block too, and clients accept only one`
     return [report.warning(text, 'Combine them into one.')]
   })

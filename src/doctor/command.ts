@@ -13,7 +13,7 @@ Examples:
   terramirror doctor
   terramirror doctor --config /etc/terramirror/config.yaml --base-url https://mirror.example.com/
   terramirror doctor --mirror https://mirror.example.com:8443/ --ca-file ca.pem
-  terramirror doctor --client-config ~/.terraform.d/terramirror.tfrc --offline
+  terramirror doctor --client-config ~/.terraformrc --offline
   terramirror doctor --provider registry.acme.example/acme/widget --json
   terramirror doctor --token-file job.jwt --provider registry.terraform.io/hashicorp/aws
 

@@ -59,7 +59,7 @@ export async function diagnoseOriginConnection(
   const via = proxy === undefined ? '' : ` through the proxy ${proxy.url.host}`
   const secured = await handshake(socket, { hostname, roots, signal })
   if ('fault' in secured) return failed(describeTlsError(secured, hostname, report))
-  const date = await readDate(secured.socket, hostname, signal)
+  const date = await readDate(secured.socket, hostname, context, signal)
   return { finding: report.ok(`reached${via}, and its certificate is trusted`), isOpen: true, date }
 }
 
@@ -210,8 +210,16 @@ function describeTlsError(
   return report.problem(text, remedy)
 }
 
-/** Reads the origin's clock from the `Date` header of any response. */
-async function readDate(socket: TLSSocket, hostname: Hostname, signal: AbortSignal): Promise<number | undefined> {
+/**
+ * Reads the origin's clock from any response. Some caches keep its `Date` and others renew it, so that clock is between
+ * `Date` and `Date` plus `Age`. The result is the time in that range that is nearest to ours.
+ */
+async function readDate(
+  socket: TLSSocket,
+  hostname: Hostname,
+  { now }: DoctorContext,
+  signal: AbortSignal,
+): Promise<number | undefined> {
   const { promise, resolve } = Promise.withResolvers<number | undefined>()
   const head = request(
     {
@@ -221,9 +229,10 @@ async function readDate(socket: TLSSocket, hostname: Hostname, signal: AbortSign
       headers: { host: hostname },
       signal,
     },
-    ({ headers }) => {
-      const at = Date.parse(headers.date ?? '')
-      resolve(Number.isNaN(at) ? undefined : at)
+    ({ headersDistinct: { date, age } }) => {
+      const earliest = Date.parse(date?.[0] ?? '')
+      const latest = earliest + 1_000 * (Number(age?.[0]) || 0)
+      resolve(Number.isNaN(earliest) ? undefined : Math.max(earliest, Math.min(now().getTime(), latest)))
     },
   )
   head.on('error', () => resolve(undefined))

@@ -4,6 +4,7 @@ import { isMirrorError } from '../base/errors.ts'
 import { OriginUpstreamPool } from '../server/startup/origin-upstreams.ts'
 import { DiskTempWorkspaceFactory } from '../server/store/disk/workspaces.ts'
 import { OriginHealthTracker } from '../server/upstream/origin-health-tracker.ts'
+import { findClientByDefaultRegistry } from '../terraform/protocol/default-registry.ts'
 import { type Hostname, parseHostname } from '../terraform/protocol/hostname.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
@@ -11,6 +12,7 @@ import { findAnyCachedPackage } from './cached-package.ts'
 import type { DoctorCheck } from './check.ts'
 import { diagnoseClockSkew } from './clock.ts'
 import type { DoctorContext } from './doctor-context.ts'
+import { diagnoseArchiveDownload, diagnoseModuleDownload } from './downloads.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 import { diagnoseInHouseOrigin } from './in-house.ts'
 import {
@@ -22,11 +24,8 @@ import { diagnoseRegistryProtocol } from './registry.ts'
 
 const CONNECT_MS = 8_000
 
-/** A provider of each public registry that every mirror may request. */
-const WELL_KNOWN_PROVIDERS: Readonly<Record<string, string>> = {
-  'registry.terraform.io': 'hashicorp/null',
-  'registry.opentofu.org': 'hashicorp/null',
-}
+/** Both public registries have it. */
+const WELL_KNOWN_PROVIDER = 'hashicorp/null'
 
 /** The checks of all origins except wildcards, and of the local clock against their clocks. */
 export function createDoctorOriginChecks(context: DoctorContext): readonly DoctorCheck[] {
@@ -98,14 +97,17 @@ async function connect(
 }
 
 /** `NAMESPACE/TYPE`: the one that the user names, or else a cached one, or a well-known one. */
-async function chooseProvider(
-  hostname: string,
-  { providers, config, log }: DoctorContext,
-): Promise<string | undefined> {
+async function chooseProvider(hostname: Hostname, context: DoctorContext): Promise<string | undefined> {
+  const named = findNamedProvider(hostname, context)
+  if (named !== undefined) return named
+  const cached = (await findAnyCachedPackage(context.config.dataDir, context.log, hostname))?.address
+  if (cached !== undefined) return `${cached.namespace}/${cached.type}`
+  return findClientByDefaultRegistry(hostname) && WELL_KNOWN_PROVIDER
+}
+
+function findNamedProvider(hostname: Hostname, { providers }: DoctorContext): string | undefined {
   const named = providers.map(parseProviderAddressText).find((each) => each.hostname === hostname)
-  const address = named ?? (await findAnyCachedPackage(config.dataDir, log, hostname))?.address
-  if (address !== undefined) return `${address.namespace}/${address.type}`
-  return WELL_KNOWN_PROVIDERS[hostname]
+  return named && `${named.namespace}/${named.type}`
 }
 
 async function checkOrigin(
@@ -121,8 +123,16 @@ async function checkOrigin(
     const metadataTimeoutMs = context.config.upstream.metadataTimeout
     const modules = upstreams.modulesFor(origin.hostname)
     const probe = { origin, upstream, modules, provider, metadataTimeoutMs, now: context.now() }
-    // Must be awaited here, because the upstreams are disposed on return.
-    return await diagnoseRegistryProtocol(probe, signal)
+    const findings = await diagnoseRegistryProtocol(probe, signal)
+    if (findClientByDefaultRegistry(origin.hostname) === undefined) return findings
+    // Not a cached provider, whose host is known to have worked.
+    const uncached = { ...probe, provider: findNamedProvider(origin.hostname, context) ?? WELL_KNOWN_PROVIDER }
+    const [versions, release] = findings
+    const downloads = [
+      ...(release?.verdict === 'ok' ? [diagnoseArchiveDownload(uncached, signal)] : []),
+      ...(versions?.verdict === 'ok' ? [diagnoseModuleDownload(probe, signal)] : []),
+    ]
+    return [...findings, ...(await Promise.all(downloads))]
   } catch (error) {
     if (!isMirrorError(error)) throw error
     return [report.problem(error.message, 'See docs/troubleshooting.md.')]

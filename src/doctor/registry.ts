@@ -1,6 +1,8 @@
 import { type ErrorCode, getErrorMessage, isMirrorError } from '../base/errors.ts'
 import type { ModuleUpstream } from '../server/upstream/module-upstream.ts'
 import type { ProviderUpstream, UpstreamProviderReleaseQuery } from '../server/upstream/provider-upstream.ts'
+import { findClientByDefaultRegistry } from '../terraform/protocol/default-registry.ts'
+import type { Hostname } from '../terraform/protocol/hostname.ts'
 import { parseModuleAddress } from '../terraform/protocol/module-address.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
@@ -38,7 +40,7 @@ export async function diagnoseRegistryProtocol(
   let listed: ListedProviderVersion | undefined
   try {
     const { versions } = await upstream.versions(address, { signal, hops: [] })
-    listed = versions.findLast(({ version }) => !PRERELEASE.test(version)) ?? versions.at(-1)
+    listed = chooseVersion(versions)
     if (listed === undefined) {
       return [
         report.warning(
@@ -66,10 +68,26 @@ export async function diagnoseRegistryProtocol(
         ),
       ]
     }
-    return [report.problem(getErrorMessage(error), getRemedy(error, hostname))]
+    return [report.problem(getErrorMessage(error), getOriginRemedy(error, hostname))]
   }
   const found = report.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
   return [found, await checkRelease(inputs, { address, listed }, signal)]
+}
+
+/** The newest release, or else the newest pre-release. */
+export function chooseVersion<T extends { readonly version: string }>(versions: readonly T[]): T | undefined {
+  return versions.findLast(({ version }) => !PRERELEASE.test(version)) ?? versions.at(-1)
+}
+
+/** Requests only one platform. */
+export function createReleaseQuery(
+  address: ProviderAddress,
+  { spelling, platforms }: ListedProviderVersion,
+  softDeadline: AbortSignal,
+): UpstreamProviderReleaseQuery {
+  const usual = platforms.find((each) => formatPlatform(each) === formatPlatform(USUAL_PLATFORM))
+  const platform = usual ?? platforms[0] ?? USUAL_PLATFORM
+  return { address, spelling, platforms: [platform], includeUnlistedPlatforms: false, softDeadline }
 }
 
 /** For a registry without providers, such as GitLab's. Undefined if it has no module service either. */
@@ -84,9 +102,10 @@ async function checkModuleService(
   } catch (error) {
     if (!isMirrorError(error) || error.is('NO_MODULE_SERVICE')) return undefined
     const status = error.is('UPSTREAM_STATUS', 'MODULE_NOT_FOUND') ? error.fields.upstreamStatus : undefined
-    if (status === 401 && settings.token !== undefined) return report.warning(error.message, getRemedy(error, hostname))
+    if (status === 401 && settings.token !== undefined)
+      return report.warning(error.message, getOriginRemedy(error, hostname))
     // A private registry may deny access to a module that it does not have.
-    if (![401, 403, 404].includes(status ?? 0)) return report.problem(error.message, getRemedy(error, hostname))
+    if (![401, 403, 404].includes(status ?? 0)) return report.problem(error.message, getOriginRemedy(error, hostname))
   }
   return report.ok('it responds as a registry that has only modules')
 }
@@ -99,25 +118,20 @@ async function checkRelease(
   const { hostname, settings } = origin
   const report = createDoctorFindingFactory(`origin ${hostname}: download and signature`)
   const name = `${address.namespace}/${address.type} ${listed.version}`
-  const usual = listed.platforms.find((each) => formatPlatform(each) === formatPlatform(USUAL_PLATFORM))
-  const platform = usual ?? listed.platforms[0] ?? USUAL_PLATFORM
   try {
     const timeout = AbortSignal.timeout(metadataTimeoutMs)
-    const query: UpstreamProviderReleaseQuery = {
-      address,
-      spelling: listed.spelling,
-      platforms: [platform],
-      includeUnlistedPlatforms: false,
-      softDeadline: timeout,
-    }
+    const query = createReleaseQuery(address, listed, timeout)
     const unverified = await upstream.release(query, { signal: AbortSignal.any([signal, timeout]), hops: [] })
     const rules = { ...settings.verification, areKeysFromRegistry: true, everSigned: false }
     const { packages, rejected, unfetched } = await authenticateRelease(unverified, rules, now)
     const [authenticated] = packages
     const fault = rejected[0]?.error ?? unfetched[0]?.error
     if (authenticated === undefined) {
-      const reason = fault?.message ?? `${name} is not published for ${formatPlatform(platform)}`
-      return report.problem(`${name}: ${reason}`, fault ? getRemedy(fault, hostname) : invalidResponseRemedy(hostname))
+      const reason = fault?.message ?? `${name} is not published for ${query.platforms.map(formatPlatform)}`
+      return report.problem(
+        `${name}: ${reason}`,
+        fault ? getOriginRemedy(fault, hostname) : invalidResponseRemedy(hostname),
+      )
     }
     const { authentication } = authenticated
     return report.ok(
@@ -126,9 +140,11 @@ async function checkRelease(
         : `${name} has checksums, and lists no key`,
     )
   } catch (error) {
-    return report.problem(`${name}: ${getErrorMessage(error)}`, getRemedy(error, hostname))
+    return report.problem(`${name}: ${getErrorMessage(error)}`, getOriginRemedy(error, hostname))
   }
 }
+
+const FIREWALL_REMEDY = 'The mirror needs that host; see "Proxies and firewalls" in docs/origins.md.'
 
 const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {
   NO_PROVIDER_SERVICE: (host) => `Check that ${host} is the host of a registry, or set its services["providers.v1"].`,
@@ -139,7 +155,8 @@ const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {
   UPSTREAM_RATE_LIMITED: () => 'Wait, or raise the rate limit by setting a token for this origin or under hosts.',
   UPSTREAM_TIMEOUT: () =>
     'Try again, and check proxies and firewalls. On a slow network, raise upstream.metadataTimeout.',
-  UPSTREAM_UNREACHABLE: () => 'The origin links to that host. Allow it in your firewall and proxy.',
+  UPSTREAM_UNREACHABLE: () => FIREWALL_REMEDY,
+  PROGRAM_MISSING: () => 'Until then, the mirror cannot fetch modules.',
   SIGNATURE_INVALID: () =>
     'The mirror rejects such releases, as clients do: tell the publisher. A wrong clock here has the same effect.',
   SIGNATURE_MISSING: () => 'The mirror rejects such releases: tell the publisher.',
@@ -155,9 +172,12 @@ function invalidResponseRemedy(host: string): string {
   return `A sign-in page or a web filter may be responding instead of ${host}. Ask the registry's operators, or set "services" for this origin to skip discovery.`
 }
 
-function getRemedy(error: unknown, hostname: string): string {
+export function getOriginRemedy(error: unknown, hostname: Hostname): string {
   if (!isMirrorError(error)) return 'Try again.'
-  if (error.is('UPSTREAM_STATUS') && [401, 403].includes(error.fields.upstreamStatus)) {
+  const isPublic = findClientByDefaultRegistry(hostname) !== undefined
+  const isDenied = error.is('UPSTREAM_STATUS') && [401, 403].includes(error.fields.upstreamStatus)
+  if (isPublic && (isDenied || error.is('UPSTREAM_INVALID'))) return FIREWALL_REMEDY
+  if (isDenied) {
     return `Set the right token at origins["${hostname}"].token; a 403 may also be a firewall or a region block.`
   }
   return REMEDIES[error.code]?.(hostname) ?? 'Try again later, and see docs/troubleshooting.md.'

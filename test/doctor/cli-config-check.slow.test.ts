@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import fc from 'fast-check'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { diagnoseCliConfigFile, loadCliConfigForDoctor } from '../../src/doctor/cli-config-check.ts'
@@ -14,6 +14,7 @@ import { parseCliConfig } from '../../src/terraform/hcl/cli-config.ts'
 import { HclFileError } from '../../src/terraform/hcl/hcl-file-error.ts'
 import { sampleClients } from '../clients.ts'
 import { requires } from '../prerequisites.ts'
+import { writeFileTree } from '../server/in-house/in-house-fixture.ts'
 import { describeWithTestVectors, readJsonTestVector, readTestVector } from '../terraform/protocol/vectors.ts'
 import { CLI_CONFIG_TEST_CASES } from './cli-config-cases.ts'
 
@@ -252,5 +253,26 @@ describe("doctor's check of the file type", () => {
   ])('reports a CLI configuration that is actually %s', async (_, content, expected) => {
     const { problems } = await examine(await write('terraformrc', content))
     expect(problems.join('\n')).toMatch(expected)
+  })
+})
+
+describe('a .terraformrc that names no mirror', () => {
+  const installation = (method: string) => `provider_installation {\n  ${method}\n}\n`
+  const MIRROR = installation('network_mirror { url = "https://localhost:1/providers/" }')
+  const NO_MIRROR = [expect.stringContaining('does not point to a mirror')]
+
+  test.each([
+    ['is accepted beside a file that does', 'disable_checkpoint = true\n', MIRROR, []],
+    ['is a problem beside a file that names none either', '', installation('direct {}'), NO_MIRROR],
+    ['is a problem if its own block conflicts with the other file', installation('direct {}'), MIRROR, NO_MIRROR],
+  ])('%s', async (_, own, other, problems) => {
+    const home = await mkdtemp(join(directory, 'home-'))
+    vi.stubEnv('HOME', home)
+    onTestFinished(() => void vi.unstubAllEnvs())
+    await writeFileTree(home, { '.terraformrc': own, '.terraform.d/terramirror.tfrc': other })
+    const file = join(home, '.terraformrc')
+    expect((await examine(file)).problems).toEqual(problems)
+    // That variable hides the other file.
+    expect((await examine(file, { TF_CLI_CONFIG_FILE: file })).problems).toEqual(NO_MIRROR)
   })
 })

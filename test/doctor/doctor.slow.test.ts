@@ -372,6 +372,20 @@ describe("doctor's origin checks", () => {
     expect(findings.linesStartingWith('problem clock')).toMatch(/36\d\d s ahead of the origins.*Set the clock \(NTP\)/)
   })
 
+  test.each([
+    ['accept a right clock if a cache keeps the original Date', -2851, 'ok'],
+    ['accept a right clock if a cache renews the Date', 0, 'ok'],
+    ['report a clock that is further ahead than Age explains', -7200, 'problem'],
+    ['report a clock that is behind the Date of a cached response', 2851, 'problem'],
+  ])('%s', async (_, seconds, verdict) => {
+    const now = new Date()
+    const date = new Date(now.getTime() + seconds * 1_000).toUTCString()
+    using _cached = origin.fault({ kind: 'discovery' }, { headers: { date, age: '2851' } })
+    await using fixture = await createDoctorFixture(origin)
+    const { all } = await fixture.runDoctor({ now: () => now })
+    expect(all.find(({ check }) => check === 'clock')).toMatchObject({ verdict })
+  })
+
   test("report a clock that is behind the mirror's file times when offline", async () => {
     await using fixture = await createDoctorFixture(origin)
     await fixture.write('data/format', '1\n')
