@@ -34,14 +34,26 @@ module "subnets" {
 }
 `
 
+type ClientName = keyof typeof REGISTRY_BY_CLIENT
+
+/** Runs the same steps with known versions of the programs, and with the latest ones, which no other test meets. */
+export async function expectInstallsThroughMirror(
+  mirror: TestMirror,
+  client: ClientName,
+  variables: Readonly<Record<string, string>> = {},
+): Promise<void> {
+  for (const release of ['known', 'latest'] as const) await expectInstalls(mirror, client, release, variables)
+}
+
 /**
  * Installs Terragrunt and a client from the mirror. That client then installs the providers with `network_mirror`, and
  * the providers and modules with `exec`. Its machine reaches only loopback, so nothing can bypass the mirror.
  */
-export async function expectInstallsThroughMirror(
+async function expectInstalls(
   mirror: TestMirror,
-  client: 'terraform' | 'tofu',
-  variables: Readonly<Record<string, string>> = {},
+  client: ClientName,
+  release: 'known' | 'latest',
+  variables: Readonly<Record<string, string>>,
 ): Promise<void> {
   await using laptop = await TestLaptop.create()
   await laptop.useMirror(mirror)
@@ -49,12 +61,10 @@ export async function expectInstallsThroughMirror(
   Object.assign(laptop.env, variables, { PATH: bin + delimiter + laptop.env.PATH })
 
   for (const program of [client, 'terragrunt'] as const) {
-    await expectSuccess(laptop.terramirror(['install', `${program}@latest`, '--dir', join(laptop.home, 'latest')]))
-    const version = PROGRAM_VERSIONS[program]
+    const version = release === 'known' ? PROGRAM_VERSIONS[program] : release
     await expectSuccess(laptop.terramirror(['install', `${program}@${version}`, '--dir', bin]))
-    expect(await expectSuccess(waitForProcessResult(laptop.start([join(bin, program), '--version'])))).toContain(
-      version,
-    )
+    const printed = await expectSuccess(waitForProcessResult(laptop.start([join(bin, program), '--version'])))
+    expect(printed).toMatch(release === 'known' ? version : /\d+\.\d+\.\d+/)
   }
 
   const cwd = await laptop.project({
@@ -75,18 +85,20 @@ export async function expectInstallsThroughMirror(
   /** Returns standard output. */
   async function expectSuccess(running: Promise<LaptopRunResult>): Promise<string> {
     const { code, stdout, stderr } = await running
-    expect(code, `${stdout}${stderr}\nThe mirror's log:\n${mirror.logText}`).toBe(0)
+    expect(code, `With the ${release} ${client}:\n${stdout}${stderr}\nThe mirror's log:\n${mirror.logText}`).toBe(0)
     return stdout
   }
 }
 
 /** For a mirror with `AGE_POLICY`. Uses modules, because a provider without a date is dated by its signature. */
-export async function expectReleaseDates(mirror: TestMirror, client: 'terraform' | 'tofu'): Promise<void> {
+export async function expectReleaseDates(mirror: TestMirror, client: ClientName): Promise<void> {
   const isServed: Record<string, boolean> = {}
   for (const [module, version] of Object.entries(MODULE_VERSIONS)) {
     const { status } = await requestModuleDownload(mirror, `${REGISTRY_BY_CLIENT[client]}/${module}`, version)
     expect([200, 204, 404], mirror.logText).toContain(status)
     isServed[module] = status !== 404
   }
-  expect(isServed, mirror.logText).toEqual({ 'cloudposse/label/null': false, 'hashicorp/subnets/cidr': true })
+  // OpenTofu's registry does not know when a version from before April 2026 was released, so nothing holds it back.
+  const isUndated = client === 'tofu'
+  expect(isServed, mirror.logText).toEqual({ 'cloudposse/label/null': isUndated, 'hashicorp/subnets/cidr': true })
 }

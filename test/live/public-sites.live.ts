@@ -21,7 +21,7 @@ test.each(['terraform', 'tofu'] as const)(
 )
 
 test.each(['terraform', 'tofu'] as const)(
-  'the registry of %s gives the release dates that minimumAge needs',
+  'minimumAge holds back an old module only if the registry of %s has its release date',
   async (client) => {
     const config = { origins: { [REGISTRY_BY_CLIENT[client]]: {} }, policy: AGE_POLICY }
     await using mirror = await spawnMirror({ origin: NO_UPSTREAM_ORIGIN, program: PROGRAM, config })
