@@ -1,0 +1,15 @@
+# A sidecar that fetches only from the mirror of "npm start". Paths are relative to this file. See docs/sidecar.md.
+parent:
+  url: https://localhost:8443/
+  caFile: ../data/trust/ca.pem
+
+# It serves the two public registries. To serve others, list them all:
+# origins: [registry.terraform.io, registry.opentofu.org, registry.example.com]
+
+dataDir: sidecar/data
+# The sidecar writes cli.tfrc here, for the runner.
+clientConfigDir: sidecar
+
+# The runner connects over loopback, so it needs no certificate.
+listen: { port: 8445, tls: off }
+admin: off
