@@ -3,9 +3,8 @@ import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
 import { type ErrorCode, type ErrorFieldsByCode, MirrorError } from '../src/base/errors.ts'
-import { loadConfig } from '../src/config/load.ts'
 import { toErrorResponse } from '../src/server/http/responses/error-response.ts'
-import { formatStartNotice } from '../src/server/startup/start-notice.ts'
+import { formatClientConfiguration } from '../src/terraform/protocol/client-configuration.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const readme = readFileSync(join(ROOT, 'README.md'), 'utf8')
@@ -58,15 +57,21 @@ describe('docs/troubleshooting.md', () => {
 })
 
 describe('the client configuration', () => {
-  it('the README shows the same client configuration that the server prints at startup', async () => {
-    const config = await loadConfig({ set: [], cwd: join(ROOT, 'docs'), env: {} })
-    const directory = '/data/trust'
-    const files = { caBundleFile: `${directory}/ca-bundle.pem`, caFile: `${directory}/ca.pem`, adminUrl: undefined }
-    const notice = formatStartNotice(config, { url: 'https://localhost:8443/', ...files })
-    const pasted = notice.slice(notice.indexOf('dir='), notice.indexOf('terraform init') + 'terraform init'.length)
-    expect(pasted).toContain('network_mirror')
-    const shown = readme.replace(/"\$\{data:-[^}]*\}(.*)"/, '/data$1')
-    expect(shown).toContain(pasted.replace(/'(\/data\/.*\.pem)'/, '$1'))
+  it('the README and example/mirror.tfrc have the block that client-config prints', () => {
+    const baseUrl = 'https://localhost:8443/'
+    const block = formatClientConfiguration({
+      client: 'terraform',
+      door: 'mirror',
+      direct: false,
+      baseUrl,
+      origins: [],
+    })
+    expect(readFileSync(join(ROOT, 'example/mirror.tfrc'), 'utf8')).toBe(block)
+    expect(readme).toContain(block)
+  })
+
+  it('the README has no placeholder path, shell conditional or exported variable', () => {
+    expect(readme).not.toMatch(/\/path\/to|\$\{|\|\||^(?:if|\[|export) /m)
   })
 
   it('the URL of the network mirror ends with a slash in every page', () => {

@@ -3,7 +3,7 @@ import { mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { zipSync } from 'fflate'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { CLI_CONFIG_REMOVAL } from '../../src/terraform/protocol/client-configuration.ts'
+import { formatCliConfigShellSetup } from '../../src/terraform/protocol/client-configuration.ts'
 import { findPrograms } from '../clients.ts'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
@@ -53,22 +53,21 @@ function findAll(pattern: RegExp): string[] {
 }
 
 test.for([
-  // A sidecar's runner has no configuration other than cli.tfrc.
-  ['hides the CLI configuration', /(?:TF_CLI_CONFIG_FILE|TERRAFORM_CONFIG)(?:=|: |, value)(?!.*\/cli\.tfrc).*/g],
+  // A sidecar's runner has no configuration other than cli.tfrc, and the example project needs none of the user's.
+  [
+    'hides the CLI configuration',
+    /(?:TF_CLI_CONFIG_FILE|TERRAFORM_CONFIG)(?:=|: |, value)(?!.*\/cli\.tfrc|.* -chdir=example ).*/g,
+  ],
   ['overwrites a file of the user', /(?:(?<!>)>|\btee|[Ss]ave .* as|·) *\S*(?:terraformrc|tofurc|\.tfrc\.json)/g],
   ["hides OpenTofu's XDG directory", /mkdir .*\.terraform\.d/g],
-  // The bundle of a mirror on the same machine includes that machine's CAs.
-  ['replaces the trusted CAs', /(?:export|-e) SSL_CERT_FILE=(?!.*\/trust\/ca-bundle\.pem).*/g],
+  ['replaces the trusted CAs', /(?:export|-e) SSL_CERT_FILE=.*/g],
+  ["runs someone else's npm package", /npx terramirror/g],
   ['leaves it to Terragrunt to add a direct block', /^provider_installation \{\n(?: (?! direct ).*\n)*\}/gm],
 ] as const)('no example in the manual, the help, the setup page or the startup text %s', ([, pattern]) => {
   expect(findAll(pattern)).toEqual([])
 })
 
-test.each(['README.md', 'docs/quick-start.md', 'startup text'])('%s shows how to end the trial', (name) => {
-  expect(texts.get(name)).toContain(CLI_CONFIG_REMOVAL)
-})
-
-/** A user who reaches both registries, and has logged in to the private one. */
+/** A user who trusts the mirror's CA, reaches both registries, and has logged in to the private one. */
 async function createUser(settings: string, directory: string) {
   const home = await mkdtemp(join(mirror.directory, "a user's home"))
   const env = {
@@ -83,17 +82,22 @@ async function createUser(settings: string, directory: string) {
     JSON.stringify({ credentials: { [PRIVATE]: { token: 'mine' } } }),
   )
   await user.write('certs/own.pem', origin.caPem)
-  await user.write('ca.pem', mirror.caPem ?? '')
+  await user.write('certs/mirror.pem', mirror.caPem ?? '')
   await user.write('main.tf', PROVIDER + MODULE)
   return user
 }
 
-/** The lines that come before `terraform init`. */
-function readSetup(name: string): string {
-  const [lines = 'false'] = /^dir=.*?(?=^terraform init)/ms.exec(texts.get(name) ?? '') ?? []
-  return lines
-    .replace('https://localhost:8443/', mirror.url)
-    .replace(/\$data|\/path\/to\/terramirror\/data/, mirror.dataDir)
+function readMirrorBlock(): string {
+  const [block = ''] = readDocsCodeBlocks('../README.md', 'hcl')
+  return block.replace('https://localhost:8443/', mirror.url)
+}
+
+function addBlockTo(file: string): string {
+  return `cat >> ${file} <<'END'\n${readMirrorBlock()}END\n`
+}
+
+function saveBlockAsInCiJob(): string {
+  return `${formatCliConfigShellSetup(readMirrorBlock()).join('\n')}\n`
 }
 
 function init(program: string): string {
@@ -103,23 +107,21 @@ function init(program: string): string {
 describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt'))('with the real clients', () => {
   describe.each([
     ['terraform', '.terraformrc', '.terraform.d'],
+    ['tofu', '.terraformrc', '.config/opentofu'],
     ['tofu', '.tofurc', '.terraform.d'],
     ['tofu', '.config/opentofu/tofurc', '.config/opentofu'],
   ])('a user of %s with ~/%s', (client, settings, directory) => {
-    test.each(['README.md', 'docs/quick-start.md', 'setup page', 'startup text'])(
-      'gets the mirror from the example in %s, and keeps settings and tokens',
-      async (name) => {
-        const user = await createUser(settings, directory)
-        expect(await user.run(readSetup(name) + init(client))).toMatch(/- vpc in .*null v1\.0\.0/s)
-        expect(existsSync(join(user.home, '.terraform.d'))).toBe(directory === '.terraform.d')
-      },
-    )
-
-    test('can run exec beside that file, and is back at the registry after removing it', async () => {
+    test("gets the mirror by adding the README's block there, keeps settings and tokens, and can run exec", async () => {
       const user = await createUser(settings, directory)
-      const exec = `terramirror exec --mirror ${mirror.url} --ca-file ca.pem -- ${init(client)}`
-      expect(await user.run(readSetup('README.md') + exec)).toContain('1 provider prepared')
-      expect(await user.run(`${CLI_CONFIG_REMOVAL}\n${init(client)} -upgrade`)).toContain('null v1.1.0')
+      expect(await user.run(addBlockTo(settings) + init(client))).toMatch(/- vpc in .*null v1\.0\.0/s)
+      const exec = `terramirror exec --mirror ${mirror.url} --ca-file certs/mirror.pem -- ${init(client)}`
+      expect(await user.run(`rm -r .terraform\n${exec}`)).toContain('1 provider prepared')
+    })
+
+    test('gets the mirror from the script for CI jobs, and keeps settings and tokens', async () => {
+      const user = await createUser(settings, directory)
+      expect(await user.run(saveBlockAsInCiJob() + init(client))).toMatch(/- vpc in .*null v1\.0\.0/s)
+      expect(existsSync(join(user.home, '.terraform.d'))).toBe(directory === '.terraform.d')
     })
   })
 
@@ -132,7 +134,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt'))('with the real cl
       TG_PROVIDER_CACHE_REGISTRY_NAMES: PUBLIC,
       TG_TF_PATH: findPrograms(client)[0] ?? '',
     }
-    expect(await user.run(readSetup('README.md') + init('terragrunt'), env)).toContain('null v1.0.0')
+    expect(await user.run(addBlockTo('.terraformrc') + init('terragrunt'), env)).toContain('null v1.0.0')
   })
 
   test("docs/ci.md keeps a runner's own SSL_CERT_FILE", async () => {
@@ -155,7 +157,7 @@ test.each([
   'doctor tells whether clients use the file in %s, after `%s` and with the override %j',
   async (directory, change, override, finding) => {
     const user = await createUser('.terraformrc', directory)
-    await user.run(readSetup('README.md') + change)
+    await user.run(saveBlockAsInCiJob() + change)
     const env = { HOME: user.home, XDG_CONFIG_HOME: join(user.home, '.config'), TF_CLI_CONFIG_FILE: override }
     const file = join(user.home, directory, 'terramirror.tfrc')
     expect((await runCommand(['doctor', '--offline', '--client-config', file], env)).stdout).toContain(finding)

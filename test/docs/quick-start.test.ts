@@ -1,15 +1,16 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
-import { cp, mkdir, symlink, writeFile } from 'node:fs/promises'
+import { globSync, readFileSync } from 'node:fs'
+import { cp, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
-import { expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
+import { findPrograms } from '../clients.ts'
 import { freePort } from '../fixtures/free-port.ts'
+import { NO_PUBLIC_ROOTS_ENV } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
-import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
@@ -17,102 +18,154 @@ import { readDocsCodeBlocks } from './guide.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const NOT_CLONED = ['node_modules', 'data', 'build', 'dist', '.git', 'test', 'coverage', 'config.yaml']
-const page = readFileSync(join(ROOT, 'docs', 'quick-start.md'), 'utf8')
-const commands = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, block = '']) => block)
-const [start = '', project = '', client = '', look = '', startSealed = '', again = '', , testRegistry = ''] = commands
+const REGISTRIES = ['registry.terraform.io', 'registry.opentofu.org']
+const CLIENTS = ['terraform', 'tofu']
+const INSTALLED = 'Installed hashicorp/null v3.2.4'
+const OWN_CONFIGURATION = 'provider_installation {\n  direct {}\n}\n'
+const START_WITHOUT_BUILD = 'npm start --ignore-scripts'
 
-/** A clone with its packages, and a test origin that plays registry.terraform.io. */
-interface Sandbox {
-  readonly clone: string
-  readonly home: string
-  /** The free port that replaces each port in the documentation. */
-  readonly ports: Readonly<Record<string, number>>
-}
+const opened = new AsyncDisposableStack()
+let origin: TestOrigin
+let directory: string
+let clone: string
+let home: string
+/** The free port that replaces each port in the documentation. */
+let ports: Readonly<Record<string, number>>
 
-test.skipIf(terraformAvailable() === undefined)(
-  'the commands in docs/quick-start.md work as written',
-  async () => {
-    expect(commands).toHaveLength(8)
+describe.runIf(hasPrograms(...CLIENTS, 'curl', 'git'))('in a fresh clone, for a user with a ~/.terraformrc', () => {
+  beforeAll(async () => {
+    origin = opened.use(await startOrigin({ hosts: REGISTRIES }))
+    for (const host of REGISTRIES) {
+      for (const name of ['null', 'random'])
+        await origin.publish({ provider: `${host}/hashicorp/${name}`, version: '3.2.4' })
+    }
+    ports = { 8443: await freePort(), 8444: await freePort(), 8445: await freePort() }
+    directory = opened.use(await createTempDirectory()).path
+    home = await createHome()
+    await createClone()
+  })
+  beforeEach(async () => {
+    home = await createHome()
+    await run('git clean -fdxq data example')
+  })
+  afterAll(() => opened.disposeAsync())
+
+  describe('the README', () => {
+    const [start, networkMirror = '', warm = '', sidecar = '', runner = ''] = readDocsCodeBlocks('../README.md', 'sh')
+
+    test.each(CLIENTS)('caches a provider with %s and the network mirror', async (client) => {
+      await using _mirror = await startMirror(START_WITHOUT_BUILD)
+      expect(await run(withClient(networkMirror, client))).toMatch(/^registry\.\S+\/hashicorp\/null +3\.2\.4/m)
+      expect(listArchives('data')).toHaveLength(1)
+    })
+
+    test('caches a provider with curl', async () => {
+      await using _mirror = await startMirror(START_WITHOUT_BUILD)
+      await run(warm)
+      expect(listArchives('data')).toHaveLength(1)
+    })
+
+    test.each(CLIENTS)('caches a provider with %s and the sidecar', async (client) => {
+      await using _mirror = await startMirror(START_WITHOUT_BUILD)
+      await using _sidecar = await startMirror(sidecar)
+      expect(await run(withClient(runner, client))).toContain(INSTALLED)
+      expect(listArchives('example/sidecar/data')).toHaveLength(1)
+    })
+
+    test('has uses that work again in another order and with the other client, and change only ignored files', async () => {
+      expect(start).toBe('npm ci && npm start\n')
+      const status = await run('git status --porcelain')
+      await using _mirror = await startMirror(START_WITHOUT_BUILD)
+      await using _sidecar = await startMirror(sidecar)
+      await run(withClient(networkMirror + warm + runner, 'terraform'))
+      expect(listArchives('example/sidecar/data')).toHaveLength(1)
+      await run(withClient(runner + warm + networkMirror + runner, 'tofu'))
+      await run(withClient(runner + networkMirror, 'terraform'))
+
+      expect(await run('git status --porcelain')).toBe(status)
+      expect(await run('cd && find . ! -type d ! -path "./.npm/*"')).toBe('./.terraformrc\n')
+      expect(await readFile(join(home, '.terraformrc'), 'utf8')).toBe(OWN_CONFIGURATION)
+    })
+  })
+
+  test('the commands in docs/quick-start.md work as written', async () => {
+    const commands = readDocsCodeBlocks('quick-start.md', 'sh')
+    const [start, init = '', exec = '', list = '', startSealed = '', again = '', ...others] = commands
     expect(start).toBe('npm ci && npm start\n')
     // A separate test runs the commands that this one prints.
-    expect(testRegistry).toBe('npm run origin\n')
-    await using origin = await startOrigin({ hosts: ['registry.terraform.io'] })
-    await origin.publish({ provider: 'hashicorp/null', version: '3.2.4' })
-    await using directory = await createTempDirectory()
-    const sandbox = await clone(directory.path, origin)
-    // Commands of one terminal run in one shell, so they share variables and the working directory.
-    const terminal = adapt(`${project}\n${client}`, sandbox)
+    expect(others).toEqual(['npm run origin\n'])
     {
-      await using mirror = await startMirror('npm start', sandbox)
+      await using mirror = await startMirror('npm start')
       // This line must come before the build, which prints nothing for seconds.
       expect(mirror.output).toMatch(/^\n?(> .*\n)*\n?Building the program…\n/)
-      const first = await run(terminal, sandbox)
-      expect(first.output).toMatch(/Installed hashicorp\/null v3\.2\.4 \(verified checksum\)/)
-      expect(await run(adapt(look, sandbox), sandbox)).toEqual({ code: 0, output: '{"versions":{"3.2.4":{}}}' })
+      expect(await run(withClient(init, 'terraform'))).toContain(`${INSTALLED} (verified checksum)`)
+      expect(await run(list)).toContain('hashicorp/null')
     }
-    await origin.stop()
-    {
-      await using _ = await startMirror(startSealed.trim(), sandbox)
-      const second = await run(`${terminal.replace('terraform init', '')}\n${again}`, sandbox)
-      expect(second.output).toContain('Terraform has been successfully initialized')
-      expect(second.output).toContain('Installed hashicorp/null v3.2.4')
-    }
-    expect(origin.count(`archive hashicorp/null 3.2.4 ${CURRENT_PLATFORM}`)).toBe(1)
-  },
-  120_000,
-)
-
-test.runIf(terraformAvailable() && hasPrograms('curl'))('the three uses in the README work as written', async () => {
-  await using origin = await startOrigin({ hosts: ['registry.terraform.io'] })
-  await origin.publish({ provider: 'hashicorp/null', version: '3.2.4' })
-  await using directory = await createTempDirectory()
-  const sandbox = await clone(directory.path, origin)
-  const [, install = '', networkMirror, , warm, sidecar, runner] = readDocsCodeBlocks('../README.md', 'sh')
-  // Installing takes seconds, so only `.ci/readme` runs that line and `exec`.
-  const setup = install.replace(/^curl .*/m, 'terramirror() { node /path/to/terramirror/dist/terramirror.js "$$@"; }')
-  const step = (block = 'false') => adapt(`cd /path/to/terramirror\n${setup}cd ~\n${block}`, sandbox)
-  const installed = { code: 0, output: expect.stringContaining('Installed hashicorp/null v3.2.4') }
-  await writeFile(join(sandbox.home, 'main.tf'), 'resource "null_resource" "example" {}\n')
-
-  await using _mirror = await startMirror('npm start', sandbox)
-  expect(await run(step(networkMirror), sandbox)).toEqual(installed)
-  expect(await run(step(warm), sandbox)).toEqual({ code: 0, output: expect.stringContaining('"state":"done"') })
-  await using _sidecar = await startMirror(step(sidecar?.replace(/ &$/m, '')), sandbox)
-  expect(await run(step(runner), sandbox)).toEqual(installed)
-  expect(origin.count(`archive hashicorp/null 3.2.4 ${CURRENT_PLATFORM}`)).toBe(1)
+    const requests = origin.requests.length
+    await using _sealed = await startMirror(startSealed.replace('npm start', START_WITHOUT_BUILD))
+    expect(await run(withClient(again, 'terraform'))).toContain(INSTALLED)
+    expect(await run(withClient(again.replace(init, exec), 'terraform'))).toContain('1 provider prepared')
+    expect(origin.requests).toHaveLength(requests)
+  }, 120_000)
 })
 
-async function clone(directory: string, origin: TestOrigin): Promise<Sandbox> {
-  const ports = { 8443: await freePort(), 8444: await freePort(), 8445: await freePort() }
-  const sandbox = { clone: join(directory, 'terramirror'), home: join(directory, 'home'), ports }
-  await mkdir(sandbox.home)
+async function createHome(): Promise<string> {
+  const path = await mkdtemp(join(directory, 'home'))
+  await writeFile(join(path, '.terraformrc'), OWN_CONFIGURATION)
+  return path
+}
+
+/** As after `npm ci`, but with free ports, and with the test origin in place of the public registries. */
+async function createClone(): Promise<void> {
+  clone = join(directory, "a user's clone")
   const isCloned = (source: string) => source === ROOT || !NOT_CLONED.includes(basename(source))
-  await cp(ROOT, sandbox.clone, { recursive: true, filter: isCloned })
-  await symlink(join(ROOT, 'node_modules'), join(sandbox.clone, 'node_modules'))
-  await writeFile(join(directory, 'origin-ca.pem'), origin.caPem)
-  const registry = { address: origin.address, caFile: join(directory, 'origin-ca.pem') }
+  await cp(ROOT, clone, { recursive: true, filter: isCloned })
+  await symlink(join(ROOT, 'node_modules'), join(clone, 'node_modules'))
+  for (const name of ['mirror.tfrc', 'sidecar.yaml']) {
+    const file = join(clone, 'example', name)
+    await writeFile(file, withFreePorts(await readFile(file, 'utf8')))
+  }
+  const caFile = join(directory, 'origin-ca.pem')
+  await writeFile(caFile, origin.caPem)
   const config = {
     listen: { port: ports[8443] },
     admin: { listen: { port: ports[8444] } },
-    origins: { 'registry.terraform.io': registry },
+    origins: Object.fromEntries(REGISTRIES.map((host) => [host, { address: origin.address, caFile }])),
   }
-  await writeFile(join(sandbox.clone, 'config.yaml'), stringify(config))
-  return sandbox
+  await writeFile(join(clone, 'config.yaml'), stringify(config))
+  await run('npm run build && git init && git add example')
 }
 
-function adapt(command: string, { clone, ports }: Sandbox): string {
-  return command.replaceAll(/844[345]/g, (port) => String(ports[port])).replaceAll('/path/to/terramirror', clone)
+function withFreePorts(content: string): string {
+  return content.replaceAll(/\b844[345]\b/g, (port) => String(ports[port]))
 }
 
-function environment({ home }: Sandbox): NodeJS.ProcessEnv {
-  return { ...BASE_ENV, HOME: home, CHECKPOINT_DISABLE: '1' }
+function withClient(script: string, client: string): string {
+  return script.replaceAll(' terraform ', ` '${findPrograms(client)[0]}' `)
+}
+
+/** Checksums, signatures and keys are blobs too, so this looks for the ZIP signature. */
+function listArchives(dataDir: string): string[] {
+  const entries = globSync('**/blobs/**', { cwd: join(clone, dataDir), withFileTypes: true })
+  const files = entries.filter((entry) => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name))
+  return files.filter((file) => readFileSync(file, 'latin1').startsWith('PK'))
+}
+
+function environment(): NodeJS.ProcessEnv {
+  return {
+    ...BASE_ENV,
+    ...NO_PUBLIC_ROOTS_ENV,
+    HOME: home,
+    CHECKPOINT_DISABLE: '1',
+    npm_config_update_notifier: 'false',
+  }
 }
 
 /** Runs a command in the clone until the mirror serves; disposing is Ctrl-C. */
-async function startMirror(command: string, sandbox: Sandbox): Promise<AsyncDisposable & { readonly output: string }> {
+async function startMirror(command: string): Promise<AsyncDisposable & { readonly output: string }> {
   const child = spawn('bash', ['-c', command], {
-    cwd: sandbox.clone,
-    env: environment(sandbox),
+    cwd: clone,
+    env: environment(),
     detached: true,
     stdio: ['ignore', 'pipe', 'pipe'],
   })
@@ -140,15 +193,16 @@ async function startMirror(command: string, sandbox: Sandbox): Promise<AsyncDisp
   }
 }
 
-async function run(script: string, sandbox: Sandbox): Promise<{ code: number; output: string }> {
-  const child = spawn('bash', ['-e', '-c', script], {
-    cwd: sandbox.home,
-    env: environment(sandbox),
+/** Runs a script in the clone, and returns its output. The test fails if one of its commands does. */
+async function run(script: string): Promise<string> {
+  const child = spawn('sh', ['-ec', withFreePorts(script)], {
+    cwd: clone,
+    // The dead proxy makes every request fail that bypasses the mirror.
+    env: { ...environment(), HTTPS_PROXY: 'http://127.0.0.1:9', NO_PROXY: 'localhost' },
     stdio: ['ignore', 'pipe', 'pipe'],
     timeout: 60_000,
   })
-  const ended = once(child, 'close')
-  const output = await Promise.all([text(child.stdout), text(child.stderr)])
-  const [code] = await ended
-  return { code: code ?? -1, output: output.join('') }
+  const [stdout, stderr, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')])
+  expect(code, `${script}\n${stdout}${stderr}`).toBe(0)
+  return stdout + stderr
 }

@@ -77,9 +77,9 @@ describe.runIf(canBuild)('the container image, built from a clone with umask 077
     let banner = ''
     for await (const chunk of child.stdout) {
       banner += chunk
-      if (banner.includes('terraform init')) break
+      if (banner.includes('setup page')) break
     }
-    if (!banner.includes('terraform init')) expect.unreachable(await log)
+    if (!banner.includes('setup page')) expect.unreachable(await log)
     const [pid = ''] = (await readFile(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8')).split(' ')
     // Changing the user cancels --kill-child.
     onTestFinished(() => void (child.exitCode === null && process.kill(Number(pid), 'SIGKILL')))

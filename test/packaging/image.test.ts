@@ -154,7 +154,7 @@ describe.runIf(canUseMountNamespaces)('the application in a container-like envir
     )
   })
 
-  test.each(['"msg":"configuration"', 'terraform init'])(
+  test.each(['"msg":"configuration"', 'setup page'])(
     'stops cleanly as PID 1 if SIGTERM arrives right after it prints %s',
     async (mark) => {
       const volume = await makeVolume(`volume-${mark.length}`)

@@ -105,11 +105,8 @@ export class AutomaticCertificate implements AsyncDisposable {
   }
 
   get caFile(): string {
-    return this.#fileForClients(CA_CERTIFICATE_FILE)
-  }
-
-  get caBundleFile(): string {
-    return this.#fileForClients(CA_BUNDLE_FILE)
+    const { directory, trustDirectory } = this.#options
+    return (this.#hasCopies ? trustDirectory : directory).file(CA_CERTIFICATE_FILE)
   }
 
   /** Calls back after each renewal. */
@@ -174,11 +171,6 @@ export class AutomaticCertificate implements AsyncDisposable {
     } catch (error) {
       log.warn({ err: error }, `could not copy the CA files for clients; other users cannot read ${directory.path}`)
     }
-  }
-
-  #fileForClients(name: string): string {
-    const { directory, trustDirectory } = this.#options
-    return (this.#hasCopies ? trustDirectory : directory).file(name)
   }
 
   /** The first certificate is stored, so that most starts need not load the library that issues certificates. */

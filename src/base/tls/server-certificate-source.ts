@@ -57,8 +57,6 @@ export interface ServerCertificateSource extends AsyncDisposable {
   readCaBundle?(): Promise<string>
   /** The world-readable file with the CA certificate. */
   readonly caFile?: string
-  /** The same, with the public roots. */
-  readonly caBundleFile?: string
 }
 
 /** The directory in which every user of the machine finds `ca.pem` and `ca-bundle.pem`, for clients to trust. */

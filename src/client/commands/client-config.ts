@@ -14,7 +14,6 @@ import {
 import { CI_SYSTEMS, type CiSystem } from '../../terraform/protocol/ci-system.ts'
 import {
   CA_PATH_PLACEHOLDER,
-  CLI_CONFIG_FILE,
   type ClientMirrorProtocol,
   formatClientConfiguration,
   isBearerToken,
@@ -39,17 +38,15 @@ import { addCaTrustOptions } from './connection-options.ts'
 import { withDefaultMirrorHint } from './mirror-options.ts'
 
 const EXAMPLES = `
-The default is a network_mirror block, which covers only providers. With it, "init -upgrade" shrinks a lock file to one
-platform (except with OpenTofu 1.12's trust_all_hashes at an online mirror), and a bare "providers lock" bypasses it.
-If your team uses modules, several platforms or Terragrunt, use host blocks (--protocol host) or "terramirror exec".
+The default is a network_mirror block, for providers. Host blocks (--protocol host) also cover modules, and lock files
+for every platform.
 
-Save the output as ${CLI_CONFIG_FILE}, and delete that file to stop using the mirror.
-If you have $XDG_CONFIG_HOME/opentofu and no ~/.terraform.d, save it in OpenTofu's directory, which ~/.terraform.d
-would hide. Otherwise, create ~/.terraform.d first.
-If you already have a provider_installation block or set TF_CLI_CONFIG_FILE, edit that block or file instead.
+If the mirror has a private CA, first trust it on the client's machine. Then add the output to the CLI configuration
+that you already have, usually ~/.terraformrc. If that has a provider_installation block, edit it: clients accept only
+one. For both steps, OpenTofu's own files, private registries and how to undo it, see docs/client-configuration.md.
 
 Examples:
-  terramirror client-config > ${CLI_CONFIG_FILE}
+  terramirror client-config
   terramirror client-config --for tofu --direct --base-url https://mirror.example.com/
   terramirror client-config --token --config /etc/terramirror/config.yaml
   terramirror client-config --job gitlab --token

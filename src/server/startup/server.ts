@@ -28,8 +28,6 @@ export interface RunningServer {
   readonly caFile: string | undefined
   /** The certificate in `caFile` when the server started. */
   readonly caPem: string | undefined
-  /** PEM file with our CA and the public roots. */
-  readonly caBundleFile: string | undefined
   /** The admin API's local URL, ending with `/`. `unix:PATH` for a socket, and undefined for `off`. */
   readonly adminUrl: string | undefined
   readonly reload: ConfigReloader
@@ -108,7 +106,6 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     port: listener.port,
     caFile: identity?.caFile,
     caPem: identity?.caPem?.(),
-    caBundleFile: identity?.caBundleFile,
     adminUrl: admin?.url,
     reload: createConfigReloader(mirror, admin, (result, cause) => {
       lastReload = result

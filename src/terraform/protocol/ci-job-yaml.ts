@@ -156,13 +156,13 @@ function formatScript(options: CiJobYamlOptions, makeDirectory = 'mktemp -d'): s
   const git = Object.keys(hosts).length === 0 ? [] : formatGitShellExports({ ...options, hosts, token })
   return [
     ...(credentials?.kind === 'token' ? [`: "\${${TOKEN_ENV_VARIABLE}:?is not among the secrets of this job}"`] : []),
+    ...(hasPrivateCa ? formatTrustShellSetup(CA_PATH_PLACEHOLDER) : []),
     '# For a runner without a CLI configuration of its own. Pass tokens for other hosts as TF_TOKEN_* variables.',
     `TF_CLI_CONFIG_FILE="$(${makeDirectory})/terramirror.tfrc"`,
     'cat > "$TF_CLI_CONFIG_FILE" <<END',
     ...shellEscapeExceptToken(formatClientConfiguration({ ...options, token }).trimEnd()).split('\n'),
     'END',
     'export TF_CLI_CONFIG_FILE',
-    ...(hasPrivateCa ? formatTrustShellSetup(CA_PATH_PLACEHOLDER) : []),
     ...git,
     `${client} init`,
   ]

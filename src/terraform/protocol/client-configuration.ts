@@ -36,9 +36,6 @@ export const CA_PATH_PLACEHOLDER = '/path/to/ca-bundle.pem'
 /** Both clients and Terragrunt read this in addition to the user's own files, which `TF_CLI_CONFIG_FILE` would hide. */
 export const CLI_CONFIG_FILE = '~/.terraform.d/terramirror.tfrc'
 
-/** Undoes `formatCliConfigShellSetup`, also in another shell. */
-export const CLI_CONFIG_REMOVAL = `rm -f ${CLI_CONFIG_FILE} "$XDG_CONFIG_HOME/opentofu/terramirror.tfrc"`
-
 const BOTH_PROTOCOLS_NOTICE = [
   "# With both protocols, lock files get one platform only, and modules bypass the mirror under Terragrunt's provider cache.",
   '# "terramirror client-config --protocol host" avoids that.',
@@ -94,7 +91,7 @@ export function formatClientConfiguration(options: ClientConfigurationOptions): 
   return blocks.map((lines) => `${lines.join('\n')}\n`).join('\n')
 }
 
-/** Lines for a POSIX shell that save a configuration beside the user's own. */
+/** Lines for a CI job's POSIX shell that save a configuration beside the runner's own. The file outlives the shell. */
 export function formatCliConfigShellSetup(configuration: string): string[] {
   return [
     // OpenTofu reads the tokens in its XDG directory only as long as ~/.terraform.d does not exist.

@@ -120,7 +120,7 @@ test('a client connects to every loopback name only if it trusts ca.pem or the b
     await once(server, 'listening')
     try {
       const { port } = server.address() as AddressInfo
-      for (const ca of [identity.caFile, identity.caBundleFile]) {
+      for (const ca of [identity.caFile, join(identity.caFile ?? '', '../ca-bundle.pem')]) {
         expect(await get(address, port, await readFile(ca ?? ''))).toBe('ok')
       }
       await expect(get(address, port)).rejects.toThrow(/unable to verify|self-signed/)

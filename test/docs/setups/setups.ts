@@ -66,7 +66,7 @@ function savePrinted(...flags: string[]): Setup['connect'] {
   return async (laptop, { mirror, print }) => {
     await laptop.write({
       'certs/ca.pem': mirror.caPem,
-      '.terraform.d/terramirror.tfrc': await print(...flags),
+      '.terraformrc': await print(...flags),
       '.gitconfig': (await print('--git', 'gitconfig')).replace(CA_PATH_PLACEHOLDER, join(laptop.home, 'certs/ca.pem')),
     })
   }

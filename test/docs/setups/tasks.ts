@@ -65,10 +65,15 @@ const PASS_TOKEN: Remedy = {
   setups: ['names'],
   change: prepend(`TF_TOKEN_${PRIVATE_HOST.replaceAll('.', '_')}=$PRIVATE_TOKEN`),
 }
+const OVERRIDE_LOGIN: Remedy = {
+  text: "The token of `terraform login` overrides the mirror's token in `~/.terraformrc`. Move the mirror's blocks to `~/.terraform.d/terramirror.tfrc`, or use `exec`.",
+  setups: ['exec'],
+  change: prepend('mv ~/.terraformrc ~/.terraform.d/terramirror.tfrc;'),
+}
 const APPEND: Remedy = {
   text: "Append the mirror's CLI configuration to the job's file, or use real names.",
   setups: ['names'],
-  change: prepend('cat "$(printenv TF_CLI_CONFIG_FILE || echo ~/.terraform.d/terramirror.tfrc)" >> own.tfrc;'),
+  change: prepend('cat "$(printenv TF_CLI_CONFIG_FILE || echo ~/.terraformrc)" >> own.tfrc;'),
 }
 const DROP_RULE: Remedy = { text: 'Remove your own `insteadOf` rule for that host, or use `exec`.', setups: ['exec'] }
 const USE_EXEC: Remedy = {
@@ -127,6 +132,7 @@ export const TASKS: readonly Task[] = [
     script: INIT,
     files: mirroredProvider,
     locks: mirroredProvider,
+    remedies: { host: OVERRIDE_LOGIN },
   },
   {
     title: 'a private provider from another registry',

@@ -46,7 +46,6 @@ describe('startServer', () => {
     expect(server).toMatchObject({
       url: `http://localhost:${server.port}/`,
       caFile: undefined,
-      caBundleFile: undefined,
     })
     expect(await fetchText(server.port, '/readyz')).toEqual({ status: 200, text: '{"status":"ready"}' })
   })

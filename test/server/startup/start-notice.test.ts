@@ -1,17 +1,12 @@
-import { spawnSync } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
-import { mkdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { loadConfig } from '../../../src/config/load.ts'
 import { formatStartNotice, type StartNoticeServerInfo } from '../../../src/server/startup/start-notice.ts'
-import { BASE_ENV } from '../../programs.ts'
-import { createTempDirectory } from '../store/temp-directory.ts'
 import { SAMPLE_CA_PEM } from '../ui/sample-ca.ts'
 
 const server: StartNoticeServerInfo = {
   url: 'https://localhost:8443/',
-  caBundleFile: '/data/state/tls/ca-bundle.pem',
+  caPem: SAMPLE_CA_PEM,
   caFile: '/data/state/tls/ca.pem',
   adminUrl: 'https://localhost:8444/',
 }
@@ -27,48 +22,29 @@ describe('the startup notice', () => {
     expect(text.match(/\S+\.pem/g)).toEqual(['/data/transparent/trust/ca.pem'])
   })
 
-  it.each(['bash', 'sh'])(
-    'the printed setup works when pasted into %s, even in a directory with spaces and quotes',
-    async (shell) => {
-      await using directory = await createTempDirectory()
-      const cwd = join(directory.path, `it's a "$HOME" folder`)
-      await mkdir(cwd)
-      const caBundleFile = join(cwd, 'ca-bundle.pem')
-      const text = await notice([], { caBundleFile })
-      const pasted = text.slice(text.indexOf('dir='), text.indexOf('terraform init'))
-      const script = `${pasted}\nprintf '%s\\n' "$SSL_CERT_FILE"\n`
-      const env = { ...BASE_ENV, HOME: cwd }
-      const { stdout, stderr } = spawnSync(shell, ['-eu'], { input: script, env, encoding: 'utf8' })
-      expect(stderr).toBe('')
-      expect(stdout.split('\n')).toEqual([caBundleFile, ''])
-      expect(await readFile(join(cwd, '.terraform.d/terramirror.tfrc'), 'utf8')).toBe(
-        'provider_installation {\n  network_mirror {\n    url = "https://localhost:8443/providers/"\n  }\n  direct { exclude = ["*/*/*"] }\n}\n',
-      )
-    },
-  )
+  it('fits in 15 lines, even with the notices about authentication and publicUrl', async () => {
+    const text = await notice(['auth.anonymous=refuse', 'listen.host=0.0.0.0'])
+    expect(text.trimEnd().split('\n').length).toBeLessThanOrEqual(15)
+  })
 
-  it('the notice mentions authentication only if enabled, and credentials only if required', async () => {
-    expect(await notice([])).not.toMatch(/Authentication|credentials/)
-    expect(await notice(['auth.anonymous=refuse'])).toMatch(
-      /are denied.*replace YOUR_TOKEN.*credentials "localhost:8443"/s,
-    )
+  it('the notice mentions authentication only if it is enabled', async () => {
+    expect(await notice([])).not.toContain('Authentication')
+    expect(await notice(['auth.anonymous=refuse'])).toContain('clients without a token are denied')
     const open = await notice(['auth.anonymous=public', 'policies.public.preReleases=false'])
     expect(open).toContain('clients without a token get the policy public')
-    expect(open).not.toContain('credentials')
   })
 
-  it('the notice recommends the network mirror first, then exec, and host blocks last', async () => {
-    expect(await notice([])).toMatch(/network_mirror.*\nterramirror exec --mirror .*host blocks/s)
+  it('names the CA and its SHA-256 fingerprint, and then the setup page', async () => {
+    const { fingerprint256 } = new X509Certificate(SAMPLE_CA_PEM)
+    expect(await notice([])).toMatch(new RegExp(`${server.caFile}.*${fingerprint256}.*setup page: ${server.url}`, 's'))
   })
 
-  it("the notice includes the CA's SHA-256 fingerprint", async () => {
-    expect(await notice([], { caPem: SAMPLE_CA_PEM })).toContain(new X509Certificate(SAMPLE_CA_PEM).fingerprint256)
-  })
-
-  it("the notice lists the served origins and the mirror's URL", async () => {
+  it('begins with the two lines that scripts wait for', async () => {
     const text = await notice([])
-    expect(text).toContain('registry.terraform.io, registry.opentofu.org')
-    expect(text).toContain('\nat https://localhost:8443/providers/\n')
+    expect(text.split('\n', 2)).toEqual([
+      'Terramirror serves registry.terraform.io, registry.opentofu.org',
+      'at https://localhost:8443/providers/',
+    ])
     expect(text.endsWith('\n')).toBe(true)
   })
 
@@ -106,18 +82,18 @@ describe('the startup notice', () => {
     expect(formatStartNotice(config, server)).toContain('No config.yaml or config.yml was found.\n')
   })
 
-  it('the notice omits SSL_CERT_FILE if the operator provides a certificate', async () => {
-    const text = await notice([], { caBundleFile: undefined, caFile: undefined })
-    expect(text).not.toContain('SSL_CERT_FILE')
+  it('the notice names no CA if the operator provides a certificate', async () => {
+    const text = await notice([], { caPem: undefined, caFile: undefined })
+    expect(text).not.toContain('trust')
     expect(text).not.toContain('undefined')
-    expect(text).toContain('network_mirror')
+    expect(text).toContain('setup page')
   })
 
-  it('the notice has no client configuration if TLS is off and publicUrl is not set', async () => {
-    const started = { url: 'http://localhost:8443/', caBundleFile: undefined, caFile: undefined }
+  it('the notice asks for a reverse proxy if TLS is off and publicUrl is not set', async () => {
+    const started = { url: 'http://localhost:8443/', caPem: undefined, caFile: undefined }
     const text = await notice(['listen.tls=off'], started)
     expect(text).toContain('TLS is off')
-    expect(text).not.toContain('network_mirror {')
+    expect(text).not.toContain('setup page')
   })
 
   it("a sidecar's notice says that its http URL is not for a network_mirror block", async () => {
@@ -127,8 +103,8 @@ describe('the startup notice', () => {
 
   it('the notice uses publicUrl behind a proxy that terminates TLS', async () => {
     const publicUrl = 'https://mirror.example.com/behind/'
-    const started = { url: publicUrl, caBundleFile: undefined, caFile: undefined }
+    const started = { url: publicUrl, caPem: undefined, caFile: undefined }
     const text = await notice(['listen.tls=off', `publicUrl=${publicUrl}`], started)
-    expect(text).toContain('url = "https://mirror.example.com/behind/providers/"')
+    expect(text).toContain('setup page: https://mirror.example.com/behind/')
   })
 })

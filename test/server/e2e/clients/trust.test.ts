@@ -1,11 +1,9 @@
-import { spawn } from 'node:child_process'
 import { access, mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { text } from 'node:stream/consumers'
 import { connect } from 'node:tls'
 import { describe, expect, test } from 'vitest'
-import { spawnMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import {
   createMirrorWorkspace,
   listLoggedRequests,
@@ -21,42 +19,8 @@ import {
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
 import { createTestCa, type TestCa } from '../../../fixtures/tls-fixture.ts'
-import { BASE_ENV, QUOTED_PROGRAM } from '../../../programs.ts'
-
-const WIDGET = `${REGISTRY_HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
 
 describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform and the mirror', () => {
-  test('the setup snippet that `serve` prints works in a shell that has only PATH set', async () => {
-    await using origin = await startOrigin()
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await spawnMirror({ origin })
-    await using terraform = await createWorkspace({ providers: requireWidgetProvider(), cliConfig: '' })
-
-    const snippet = extractSnippet(mirror.stdout)
-    expect(snippet).toContain('export SSL_CERT_FILE=')
-    const run = await paste(snippet, terraform.dir)
-    expect(run.code, run.output).toBe(0)
-    expect(run.output).toContain('Terraform has been successfully initialized')
-    expect(await terraform.installed()).toEqual([WIDGET])
-  })
-
-  test('the setup snippet works if the data directory has spaces and quotes in its path', async () => {
-    await using origin = await startOrigin()
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using parent = await mkdtempDisposable(join(tmpdir(), 'test-mirror-'))
-    await using mirror = await spawnMirror({ origin, directory: join(parent.path, "it's $HOME `here`") })
-    await using terraform = await createWorkspace({ providers: requireWidgetProvider(), cliConfig: '' })
-
-    const run = await paste(extractSnippet(mirror.stdout), terraform.dir)
-    expect(run.code, run.output).toBe(0)
-    expect(await terraform.installed()).toEqual([WIDGET])
-
-    const [exec = ''] = /^terramirror exec .*/m.exec(mirror.stdout) ?? []
-    const installed = `terramirror() { ${QUOTED_PROGRAM} "$@"; }`
-    const withExec = await paste(`${installed}\nrm -r .terraform\n${exec}`, terraform.dir)
-    expect(withExec).toMatchObject({ code: 0, output: expect.stringContaining('1 provider prepared') })
-  })
-
   test("a client that does not trust the mirror's CA installs nothing", async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
@@ -159,22 +123,6 @@ describe.skipIf(terraformAvailable() === undefined)('TLS trust between terraform
     await expect(access(join(mirror.dataDir, 'state', 'tls', 'ca.pem'))).rejects.toThrow('ENOENT')
   })
 })
-
-/** Extracts the shell snippet from the output of `serve`. */
-function extractSnippet(notice: string): string {
-  const [, snippet] = /paste this into a shell.*?\n\n(.*?)\n\n/s.exec(notice) ?? []
-  if (snippet === undefined) throw new Error(`no lines for a shell in: ${notice}`)
-  return snippet
-}
-
-async function paste(snippet: string, cwd: string): Promise<{ code: number; output: string }> {
-  // Without CHECKPOINT_DISABLE, the CLI checks online for a newer version.
-  const env = { ...BASE_ENV, HOME: cwd, CHECKPOINT_DISABLE: '1' }
-  const child = spawn('bash', ['-e', '-c', snippet], { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], timeout: 60_000 })
-  const code = new Promise<number>((resolve) => child.once('close', (code) => resolve(code ?? -1)))
-  const output = await Promise.all([text(child.stdout), text(child.stderr)])
-  return { code: await code, output: output.join('') }
-}
 
 async function writeCertificate(directory: string, ca: TestCa): Promise<void> {
   const { cert, key } = await ca.issue(['localhost', '127.0.0.1'])
