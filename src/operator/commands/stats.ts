@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { type FleetBucketStatistics, MirrorStatistics } from '../../admin-api/inventory.ts'
+import { pluralize } from '../../base/plural.ts'
 import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { TextTable } from '../../command-line/terminal/table.ts'
@@ -8,7 +9,7 @@ import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { createFleetCliOption, type FleetCliOption, getFleetScopeParam } from './fleet-option.ts'
 
-const EXAMPLES = ['terramirror stats', 'terramirror stats --json | jq .hitRatio']
+const EXAMPLES = ['terramirror stats', 'terramirror stats --json | jq .providerDownloads']
 
 /** `terramirror stats`: what the mirror has saved, how full it is, what is used most. */
 export function defineStatsCommand(command: Command): void {
@@ -28,7 +29,7 @@ export function defineStatsCommand(command: Command): void {
 }
 
 function formatStatistics(statistics: MirrorStatistics): string {
-  const { mode, startedAt, packages, modules, disk, answers, hitRatio, evictions, quarantine, top } = statistics
+  const { mode, startedAt, packages, modules, disk, answers, evictions, quarantine, top } = statistics
   const outcomes = Object.entries(answers).map(([outcome, count]) => `${count} ${outcome}`)
   const cached = (kind: MirrorStatistics['packages']) =>
     `${kind.count ?? 'not counted yet'}${kind.bytes === null ? '' : `, ${prettyBytes(kind.bytes)}`}`
@@ -47,7 +48,7 @@ function formatStatistics(statistics: MirrorStatistics): string {
     ['repositories', statistics.repositories && cached(statistics.repositories)],
     ['disk', formatDisk(disk)],
     ['responses', outcomes.length === 0 ? 'none yet' : outcomes.join(', ')],
-    ['hit ratio', hitRatio === null ? undefined : `${(100 * hitRatio).toFixed(1)} %`],
+    ['hit ratio', formatHitRatio(statistics)],
     ['sent to clients', prettyBytes(statistics.sentBytes)],
     ['received', `${prettyBytes(statistics.receivedBytes)} from origins`],
     ['saved', `${prettyBytes(statistics.savedBytes)} that origins did not have to send`],
@@ -56,6 +57,15 @@ function formatStatistics(statistics: MirrorStatistics): string {
     ['quarantine', `${quarantine.files} files, ${prettyBytes(quarantine.bytes)}`],
   ])
   return withTop(summary, top)
+}
+
+function formatHitRatio({ providerDownloads, hitRatio }: MirrorStatistics): string | undefined {
+  const percent = (share: number) => `${(100 * share).toFixed(1)} %`
+  if (providerDownloads === undefined)
+    return hitRatio === null ? undefined : `${percent(hitRatio)} of all responses, including metadata`
+  const { hits, misses } = providerDownloads
+  const total = hits + misses
+  return total === 0 ? undefined : `${percent(hits / total)} of ${pluralize(total, 'provider download')}`
 }
 
 function formatFleet({ indexedAt, maxSize, top, ...totals }: FleetBucketStatistics): string {

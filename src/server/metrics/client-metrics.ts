@@ -31,6 +31,7 @@ export class ServedRequestMetrics {
   readonly #seconds: Histogram<'route' | 'outcome'>
   readonly #bytes: Counter<'route'>
   readonly #originBytes: Counter
+  readonly #downloads: Counter<'outcome'>
   readonly #staleSeconds: Histogram<'route'>
   readonly #providers: ProviderMetrics | undefined
 
@@ -60,6 +61,14 @@ export class ServedRequestMetrics {
       help: 'Bytes sent to clients that origins would have sent without the mirror. An uncompressed copy counts with the size of its original.',
       registers,
     })
+    this.#downloads = new Counter({
+      name: 'terramirror_archive_downloads_total',
+      help: 'Downloads of provider archives by clients. The outcome is miss if the download needed the origin, and otherwise hit.',
+      labelNames: ['outcome'],
+      registers,
+    })
+    // Prometheus cannot compute the increase of a series that appears later, so these start at zero.
+    for (const outcome of ['hit', 'miss']) this.#downloads.inc({ outcome }, 0)
     this.#staleSeconds = new Histogram({
       name: 'terramirror_stale_answer_age_seconds',
       help: 'Age of stale responses, by route: the time since their origin last confirmed them, if known.',
@@ -79,6 +88,16 @@ export class ServedRequestMetrics {
     }
     const originBytes = sumMetricSeries(await this.#originBytes.get())
     return { answers, sentBytes: sumMetricSeries(await this.#bytes.get()), originBytes }
+  }
+
+  async providerDownloads(): Promise<{ hits: number; misses: number }> {
+    const { values } = await this.#downloads.get()
+    const read = (outcome: string) => values.find(({ labels }) => labels.outcome === outcome)?.value ?? 0
+    return { hits: read('hit'), misses: read('miss') }
+  }
+
+  countProviderDownload(outcome: 'hit' | 'miss'): void {
+    this.#downloads.inc({ outcome })
   }
 
   count(response: ResponseMetricBatch): void {

@@ -20,6 +20,7 @@ export interface MetricsOptions {
 export interface MetricTotals {
   /** Responses by cache outcome, without zeros. */
   readonly answers: Readonly<Record<string, number>>
+  readonly providerDownloads: { readonly hits: number; readonly misses: number }
   readonly sentBytes: number
   /** What origins would have sent, less what they did send. Negative if the mirror fetched more than clients used. */
   readonly savedBytes: number
@@ -63,6 +64,7 @@ export class Metrics {
     const receivedBytes = await this.upstream.receivedBytes()
     return {
       ...sent,
+      providerDownloads: await this.clients.providerDownloads(),
       receivedBytes,
       savedBytes: originBytes - receivedBytes,
       evictions: await this.storage.evictions(),

@@ -12,6 +12,7 @@ export const MOST_USED_ITEMS_LIMIT = 20
 export interface TrafficTotals {
   /** Responses by outcome, such as `hit`. Responses without an outcome are not counted. */
   readonly answers: Readonly<Record<string, number>>
+  readonly providerDownloads: { readonly hits: number; readonly misses: number }
   /** Bytes sent to clients, and received from origins. */
   readonly sentBytes: number
   readonly receivedBytes: number
@@ -65,6 +66,7 @@ export class StatisticsCollector {
       disk,
       answers: traffic.answers,
       hitRatio: hitRatio(traffic.answers),
+      providerDownloads: traffic.providerDownloads,
       sentBytes: traffic.sentBytes,
       receivedBytes: traffic.receivedBytes,
       savedBytes: Math.max(0, traffic.savedBytes),

@@ -10,6 +10,7 @@ import { ModuleVersionLister } from '../mirror/modules/module-version-lister.ts'
 import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
 import { OnlyCopyMarks, type OnlyCopyStore, OnlyCopyTracker } from '../mirror/only-copies.ts'
 import { ProviderArchiveCache } from '../mirror/providers/archive-cache.ts'
+import { ArchiveHitCounter } from '../mirror/providers/archive-hit-counter.ts'
 import { DownloadMetadataReader } from '../mirror/providers/download-metadata.ts'
 import { ParentUseReporter } from '../mirror/providers/parent-use.ts'
 import { ProviderService } from '../mirror/providers/provider-service.ts'
@@ -123,8 +124,10 @@ function createProviders(
     onlyCopies,
     fleet: fleet.releases,
   })
+  const hits = new ArchiveHitCounter((outcome) => metrics.clients.countProviderDownload(outcome))
   const archives = new ProviderArchiveCache({
     ...fetching,
+    hits,
     releases,
     fleet: fleet.archives,
     findUnsafeEntry: findZipSafetyProblem,
@@ -141,6 +144,7 @@ function createProviders(
     downloads,
     details,
     usage,
+    hits,
     parentUse: config.parent && new ParentUseReporter({ ...common, releases }),
   })
   const maxArchiveBytes = () => config.archives.maxArchiveSize

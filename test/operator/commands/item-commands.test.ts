@@ -404,13 +404,21 @@ test('terramirror stats prints the traffic saved, the disk usage and the most us
     /^disk +3\.1 GB used of 100 GB$/m,
     /^ +8 MB reserved for downloads in progress$/m,
     /^responses +90 hit, 10 miss$/m,
-    /^hit ratio +90\.0 %$/m,
     /^saved +27 GB/m,
     /^ +80 +\d+ \w+ ago +registry\.terraform\.io\/hashicorp\/aws 5\.100\.0 linux_amd64$/m,
   ]) {
     expect(stdout).toMatch(pattern)
   }
   expect(json(await run('stats', '--json'))).toEqual(SAMPLE_STATISTICS)
+})
+
+test.each([
+  ['the share of provider downloads', { hits: 1, misses: 3 }, '25.0 % of 4 provider downloads'],
+  ['left out before the first download', { hits: 0, misses: 0 }, undefined],
+  ['labeled with what an older mirror counts', undefined, '90.0 % of all responses, including metadata'],
+])('the hit ratio in terramirror stats is %s', async (_, providerDownloads, expected) => {
+  api.respondWith('GET stats', MirrorStatistics, { ...SAMPLE_STATISTICS, providerDownloads })
+  expect(/^hit ratio +(.*)/m.exec((await run('stats')).stdout)?.[1]).toBe(expected)
 })
 
 test("terramirror origins prints each origin's health, last error and next attempt", async () => {

@@ -33,7 +33,10 @@ test("an empty replica's web pages show other replicas' items, READMEs, callers 
   expect((await open('usage', idle)).text).toMatch(/acme\/widget 1\.0\.0 127\.0\.0\.1/)
   expect((await open(`search?q=${failed.headers['x-request-id']}`, idle)).text).toContain('acme/absent')
   expect((await open('caller?name=127.0.0.1', idle)).text).toMatch(/acme\/absent.*acme\/widget 1\.0\.0/)
-  expect((await open('', idle)).text).toMatch(/Cached: 1 package, 1 module.*of requests served from the cache.*Bucket/)
+  expect((await open('', idle)).text).toMatch(/Cached: 1 package, 1 module.* 0% of provider downloads.*Bucket/)
+  // The bucket is part of the cache.
+  await idle.archive('acme/widget', '1.0.0', 'linux_amd64')
+  expect((await open('', idle)).text).toContain('50% of provider downloads')
 
   for (const address of ['acme/widget', NET_MODULE])
     await requestAdmin(busy, '/refresh', { method: 'POST', body: { address } })

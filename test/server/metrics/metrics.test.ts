@@ -122,6 +122,7 @@ describe('Metrics.totals', () => {
     for (const reason of ['unused', 'orphan'] as const) subject.storage.evicted({ reason, bytes: 5 })
     expect(await subject.totals()).toEqual({
       answers: { hit: 2, miss: 1 },
+      providerDownloads: { hits: 0, misses: 0 },
       sentBytes: 40,
       savedBytes: 4,
       receivedBytes: 14,

@@ -18,6 +18,7 @@ import {
   recordArchive,
   verifyAndStoreArchive,
 } from './archive-fetch.ts'
+import type { ArchiveHitCounter } from './archive-hit-counter.ts'
 import { ArchiveRejectionCache, type ArchiveRejectionsToForget } from './archive-rejection-cache.ts'
 import {
   type DownloadByteCount,
@@ -52,6 +53,7 @@ export interface GetProviderArchiveOptions {
 export interface ProviderArchiveCacheParts extends ProviderArchiveFetchParts {
   /** Counts the downloads that clients wait for. */
   readonly clientWork?: ForegroundOriginFetchCounter
+  readonly hits?: ArchiveHitCounter
   readonly seedArchives?: SeedArchives | undefined
 }
 
@@ -254,20 +256,21 @@ export class ProviderArchiveCache {
   }
 
   /** Starts the one download of an archive, or joins it. */
-  #fetch(
-    id: PackageId,
-    { hops, cancelSignal }: RequestContext,
-  ): SingleFlightHandle<ProviderArchiveRecord, InProgressArchiveDownload> {
+  #fetch(id: PackageId, context: RequestContext): SingleFlightHandle<ProviderArchiveRecord, InProgressArchiveDownload> {
+    const { hops, cancelSignal } = context
+    const { hits } = this.#parts
+    const onOriginRequest = () => hits?.originRequested(id, context)
     const name = formatPackageId(id)
     const work = async (
       progress: InProgressArchiveDownload,
       abandoned: AbortSignal,
     ): Promise<ProviderArchiveRecord> => {
+      hits?.fetchStarted(id)
       try {
         const signal = AbortSignal.any([this.#parts.shutdown, abandoned])
         const record = await fetchAndCacheArchive(
           id,
-          { hops, progress, signal, rejections: this.#rejections },
+          { hops, progress, signal, rejections: this.#rejections, onOriginRequest },
           this.#parts,
         )
         this.#failures.delete(name)

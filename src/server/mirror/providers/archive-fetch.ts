@@ -44,6 +44,8 @@ export interface ProviderArchiveFetchRequest {
   /** Fires when no one wants the archive any more, or the mirror stops. */
   readonly signal: AbortSignal
   readonly rejections: ArchiveRejectionCache
+  /** Not called if the bytes come from the disk or from a fleet's bucket. */
+  readonly onOriginRequest: () => void
 }
 
 /**
@@ -127,12 +129,15 @@ function createMetadataContext(
 async function tryDownload(
   id: PackageId,
   published: ReleasePackage,
-  { hops, progress, signal, rejections, previous }: ProviderArchiveFetchRequest & { previous?: { error?: unknown } },
+  fetch: ProviderArchiveFetchRequest & { previous?: { error?: unknown } },
   parts: ProviderArchiveFetchParts,
 ): Promise<{ record?: ProviderArchiveRecord | undefined; error?: unknown }> {
+  const { hops, progress, signal, rejections, previous } = fetch
   const upstream = parts.upstreamFor(id.address.hostname)
-  const open = () =>
-    upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCachedError(formatPackageId(id)))
+  const open = () => {
+    fetch.onOriginRequest()
+    return upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCachedError(formatPackageId(id)))
+  }
   // Anyone can publish the digest of a private archive. Only a download shows that its bytes are public.
   const mayReuse = async () =>
     !parts.sources.isPublicOnly?.(id.address.hostname) || (await parts.fleet.wasFetched(id, published.digest, signal))

@@ -14,11 +14,17 @@ import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker
 import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
 import type { ItemCacheValidityEpoch } from '../epochs.ts'
-import { addResponseCacheCondition, type RequestContext, type ValueWithCacheOutcome } from '../request-context.ts'
+import {
+  addResponseCacheCondition,
+  type CacheOutcome,
+  type RequestContext,
+  type ValueWithCacheOutcome,
+} from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
 import { type CallerAccessView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
 import { runIfListedByParent } from '../visibility/parent-listing.ts'
 import type { GetProviderArchiveOptions, ProviderArchiveCache, ProviderArchiveInfo } from './archive-cache.ts'
+import type { ArchiveHitCounter } from './archive-hit-counter.ts'
 import type { DownloadMetadataReader, PackageDownloadMetadata } from './download-metadata.ts'
 import type { InProgressArchiveReader } from './in-progress-archive.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
@@ -72,6 +78,7 @@ export interface ProviderServiceParts {
   readonly details: ProviderVersionDescriptionCache
   readonly usage: ItemUsageObserver
   readonly sources: AllowedUpstreamSources
+  readonly hits?: ArchiveHitCounter
   readonly parentUse?: ParentUseReporter | undefined
 }
 
@@ -291,6 +298,11 @@ export class ProviderService {
     const result = await this.#ifVisible(view, id, context, () => this.#parts.archives.follow(id, context, options))
     if (!context.isProbe) this.#parts.usage.touch(formatPackageId(id))
     return result
+  }
+
+  /** Counts a client's download of a whole archive, which was opened with `outcome`, toward the hit ratio. */
+  countDownload(id: PackageId, outcome: CacheOutcome, context: RequestContext): void {
+    this.#parts.hits?.downloaded(id, outcome, context)
   }
 
   /**

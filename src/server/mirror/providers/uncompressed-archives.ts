@@ -14,7 +14,7 @@ import {
   type OpenBlobHandle,
   readBlobChunks,
 } from '../../store/blob-store.ts'
-import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
+import type { CacheOutcome, RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { CallerAccessView } from '../view.ts'
 import type { PackageHashCache } from './package-hash-cache.ts'
 import type { ProviderService } from './provider-service.ts'
@@ -32,7 +32,9 @@ export interface UncompressedArchiveCacheParts {
 /** A copy that is derived while it is read, from start to end. Its end can be read only if its `h1:` is right. */
 type StreamedCopy = BlobReader & { readonly size: number }
 
-type OpenCopy = ValueWithCacheOutcome<OpenBlobHandle | StreamedCopy> & { readonly originalSize: number }
+type OpenCopy = ValueWithCacheOutcome<OpenBlobHandle | StreamedCopy> & {
+  readonly source: { readonly size: number; readonly outcome: CacheOutcome }
+}
 
 /** Each has about 1 MB of buffers. */
 const streams = new ResourceBudget({
@@ -103,24 +105,25 @@ export class UncompressedArchiveCache {
   ): Promise<OpenCopy | undefined> {
     const name = formatPackageId(id)
     await using stack = new AsyncDisposableStack()
-    const original = stack.use((await this.#parts.providers.openArchive(view, id, context)).value)
+    const opened = await this.#parts.providers.openArchive(view, id, context)
+    const original = stack.use(opened.value)
     if (original.digest !== digest) throw noCopyError(name)
-    const originalSize = original.size
+    const source = { size: original.size, outcome: opened.outcome }
     const stored = await this.#openStored(digest)
-    if (stored !== undefined) return { value: stored, outcome: 'hit', originalSize }
+    if (stored !== undefined) return { value: stored, outcome: 'hit', source }
 
     const isNext = (this.#running.keys().next().value ?? digest) === digest
     const preparing = this.prepare(view, id)
     if (isNext) await preparing
     const rebuilt = await this.#openStored(digest)
-    if (rebuilt !== undefined) return { value: rebuilt, outcome: 'miss', originalSize }
+    if (rebuilt !== undefined) return { value: rebuilt, outcome: 'miss', source }
 
     stack.use(await streams.acquire(1, this.#parts.shutdown))
     const zip = await this.#plan(digest, name)
     if (zip === undefined) return undefined
     const chunks = stack.use(zip.bytes((start, end) => readBlobChunks(original, start, end)))
     const reader = { size: zip.size, clients: original.clients, read: readInOrder(chunks) }
-    return { value: Object.assign(stack.move(), reader), outcome: 'miss', originalSize }
+    return { value: Object.assign(stack.move(), reader), outcome: 'miss', source }
   }
 
   async #openStored(digest: Sha256): Promise<OpenBlobHandle | undefined> {

@@ -13,6 +13,9 @@ export const HourlyTraffic = z.object({
   /** Responses with a cache outcome, and how many of them needed no request of their own to an origin. */
   responses: z.number(),
   hits: z.number(),
+  /** See `MirrorStatistics.providerDownloads`. Both are 0 in hours that an older release stored. */
+  providerHits: z.number().default(0),
+  providerMisses: z.number().default(0),
   /** See `MetricTotals.savedBytes`. */
   savedBytes: z.number(),
   sentBytes: z.number(),

@@ -58,6 +58,8 @@ export class ActivityRecorder {
   #counted: Omit<HourlyTraffic, 'at'> = {
     responses: 0,
     hits: 0,
+    providerHits: 0,
+    providerMisses: 0,
     savedBytes: 0,
     sentBytes: 0,
     receivedBytes: 0,
@@ -164,12 +166,14 @@ export class ActivityRecorder {
 
   /** Takes the traffic from the metrics, so that requests do no extra work for it. */
   async #countTraffic(): Promise<void> {
-    const { answers, savedBytes, sentBytes, receivedBytes, evictions } = await this.#parts.totals()
+    const { answers, providerDownloads, savedBytes, sentBytes, receivedBytes, evictions } = await this.#parts.totals()
     const responses = Object.values(answers).reduce((sum, count) => sum + count, 0)
     const hits = (answers.hit ?? 0) + (answers.coalesced ?? 0)
     const total = {
       responses,
       hits,
+      providerHits: providerDownloads.hits,
+      providerMisses: providerDownloads.misses,
       savedBytes,
       sentBytes,
       receivedBytes,
@@ -179,8 +183,9 @@ export class ActivityRecorder {
     const hour = { ...total, at: Math.floor(this.#parts.now() / HOUR_MS) * HOUR_MS }
     for (const key of Object.keys(total) as (keyof typeof total)[]) hour[key] -= this.#counted[key]
     this.#counted = total
+    const downloads = hour.providerHits + hour.providerMisses
     // Health checks alone must not cause writes.
-    if (hour.responses || hour.receivedBytes || hour.savedBytes || hour.evictedItems)
+    if (hour.responses || downloads || hour.receivedBytes || hour.savedBytes || hour.evictedItems)
       this.#pending.add({ hours: [hour] })
   }
 }

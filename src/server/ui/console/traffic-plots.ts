@@ -18,7 +18,7 @@ export const TIME_RANGE_RADIO_GROUP: RadioGroup = { name: 'range', legend: 'Time
 
 interface Point {
   readonly label: string
-  /** Undefined without any request. */
+  /** The share of provider downloads that needed no origin. Undefined if none was counted. */
   readonly hitRate: number | undefined
   readonly savedBytes: number
 }
@@ -32,8 +32,9 @@ export function renderTrafficPlots(hours: readonly HourlyTraffic[], now: number)
       const from = start + step * stepMs
       return { label: format(from), ...measure(between(from, from + stepMs)) }
     })
-    const { hitRate, savedBytes } = measure(between(start, now + 1))
-    if (hitRate === undefined)
+    const shown = between(start, now + 1)
+    const { hitRate, savedBytes } = measure(shown)
+    if (hitRate === undefined && shown.every(({ responses }) => responses === 0))
       return html`<p class="soft" data-range="${value}">No client has requested anything in the last ${label}.</p>`
     const labels = points.map(
       (point, step) =>
@@ -41,7 +42,7 @@ export function renderTrafficPlots(hours: readonly HourlyTraffic[], now: number)
         html`<text x="${formatSvgPercent(step + 0.5, steps)}" y="150" text-anchor="middle">${point.label}</text>`,
     )
     return html`<div class="plots" data-range="${value}">
-<figure class="plot"><figcaption><strong>${formatPercent(hitRate)}</strong> of requests served from the cache in ${label}</figcaption>${hitPlot(points, labels)}</figure>
+${hitRate === undefined ? html`<p class="soft">No provider downloads were counted in the last ${label}.</p>` : hitFigure(hitRate, points, labels)}
 <figure class="plot"><figcaption><strong>${formatSizeForPage(savedBytes)}</strong> not downloaded again in ${label}</figcaption>${savedPlot(points, labels)}</figure>
 </div>`
   })
@@ -49,25 +50,28 @@ export function renderTrafficPlots(hours: readonly HourlyTraffic[], now: number)
 
 function measure(hours: readonly HourlyTraffic[]): Omit<Point, 'label'> {
   const sum = (key: keyof HourlyTraffic) => hours.reduce((total, hour) => total + hour[key], 0)
-  const responses = sum('responses')
+  const downloads = sum('providerHits') + sum('providerMisses')
   return {
-    hitRate: responses === 0 ? undefined : sum('hits') / responses,
+    hitRate: downloads === 0 ? undefined : sum('providerHits') / downloads,
     savedBytes: Math.max(0, sum('savedBytes')),
   }
 }
 
-function hitPlot(points: readonly Point[], labels: unknown): HtmlMarkup {
+/** Names the first point that has downloads, because the counts may be younger than the rest of the history. */
+function hitFigure(overall: number, points: readonly Point[], labels: unknown): HtmlMarkup {
   const rates = points.flatMap(({ hitRate }) => hitRate ?? [])
   const floor = Math.min(0.8, Math.floor(Math.min(...rates) * 5) / 5)
   const spots = points.flatMap(({ label, hitRate }, step) =>
     hitRate === undefined ? [] : { label, hitRate, x: step + 0.5, y: ((1 - hitRate) / (1 - floor)) * HEIGHT },
   )
-  return plot(
-    `Hit rate since ${points[0]?.label}: between ${formatPercent(Math.min(...rates))} and ${formatPercent(Math.max(...rates))}.`,
+  const since = spots[0]?.label
+  const chart = plot(
+    `Hit rate since ${since}: between ${formatPercent(Math.min(...rates))} and ${formatPercent(Math.max(...rates))}.`,
     [floor, (1 + floor) / 2, 1].map(formatPercent),
     html`<svg y="${TOP}" width="100%" height="${HEIGHT}" overflow="visible" viewBox="0 0 ${points.length} ${HEIGHT}" preserveAspectRatio="none"><polyline points="${spots.map(({ x, y }) => `${x},${y.toFixed(1)}`).join(' ')}"/></svg>
 ${spots.map(({ x, y, label, hitRate }) => html`<circle cx="${formatSvgPercent(x, points.length)}" cy="${(TOP + y).toFixed(1)}" r="2.5"><title>${label}: ${formatPercent(hitRate)}</title></circle>`)}${labels}`,
   )
+  return html`<figure class="plot"><figcaption><strong>${formatPercent(overall)}</strong> of provider downloads served from the cache since ${since}</figcaption>${chart}</figure>`
 }
 
 function savedPlot(points: readonly Point[], labels: unknown): HtmlMarkup {

@@ -12,7 +12,14 @@ function create(traffic: Partial<TrafficTotals> = {}) {
     startedAt: Date.parse(FIXTURE_TIMESTAMP),
     inventory: cache.inventory,
     usage: { top: (count) => [{ name: 'a', hits: count, lastUsedAt: Date.parse(FIXTURE_TIMESTAMP) }] },
-    traffic: async () => ({ answers: {}, sentBytes: 0, receivedBytes: 0, savedBytes: 0, ...traffic }),
+    traffic: async () => ({
+      answers: {},
+      providerDownloads: { hits: 0, misses: 0 },
+      sentBytes: 0,
+      receivedBytes: 0,
+      savedBytes: 0,
+      ...traffic,
+    }),
     space: async () => space,
     quarantine: async () => ({ files: 1, bytes: 7 }),
   })

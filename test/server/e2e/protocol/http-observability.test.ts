@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { formatSizeForPage } from '../../../../src/server/ui/status-line.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../../../../src/terraform/protocol/diagnostic-request.ts'
 import { readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
 import { GitTestbed } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -51,6 +52,35 @@ function valueIn(metrics: string, series: string): number {
   return Number(line?.slice(series.length + 1) ?? 0)
 }
 
+describe('the hit ratio', () => {
+  const archive = `/providers/${HOST}/acme/widget/1.0.0/linux_amd64/archive.zip`
+  const downloads = async (mirror: TestMirror) => (await requestAdmin(mirror, '/stats')).json.providerDownloads
+
+  test.each([
+    ['a HEAD request', archive, { method: 'HEAD' }],
+    ['a range request', archive, { headers: { range: 'bytes=0-0' } }],
+    ['a request for hashes', `/v1/providers/${HOST}/acme/widget/1.0.0/hashes/linux_amd64`, {}],
+  ])('the first download is a miss, even if %s has fetched the archive', async (_, path, options) => {
+    await using mirror = await startMirror({ origin })
+    await mirror.request(path, options)
+    await expect.poll(async () => (await requestAdmin(mirror, '/stats')).json.packages.count).toBe(1)
+    await mirror.request(archive)
+    expect(await downloads(mirror)).toEqual({ hits: 0, misses: 1 })
+    await mirror.request(path, options)
+    await mirror.request(archive, { headers: { [DIAGNOSTIC_REQUEST_HEADER]: '1' } })
+    await mirror.request(archive)
+    await mirror.request(archive, { headers: { range: 'bytes=0-' } })
+    expect(await downloads(mirror)).toEqual({ hits: 2, misses: 1 })
+  })
+
+  test('every client that waits for the origin is a miss', async () => {
+    await using mirror = await startMirror({ origin })
+    const responses = await Promise.all([1, 2, 3].map(() => mirror.request(archive)))
+    const hits = responses.filter(({ headers }) => headers['terramirror-cache'] === 'hit').length
+    expect(await downloads(mirror)).toEqual({ hits, misses: 3 - hits })
+  })
+})
+
 describe('saved traffic', () => {
   const equivalent = async (mirror: TestMirror) =>
     valueIn(await mirror.metrics(), 'terramirror_upstream_equivalent_bytes_total')
@@ -89,6 +119,7 @@ describe('saved traffic', () => {
     const { savedBytes, receivedBytes } = (await requestAdmin(mirror, '/stats')).json
     expect([savedBytes, Math.round(savedBytes / 500_000)]).toEqual([sent - receivedBytes, 2])
     expect((await browser.open('')).text).toContain(`${formatSizeForPage(savedBytes)} not downloaded again`)
+    expect((await browser.open('')).text).toContain('100% of provider downloads')
   })
 
   test.runIf(hasPrograms('git'))('a clone counts with its pack', async () => {

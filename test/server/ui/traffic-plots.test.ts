@@ -1,0 +1,24 @@
+import { expect, test } from 'vitest'
+import {
+  HOUR_MS,
+  storedActivitySchema,
+  upgradeStoredActivity,
+} from '../../../src/server/operations/activity/activity-history.ts'
+import { renderTrafficPlots } from '../../../src/server/ui/console/traffic-plots.ts'
+import { formatMonthAndDay } from '../../../src/server/ui/format.ts'
+
+const NOW = 10 * 24 * HOUR_MS
+const OLD_HOUR = { at: 0, responses: 7, hits: 4, sentBytes: 9, receivedBytes: 2, evictedItems: 0, evictedBytes: 0 }
+
+function renderMonth(...hours: object[]): string {
+  const history = upgradeStoredActivity(storedActivitySchema.parse({ hours, rejections: [], fetches: [] }))
+  return String(renderTrafficPlots(history.hours, NOW)[0]).replaceAll(/<.*?>/g, '')
+}
+
+test("an older release's hours show their saved bytes, and have no part in the hit ratio", () => {
+  expect(renderMonth(OLD_HOUR)).toContain('not downloaded again')
+  expect(renderMonth(OLD_HOUR)).not.toContain('%')
+  expect(renderMonth(OLD_HOUR, { ...OLD_HOUR, at: NOW, providerHits: 1, providerMisses: 3 })).toContain(
+    `25% of provider downloads served from the cache since ${formatMonthAndDay(NOW)}`,
+  )
+})
