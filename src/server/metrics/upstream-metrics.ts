@@ -64,7 +64,7 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
     })
     this.#failing = new Gauge({
       name: 'terramirror_origin_failing',
-      help: '1 if the last request to a configured origin failed or hit its rate limit, or if a cached repository of a git host cannot be updated; otherwise 0. The label is the name that "terramirror origins" shows.',
+      help: '1 if the last request to a configured origin failed or hit its rate limit, or if a git host rejects the configured token or one of its cached repositories cannot be updated; otherwise 0. The label is the name that "terramirror origins" shows.',
       labelNames: ['origin'],
       registers,
     })

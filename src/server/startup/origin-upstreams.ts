@@ -226,7 +226,11 @@ export class OriginUpstreamPool implements AsyncDisposable {
     const url = new URL(settings.url ?? `https://${host}/`)
     const authority = url.protocol === 'ssh:' ? `${url.hostname}:${url.port || 22}` : url.host
     const options = this.clients.optionsFor(authority as Hostname, { ...settings, allowHttp: false, allowedHosts: [] })
-    const fetcher = createOriginGitFetcher(options, { workspaces, limits: getModuleSizeLimits(config) })
+    const fetcher = createOriginGitFetcher(options, {
+      onLoginRejected: (error) => this.#parts.originHealth.gitLoginRejected(host, error),
+      workspaces,
+      limits: getModuleSizeLimits(config),
+    })
     this.#gitFetchers.set(host, fetcher)
     return fetcher
   }

@@ -7,13 +7,14 @@ const HANGING_MS = 4_500
 /** How long a failed or late list says something about the next one. */
 const FAILING_MS = 60_000
 const MAX_LISTED_REPOSITORIES = 100
+const WHOLE_ORIGIN = ''
 
 type Failure = NonNullable<OriginState['lastError']>
 
 /** The health of one origin. */
 export class OriginHealthRecord {
   readonly #now: () => number
-  /** Oldest first. A git host has one for each cached repository that fails. Other origins use only the key ''. */
+  /** Oldest first. The key is a cached repository of a git host, or `WHOLE_ORIGIN`. */
   readonly #failures = new Map<string, Failure>()
   #lastResponseAt: number | undefined
   #lastError: OriginState['lastError'] = null
@@ -27,13 +28,14 @@ export class OriginHealthRecord {
     this.#now = now
   }
 
-  responded(repository = ''): void {
+  responded(repository = WHOLE_ORIGIN): void {
+    this.forget(WHOLE_ORIGIN)
     this.forget(repository)
     this.#lastResponseAt = this.#now()
     this.#postponedUntil = 0
   }
 
-  failed(error: MirrorError, repository = ''): void {
+  failed(error: MirrorError, repository = WHOLE_ORIGIN): void {
     const at = this.#now()
     this.#lastError = { at: toIsoTime(at), error: error.message, code: error.code }
     this.forget(repository)
@@ -84,8 +86,9 @@ export class OriginHealthRecord {
   }
 
   listFailingRepositories(): NonNullable<OriginState['failingRepositories']> {
-    const newest = [...this.#failures].slice(-MAX_LISTED_REPOSITORIES).reverse()
-    return { count: this.#failures.size, items: newest.map(([name, failure]) => ({ name, ...failure })) }
+    const failing = [...this.#failures].filter(([name]) => name !== WHOLE_ORIGIN)
+    const newest = failing.slice(-MAX_LISTED_REPOSITORIES).reverse()
+    return { count: failing.length, items: newest.map(([name, failure]) => ({ name, ...failure })) }
   }
 }
 

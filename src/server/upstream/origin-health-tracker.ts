@@ -104,6 +104,12 @@ export class OriginHealthTracker implements RepositoryHealthRecorder {
     } else if (isRejectedByParent(error)) this.#findParent(address.host)?.responded()
   }
 
+  /** The host fails until any of its repositories is fetched. */
+  gitLoginRejected(host: string, error: MirrorError): void {
+    // A sidecar's login is for its parent, which `repositoryFailed` covers.
+    if (this.#findParent(host) === undefined) this.#get(`git::${host}`).failed(error)
+  }
+
   repositoryRemoved(address: RepositoryAddress): void {
     this.#records.get(`git::${address.host}`)?.forget(formatRepositoryAddress(address))
   }

@@ -5,6 +5,8 @@ import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import { GitFailed } from './git-command.ts'
 
 const URLS = /\b[a-z+]+:\/\/\S+?(?=(?:':?)?(?:\s|$))/gi
+/** A URL with its quotes and its preposition, so that a sentence is whole without it. */
+const URL_PHRASES = new RegExp(`(?: (?:for|from|to|at))? ?'?${URLS.source}'?`, 'gi')
 
 export const GIT_DISK_FULL_PATTERN = /no space left on device|disk quota exceeded|out of diskspace/i
 
@@ -102,6 +104,13 @@ export function findHostRequiringLogin(error: unknown): URL | undefined {
   return (url && URL.parse(url)) || undefined
 }
 
+/** Whether git failed with status 401, which unlike 403 says that the host does not know the login. */
+export function isGitUnauthorized(error: unknown): boolean {
+  if (!(error instanceof GitFailed)) return false
+  const stderr = withoutNames(error.stderr)
+  return NO_LOGIN.test(stderr) || /^fatal: authentication failed|error: 401/im.test(stderr)
+}
+
 /** Whether git failed because a host, or our own proxy, denied access. */
 export function isGitAccessDenied(error: unknown): boolean {
   return (
@@ -142,7 +151,7 @@ function statusError(
 
 /** Git's CA file is a temporary copy, so its path would mislead. */
 function tlsReason(gitMessage: string): string {
-  return gitMessage.replace(/^fatal: unable to access '.*?': /, '').replace(/\.? \(?CAfile: .*/, '')
+  return gitMessage.replace(/\.? \(?CAfile: .*/, '')
 }
 
 /** Removes names that others chose, because a repository may be called `certificate-not-found`. */
@@ -159,7 +168,8 @@ export function summarizeGitStderr(stderr: string): string {
   const lines = stderr.split('\n').flatMap((line) => (/^(?:\w+:)?[\s=*-]*$/.test(line) ? [] : line.trim()))
   const line = lines.find((text) => /^(?:fatal|error|remote|ssh(?!-keygen)|host key|.*denied)/i.test(text)) ?? lines[0]
   return redactSecrets(line ?? 'git gave no reason', '(redacted)')
-    .replaceAll(URLS, '(URL)')
+    .replace(/^fatal: unable to access '.*?': /, '')
+    .replaceAll(URL_PHRASES, '')
     .replaceAll(/[^\x20-\x7e]/g, '?')
     .slice(0, 200)
 }

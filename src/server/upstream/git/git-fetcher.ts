@@ -1,3 +1,4 @@
+import type { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { parseHostPort } from '../../../base/net/host-port.ts'
 import type {
@@ -37,6 +38,8 @@ export interface GitFetcherOptions {
   /** How many times a failed fetch is retried. */
   readonly retries: number
   readonly observer: UpstreamMetricsObserver
+  /** Called if `connect` fails, and the host does not accept the configured login at all. */
+  readonly onLoginRejected?: (error: MirrorError) => void
   readonly log: Log
   /** For tests: allows `git::file`. */
   readonly allowFile?: boolean
@@ -50,6 +53,7 @@ export class GitFetcher {
   readonly #options: GitFetcherOptions
   readonly #rateLimits: HostRateLimitTracker
   readonly #acceptedAuthHeaders = new Map<string, string>()
+  readonly #readableUrls = new Map<string, URL>()
   readonly #publicCommits = new PublicCommitFetcher()
 
   constructor(options: GitFetcherOptions) {
@@ -137,6 +141,8 @@ export class GitFetcher {
       withheld,
       publicCommits: this.#publicCommits,
       acceptedAuthHeaders: this.#acceptedAuthHeaders,
+      readableUrls: this.#readableUrls,
+      onLoginRejected: this.#options.onLoginRejected,
       rateLimits: this.#rateLimits,
       opened,
       signal,

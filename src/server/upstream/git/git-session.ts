@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatBasicAuthHeader } from '../../../base/net/basic-auth.ts'
 import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
@@ -14,7 +14,7 @@ import {
 import { findWithheldNote, type WithheldCredentials } from '../credentials.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
 import type { HostRateLimitTracker, RateLimit } from '../rate-limit-tracker.ts'
-import { AttemptFailed } from '../upstream-errors.ts'
+import { AttemptFailed, toUpstreamErrorFields } from '../upstream-errors.ts'
 import { type GitCommandOptions, type GitEnvironment, getBareRepositoryCwdAndEnv, runGit } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import type { GitEgressProxy } from './git-egress-proxy.ts'
@@ -24,6 +24,7 @@ import {
   isAnonymousLimitMessage,
   isGitAccessDenied,
   isGitNotFoundError,
+  isGitUnauthorized,
   translateGitError,
 } from './git-failure.ts'
 import { type CommitFetchParts, type FetchedCommit, fetchCommitIntoNewRepository } from './git-fetch.ts'
@@ -46,6 +47,9 @@ export interface GitFetchSessionParts {
   readonly publicCommits: PublicCommitFetcher
   /** The `Authorization` header that each host accepted last. Sessions share and update it. */
   readonly acceptedAuthHeaders: Map<string, string>
+  /** The repository at each host that `connect` read last. Sessions share and update it. */
+  readonly readableUrls: Map<string, URL>
+  readonly onLoginRejected: ((error: MirrorError) => void) | undefined
   readonly rateLimits: HostRateLimitTracker
   /** Collects what the session opens. The caller closes it after the session. */
   readonly opened: AsyncDisposableStack
@@ -121,8 +125,22 @@ export class GitFetchSession {
 
   /** Runs work with a git that can connect to the host of a source, in the directory of this session. */
   async connect<T>(source: GitModuleSource, work: (git: GitCommandRunner) => Promise<T>): Promise<T> {
-    const { workspace, signal } = this.#parts
-    return await this.#withAccess(source, (env) => work(createGitCommandRunner(workspace.path, env, signal)))
+    const { workspace, readableUrls, onLoginRejected, signal } = this.#parts
+    const failures: unknown[] = []
+    const attempt = (env: GitEnvironment): Promise<T> =>
+      work(createGitCommandRunner(workspace.path, env, signal)).catch((error: unknown) => {
+        failures.push(error)
+        throw error
+      })
+    try {
+      const result = await this.#withAccess(source, attempt)
+      readableUrls.set(source.url.host, source.url)
+      return result
+    } catch (error) {
+      if (onLoginRejected && (await this.#isLoginRejected(source, failures)))
+        onLoginRejected(loginRejectedError(source.url))
+      throw error
+    }
   }
 
   /** The entries of a source and of its submodules, with `prefix` before their paths. */
@@ -205,6 +223,26 @@ export class GitFetchSession {
     }
   }
 
+  /**
+   * True if every form of the login got a 401. `failures` are those of the attempts of `#withAccess`, in order. Some
+   * hosts also return 401 for a repository that does not exist, so one that was readable before has the last word.
+   */
+  async #isLoginRejected(source: GitModuleSource, failures: readonly unknown[]): Promise<boolean> {
+    const { workspace, proxy, env, acceptedAuthHeaders, readableUrls, signal } = this.#parts
+    const { host, href } = source.url
+    const forms = this.#listLogins(source)
+    const authorization = forms.find((form) => form === acceptedAuthHeaders.get(host)) ?? forms[0]
+    if (authorization === undefined) return false
+    if (!forms.every((_, index) => isGitUnauthorized(failures[index]))) return false
+    const url = readableUrls.get(host)
+    if (url === undefined || url.href === href) return true
+    const access = await withPreemptiveGitAuth(env, { url, authorization, proxy, directory: workspace.path })
+    return await listRefsWithoutPost(url, { cwd: workspace.path, env: access, signal }).then(
+      () => false,
+      isGitUnauthorized,
+    )
+  }
+
   /** GitHub's limit can be a 401, as for a private repository. Only a public one still lists its refs. */
   async #findAnonymousLimitStatus(url: URL, error: unknown): Promise<number | undefined> {
     if (isAnonymousLimitMessage(error)) return findGitRateLimitStatus(error)
@@ -239,6 +277,12 @@ function explainWithheld(failure: MirrorError, url: URL, withheld: WithheldCrede
       ? `${withheld.setting} is false, and ${denial}; change that setting only if this origin's authors may read your repositories`
       : `${denial}, unless a firewall blocks ${url.host}`
   } else if (failure.is('UPSTREAM_STATUS', 'UPSTREAM_INVALID')) failure.message += findWithheldNote(withheld, url) ?? ''
+}
+
+function loginRejectedError(url: URL): MirrorError {
+  const fields = toUpstreamErrorFields(url)
+  const message = `the host rejected the mirror's credentials with status 401; check hosts.${fields.host} in the configuration`
+  return new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: 401 })
 }
 
 function isTransient(error: unknown): error is MirrorError {

@@ -6,7 +6,7 @@ import type { OriginClientOptions } from '../origin-client.ts'
 import { createOutboundUrlGuard } from '../outbound-url-guard.ts'
 import { createTlsTrustStore } from '../tls-trust-store.ts'
 
-export type OriginGitFetcherOptions = Pick<GitFetcherOptions, 'workspaces' | 'limits' | 'allowFile'>
+export type OriginGitFetcherOptions = Pick<GitFetcherOptions, 'workspaces' | 'limits' | 'allowFile' | 'onLoginRejected'>
 
 /** The fetcher for the repositories that an origin points to. It follows the rules of the origin's other requests. */
 export function createOriginGitFetcher(client: OriginClientOptions, git: OriginGitFetcherOptions): GitFetcher {

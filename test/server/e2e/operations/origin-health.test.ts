@@ -13,6 +13,7 @@ import { signInToConsole } from '../../ui/console-client.ts'
 const NETWORK_MIRROR = 'other.example.test'
 const GIT_HOST = `git::${HOST}`
 const ALL_CLEAR = 'Nothing needs attention'
+const WITH_TOKEN = { hosts: { [HOST]: { caFile: './origin-ca.pem', token: 'a-token' } } }
 const VERSIONS = `/providers/${HOST}/acme/widget/index.json`
 const refsOf = (name: string) => `/git/${HOST}/git/acme/${name}.git/info/refs?service=git-upload-pack`
 
@@ -126,8 +127,37 @@ describe.runIf(hasPrograms('git'))('the health of origins', () => {
     await expectFailing(mirror, [])
   })
 
+  test('a host that rejects the token fails once, until any fetch there succeeds', async () => {
+    const mirror = await start(WITH_TOKEN)
+    for (const when of ['from the start', 'after it was accepted']) {
+      {
+        using _rejected = testbed.origin.fault({ kind: 'git' }, { status: 401 })
+        await use(mirror, refsOf('dns'), refsOf('other'))
+        expect(await expectFailing(mirror, [GIT_HOST]), when).toContain(`Git host ${HOST} is failing`)
+      }
+      await use(mirror, refsOf('net'))
+      await expectFailing(mirror, [])
+    }
+  })
+
+  test.each([
+    ['a 401 without a token', {}, 401, 401],
+    ['a 403', WITH_TOKEN, 403, 403],
+    ['a 403 to the only form of the token that the host knows', WITH_TOKEN, 401, 403],
+  ])('an uncached repository raises no alert after %s', async (_, config, status, bearerStatus) => {
+    const mirror = await start(config)
+    const isBearer = (authorization: unknown) => String(authorization).startsWith('Bearer')
+    testbed.origin.fault(
+      { kind: 'git', when: ({ headers }) => isBearer(headers.authorization) },
+      { status: bearerStatus },
+    )
+    testbed.origin.fault({ kind: 'git', when: ({ headers }) => !isBearer(headers.authorization) }, { status })
+    await use(mirror, refsOf('missing'))
+    expect(await expectFailing(mirror, [])).toContain('UPSTREAM_STATUS')
+  })
+
   test('a mistyped repository or program version raises no alert', async () => {
-    const mirror = await start()
+    const mirror = await start(WITH_TOKEN)
     await use(mirror, refsOf('net'))
     using _private = testbed.origin.fault({ kind: 'git', when: ({ url }) => url.includes('nte') }, { status: 401 })
     await use(mirror, refsOf('nte'), refsOf('missing'), `${RELEASE_SITE_PATHS.terraform}9.9.9/`)

@@ -22,6 +22,11 @@ test.each([
   expect(summarizeGitStderr(stderr + NO_REMOTE)).toBe(line)
 })
 
-test("a quoted URL in git's stderr is redacted", () => {
-  expect(summarizeGitStderr(STDERR)).toContain("access '(URL)': server")
+test.each([
+  ["fatal: unable to access 'https://git.test/a?secret': Empty reply from server", 'Empty reply from server'],
+  ["fatal: Authentication failed for 'https://git.test/a?secret'", 'fatal: Authentication failed'],
+  ["fatal: repository 'https://git.test/a?secret' not found", 'fatal: repository not found'],
+  ['remote: Sign in at https://git.test/sso?secret first', 'remote: Sign in first'],
+])('errors quote "%s" without its URL or a placeholder', (stderr, line) => {
+  expect(summarizeGitStderr(stderr)).toBe(line)
 })
