@@ -2,12 +2,13 @@ import { html } from 'hono/html'
 import { renderShortDigest } from '../catalog/address-facts.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatAsSentence, formatDate, formatTimeOfDay } from '../format.ts'
+import { rewordForOperator } from './operator-wording.ts'
 
 const PARTS = /(`[^`]+`|\b[0-9a-f]{64}\b|(?<!::|repository )https?:\/\/[^\s/]+\/\S*[^\s.,;:)]|\d{4}-\d\d-\d\dT[\d:.]+Z)/
 
 /** Makes a log message easier to read. URLs and digests are shortened, with the full value in a tooltip. */
 export function renderLogMessageAsHtml(text: string): HtmlMarkup {
-  const parts = formatAsSentence(text).split(PARTS)
+  const parts = formatAsSentence(rewordForOperator(text)).split(PARTS)
   return html`${parts.map((part, index) => (index % 2 === 0 ? part : shorten(part)))}`
 }
 
