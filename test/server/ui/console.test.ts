@@ -413,7 +413,7 @@ describe('the activity history', () => {
     await mirror.restart()
     expect(await usage('caller=blue')).toEqual(['4.1.0 blue'])
     expect((await (await signInToConsole(mirror, getTestToken('oncall'))).open('')).text).toMatch(
-      /SIGNATURE_INVALID.*\d+% of provider downloads served from the cache/,
+      /SIGNATURE_INVALID.*\d+% of provider downloads were cache hits/,
     )
   })
 

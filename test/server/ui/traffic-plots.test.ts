@@ -19,6 +19,6 @@ test("an older release's hours show their saved bytes, and have no part in the h
   expect(renderMonth(OLD_HOUR)).toContain('not downloaded again')
   expect(renderMonth(OLD_HOUR)).not.toContain('%')
   expect(renderMonth(OLD_HOUR, { ...OLD_HOUR, at: NOW, providerHits: 1, providerMisses: 3 })).toContain(
-    `25% of provider downloads served from the cache since ${formatMonthAndDay(NOW)}`,
+    `25% of provider downloads were cache hits since ${formatMonthAndDay(NOW)}`,
   )
 })

@@ -35,7 +35,7 @@ export function renderTrafficPlots(hours: readonly HourlyTraffic[], now: number)
     const shown = between(start, now + 1)
     const { hitRate, savedBytes } = measure(shown)
     if (hitRate === undefined && shown.every(({ responses }) => responses === 0))
-      return html`<p class="soft" data-range="${value}">No client has requested anything in the last ${label}.</p>`
+      return html`<p class="soft" data-range="${value}">Nothing was served to clients in the last ${label}.</p>`
     const labels = points.map(
       (point, step) =>
         step % labelEvery === 2 &&
@@ -71,7 +71,7 @@ function hitFigure(overall: number, points: readonly Point[], labels: unknown): 
     html`<svg y="${TOP}" width="100%" height="${HEIGHT}" overflow="visible" viewBox="0 0 ${points.length} ${HEIGHT}" preserveAspectRatio="none"><polyline points="${spots.map(({ x, y }) => `${x},${y.toFixed(1)}`).join(' ')}"/></svg>
 ${spots.map(({ x, y, label, hitRate }) => html`<circle cx="${formatSvgPercent(x, points.length)}" cy="${(TOP + y).toFixed(1)}" r="2.5"><title>${label}: ${formatPercent(hitRate)}</title></circle>`)}${labels}`,
   )
-  return html`<figure class="plot"><figcaption><strong>${formatPercent(overall)}</strong> of provider downloads served from the cache since ${since}</figcaption>${chart}</figure>`
+  return html`<figure class="plot"><figcaption><strong>${formatPercent(overall)}</strong> of provider downloads were cache hits since ${since}</figcaption>${chart}</figure>`
 }
 
 function savedPlot(points: readonly Point[], labels: unknown): HtmlMarkup {

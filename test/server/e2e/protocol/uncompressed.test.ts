@@ -75,6 +75,16 @@ const purge = (mirror: TestMirror) =>
 const outcomeOf = async (mirror: TestMirror, version: string) =>
   (await mirror.archive('acme/widget', version, PLATFORM)).headers['terramirror-cache']
 
+test('the download of a copy is a hit only if its original was cached', async () => {
+  await using mirror = await start()
+  const { path } = await use(mirror)
+  await mirror.request(path, { method: 'HEAD' })
+  await mirror.request(path)
+  await purge(mirror)
+  await mirror.request(path)
+  expect((await requestAdmin(mirror, '/stats')).json.providerDownloads).toEqual({ hits: 1, misses: 2 })
+})
+
 test.each(sampleClients())(
   '$product installs the same files from an uncompressed copy, if the lock file has the h1 hash',
   async ({ program }) => {
