@@ -68,6 +68,7 @@ export function createPublicPages(
         origins: origins().filter(({ host }) => request.view.allowsOrigin(host as Hostname)),
         caPem: () => identity?.caPem?.(),
         identities: config.auth && identitiesShownTo(request, config.auth),
+        hasLogin: config.auth?.login !== undefined,
         gitHosts: createCallerAccessProfile(config, request.view).git,
         servesInstaller: config.installer.enabled,
         manual: manual.pages,

@@ -3,7 +3,7 @@ import type { HtmlMarkup } from './code-block.ts'
 
 /** Radio buttons that select which parts of the page are shown. Works without JavaScript. */
 export interface RadioGroup {
-  /** Name of the radio buttons, and of the attribute `data-NAME` of the parts. */
+  /** Name of the radio buttons, and of the attribute `data-NAME`, in which a part lists the values that show it. */
   readonly name: string
   readonly legend: string
   /** The first one is selected initially. */
@@ -24,7 +24,7 @@ export function renderRadioGroup({ name, legend, options }: RadioGroup): HtmlMar
 export function buildRadioGroupCss(groups: readonly RadioGroup[]): string {
   const rules = groups.flatMap(({ name, options }) =>
     options.map(
-      ({ value }) => `body:has(#${name}-${value}:checked) [data-${name}]:not([data-${name}="${value}"]){display:none}`,
+      ({ value }) => `body:has(#${name}-${value}:checked) [data-${name}]:not([data-${name}~="${value}"]){display:none}`,
     ),
   )
   return `@supports selector(:has(*)){${rules.join('')}}`

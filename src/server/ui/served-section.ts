@@ -1,5 +1,7 @@
 import { html } from 'hono/html'
 import type { HtmlMarkup } from './code-block.ts'
+import { renderSection } from './elements.ts'
+import { renderDetails } from './setup-steps.ts'
 
 /** An origin registry, and what is verified of its providers. */
 export interface SetupPageOrigin {
@@ -15,24 +17,17 @@ const RULES: Readonly<Record<SetupPageOrigin['signatures'], string>> = {
 
 /** The registries that this mirror serves. */
 export function renderServedRegistriesSection(origins: readonly SetupPageOrigin[]): HtmlMarkup {
-  return html`<section aria-labelledby="served">
-<h2 id="served">Served registries</h2>
-<div class="content">
-<p>This mirror serves providers and modules from these hosts. It returns “not found” for all others.</p>
+  const content = html`<p>This mirror serves providers and modules from these hosts. It returns “not found” for all others.</p>
 <ul class="origins">${origins.map(
     ({ host, signatures }) => html`<li><code>${host}</code> <span>${RULES[signatures]}</span></li>`,
-  )}</ul>
-</div>
-</section>`
+  )}</ul>`
+  return renderDetails('Served registries', content)
 }
 
 /** For a visitor from whom policies hide every registry. */
 export function renderNoRegistriesSection({ canSignIn }: { canSignIn: boolean }): HtmlMarkup {
   const advice = canSignIn
-    ? 'Sign in with any user name, and your token as the password.'
+    ? 'Sign in at the top of this page. To use a token, enter it as the password, with any user name.'
     : 'Ask the people who run this mirror for access.'
-  return html`<section aria-labelledby="served">
-<h2 id="served">Served registries</h2>
-<div class="content"><p>No registry is available to you. ${advice}</p></div>
-</section>`
+  return renderSection('Served registries', undefined, html`<p>No registry is available to you. ${advice}</p>`)
 }

@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto'
 import { html } from 'hono/html'
 import type { MirroredGitHosts } from '../../terraform/protocol/git-rules.ts'
 import type { HtmlPageResponse, PageVisitor } from '../http/routes/page-routes.ts'
@@ -5,27 +6,23 @@ import {
   CI_CREDENTIALS_RADIO_GROUP,
   CI_SYSTEM_RADIO_GROUP,
   type CiSetupOptions,
-  renderAnonymousCiSection,
-  renderAuthenticatedCiSection,
+  renderCiSection,
 } from './ci-section.ts'
-import {
-  renderHostBlocksSection,
-  renderNetworkMirrorSection,
-  SETUP_VARIANT_RADIO_GROUP,
-  TERRAFORM_CLI_RADIO_GROUP,
-} from './client-section.ts'
+import { renderClientConfigurationSteps } from './client-steps.ts'
 import type { HtmlMarkup } from './code-block.ts'
-import { renderExecSetupSection } from './exec-section.ts'
-import { renderRequestFlowDiagram } from './flow-diagram.ts'
+import { renderPageHeading, renderSection } from './elements.ts'
+import { renderExecSteps } from './exec-steps.ts'
 import { renderGitSetupSection } from './git-section.ts'
 import { renderPageLayout } from './layout.ts'
 import { renderInstallProgramsSection } from './programs-section.ts'
 import { renderPublicHeader } from './public-layout.ts'
 import { buildRadioGroupCss } from './radio-group.ts'
 import { renderNoRegistriesSection, renderServedRegistriesSection, type SetupPageOrigin } from './served-section.ts'
+import { renderSetupChoice, SETUP_RADIO_GROUP, TERRAFORM_CLI_RADIO_GROUP } from './setup-steps.ts'
 import { SETUP_PAGE_CSS } from './setup-style.ts'
+import { renderSidecarSteps } from './sidecar-steps.ts'
 import { type CacheSizeTotals, describeWhatSealedMirrorServes, type MirrorServingMode } from './status-line.ts'
-import { OPERATING_SYSTEM_RADIO_GROUP, renderTrustCaSection } from './trust-section.ts'
+import { OPERATING_SYSTEM_RADIO_GROUP, renderTrustSteps } from './trust-steps.ts'
 
 /** What the page says about the mirror. */
 export interface SetupPageMirrorInfo extends MirrorServingMode {
@@ -37,6 +34,8 @@ export interface SetupPageMirrorInfo extends MirrorServingMode {
   readonly caPem: () => string | undefined
   /** The JWTs that the mirror accepts. */
   readonly identities?: CiSetupOptions['identities'] | undefined
+  /** The mirror has single sign-on. */
+  readonly hasLogin?: boolean
   readonly hasRepositories?: boolean
   readonly servesInstaller?: boolean
   /** The programs that the visitor may use. */
@@ -61,7 +60,7 @@ const OWN_STYLE =
   SETUP_PAGE_CSS +
   buildRadioGroupCss([
     TERRAFORM_CLI_RADIO_GROUP,
-    SETUP_VARIANT_RADIO_GROUP,
+    SETUP_RADIO_GROUP,
     OPERATING_SYSTEM_RADIO_GROUP,
     CI_SYSTEM_RADIO_GROUP,
     CI_CREDENTIALS_RADIO_GROUP,
@@ -77,7 +76,7 @@ export function createSetupPageRenderer(mirror: SetupPageMirrorInfo): (request: 
       header: renderPublicHeader({ ...mirror, root: baseUrl.href, auth }, 'Set up'),
       main: html`${wrongPath === undefined ? '' : wrongPathNotice(wrongPath)}
 ${baseUrl.protocol === 'https:' ? '' : plainHttpNotice()}
-${introduction(mirror, baseUrl)}
+${introduction(mirror)}
 ${sections(mirror, request)}`,
       footer: footer(mirror, request),
     })
@@ -85,57 +84,47 @@ ${sections(mirror, request)}`,
 }
 
 function sections(mirror: SetupPageMirrorInfo, { baseUrl, auth }: SetupPageRequest): HtmlMarkup {
-  const { identities = [] } = mirror
+  const { identities = [], gitHosts = {}, programs = [], hasLogin = false } = mirror
   const caPem = mirror.caPem()
-  const trust = caPem === undefined ? externalCaSection(baseUrl) : renderTrustCaSection(baseUrl, caPem)
+  const caFingerprint = caPem && new X509Certificate(caPem).fingerprint256
   const withToken = auth?.caller !== undefined
+  const setup = { baseUrl, caFingerprint, withToken, withLogin: withToken && hasLogin }
+  const trust = renderTrustSteps(setup)
   const origins = mirror.origins.map(({ host }) => host)
   if (origins.length === 0)
-    return html`${renderNoRegistriesSection({ canSignIn: auth !== undefined && !withToken })}${trust}`
-  const jobs = { baseUrl: baseUrl.href, origins, identities, hasPrivateCa: caPem !== undefined }
-  const setup = { baseUrl, withToken, caPem }
-  return html`${renderNetworkMirrorSection(setup, origins)}
-${renderExecSetupSection({ ...setup, withLogin: auth?.user !== undefined }, mirror.servesInstaller)}
-${renderInstallProgramsSection(baseUrl, mirror.programs ?? [])}
+    return html`${renderNoRegistriesSection({ canSignIn: auth !== undefined && !withToken })}<ol class="steps">${trust}</ol>`
+  return html`${renderSetupChoice(baseUrl)}
+<ol class="steps">
 ${trust}
-${withToken ? renderAuthenticatedCiSection(jobs) : renderAnonymousCiSection(jobs)}
-${renderHostBlocksSection(setup, origins)}
-${renderGitSetupSection(setup, mirror.gitHosts ?? {})}
-${renderServedRegistriesSection(mirror.origins)}`
+${renderClientConfigurationSteps({ ...setup, origins, isSealed: mirror.mode === 'sealed' })}
+${renderExecSteps(setup, mirror.servesInstaller)}
+${renderSidecarSteps({ ...setup, origins: mirror.origins, gitHosts })}
+</ol>
+${renderSection('More', undefined, [
+  renderCiSection({ baseUrl: baseUrl.href, origins, identities, withToken, hasPrivateCa: caPem !== undefined }),
+  renderGitSetupSection(setup, gitHosts),
+  renderInstallProgramsSection(baseUrl, programs),
+  renderServedRegistriesSection(mirror.origins),
+])}`
 }
 
-function introduction(servingMode: MirrorServingMode, baseUrl: URL): HtmlMarkup {
-  const location = html`It runs at <code>${baseUrl.host}</code>, between your client and the registries that you install from.`
-  return html`<div class="intro">
-<h1>A caching mirror for Terraform and OpenTofu</h1>
-${
-  servingMode.mode === 'sealed'
-    ? html`<p class="lead">${location} It is sealed: it serves ${describeWhatSealedMirrorServes(servingMode)}, and never contacts a registry.</p>`
-    : html`<p class="lead">${location} It fetches each archive once, and serves it even while a registry is slow or down. Providers are verified, and modules are trusted on first use.</p>
-${renderRequestFlowDiagram()}`
-}
-</div>`
+function introduction(servingMode: MirrorServingMode): HtmlMarkup {
+  const lead =
+    servingMode.mode === 'sealed'
+      ? `It is sealed: it serves ${describeWhatSealedMirrorServes(servingMode)}, and never contacts a registry.`
+      : 'It fetches each archive once, and serves it even while a registry is slow or down. Providers are verified, and modules are trusted on first use.'
+  return renderPageHeading('A caching mirror for Terraform and OpenTofu', lead)
 }
 
 function wrongPathNotice({ kind, baseUrl }: NonNullable<SetupPageRequest['wrongPath']>): HtmlMarkup {
   const what = kind === 'base-url' ? 'This path is for clients, not for browsers.' : 'Nothing is served at this path.'
   // The base URLs of the registry protocols name an origin; `REGISTRY` is the placeholder.
   const whose = baseUrl.includes('/REGISTRY/') ? ', where REGISTRY is the host of the source addresses' : ''
-  return html`<div class="notice" role="alert"><p><strong>${what}</strong> The base URL for Terraform and OpenTofu is <code>${baseUrl}</code>, including the trailing slash${whose}. The configurations below use it.</p></div>`
+  return html`<div class="notice" role="alert"><p><strong>${what}</strong> The base URL for Terraform and OpenTofu is <code>${baseUrl}</code>, including the trailing slash${whose}.</p></div>`
 }
 
 function plainHttpNotice(): HtmlMarkup {
-  return html`<div class="notice"><p><strong>This address is plain http.</strong> Terraform and OpenTofu reject a network mirror without TLS. Put a reverse proxy that terminates TLS in front of the mirror, and set <code>publicUrl</code> to the address of the proxy.</p></div>`
-}
-
-function externalCaSection(baseUrl: URL): HtmlMarkup {
-  if (baseUrl.protocol !== 'https:') return html``
-  return html`<section aria-labelledby="trust">
-<h2 id="trust">Trust its certificate</h2>
-<div class="content">
-<p>The certificate for this address was not issued by the mirror’s own CA. If your machines do not trust it, ask the people who run this mirror for the CA certificate.</p>
-</div>
-</section>`
+  return html`<div class="notice"><p><strong>This address is plain http.</strong> The <code>network_mirror</code> and sidecar setups need https, and so does a token that crosses the network. For those, put a reverse proxy that terminates TLS in front of the mirror, and set <code>publicUrl</code> to the address of the proxy.</p></div>`
 }
 
 function footer({ version, manual }: SetupPageMirrorInfo, { baseUrl, auth }: SetupPageRequest): HtmlMarkup {

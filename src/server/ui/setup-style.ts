@@ -1,37 +1,32 @@
 /** The styles that the setup page adds to `BASE_CSS`. */
 export const SETUP_PAGE_CSS = `
-h1{max-width:20ch;font-size:clamp(1.9rem,1.2rem + 3vw,3.1rem);line-height:1.12}
-.intro{padding:clamp(1.5rem,5vw,3.5rem) 0 0}
-.lead{margin:1.25rem 0 0;font-size:clamp(1.05rem,1rem + .4vw,1.25rem);color:var(--soft);max-width:60ch}
-.lead:last-child{margin-bottom:2.5rem}
-.lead code{color:var(--ink)}
-.flow{margin:2.5rem 0 3rem}
-.flow svg{display:block;width:100%;height:auto}
-.flow .narrow{max-width:22rem;margin:0 auto}
-.flow .wide{display:none}
-.flow rect{fill:var(--raised);stroke:var(--line);stroke-width:1.5}
-.flow .mirror>rect{stroke:var(--accent);stroke-width:2}
-.flow text{fill:var(--soft);font-size:14px;text-anchor:middle}
-.flow .title{fill:var(--ink);font-size:17px;font-weight:650}
-.flow path{fill:none;stroke:var(--soft);stroke-width:1.5;stroke-linecap:round;stroke-linejoin:round}
-.flow .safe path{stroke:var(--accent);stroke-width:2}
-.flow .safe text,.flow .check text{fill:var(--accent)}
-.flow .check rect{fill:var(--accent-soft);stroke:none}
-.flow .check text{text-anchor:start;font-size:13.5px}
-.flow .shield,.flow .tick{stroke:var(--accent);stroke-width:1.8}
-.choices{display:flex;flex-wrap:wrap;gap:1rem 2rem;margin:1.5rem 0 1rem}
-.about{color:var(--soft)}
-.download{display:inline-block;padding:.5rem 1rem;border:1px solid var(--accent);border-radius:8px;font-weight:600;text-decoration:none}
-.download:hover{background:var(--accent-soft)}
+.head p,.note{max-width:none}
+legend{font-size:.875rem;color:var(--soft)}
+.choice{margin:0 0 1rem}
+.setups div{border:1px solid var(--line);border-radius:10px;background:var(--raised);overflow:hidden}
+.setups label{display:flex;align-items:baseline;gap:.75rem;padding:.6rem 1rem;font-size:1rem;cursor:pointer}
+.setups label+label{border-top:1px solid var(--line)}
+.setups label:has(:checked){background:var(--accent-soft)}
+.setups label:has(:disabled){background:var(--code);color:var(--soft);cursor:not-allowed}
+.setups input{flex:none;margin:0;accent-color:var(--accent)}
+.setups span{display:grid;flex:1;align-items:baseline;gap:0 1rem}
+.setups code{font-weight:600}
+.steps{list-style:none;margin:0;padding:0;counter-reset:step}
+.steps h2{display:flex;gap:.65rem}
+.steps h2::before{counter-increment:step;content:counter(step);flex:none;width:1.6rem;height:1.6rem;border-radius:50%;background:var(--accent);color:var(--paper);font-size:.9375rem;line-height:1.6rem;text-align:center}
+section{padding:1.5rem 0}
+details{margin:0 0 .75rem}
+summary{width:fit-content;color:var(--accent);cursor:pointer}
+[open]>summary{margin-bottom:.75rem}
+.choices{display:flex;flex-wrap:wrap;gap:0 2rem}
 .fingerprint{padding-left:1rem;border-left:3px solid var(--accent);font-size:.9375rem}
 .origins{list-style:none;margin:0 0 1rem;padding:0;border-top:1px solid var(--line)}
 .origins li{display:flex;flex-wrap:wrap;justify-content:space-between;gap:0 2rem;padding:.6rem 0;border-bottom:1px solid var(--line)}
 .origins span{color:var(--soft);font-size:.9375rem}
-footer nav{display:grid;gap:1.25rem 3rem;border-top:1px solid var(--line);padding:2rem 0 1.5rem}
+footer{padding-top:0}
+footer nav{display:grid;gap:1.25rem 3rem;border-top:1px solid var(--line);padding:1.5rem 0}
 footer h2{font-size:.875rem;color:var(--soft);font-weight:600;letter-spacing:0}
 footer ul{display:flex;flex-wrap:wrap;gap:.25rem 1.5rem;list-style:none;margin:.4rem 0 0;padding:0}
-@media (min-width:44rem){.flow .narrow{display:none}.flow .wide{display:block}}
-.choice{margin:0}
-.choice legend{font-size:.875rem;color:var(--soft)}
+@media (min-width:44rem){.setups span{grid-template-columns:1fr 9rem}}
 @media (min-width:60rem){footer nav{grid-template-columns:1fr auto}}
 `

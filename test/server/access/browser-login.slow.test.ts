@@ -280,7 +280,7 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     )
     const { cookie } = await signIn('rita')
     const setup = (await mirror.request('/', withTestToken('blue', { headers: { cookie } }))).body.toString()
-    expect(setup).toMatch(/rita@acme\.example.*terramirror login\s+terramirror exec/s)
+    expect(setup).toMatch(/rita@acme\.example.*terramirror login\n.*terramirror exec/s)
   })
 
   test('browsers get the password dialog only on request, and the client secret is never shown', async () => {

@@ -134,9 +134,7 @@ describe.runIf(terraformAvailable() && findGitHttpBackend())('client-config outp
     const page = (await mirror.request('/', withTestToken('all'))).body.toString()
     const shown = extractCodeBlocks(page).map(({ code }) => code)
     const jobs = CI_SYSTEMS.flatMap((system) => ['--token', '--jwt'].map((flag) => ['--job', system, flag]))
-    for (const form of [[], ['--direct']]) {
-      for (const args of [['--token'], ...jobs]) expect(shown).toContain(await printRaw(...args, ...form))
-    }
+    for (const args of [['--token'], ...jobs]) expect(shown).toContain(await printRaw(...args))
     expect(shown).toContain(await printRaw('--token', '--protocol', 'host'))
     expect(page).not.toContain(TOKEN)
   })

@@ -33,7 +33,7 @@ const render = createSetupPageRenderer({
 async function takePicture(browser: Browser, { name, ...options }: (typeof PICTURES)[number]): Promise<void> {
   const page = await browser.newPage(options)
   await page.setContent(render({ baseUrl: new URL('https://mirror.example.com/') }).html)
-  const { y: height = 0 } = (await page.getByRole('region', { name: 'Trust its certificate' }).boundingBox()) ?? {}
+  const { y: height = 0 } = (await page.getByRole('region', { name: 'More' }).boundingBox()) ?? {}
   const path = fileURLToPath(new URL(`../../../docs/images/${name}.png`, import.meta.url))
   await page.screenshot({ path, fullPage: true, clip: { x: 0, y: 0, width: options.viewport.width, height } })
   await page.close()

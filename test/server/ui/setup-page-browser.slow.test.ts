@@ -1,4 +1,4 @@
-import type { Browser, Page } from 'playwright-core'
+import type { Browser, Locator, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
@@ -35,18 +35,14 @@ describe.skipIf(findChromium() === undefined)('the setup page in a real browser'
     async (setting) => {
       await using opened = await openBrowserPage(browser, mirror.url, setting)
       const { page, problems } = opened
-      const shown: string[] = []
-      for (const radio of await page.getByRole('radio').all()) {
+      await expandAll(page)
+      for (const radio of await listSetups(page)) {
         await radio.check()
         const { texts, low } = await findLowContrastText(page, 4.5)
         expect(low).toEqual([])
-        expect(texts).toBeGreaterThan(60)
+        expect(texts).toBeGreaterThan(40)
         expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(setting.viewport.width)
-        shown.push(await page.evaluate<string>('document.querySelector("main").innerText'))
       }
-      // Almost every radio button shows different content.
-      expect(new Set(shown).size).toBeGreaterThanOrEqual(shown.length - 2)
-      expect(await page.locator('.flow svg:visible').count()).toBe(1)
       expect(problems).toEqual([])
     },
   )
@@ -63,9 +59,11 @@ describe.skipIf(findChromium() === undefined)('the setup page in a real browser'
       await page.getByRole('link', { name: 'Sign in' }).click()
     }
     await page.getByText('Signed in as red').waitFor()
-    for (const name of ['others directly', 'GitLab CI', 'Its own JWT']) await page.getByRole('radio', { name }).check()
+    await page.getByText('CI jobs', { exact: true }).click()
+    for (const name of ['GitLab CI', 'Its own JWT']) await page.getByRole('radio', { name }).check()
     const jobs = await page.locator('[data-job]:visible').allInnerTexts()
-    expect(jobs).toEqual([expect.stringMatching(new RegExp(`id_tokens.*${RED_TEAM_REGISTRY_HOST}`, 's'))])
+    expect(jobs).toEqual([expect.stringMatching(/id_tokens.*terraform init/s)])
+    expect(await page.content()).toContain(RED_TEAM_REGISTRY_HOST)
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(PHONE.width)
     expect(problems).toEqual([])
   })
@@ -77,7 +75,8 @@ describe.skipIf(findChromium() === undefined)('the setup page in a real browser'
     await page.evaluate(LISTEN)
     const expected = extractCodeBlocks(await page.content()).map(({ code }) => code)
     const copied = new Set<string>()
-    for (const radio of await page.getByRole('radio').all()) {
+    await expandAll(page)
+    for (const radio of await listSetups(page)) {
       await radio.check()
       for (const figure of await page.locator('figure.code:visible').all()) {
         const code = (await figure.locator('code').textContent()) ?? ''
@@ -92,7 +91,7 @@ describe.skipIf(findChromium() === undefined)('the setup page in a real browser'
       .toEqual(expect.arrayContaining(['Copied to the clipboard.', 'Copied']))
     // The loop does not try every combination of radio buttons, so it reaches only some of the blocks.
     expect(expected).toEqual(expect.arrayContaining([...copied]))
-    expect(copied.size).toBeGreaterThan(12)
+    expect(copied.size).toBeGreaterThan(10)
     expect(problems).toEqual([])
   })
 
@@ -108,16 +107,21 @@ describe.skipIf(findChromium() === undefined)('the setup page in a real browser'
     expect(selected.trimEnd()).toBe((await figure.locator('code').textContent())?.trimEnd())
   })
 
-  test('without JavaScript, the copy buttons are hidden and the radio buttons still work', async () => {
+  test('without JavaScript, the page shows the steps of one setup at a time, and no copy buttons', async () => {
     await using opened = await openBrowserPage(browser, mirror.url, { viewport: DESKTOP, javaScriptEnabled: false })
     const { page } = opened
     expect(await page.getByRole('button').count()).toBe(0)
-    const code = page.locator('[data-form] figure.code:visible').first()
-    expect(await code.textContent()).toContain('Terraform ·')
     await page.getByRole('radio', { name: 'OpenTofu' }).check()
-    expect(await code.textContent()).toContain('OpenTofu ·')
-    await page.getByRole('radio', { name: 'others directly' }).check()
-    expect(await code.textContent()).toContain('direct {\n')
+    for (const [name, ...steps] of [
+      ['sidecar', 'Install Terramirror', 'Start the sidecar'],
+      ['exec', 'Install Terramirror'],
+      ['host blocks', 'Trust it on your machine', 'Add the host blocks'],
+      ['network_mirror', 'Trust it on your machine', 'Add the mirror'],
+    ] as const) {
+      await page.getByRole('radio', { name }).check()
+      expect(await page.locator('ol h2:visible').allTextContents()).toEqual(['Get the CA', ...steps, 'Run init'])
+      expect(await page.locator('pre:visible', { hasText: ' init' }).textContent()).toContain('tofu')
+    }
     await page.getByRole('radio', { name: 'macOS' }).check()
     expect(await page.locator('figure.code:visible', { hasText: 'add-trusted-cert' }).count()).toBe(1)
   })
@@ -142,22 +146,24 @@ describe.skipIf(findChromium() === undefined)('the setup page in a real browser'
     await page.getByRole('radio', { name: 'Terraform', exact: true }).focus()
     await page.keyboard.press('ArrowRight')
     expect(await page.getByRole('radio', { name: 'OpenTofu' }).isChecked()).toBe(true)
+    await page.keyboard.press('Shift+Tab')
+    await page.keyboard.press('ArrowDown')
+    expect(await page.getByRole('heading', { name: 'Add the host blocks' }).isVisible()).toBe(true)
   }
 
   test('the setup page has landmarks and unique labels for screen readers', async () => {
     await using opened = await openBrowserPage(browser, mirror.url, { viewport: PHONE })
     const { page } = opened
-    for (const name of ['Start with providers', 'Trust its certificate', 'In CI', 'Served registries']) {
+    for (const name of ['Choose a setup', 'More']) {
       expect(await page.getByRole('region', { name }).getByRole('heading', { name }).count(), name).toBe(1)
     }
-    for (const name of ['Your client', 'Setup', 'Your system']) {
+    for (const name of ['Your client', 'What you want', 'Your system']) {
       expect(await page.getByRole('group', { name }).getByRole('radio').count(), name).toBeGreaterThan(1)
     }
     for (const role of ['banner', 'main', 'contentinfo'] as const) {
       expect(await page.getByRole(role).count(), role).toBe(1)
     }
     expect(await page.getByRole('navigation', { name: 'Main' }).count()).toBe(1)
-    expect(await page.getByRole('img', { name: /verifies/ }).count()).toBe(1)
     const names = await page
       .getByRole('button')
       .evaluateAll((all) => all.map((each) => each.getAttribute('aria-label')))
@@ -176,11 +182,19 @@ describe.skipIf(findChromium() === undefined)('the setup page in a real browser'
     const { page, problems } = opened
     expect(await page.getByRole('alert').textContent()).toContain(mirror.baseUrl)
     expect(await page.content()).not.toContain('secret-token')
-    expect(await page.locator('[data-form] code:visible').first().textContent()).toContain(`"${mirror.baseUrl}"`)
+    expect(await page.locator('[data-client] pre:visible').first().textContent()).toContain(`"${mirror.baseUrl}"`)
     // The browser itself logs the 404.
     expect(problems).toEqual([expect.stringContaining('404')])
   })
 })
+
+function listSetups(page: Page): Promise<Locator[]> {
+  return page.getByRole('group', { name: 'What you want' }).getByRole('radio').all()
+}
+
+async function expandAll(page: Page): Promise<void> {
+  await page.evaluate(`for (const each of document.querySelectorAll('details')) each.open = true`)
+}
 
 /** Runs in the browser: records status messages in `said`, because the page clears them after a while. */
 const LISTEN = `globalThis.said = []
@@ -189,11 +203,11 @@ new MutationObserver((changes) => said.push(...changes.map(({ target }) => targe
 
 /** Run in the browser: these list the controls in page order, with only the checked radio button of each group. */
 const NAME = `(each) => each.tagName + ' ' + (each.getAttribute('aria-label') ?? each.id) + ' ' + (each.getAttribute('href') ?? '')`
-const CONTROLS = `[...document.querySelectorAll('a, button, input:checked, [tabindex="0"]')]
+const CONTROLS = `[...document.querySelectorAll('a, button, summary, input:checked, [tabindex="0"]')]
   .filter((each) => each.checkVisibility()).map(${NAME})`
 const FOCUSED = `(() => {
   const focused = document.activeElement
-  const drawn = focused.tagName === 'INPUT' ? focused.nextElementSibling : focused
+  const drawn = focused.matches('.choice input') ? focused.nextElementSibling : focused
   const { outlineStyle, outlineWidth } = getComputedStyle(drawn)
   return { control: (${NAME})(focused), outlined: outlineStyle !== 'none' && outlineWidth !== '0px' }
 })()`

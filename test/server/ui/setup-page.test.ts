@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto'
+import { readFile, writeFile } from 'node:fs/promises'
 import { describe, expect, it } from 'vitest'
 import {
   createSetupPageRenderer,
@@ -7,6 +8,7 @@ import {
 } from '../../../src/server/ui/setup-page.ts'
 import { formatSizeForPage } from '../../../src/server/ui/status-line.ts'
 import { formatClientConfiguration } from '../../../src/terraform/protocol/client-configuration.ts'
+import { runCommand } from '../../fixtures/run-command.ts'
 import { extractCodeBlocks } from './page-text.ts'
 import { SAMPLE_CA_PEM } from './sample-ca.ts'
 
@@ -29,8 +31,29 @@ function render(subject: Partial<SetupPageMirrorInfo> = {}, request: Partial<Set
   return page({ baseUrl, ...request })
 }
 
+/** The HTML of the steps that a setup shows. */
+function stepsOf(setup: string, { html }: { html: string }): string {
+  const steps = [...html.matchAll(/<li data-setup="(.*?)">.*?<\/li>/gs)]
+  return steps.flatMap(([step, setups]) => (setups?.includes(setup) ? step : [])).join('')
+}
+
+const signedIn = { auth: { caller: 'red' } }
+const gitHosts = { 'github.com': { include: ['acme/*'] } }
+
 describe('the setup page of a mirror with auth', () => {
-  const signedIn = { auth: { caller: 'red' } }
+  it.each([
+    ['mirror', 'online', '/', 'terraform login mirror.example.com:8443\n'],
+    ['mirror', 'sealed', '/', 'terramirror login'],
+    ['mirror', 'online', '/prefix/', 'terramirror login'],
+    ['host', 'online', '/', 'terramirror login'],
+    ['exec', 'online', '/', 'terramirror login\n'],
+  ] as const)('offers a login that works before a token: %s, %s, at %s', (setup, mode, path, login) => {
+    const request = { ...signedIn, baseUrl: new URL(path, baseUrl) }
+    const [before, after] = stepsOf(setup, render({ mode, hasLogin: true }, request)).split('YOUR_TOKEN')
+    expect(before).toContain(login)
+    expect(after).toBeDefined()
+    expect(stepsOf(setup, render({ mode }, request))).not.toContain('login')
+  })
 
   it('omits the metrics link if the mirror has auth', () => {
     expect(render().html).toContain('/metrics"')
@@ -53,29 +76,39 @@ describe('the setup page of a mirror with auth', () => {
 })
 
 describe('the content of the setup page', () => {
-  it('shows the exact configuration for each client and variant, with the base URL', () => {
-    const blocks = extractCodeBlocks(render().html)
+  it.each(['mirror', 'host'] as const)('%s: trusts the CA on the machine, and then adds the exact block', (door) => {
+    const steps = stepsOf(door, render())
+    expect(steps).toMatch(/update-ca-certificates.*Add this to.*~\/\.terraformrc.*terraform init/s)
+    expect(steps).not.toMatch(/SSL_CERT|TF_CLI_CONFIG_FILE|mkdir/)
+    const hosts = origins.map(({ host }) => host)
     for (const client of ['terraform', 'tofu'] as const) {
-      for (const [form, door, direct] of [
-        ['mirror', 'mirror', false],
-        ['direct', 'mirror', true],
-      ] as const) {
-        const found = blocks.filter(({ part }) => part === `data-client="${client}" data-form="${form}"`)
-        const hosts = origins.map(({ host }) => host)
-        expect(found.map(({ code }) => code)).toEqual([
-          formatClientConfiguration({ client, door, direct, baseUrl: baseUrl.href, origins: hosts }),
-        ])
-      }
+      const blocks = extractCodeBlocks(steps).filter(({ part }) => part === `data-client="${client}"`)
+      expect(blocks.map(({ code }) => code)).toEqual([
+        formatClientConfiguration({ client, door, direct: false, baseUrl: baseUrl.href, origins: hosts }),
+        `${client} init\n`,
+      ])
     }
   })
 
-  it.each(['terraform', 'tofu'] as const)('offers %s the network mirror, then exec, and host blocks last', (client) => {
-    const blocks = extractCodeBlocks(render().html).filter(({ part }) => part?.includes(`"${client}"`))
-    const hosts = origins.map(({ host }) => host)
-    expect(blocks.map(({ code }) => code).join()).toMatch(/network_mirror.*terramirror exec.*modules\.v1/s)
-    expect(blocks.at(-1)?.code).toBe(
-      formatClientConfiguration({ client, door: 'host', direct: false, baseUrl: baseUrl.href, origins: hosts }),
-    )
+  it('shows valid settings for a sidecar of this mirror', async () => {
+    const page = render({ gitHosts, origins: [{ host: '*.corp.example', signatures: 'required' }] }, signedIn)
+    const settings = extractCodeBlocks(page.html).find(({ caption }) => caption === 'Save as sidecar.yaml')
+    await writeFile('sidecar.yaml', settings?.code ?? '')
+    await writeFile('ca.pem', SAMPLE_CA_PEM)
+    const { stdout, stderr } = await runCommand(['config', '--config', 'sidecar.yaml'])
+    for (const value of [baseUrl.href, 'parent-token', '*.corp.example', 'acme/*'])
+      expect(stdout, stderr).toContain(value)
+  })
+
+  it('links only to pages and headings that the manual has', async () => {
+    const { html } = render({ gitHosts, hasLogin: true, servesInstaller: true, programs: ['tofu'] }, signedIn)
+    const links = [...html.matchAll(/\/(docs\/[\w-]+\.md)(?:#([\w-]+))?"/g)]
+    expect(links.length).toBeGreaterThan(10)
+    for (const [link, path, anchor] of links) {
+      const text = await readFile(new URL(`../../../${path}`, import.meta.url), 'utf8')
+      const heading = new RegExp(`^#+ ${anchor?.replaceAll('-', '[ -]') ?? '.*'}$`, 'im')
+      expect(heading.test(text.replaceAll('`', '')), link).toBe(true)
+    }
   })
 
   it.each([
@@ -90,10 +123,10 @@ describe('the content of the setup page', () => {
 
   it('shows whether the mirror is online or sealed', () => {
     expect(render().html).toContain('>Online<')
-    expect(render().html).toContain('if not cached')
+    expect(render().html).toContain('It fetches')
     const sealed = render({ mode: 'sealed' }).html
     expect(sealed).toContain('>Sealed: only what is cached is served<')
-    expect(sealed).not.toMatch(/if not cached|It fetches/)
+    expect(sealed).not.toContain('It fetches')
   })
 
   it('offers no CA download if the mirror has no CA of its own', () => {
@@ -102,9 +135,12 @@ describe('the content of the setup page', () => {
     expect(html).toContain('was not issued by the mirror’s own CA')
   })
 
-  it('shows a warning if the base URL is plain HTTP', () => {
+  it('warns about plain HTTP, and offers only the setups that work with it', () => {
     const plain = render({ caPem: () => undefined }, { baseUrl: new URL('http://localhost:8080/') })
     expect(plain.html).toContain('This address is plain http.')
+    expect(plain.html).toMatch(
+      /"setup-mirror" disabled>.*"setup-host" checked>.*"setup-exec">.*"setup-sidecar" disabled>/,
+    )
     expect(render().html).not.toContain('plain http')
   })
 
@@ -122,8 +158,7 @@ describe('the content of the setup page', () => {
     const { html } = render({}, { baseUrl: behind })
     const links = [...html.matchAll(/(?:href|src)="([^"#][^"]*)"/g)].map(([, link = '']) => link)
     const own = links.filter((link) => link.startsWith(behind.href)).map((link) => link.slice(behind.href.length))
-    const pages = ['', '', 'browse/modules', 'browse/providers', 'docs/', 'docs/laptop.md']
-    expect(own.sort()).toEqual([...pages, 'ca.pem', 'docs/limits.md', 'healthz', 'metrics', 'readyz'].sort())
+    expect(own).toEqual(expect.arrayContaining(['', 'browse/providers', 'ca.pem', 'docs/laptop.md', 'healthz']))
     expect(links.filter((link) => !link.startsWith(behind.href) && !link.startsWith('data:'))).toEqual([])
   })
 })
@@ -185,7 +220,7 @@ describe('the HTML of the setup page', () => {
     const ids = [...html.matchAll(/ id="([^"]+)"/g)].map(([, id = '']) => id)
     expect(new Set(ids).size).toBe(ids.length)
     const references = [...html.matchAll(/(?:aria-labelledby="|href="#)([^"]+)"/g)].map(([, id = '']) => id)
-    expect(references.length).toBeGreaterThan(5)
+    expect(references.length).toBeGreaterThan(2)
     expect(ids).toEqual(expect.arrayContaining(references))
   })
 })

@@ -175,8 +175,9 @@ describe('/ca-bundle.pem', () => {
 describe('/docs/', () => {
   const manual = new URL('../../../../docs/', import.meta.url)
 
-  test("every manual link on the setup page serves the repository's file, with a matching title", async () => {
-    const links = [...(await page()).matchAll(/href="[^"]*\/(docs\/[^"]+)">([^<]+)</g)]
+  test("every manual link in the setup page's footer serves the repository's file, with a matching title", async () => {
+    const [, footer = ''] = (await page()).split('<footer>')
+    const links = [...footer.matchAll(/href="[^"]*\/(docs\/[^"]+)">([^<]+)</g)]
     expect(links.length).toBeGreaterThan(5)
     for (const [, path = '', title = ''] of links) {
       const response = await mirror.request(`/${path}`)
@@ -188,7 +189,8 @@ describe('/docs/', () => {
 
   test('every file that the linked manual pages refer to is served', async () => {
     const reached = new Set<string>()
-    for (const [, path = ''] of (await page()).matchAll(/href="[^"]*\/(docs\/[^"]+)"/g)) {
+    const [, footer = ''] = (await page()).split('<footer>')
+    for (const [, path = ''] of footer.matchAll(/href="[^"]*\/(docs\/[^"]+)"/g)) {
       const text = await readFile(new URL(path.slice('docs/'.length), manual), 'utf8')
       for (const [, link = ''] of text.matchAll(/\]\((?!https?:)([^)#]+)/g)) {
         reached.add(new URL(link, `https://mirror/${path}`).pathname)
@@ -221,7 +223,7 @@ describe('/docs/', () => {
 const missing = terraformAvailable() === undefined || !requires(SYSTEM_ROOTS, existsSync(SYSTEM_ROOTS))
 describe.skipIf(missing)("the setup page's script with the real terraform", () => {
   test('the CI script on the setup page installs a provider, with the certificate from /ca.pem', async () => {
-    const [block] = extractCodeBlocks(await page()).filter(({ caption }) => caption === 'Shell, before Terraform runs')
+    const [block] = extractCodeBlocks(await page()).filter(({ caption }) => caption === 'Job script')
     const lines = block?.code.trimEnd().split('\n') ?? []
     expect(lines.pop()).toBe('terraform init')
     const providers = { widget: { source: 'registry.example.test/acme/widget' } }
