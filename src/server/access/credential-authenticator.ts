@@ -106,7 +106,7 @@ export class CredentialAuthenticator implements CallerAuthenticator {
     const caller = this.#admit(account)
     if (account.inPath) return caller
     const message =
-      'this token is not accepted in a URL, where errors and logs can reveal it; send it in a header, or ask the operator to set inPath: true'
+      'this token is not accepted in a URL, where errors and logs can reveal it; send it in a header, unless the operator sets inPath: true'
     throw new MirrorError('TOKEN_REFUSED', message, { caller: account.name })
   }
 

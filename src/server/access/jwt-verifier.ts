@@ -24,7 +24,7 @@ import type { IssuerKeyCache, JwtSignatureFailure } from './issuer-key-cache.ts'
 /** A long-lived token is verified again after this time, because its issuer may have withdrawn the key. */
 const VERIFY_AGAIN_MS = 3_600_000
 const EXPIRED =
-  'the JWT has expired; request a new one right before the command, or have the operator raise "leeway" of the identity'
+  'the JWT has expired; request a new one right before the command, unless the operator raises "leeway" of the identity'
 const UNVERIFIED_EMAIL =
   'an identity accepted an unverified email address; add email_verified: true to its claims, or "*" if people cannot choose their address'
 const MISSING_CLAIMS =

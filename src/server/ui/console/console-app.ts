@@ -30,7 +30,6 @@ import { CONSOLE_ITEM_ACTIONS } from './item-actions.ts'
 import { renderItemPage } from './item-page.ts'
 import { renderItemListPage } from './items-page.ts'
 import { cancelJobConsoleAction, renderJobListPage, renderJobPage } from './job-pages.ts'
-import { rewordForOperator } from './operator-wording.ts'
 import { renderOverviewPage } from './overview-page.ts'
 import { renderPinSetListPage, renderPinSetPage } from './pin-pages.ts'
 import { renderConsoleSearchPage } from './search-page.ts'
@@ -101,7 +100,7 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     const request = {
       url,
       signal: context.req.raw.signal,
-      report: (error: unknown) => reportError(incoming, error),
+      report: (error: unknown) => recordPageError(incoming, error),
     }
     context.set('pageContext', { ...parts, ...session, ...request, now: parts.now() })
     return await next()
@@ -124,7 +123,7 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     throw new MirrorError('ROUTE_NOT_FOUND', 'the console has no such page', { baseUrl: '/console/' })
   })
   app.onError((error, context) => {
-    const problem = reportError(context.env.incoming, error)
+    const problem = recordPageError(context.env.incoming, error)
     const { pageContext, next = '' } = context.var
     const main = html`${renderPageHeading('The request failed')}${renderErrorNotice(problem)}`
     const page = pageContext
@@ -210,9 +209,4 @@ function send(context: Context<ConsoleEnv>, page: HtmlPageResponse): Response {
   // With `no-referrer`, browsers would send forms with `Origin: null`.
   const challenge = page.status === 401 ? { 'WWW-Authenticate': 'Bearer realm="Terramirror"' } : {}
   return sendHtml(context, page, { 'Referrer-Policy': 'same-origin', ...challenge })
-}
-
-function reportError(incoming: IncomingMessage, error: unknown): ReturnType<typeof recordPageError> {
-  const problem = recordPageError(incoming, error)
-  return { ...problem, error: rewordForOperator(problem.error) }
 }

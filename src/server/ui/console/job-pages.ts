@@ -25,7 +25,6 @@ import {
   renderPostForm,
 } from './console-page.ts'
 import { renderLogMessageAsHtml } from './message.ts'
-import { rewordForOperator } from './operator-wording.ts'
 import { renderWarmForm } from './warm-form.ts'
 
 const NAMES = { warm: 'Warm the cache', verify: 'Verify the cache' }
@@ -156,14 +155,14 @@ function result(job: DeepReadonly<Job>): HtmlMarkup {
   const badge = job.succeeded
     ? renderStatusBadge(gaps ? 'warning' : 'good', 'Succeeded')
     : renderStatusBadge('bad', 'Failed')
-  return html`${badge} <small>${job.reason ? formatAsSentence(rewordForOperator(job.reason)) : gaps}${job.strict && ' (strict)'}</small>`
+  return html`${badge} <small>${job.reason ? formatAsSentence(job.reason) : gaps}${job.strict && ' (strict)'}</small>`
 }
 
 function notCovered({ coverage }: DeepReadonly<Job>): HtmlContent {
   if (!coverage?.notCoveredCount) return false
   const list = renderHtmlTable('What init needs but this job did not fetch', coverage.notCovered, [
     { title: 'Where', cell: ({ file, line }) => `${file}${line ? `:${line}` : ''}` },
-    { title: 'Why', cell: ({ reason }) => formatAsSentence(rewordForOperator(reason)) },
+    { title: 'Why', cell: ({ reason }) => formatAsSentence(reason) },
     { title: 'What to do', cell: ({ remedy }) => formatAsSentence(remedy) },
   ])
   return renderSection('Not covered', `${coverage.notCovered.length} of ${coverage.notCoveredCount}`, list)

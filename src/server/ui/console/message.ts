@@ -2,13 +2,14 @@ import { html } from 'hono/html'
 import { renderShortDigest } from '../catalog/address-facts.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatAsSentence, formatDate, formatTimeOfDay } from '../format.ts'
-import { rewordForOperator } from './operator-wording.ts'
 
+/** The clause that refers a client to the operator, who is the reader here. The history stores only whole messages. */
+const REFERRAL = /[;.] (?:[\w ]+, or )?(?:ask|give) (?:its|the|the mirror's) operator\b.*?(?=\. |\.?$)/i
 const PARTS = /(`[^`]+`|\b[0-9a-f]{64}\b|(?<!::|repository )https?:\/\/[^\s/]+\/\S*[^\s.,;:)]|\d{4}-\d\d-\d\dT[\d:.]+Z)/
 
 /** Makes a log message easier to read. URLs and digests are shortened, with the full value in a tooltip. */
 export function renderLogMessageAsHtml(text: string): HtmlMarkup {
-  const parts = formatAsSentence(rewordForOperator(text)).split(PARTS)
+  const parts = formatAsSentence(text.replace(REFERRAL, '')).split(PARTS)
   return html`${parts.map((part, index) => (index % 2 === 0 ? part : shorten(part)))}`
 }
 

@@ -7,7 +7,6 @@ import { formatCountWithNoun } from '../format.ts'
 import { formatSizeForPage } from '../status-line.ts'
 import { type ConsoleAction, renderConfirmationPage } from './action.ts'
 import { buildConsoleUrl, type ConsolePageContext, renderPostForm, stripDefaultOrigin } from './console-page.ts'
-import { rewordForOperator } from './operator-wording.ts'
 
 const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'darwin_amd64', 'windows_amd64']
 const MAX_PROBLEMS = 20
@@ -38,13 +37,10 @@ export const warmCacheConsoleAction: ConsoleAction = {
     const problems = [
       ...Object.values(failed)
         .flat()
-        .map(
-          ({ item, reason }) =>
-            `${stripDefaultOrigin(context, item)} cannot be fetched: ${rewordForOperator(reason ?? '')}`,
-        ),
+        .map(({ item, reason }) => `${stripDefaultOrigin(context, item)} cannot be fetched: ${reason}`),
       ...(coverage?.notCovered ?? [])
         .filter(({ item }) => item === undefined)
-        .map(({ reason, remedy }) => `Not covered: ${rewordForOperator(reason)}; ${remedy}`),
+        .map(({ reason, remedy }) => `Not covered: ${reason}; ${remedy}`),
     ]
     const size =
       unknownSizes === fetch.length

@@ -4,20 +4,16 @@ import { expect, test } from 'vitest'
 import { renderLogMessageAsHtml } from '../../../src/server/ui/console/message.ts'
 
 const SERVER = join(import.meta.dirname, '../../../src/server')
-const THE_OPERATOR = /\b(?:its|the|mirror(?:'|&#39;)s) operator\b/
+const THE_OPERATOR = /\b(?:ask|give|tell|have|contact) (?:its|the|the mirror\S+) operator\b/i
 
 const render = (message: string) => String(renderLogMessageAsHtml(message))
 
 test.each([
   ["it has 1.0.0. Ask the mirror's operator to import it. The mirror has a/b.", 'It has 1.0.0. The mirror has a/b.'],
   ["it failed: set hosts.a.test. Try again later, or ask the mirror's operator.", 'It failed: set hosts.a.test.'],
-  [
-    'it is not allowed for you; check its name, or give the operator the request id',
-    'It is not allowed for the caller.',
-  ],
-  ['it is not served; its operator can add it', 'It is not served; you can add it.'],
-  ['this link expired; run the command again to get a new one', 'This link expired.'],
-])('the console keeps the facts of "%s", without the advice for the client', (message, expected) => {
+  ['it is not allowed for you; check its name, or give the operator the request id', 'It is not allowed for you.'],
+  ['it is not served; its operator can add it', 'It is not served; its operator can add it.'],
+])('the console keeps the facts of "%s", without a referral to the operator', (message, expected) => {
   expect(render(message)).toBe(expected)
 })
 
@@ -26,6 +22,6 @@ test('no message in the source makes the console refer the operator to the opera
     .flatMap((path) => readFileSync(join(SERVER, path), 'utf8').split('\n'))
     .filter((line) => THE_OPERATOR.test(line) && !/^\s*(?:\/?\*|\/\/)/.test(line))
   const messages = lines.flatMap((line) => /(['"`])(.*)\1/.exec(line)?.[2] ?? [])
-  expect(messages.length).toBeGreaterThan(10)
+  expect(messages.length).toBeGreaterThan(5)
   expect(messages.map((text) => render(`it failed. ${text}`)).filter((text) => THE_OPERATOR.test(text))).toEqual([])
 })
