@@ -38,7 +38,7 @@ export interface GitFetcherOptions {
   /** How many times a failed fetch is retried. */
   readonly retries: number
   readonly observer: UpstreamMetricsObserver
-  /** Called if `connect` fails, and the host does not accept the configured login at all. */
+  /** Called if `connect` fails, and the host returned 401 to every form of the configured login. */
   readonly onLoginRejected?: (error: MirrorError) => void
   readonly log: Log
   /** For tests: allows `git::file`. */
@@ -53,7 +53,6 @@ export class GitFetcher {
   readonly #options: GitFetcherOptions
   readonly #rateLimits: HostRateLimitTracker
   readonly #acceptedAuthHeaders = new Map<string, string>()
-  readonly #readableUrls = new Map<string, URL>()
   readonly #publicCommits = new PublicCommitFetcher()
 
   constructor(options: GitFetcherOptions) {
@@ -141,7 +140,6 @@ export class GitFetcher {
       withheld,
       publicCommits: this.#publicCommits,
       acceptedAuthHeaders: this.#acceptedAuthHeaders,
-      readableUrls: this.#readableUrls,
       onLoginRejected: this.#options.onLoginRejected,
       rateLimits: this.#rateLimits,
       opened,

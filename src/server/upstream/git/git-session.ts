@@ -47,8 +47,6 @@ export interface GitFetchSessionParts {
   readonly publicCommits: PublicCommitFetcher
   /** The `Authorization` header that each host accepted last. Sessions share and update it. */
   readonly acceptedAuthHeaders: Map<string, string>
-  /** The repository at each host that `connect` read last. Sessions share and update it. */
-  readonly readableUrls: Map<string, URL>
   readonly onLoginRejected: ((error: MirrorError) => void) | undefined
   readonly rateLimits: HostRateLimitTracker
   /** Collects what the session opens. The caller closes it after the session. */
@@ -125,7 +123,7 @@ export class GitFetchSession {
 
   /** Runs work with a git that can connect to the host of a source, in the directory of this session. */
   async connect<T>(source: GitModuleSource, work: (git: GitCommandRunner) => Promise<T>): Promise<T> {
-    const { workspace, readableUrls, onLoginRejected, signal } = this.#parts
+    const { workspace, onLoginRejected, signal } = this.#parts
     const failures: unknown[] = []
     const attempt = (env: GitEnvironment): Promise<T> =>
       work(createGitCommandRunner(workspace.path, env, signal)).catch((error: unknown) => {
@@ -133,12 +131,12 @@ export class GitFetchSession {
         throw error
       })
     try {
-      const result = await this.#withAccess(source, attempt)
-      readableUrls.set(source.url.host, source.url)
-      return result
+      return await this.#withAccess(source, attempt)
     } catch (error) {
-      if (onLoginRejected && (await this.#isLoginRejected(source, failures)))
-        onLoginRejected(loginRejectedError(source.url))
+      // The first attempts are those with the forms of the login.
+      const forms = this.#listLogins(source)
+      const isRejected = forms.length > 0 && forms.every((_, index) => isGitUnauthorized(failures[index]))
+      if (isRejected) onLoginRejected?.(loginRejectedError(source.url))
       throw error
     }
   }
@@ -223,26 +221,6 @@ export class GitFetchSession {
     }
   }
 
-  /**
-   * True if every form of the login got a 401. `failures` are those of the attempts of `#withAccess`, in order. Some
-   * hosts also return 401 for a repository that does not exist, so one that was readable before has the last word.
-   */
-  async #isLoginRejected(source: GitModuleSource, failures: readonly unknown[]): Promise<boolean> {
-    const { workspace, proxy, env, acceptedAuthHeaders, readableUrls, signal } = this.#parts
-    const { host, href } = source.url
-    const forms = this.#listLogins(source)
-    const authorization = forms.find((form) => form === acceptedAuthHeaders.get(host)) ?? forms[0]
-    if (authorization === undefined) return false
-    if (!forms.every((_, index) => isGitUnauthorized(failures[index]))) return false
-    const url = readableUrls.get(host)
-    if (url === undefined || url.href === href) return true
-    const access = await withPreemptiveGitAuth(env, { url, authorization, proxy, directory: workspace.path })
-    return await listRefsWithoutPost(url, { cwd: workspace.path, env: access, signal }).then(
-      () => false,
-      isGitUnauthorized,
-    )
-  }
-
   /** GitHub's limit can be a 401, as for a private repository. Only a public one still lists its refs. */
   async #findAnonymousLimitStatus(url: URL, error: unknown): Promise<number | undefined> {
     if (isAnonymousLimitMessage(error)) return findGitRateLimitStatus(error)
@@ -281,7 +259,7 @@ function explainWithheld(failure: MirrorError, url: URL, withheld: WithheldCrede
 
 function loginRejectedError(url: URL): MirrorError {
   const fields = toUpstreamErrorFields(url)
-  const message = `the host rejected the mirror's credentials with status 401; check hosts.${fields.host} in the configuration`
+  const message = `the host rejected the mirror's credentials with status 401, for the repository ${fields.upstreamUrl}; check hosts.${fields.host} in the configuration`
   return new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: 401 })
 }
 

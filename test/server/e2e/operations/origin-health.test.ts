@@ -159,7 +159,9 @@ describe.runIf(hasPrograms('git'))('the health of origins', () => {
   test('a mistyped repository or program version raises no alert', async () => {
     const mirror = await start(WITH_TOKEN)
     await use(mirror, refsOf('net'))
-    using _private = testbed.origin.fault({ kind: 'git', when: ({ url }) => url.includes('nte') }, { status: 401 })
+    // Hosts hide from anonymous clients whether a repository exists.
+    testbed.origin.fault({ kind: 'git', when: ({ url }) => url.includes('nte') }, { status: 404 })
+    testbed.origin.fault({ kind: 'git', when: ({ headers }) => !headers.authorization }, { status: 401 })
     await use(mirror, refsOf('nte'), refsOf('missing'), `${RELEASE_SITE_PATHS.terraform}9.9.9/`)
     expect((await requestAdmin(mirror, '/origins')).text).not.toContain('acme/nte')
     await expectFailing(mirror, [])
