@@ -118,12 +118,9 @@ async function checkTrust(
   // Ignore our CA if the certificate belongs to another mirror.
   const own = caCertificates.filter((each) => chain.some((shown) => shown.checkIssued(each)))
   const name = getUnbracketedHostname(baseUrl)
-  const bundle = join(getTrustDirectory(config), 'ca-bundle.pem')
-  const setting =
-    own.length > 0 && existsSync(bundle)
-      ? `export SSL_CERT_FILE=${bundle}`
-      : 'set SSL_CERT_FILE to a file that contains it and the public roots'
-  const trustRemedy = `Configure clients to trust it (see docs/client-configuration.md). For this shell: ${setting}.`
+  const file = join(getTrustDirectory(config), 'ca.pem')
+  const ca = own.length > 0 && existsSync(file) ? file : 'its CA'
+  const trustRemedy = `Trust ${ca} on each client's machine; see "Trust the certificate" in docs/client-configuration.md.`
   const requirements = {
     names: [name],
     roots: certificates,

@@ -151,7 +151,7 @@ test.each([
   ['.terraform.d', 'true', '', 'clients accept'],
   ['.config/opentofu', 'true', '', 'clients accept'],
   ['.terraform.d', 'true', '/own.tfrc', 'Unset TF_CLI_CONFIG_FILE'],
-  ['.config/opentofu', 'mkdir .terraform.d', '', 'Move it to ~/.terraform.d'],
+  ['.config/opentofu', 'mkdir .terraform.d', '', 'Add its blocks to your CLI configuration'],
   ['.terraform.d', 'echo "provider_installation {}" > .tofurc', '', '.tofurc has a provider_installation block too'],
 ])(
   'doctor tells whether clients use the file in %s, after `%s` and with the override %j',

@@ -138,7 +138,7 @@ describe('doctor on a healthy mirror', () => {
     test("explains how to trust the mirror's private CA if the client does not", async () => {
       const findings = await examineRunning(undefined, { env: {} })
       expect(findings.linesStartingWith('warning base URL: certificate')).toMatch(
-        /private CA .* is not trusted .*SSL_CERT_FILE=/,
+        /private CA .* is not trusted .*Trust \S+ca\.pem on each client's machine/,
       )
     })
 
