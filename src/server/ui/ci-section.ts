@@ -2,6 +2,7 @@ import { html } from 'hono/html'
 import { type CiJobAuthMethod, findCommonAudience, formatCiJobYaml } from '../../terraform/protocol/ci-job-yaml.ts'
 import {
   CA_PATH_PLACEHOLDER,
+  formatCliConfigShellSetup,
   formatClientConfiguration,
   formatTrustShellSetup,
   type TerraformOrTofu,
@@ -73,14 +74,10 @@ function jobBlocks(options: CiSetupOptions, credentials: CiJobAuthMethod): HtmlM
 
 /** Saves the configuration beside the job's own, which `TF_CLI_CONFIG_FILE` would hide. */
 function jobScript(client: TerraformOrTofu, { baseUrl, hasPrivateCa }: CiSetupOptions): string {
+  const configuration = formatClientConfiguration({ client, door: 'mirror', direct: false, baseUrl, origins: [] })
   const lines = [
     ...(hasPrivateCa ? ['# ca.pem is the file from step 1.', ...formatTrustShellSetup('ca.pem')] : []),
-    // OpenTofu reads the tokens in its XDG directory only as long as ~/.terraform.d does not exist.
-    `dir=\${XDG_CONFIG_HOME:+$XDG_CONFIG_HOME/opentofu}`,
-    '[ -d "$dir" ] && [ ! -d ~/.terraform.d ] || dir=~/.terraform.d',
-    `mkdir -p "$dir" && cat > "$dir/terramirror.tfrc" <<'END'`,
-    formatClientConfiguration({ client, door: 'mirror', direct: false, baseUrl, origins: [] }).trimEnd(),
-    'END',
+    ...formatCliConfigShellSetup(configuration),
     `${client} init`,
   ]
   return `${lines.join('\n')}\n`

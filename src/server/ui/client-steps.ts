@@ -28,7 +28,7 @@ export function renderClientConfigurationSteps(setup: ClientSetup): HtmlContent 
       whichFile,
       networkMirror,
       clientCanLogIn && renderDetails('With a token instead of login', configurationBlock(setup, 'mirror')),
-      html`<p class="note">If you already have a <code>provider_installation</code> block, edit that block. The manual covers <a href="${manual}#network-mirror">registries that this mirror does not serve</a>.</p>`,
+      html`<p class="note">If you already have a <code>provider_installation</code> block, edit that block. The manual covers <a href="${manual}#combine-the-mirror-with-direct">registries that this mirror does not serve</a>.</p>`,
     ]),
     renderStep(['host'], 'Add the host blocks', [
       withLogin && loginAdvice,

@@ -33,9 +33,6 @@ export const TOKEN_PREFIX = 'tmr_'
 export const TOKEN_PLACEHOLDER = 'YOUR_TOKEN'
 export const CA_PATH_PLACEHOLDER = '/path/to/ca-bundle.pem'
 
-/** Both clients and Terragrunt read this in addition to the user's own files, which `TF_CLI_CONFIG_FILE` would hide. */
-export const CLI_CONFIG_FILE = '~/.terraform.d/terramirror.tfrc'
-
 const BOTH_PROTOCOLS_NOTICE = [
   "# With both protocols, lock files get one platform only, and modules bypass the mirror under Terragrunt's provider cache.",
   '# "terramirror client-config --protocol host" avoids that.',
