@@ -49,14 +49,15 @@ export class HostRateLimitTracker {
    */
   assertNotLimited(response: StreamingOriginResponse): void {
     const { status, url } = response
+    if (isRateLimitResponse(response)) throw this.add(url, { status, declaredMs: this.#readPauseMs(response) })
+    this.resetBackoff(url)
+  }
+
+  /** For a request that was not limited: the host's next pause is a short one again. A current pause continues. */
+  resetBackoff(url: URL): void {
     const authority = getUrlHostAndPort(url)
     const previous = this.#pauses.get(authority)
-    const isPaused = previous !== undefined && this.#isActive(previous)
-    if (!isRateLimitResponse(response)) {
-      if (!isPaused) this.#pauses.delete(authority)
-      return
-    }
-    throw this.add(url, { status, declaredMs: this.#readPauseMs(response) })
+    if (previous !== undefined && !this.#isActive(previous)) this.#pauses.delete(authority)
   }
 
   /** Records a rate limit of the URL's host, and returns the error for the request. */

@@ -15,6 +15,7 @@ import type { UpstreamMetricsObserver } from '../observer.ts'
 import type { OutboundUrlGuard } from '../outbound-url-guard.ts'
 import { HostRateLimitTracker } from '../rate-limit-tracker.ts'
 import { UpstreamRequestRetrier } from '../retry.ts'
+import { AttemptFailed } from '../upstream-errors.ts'
 import type { TcpDialer } from './dial.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import { GitEgressProxy } from './git-egress-proxy.ts'
@@ -47,6 +48,11 @@ export interface GitFetcherOptions {
 
 /** The maximum total wait for a host's rate limits. It is the same as for archives. */
 const MAX_WAIT_MS = 180_000
+/**
+ * A limit with status 401 can last until the mirror gets a token. So clients get that advice after two pauses, and
+ * `exec` falls back to the user's own login. Warm jobs continue to wait.
+ */
+const MAX_UNAUTHORIZED_PAUSE_MS = 2_000
 
 /** Fetches modules from git repositories with the system's `git`, in an isolated environment. */
 export class GitFetcher {
@@ -117,7 +123,9 @@ export class GitFetcher {
     return await retrier.run(async () => {
       await using opened = new AsyncDisposableStack()
       const session = await this.#startSession(opened, signal)
-      return await session.run(source, () => work(session, opened))
+      const result = await session.run(source, () => work(session, opened)).catch(stopRetryingIfTokenIsNeeded)
+      this.#rateLimits.resetBackoff(url)
+      return result
     })
   }
 
@@ -184,6 +192,12 @@ export class GitFetcher {
       )
     }
   }
+}
+
+function stopRetryingIfTokenIsNeeded(error: unknown): never {
+  if (!(error instanceof AttemptFailed) || !error.failure.is('UPSTREAM_RATE_LIMITED')) throw error
+  const { upstreamStatus, retryAfterMs } = error.failure.fields
+  throw upstreamStatus === 401 && retryAfterMs > MAX_UNAUTHORIZED_PAUSE_MS ? error.failure : error
 }
 
 class GitTree implements ModuleFileTree {

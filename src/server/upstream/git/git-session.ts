@@ -236,7 +236,7 @@ export class GitFetchSession {
     }
   }
 
-  /** A fetch waits out a limit for minutes, so the log says why at once. */
+  /** A fetch may wait out a limit for minutes, so the log says why at once. */
   #pause(url: URL, limit: RateLimit): AttemptFailed {
     const failed = this.#parts.rateLimits.add(url, limit)
     this.#parts.log.warn({ host: url.host, code: failed.failure.code }, failed.message)

@@ -1,7 +1,8 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
-import { fetchModuleFiles, requestModuleDownload } from '../../../fixtures/module-client.ts'
+import { fetchModuleFiles } from '../../../fixtures/module-client.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { RecordedRequest } from '../../../fixtures/origin/origin-request.ts'
@@ -19,10 +20,14 @@ let proxy: string
 const isAnonymous = ({ headers }: RecordedRequest) => headers.authorization === undefined
 const limitOneFetch = () => origin.fault({ method: 'POST', when: isAnonymous, times: 1 }, UNAUTHORIZED)
 
-function start(hosts = {}): Promise<TestMirror> {
-  const upstream = { retries: 0, proxy, caFile: './origin-ca.pem' }
-  return startMirror({ origin, config: { upstream, hosts, git: { [FORGE]: { include: ['**'] } } } })
+function config(hosts = {}) {
+  const upstream = { retries: 0, proxy, caFile: './origin-ca.pem', metadataTimeout: '60s' }
+  return { upstream, hosts, git: { [FORGE]: { include: ['**'] } } }
 }
+
+const locateOnce = (mirror: TestMirror, version = '1.0.0') =>
+  mirror.request(`/v1/modules/${MODULE}/${version}/download`)
+const start = (hosts = {}) => startMirror({ origin, config: config(hosts) })
 
 function expectAdviceToSetToken({ logLines, logText }: TestMirror): void {
   const warnings = logLines.filter(({ level }) => level === 'warn').map(({ msg }) => msg)
@@ -57,6 +62,35 @@ describe.runIf(findGitHttpBackend())('a 401 from a git host to an anonymous fetc
     expectAdviceToSetToken(mirror)
   })
 
+  test('reaches the client as advice after three attempts, and ends as soon as the mirror has a token', async () => {
+    await using mirror = await start()
+    const limit = origin.fault({ method: 'POST', when: isAnonymous }, UNAUTHORIZED)
+    expect((await locateOnce(mirror)).json()).toMatchObject({
+      code: 'UPSTREAM_RATE_LIMITED',
+      error: expect.stringContaining(`set hosts.${FORGE}.token`),
+    })
+    expect(limit.hitCount).toBe(3)
+    await mirror.reload(config({ [FORGE]: { token: 'any' } }))
+    expect(await fetchModuleFiles(mirror, MODULE, '1.0.0')).toEqual(FILES)
+  })
+
+  test('fails no client if only some fetches get it', async () => {
+    await using mirror = await start()
+    for (const version of ['2.0.0', '3.0.0', '4.0.0']) {
+      origin.publishModule({ module: MODULE, version, location: `git::https://${FORGE}/git/net.git` })
+    }
+    for (const version of ['2.0.0', '3.0.0', '4.0.0']) {
+      limitOneFetch()
+      expect((await locateOnce(mirror, version)).status).toBe(204)
+    }
+  })
+
+  test('is waited out for longer by a warm job', async () => {
+    await using mirror = await start()
+    origin.fault({ method: 'POST', when: isAnonymous, times: 3 }, UNAUTHORIZED)
+    expect(await runAdminCommand(mirror, 'warm', `${MODULE}@1.0.0`, '--strict')).toMatchObject({ code: 0 })
+  })
+
   test('is waited out for a git source too', async () => {
     await using mirror = await start()
     limitOneFetch()
@@ -73,7 +107,7 @@ describe.runIf(findGitHttpBackend())('a 401 from a git host to an anonymous fetc
     await using mirror = await start()
     limitOneFetch()
     origin.fault({ kind: 'git', when: ({ headers }) => headers['git-protocol'] === undefined }, response)
-    expect((await requestModuleDownload(mirror, MODULE, '1.0.0')).json()).toMatchObject({
+    expect((await locateOnce(mirror)).json()).toMatchObject({
       code: 'UPSTREAM_STATUS',
       upstream_status: 401,
     })
