@@ -35,8 +35,9 @@ const DECODERS = new Map<string, () => Transform>([
  * stores echo whatever was set at upload, such as `aws-chunked` or `UTF-8`.
  */
 export function parseContentEncodings(response: StreamingOriginResponse): readonly string[] {
-  const headers = [response.headers['content-encoding'] ?? []].flat()
-  return headers
+  // A proxy that repeats the header has not encoded the body again.
+  const headers = new Set([response.headers['content-encoding'] ?? []].flat())
+  return [...headers]
     .flatMap((header) => header.split(','))
     .map((name) => name.trim().toLowerCase())
     .filter((name) => DECODERS.has(name))

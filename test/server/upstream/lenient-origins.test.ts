@@ -98,6 +98,11 @@ describe('content encodings', () => {
       expect((await fetchRawResponse(`${status}Content-Encoding: ${encoding}\r\n${rest}`)).body).toHaveLength(0)
   })
 
+  test('a repeated Content-Encoding is decoded once', async () => {
+    const head = `${OK}${'Content-Encoding: gzip\r\n'.repeat(2)}Connection: close\r\n\r\n`
+    expect(String((await fetchRawResponse(head + gzipped)).body)).toBe('{}')
+  })
+
   test.each([
     ['before the first declared byte', 'Content-Length: 22\r\n\r\n'],
     ['before the first chunk', 'Transfer-Encoding: chunked\r\n\r\n'],
