@@ -3,7 +3,6 @@ import { getErrorMessage, isMirrorError } from '../base/errors.ts'
 import { redactUrl } from '../base/redaction.ts'
 import type { UpstreamRequestContext } from '../server/upstream/provider-upstream.ts'
 import { AttemptFailed, toUpstreamError } from '../server/upstream/upstream-errors.ts'
-import type { Hostname } from '../terraform/protocol/hostname.ts'
 import { parseModuleAddress } from '../terraform/protocol/module-address.ts'
 import { parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
@@ -11,17 +10,17 @@ import { chooseVersion, createReleaseQuery, type DoctorRegistryCheckInputs, getO
 
 /* The public registries link to files on other hosts, which a firewall must allow too. These checks only warn. */
 
-const LIMIT_MS = 12_000
 /** A small module that both public registries have. */
 const MODULE = { namespace: 'hashicorp', name: 'subnets', targetSystem: 'cidr' }
 
 /** Reads the first bytes of a provider's newest archive. */
 export function diagnoseArchiveDownload(
-  { origin: { hostname }, upstream, provider }: DoctorRegistryCheckInputs,
+  inputs: DoctorRegistryCheckInputs,
   signal: AbortSignal,
 ): Promise<DoctorFinding> {
-  return runDownloadCheck(hostname, 'archive', signal, async (request) => {
-    const address = parseProviderAddressText(`${hostname}/${provider}`)
+  const { origin, upstream, provider } = inputs
+  return runDownloadCheck(inputs, 'archive', signal, async (request) => {
+    const address = parseProviderAddressText(`${origin.hostname}/${provider}`)
     const listed = chooseVersion((await upstream.versions(address, request)).versions)
     if (listed === undefined) throw new Error(`it lists no version of ${provider}`)
     const { platforms } = await upstream.release(createReleaseQuery(address, listed, request.signal), request)
@@ -38,12 +37,10 @@ export function diagnoseArchiveDownload(
 }
 
 /** Locates a module, and lists the refs of its repository. If the location is an archive, downloads that instead. */
-export function diagnoseModuleDownload(
-  { origin: { hostname }, modules }: DoctorRegistryCheckInputs,
-  signal: AbortSignal,
-): Promise<DoctorFinding> {
-  return runDownloadCheck(hostname, 'module', signal, async (request) => {
-    const address = parseModuleAddress({ hostname, ...MODULE })
+export function diagnoseModuleDownload(inputs: DoctorRegistryCheckInputs, signal: AbortSignal): Promise<DoctorFinding> {
+  const { origin, modules } = inputs
+  return runDownloadCheck(inputs, 'module', signal, async (request) => {
+    const address = parseModuleAddress({ hostname: origin.hostname, ...MODULE })
     const name = Object.values(MODULE).join('/')
     const listed = chooseVersion((await modules.versions(address, request)).versions)
     if (listed === undefined) throw new Error(`it lists no version of ${name}`)
@@ -66,14 +63,14 @@ export function diagnoseModuleDownload(
 
 /** `download` returns the text for its success. */
 async function runDownloadCheck(
-  hostname: Hostname,
+  { origin: { hostname }, metadataTimeoutMs }: DoctorRegistryCheckInputs,
   subject: string,
   signal: AbortSignal,
   download: (request: UpstreamRequestContext) => Promise<string>,
 ): Promise<DoctorFinding> {
   const report = createDoctorFindingFactory(`origin ${hostname}: ${subject}`)
   try {
-    const request = { signal: AbortSignal.any([signal, AbortSignal.timeout(LIMIT_MS)]), hops: [] }
+    const request = { signal: AbortSignal.any([signal, AbortSignal.timeout(2 * metadataTimeoutMs)]), hops: [] }
     return report.ok(await awaitUnlessAborted(download(request), signal))
   } catch (error) {
     if (isMirrorError(error) && error.is('PROVIDER_NOT_FOUND', 'MODULE_NOT_FOUND')) return report.skipped(error.message)

@@ -188,7 +188,7 @@ function checkTrustAnchor(
     return [report.warning(`the CA ${issuer} is not trusted on this machine`, trustRemedy)]
   }
   const text = `the chain is not complete: ${issuer}, which issued ${describeCertificate(end.last)}, is neither in it nor trusted on this machine`
-  const remedy = `If that is an intermediate CA, append its certificate to the file, because Go does not fetch it. If it is a root, clients need it. ${trustRemedy}`
+  const remedy = `If that is a root CA, clients need it. ${trustRemedy} If it is an intermediate CA, append its certificate to the server's file, because Go does not fetch it.`
   return [report.problem(text, remedy)]
 }
 

@@ -125,7 +125,10 @@ async function checkRelease(
     const rules = { ...settings.verification, areKeysFromRegistry: true, everSigned: false }
     const { packages, rejected, unfetched } = await authenticateRelease(unverified, rules, now)
     const [authenticated] = packages
-    const fault = rejected[0]?.error ?? unfetched[0]?.error
+    const error = rejected[0]?.error ?? unfetched[0]?.error
+    // A file that seems to be missing may be blocked, and only its response names the host.
+    const cause = isPublic(hostname) ? error?.cause : undefined
+    const fault = isMirrorError(cause) && cause.is('UPSTREAM_STATUS') ? cause : error
     if (authenticated === undefined) {
       const reason = fault?.message ?? `${name} is not published for ${query.platforms.map(formatPlatform)}`
       return report.problem(
@@ -144,7 +147,7 @@ async function checkRelease(
   }
 }
 
-const FIREWALL_REMEDY = 'The mirror needs that host; see "Proxies and firewalls" in docs/origins.md.'
+const FIREWALL_REMEDY = 'Check that the mirror may reach that host; see "Proxies and firewalls" in docs/origins.md.'
 
 const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {
   NO_PROVIDER_SERVICE: (host) => `Check that ${host} is the host of a registry, or set its services["providers.v1"].`,
@@ -156,7 +159,7 @@ const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {
   UPSTREAM_TIMEOUT: () =>
     'Try again, and check proxies and firewalls. On a slow network, raise upstream.metadataTimeout.',
   UPSTREAM_UNREACHABLE: () => FIREWALL_REMEDY,
-  PROGRAM_MISSING: () => 'Until then, the mirror cannot fetch modules.',
+  MODULE_SOURCE_REFUSED: () => 'Public modules need git on the PATH of the mirror.',
   SIGNATURE_INVALID: () =>
     'The mirror rejects such releases, as clients do: tell the publisher. A wrong clock here has the same effect.',
   SIGNATURE_MISSING: () => 'The mirror rejects such releases: tell the publisher.',
@@ -168,16 +171,18 @@ const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {
   CHECKSUMS_INVALID: () => 'The mirror rejects such releases: tell the publisher.',
 }
 
+function isPublic(hostname: Hostname): boolean {
+  return findClientByDefaultRegistry(hostname) !== undefined
+}
+
 function invalidResponseRemedy(host: string): string {
   return `A sign-in page or a web filter may be responding instead of ${host}. Ask the registry's operators, or set "services" for this origin to skip discovery.`
 }
 
 export function getOriginRemedy(error: unknown, hostname: Hostname): string {
   if (!isMirrorError(error)) return 'Try again.'
-  const isPublic = findClientByDefaultRegistry(hostname) !== undefined
-  const isDenied = error.is('UPSTREAM_STATUS') && [401, 403].includes(error.fields.upstreamStatus)
-  if (isPublic && (isDenied || error.is('UPSTREAM_INVALID'))) return FIREWALL_REMEDY
-  if (isDenied) {
+  if (isPublic(hostname) && error.is('UPSTREAM_STATUS', 'UPSTREAM_INVALID')) return FIREWALL_REMEDY
+  if (error.is('UPSTREAM_STATUS') && [401, 403].includes(error.fields.upstreamStatus)) {
     return `Set the right token at origins["${hostname}"].token; a 403 may also be a firewall or a region block.`
   }
   return REMEDIES[error.code]?.(hostname) ?? 'Try again later, and see docs/troubleshooting.md.'

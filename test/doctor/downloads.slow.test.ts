@@ -60,6 +60,18 @@ describe.runIf(findGitHttpBackend())('doctor at the public registries', () => {
     expect(complaints.join()).not.toMatch(/token|useHostCredentials/)
   })
 
+  test.each([
+    ['an untrusted certificate', 'filter.example.test', {}],
+    ['a page', 'get.opentofu.org', { ...BLOCK_PAGE, status: 200 }],
+    ['404', 'get.opentofu.org', { status: 404 }],
+    ['403', 'get.opentofu.org', { status: 403 }],
+    ['503', 'get.opentofu.org', { status: 503 }],
+  ])('names a host that a web filter redirects to %s', async (_, filter, behavior) => {
+    sites.origin.fault({ host: assets }, { redirect: `https://${filter}/blocked` })
+    sites.origin.fault({ host: filter }, behavior)
+    expect(listComplaints(await runDoctor())).toEqual([expect.stringContaining(`${assets} redirected to ${filter}`)])
+  })
+
   test('only warns, and names the host, if zips and git hang', async () => {
     sites.origin.fault({ kind: ['archive', 'git'] }, { hang: true })
     expect(listComplaints(await runDoctor({ origins: { [terraform]: {} } }))).toEqual([

@@ -45,8 +45,9 @@ export interface UpstreamMetadataResponse {
   readonly errorCode?: string | undefined
   /** Another mirror has sent a cached response that its origin did not confirm. */
   readonly isStale?: boolean
-  /** See `StreamingOriginResponse.note`. */
+  /** See `StreamingOriginResponse` for both notes. */
   readonly note?: string | undefined
+  readonly redirectNote?: string | undefined
   readonly body: Buffer
 }
 

@@ -109,6 +109,7 @@ async function fetchOnce(
     errorCode: findResponseHeader(response, GIT_ERROR_CODE_HEADER),
     ...(findResponseHeader(response, 'terramirror-cache') === 'stale' && { isStale: true }),
     note: response.note,
+    redirectNote: response.redirectNote,
     body,
   }
 }

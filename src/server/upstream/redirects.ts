@@ -1,5 +1,6 @@
 import { performance } from 'node:perf_hooks'
 import type { Dispatcher } from 'undici'
+import { isMirrorError } from '../../base/errors.ts'
 import { type BasicAuthLogin, formatBasicAuthHeader } from '../../base/net/basic-auth.ts'
 import {
   findWithheldNote,
@@ -16,7 +17,7 @@ import {
   getResponseMediaType,
   type StreamingOriginResponse,
 } from './response.ts'
-import { invalidUpstreamResponseError, toUpstreamError } from './upstream-errors.ts'
+import { AttemptFailed, invalidUpstreamResponseError, toUpstreamError } from './upstream-errors.ts'
 
 /** The signature parameters of S3, Google Cloud Storage, CloudFront and Azure Blob Storage. */
 const PRESIGNED = /[?&](?:X-Amz-Signature|X-Goog-Signature|Signature|sig)=/i
@@ -59,16 +60,19 @@ export async function requestFollowingRedirects(
   const visited = new Set<string>()
   let { url, trusted } = request
   let note: string | undefined
+  let redirectNote: string | undefined
   for (;;) {
     visited.add(url.href)
     note ??= findWithheldNote(rules.withheld, url)
-    const response = await send(
-      rules,
-      { ...request, url, trusted },
-      findAuthorization(rules, request, { url, trusted }),
-    )
+    const authorization = findAuthorization(rules, request, { url, trusted })
+    const response = await send(rules, { ...request, url, trusted }, authorization).catch((error: unknown) => {
+      const failure = error instanceof AttemptFailed ? error.failure : error
+      // Other requests share the reason of the signal.
+      if (isMirrorError(failure) && failure !== request.signal.reason) failure.message += redirectNote ?? ''
+      throw error
+    })
     const location = isRedirect(response.status) ? findResponseHeader(response, 'location') : undefined
-    if (location === undefined) return response.status < 500 ? { ...response, note } : response
+    if (location === undefined) return { ...response, redirectNote, ...(response.status < 500 && { note }) }
     discardResponseBody(response)
     const target = parseLocation(location, url)
     if (visited.has(target.href)) throw invalidUpstreamResponseError(url, 'it redirects in a loop')
@@ -76,6 +80,7 @@ export async function requestFollowingRedirects(
       throw invalidUpstreamResponseError(url, `it redirects more than ${request.maxRedirects} times`)
     // Trust ends permanently with the first redirect to another host.
     trusted = trusted && target.origin === url.origin
+    if (target.host !== url.host) redirectNote = ` (${url.host} redirected to ${target.host})`
     url = target
   }
 }

@@ -9,6 +9,8 @@ export interface StreamingOriginResponse {
   readonly body: Dispatcher.ResponseData['body']
   /** `WithheldCredentials.note`, if the request lacked a host's credentials. */
   readonly note?: string | undefined
+  /** For error messages: names the last redirect to another host, which is how web filters often block a host. */
+  readonly redirectNote?: string | undefined
 }
 
 /** A header that has one value. If it is repeated, the first counts, as in Go. `name` is lowercase. */

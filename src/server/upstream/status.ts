@@ -68,7 +68,8 @@ export async function readUpstreamStatusError(
   const upstreamFields = toUpstreamErrorFields(response.url)
   const message = `${upstreamFields.upstreamUrl} returned status ${response.status}${detail === undefined ? '' : `: ${detail}`}`
   const fields = { ...upstreamFields, upstreamStatus: response.status, ...(detail !== undefined && { detail }) }
-  return new MirrorError('UPSTREAM_STATUS', message + (response.note ?? ''), fields)
+  const { redirectNote = '', note = '' } = response
+  return new MirrorError('UPSTREAM_STATUS', message + redirectNote + note, fields)
 }
 
 const maxDetailBytes = 4_096

@@ -24,11 +24,10 @@ export function isWebPage(body: Buffer, mediaType: string): boolean {
 export function webPageError(
   url: URL,
   expected: string,
-  { url: { host }, note = '' }: Pick<StreamingOriginResponse, 'url' | 'note'>,
+  { redirectNote = '', note = '' }: Pick<StreamingOriginResponse, 'redirectNote' | 'note'>,
 ): MirrorError<'UPSTREAM_INVALID'> {
-  const redirect = host === url.host ? '' : `, after a redirect to ${host}`
   return invalidUpstreamResponseError(
     url,
-    `it is a web page instead of ${expected}${redirect}; a proxy blocks it, or hosts.${url.host} lacks valid credentials${note}`,
+    `it is a web page instead of ${expected}${redirectNote}; a proxy blocks it, or hosts.${url.host} lacks valid credentials${note}`,
   )
 }

@@ -164,7 +164,7 @@ function requireSums({ sums, sumsUrl }: UnverifiedChecksums): Uint8Array {
   const status = findAbsentStatus(sums)
   if (status === undefined) throw sums
   const upstreamUrl = redactUrl(sumsUrl)
-  const message = `the origin has no SHA256SUMS for this version: checksums ${status} from ${upstreamUrl}; ask the publisher to upload it`
+  const message = `the origin has no SHA256SUMS for this version: checksums ${status} from ${upstreamUrl}; ${adviseOnAbsentFile(sums)}`
   throw new MirrorError('CHECKSUMS_INVALID', message, { reason: `checksums ${status}`, upstreamUrl }, sums)
 }
 
@@ -181,8 +181,15 @@ function requireSignature(checksums: UnverifiedChecksums): Uint8Array {
   if (status === undefined) throw signature
   const upstreamUrl = redactedSignatureUrl(checksums)
   const fields: ErrorFieldsByCode['SIGNATURE_MISSING'] = upstreamUrl === undefined ? {} : { upstreamUrl }
-  const message = `the origin lists signing keys but has no signature: signature ${status} from ${upstreamUrl}; ask the publisher to upload it`
+  const message = `the origin lists signing keys but has no signature: signature ${status} from ${upstreamUrl}; ${adviseOnAbsentFile(signature)}`
   throw new MirrorError('SIGNATURE_MISSING', message, fields, signature)
+}
+
+/** Object stores report a missing file with 403, which is also what firewalls send. */
+function adviseOnAbsentFile(error: MirrorError): string {
+  const advice = 'ask the publisher to upload it'
+  const isForbidden = error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 403
+  return isForbidden ? `check that no firewall blocks ${error.fields.host}, or ${advice}` : advice
 }
 
 function redactedSignatureUrl({ signatureUrl }: UnverifiedChecksums): string | undefined {

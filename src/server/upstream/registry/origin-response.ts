@@ -67,7 +67,7 @@ export function unexpectedStatusError(
   const detail = extractOriginErrorMessage(response.body, 'json')
   const quotedDetail = detail === undefined ? '' : `: ${JSON.stringify(detail)}`
   const hint = response.note ?? ([401, 403].includes(response.status) ? `; ${ifDenied}` : '')
-  const message = `${what} ${response.status} from ${upstreamUrl}${quotedDetail}${hint}`
+  const message = `${what} ${response.status} from ${upstreamUrl}${quotedDetail}${response.redirectNote ?? ''}${hint}`
   return new MirrorError('UPSTREAM_STATUS', message, {
     host: response.url.host,
     upstreamUrl,

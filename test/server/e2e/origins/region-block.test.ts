@@ -47,6 +47,12 @@ test.each(STEPS)("a public registry's 403 for the $kind request does not advise 
   expect(error).not.toContain('token')
 })
 
+test.each(['sums', 'signature'] as const)('a bare 403 for the %s does not blame only the publisher', async (kind) => {
+  await using mirror = await startMirror({ origin })
+  origin.fault({ kind }, { status: 403 })
+  expect((await getProvider(mirror)).json().error).toContain(`check that no firewall blocks ${PUBLIC}`)
+})
+
 test("a private registry's 403 advises a token", async () => {
   await using mirror = await startMirror({ origin })
   origin.fault({ kind: 'versions' }, { status: 403 })
