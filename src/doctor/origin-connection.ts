@@ -211,8 +211,8 @@ function describeTlsError(
 }
 
 /**
- * Reads the origin's clock from any response. Some caches keep its `Date` and others renew it, so that clock is between
- * `Date` and `Date` plus `Age`. The result is the time in that range that is nearest to ours.
+ * Reads the origin's clock from any response. Some caches keep its `Date` and others renew it, so that clock shows
+ * either `Date` plus `Age`, or `Date`. The one that is nearer to our time counts.
  */
 async function readDate(
   socket: TLSSocket,
@@ -230,9 +230,10 @@ async function readDate(
       signal,
     },
     ({ headersDistinct: { date, age } }) => {
-      const earliest = Date.parse(date?.[0] ?? '')
-      const latest = earliest + 1_000 * (Number(age?.[0]) || 0)
-      resolve(Number.isNaN(earliest) ? undefined : Math.max(earliest, Math.min(now().getTime(), latest)))
+      const stated = Date.parse(date?.[0] ?? '')
+      const ageMs = 1_000 * (Number(age?.[0]) || 0)
+      const isKept = now().getTime() - stated > ageMs / 2
+      resolve(Number.isNaN(stated) ? undefined : stated + (isKept ? ageMs : 0))
     },
   )
   head.on('error', () => resolve(undefined))

@@ -376,6 +376,7 @@ describe("doctor's origin checks", () => {
     ['accept a right clock if a cache keeps the original Date', -2851, 'ok'],
     ['accept a right clock if a cache renews the Date', 0, 'ok'],
     ['report a clock that is further ahead than Age explains', -7200, 'problem'],
+    ['report a clock that is wrong by less than Age', -1200, 'problem'],
     ['report a clock that is behind the Date of a cached response', 2851, 'problem'],
   ])('%s', async (_, seconds, verdict) => {
     const now = new Date()
