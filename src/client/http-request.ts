@@ -81,7 +81,7 @@ export async function fetchBufferedForCli(
   }
 }
 
-/** registry.terraform.io sends gzip even to clients that do not ask for it, and has marked empty bodies as gzip. */
+/** Go's client always asks for gzip, so a registry may send it to everyone, and even declare it for an empty body. */
 async function readDecodedBody(response: IncomingMessage, url: URL): Promise<Buffer> {
   const body = await readSmallBody(response, url)
   const isGzip = response.headers['content-encoding']?.toLowerCase() === 'gzip'
