@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
+import bzip2 from '@openpgp/unbzip2-stream/lib/bzip2.js'
 import fc from 'fast-check'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { decompressBzip2File } from '../../../src/terraform/module-archive/bzip2-blocks.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 
@@ -21,12 +22,12 @@ describe.runIf(hasPrograms('bzip2'))('decompressBzip2File', () => {
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(15_000_000)
   })
 
-  test('empty bzip2 streams cost little CPU time', () => {
-    const file = Buffer.concat(Array(10_000).fill(compress(Buffer.alloc(0))))
-    const before = process.cpuUsage()
-    expect([...decompress(file)]).toEqual([])
-    const { user, system } = process.cpuUsage(before)
-    expect((user + system) / 1e6).toBeLessThan(2)
+  test('all streams of a file share their buffers, so that empty ones cost little', () => {
+    using decode = vi.spyOn(bzip2, 'decompress')
+    expect([...decompress(Buffer.concat(Array(10).fill(compress(Buffer.alloc(0)))))]).toEqual([])
+    const writers = new Set(decode.mock.calls.map(([, write]) => write))
+    const buffers = new Set(decode.mock.calls.map(([, , work]) => work))
+    expect([decode.mock.calls.length, writers.size, buffers.size]).toEqual([10, 1, 1])
   })
 
   test('restores any mix of runs and other data, including a full block without runs', () => {
