@@ -1,6 +1,8 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
 import { redactSecrets } from '../../../base/redaction.ts'
 import { rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
+import { findWithheldNote, type WithheldCredentials } from '../credentials.ts'
 import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import { GitFailed } from './git-command.ts'
 
@@ -138,6 +140,25 @@ export function translateGitError(error: unknown, url: URL, proxyError: MirrorEr
   if (explain !== undefined) return explain(fields, gitMessage, plain)
   const message = `the repository ${fields.upstreamUrl} cannot be fetched: ${gitMessage}`
   return new MirrorError('UPSTREAM_INVALID', message, { ...fields, reason: gitMessage }, error)
+}
+
+/** Hosts hide a private repository behind a 401, a 404 or a sign-in page. Clients show only the start of a message. */
+export function explainWithheld(failure: MirrorError, url: URL, withheld: WithheldCredentials): void {
+  if (failure.is('UPSTREAM_STATUS') && failure.fields.upstreamStatus === 401) {
+    const denial = `${failure.fields.upstreamUrl} denies anonymous access, so it may be private or deleted`
+    // The source may have had an ssh URL.
+    const { token, basic, sshKeyFile } = withheld.hosts.get(getUrlHostAndPort(url)) ?? {}
+    const hasCredentials = (token ?? basic ?? sshKeyFile) !== undefined
+    failure.message = hasCredentials
+      ? `${withheld.setting} is false, and ${denial}; change that setting only if this origin's authors may read your repositories`
+      : `${denial}, unless a firewall blocks ${url.host}`
+  } else if (failure.is('UPSTREAM_STATUS', 'UPSTREAM_INVALID')) failure.message += findWithheldNote(withheld, url) ?? ''
+}
+
+export function loginRejectedError(url: URL): MirrorError {
+  const fields = toUpstreamErrorFields(url)
+  const message = `the host rejected the mirror's credentials with status 401, for the repository ${fields.upstreamUrl}; check hosts.${fields.host} in the configuration`
+  return new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: 401 })
 }
 
 function statusError(

@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatBasicAuthHeader } from '../../../base/net/basic-auth.ts'
 import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
@@ -11,20 +11,22 @@ import {
   parseRemoteModuleSource,
   rejectedModuleSourceError,
 } from '../../../terraform/protocol/module-source.ts'
-import { findWithheldNote, type WithheldCredentials } from '../credentials.ts'
+import type { WithheldCredentials } from '../credentials.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
 import type { HostRateLimitTracker, RateLimit } from '../rate-limit-tracker.ts'
-import { AttemptFailed, toUpstreamErrorFields } from '../upstream-errors.ts'
+import { AttemptFailed } from '../upstream-errors.ts'
 import { type GitCommandOptions, type GitEnvironment, getBareRepositoryCwdAndEnv, runGit } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import type { GitEgressProxy } from './git-egress-proxy.ts'
 import {
+  explainWithheld,
   findGitRateLimitStatus,
   findHostRequiringLogin,
   isAnonymousLimitMessage,
   isGitAccessDenied,
   isGitNotFoundError,
   isGitUnauthorized,
+  loginRejectedError,
   translateGitError,
 } from './git-failure.ts'
 import { type CommitFetchParts, type FetchedCommit, fetchCommitIntoNewRepository } from './git-fetch.ts'
@@ -242,25 +244,6 @@ export class GitFetchSession {
     this.#parts.log.warn({ host: url.host, code: failed.failure.code }, failed.message)
     return failed
   }
-}
-
-/** Hosts hide a private repository behind a 401, a 404 or a sign-in page. Clients show only the start of a message. */
-function explainWithheld(failure: MirrorError, url: URL, withheld: WithheldCredentials): void {
-  if (failure.is('UPSTREAM_STATUS') && failure.fields.upstreamStatus === 401) {
-    const denial = `${failure.fields.upstreamUrl} denies anonymous access, so it may be private or deleted`
-    // The source may have had an ssh URL.
-    const { token, basic, sshKeyFile } = withheld.hosts.get(getUrlHostAndPort(url)) ?? {}
-    const hasCredentials = (token ?? basic ?? sshKeyFile) !== undefined
-    failure.message = hasCredentials
-      ? `${withheld.setting} is false, and ${denial}; change that setting only if this origin's authors may read your repositories`
-      : `${denial}, unless a firewall blocks ${url.host}`
-  } else if (failure.is('UPSTREAM_STATUS', 'UPSTREAM_INVALID')) failure.message += findWithheldNote(withheld, url) ?? ''
-}
-
-function loginRejectedError(url: URL): MirrorError {
-  const fields = toUpstreamErrorFields(url)
-  const message = `the host rejected the mirror's credentials with status 401, for the repository ${fields.upstreamUrl}; check hosts.${fields.host} in the configuration`
-  return new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: 401 })
 }
 
 function isTransient(error: unknown): error is MirrorError {
