@@ -16,11 +16,12 @@ import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { UpstreamRequestContext } from '../upstream/provider-upstream.ts'
 import type { ForegroundOriginFetchCounter } from './client-fetch-tracker.ts'
-import { createFreshnessCheck, type FreshnessSettingsLookup, withGraceForAge } from './freshness.ts'
+import { createFreshnessCheck, type FreshnessSettingsLookup } from './freshness.ts'
 import { createDeadlineBoundRevalidation, toAwaitedItem } from './origin-wait.ts'
-import { IMPATIENT_WAIT_MS, type RequestContext, type ValueWithCacheOutcome } from './request-context.ts'
+import type { RequestContext, ValueWithCacheOutcome } from './request-context.ts'
 import { deserializeMirrorError, serializeMirrorError } from './stored-error.ts'
 import type { AllowedUpstreamSources } from './upstreams.ts'
+import { getListTimes } from './version-list-times.ts'
 
 /** A list of versions as an origin gives it. */
 export interface OriginVersionList {
@@ -86,10 +87,6 @@ export interface VersionListFetcher<Address, List> {
 const KEY_PREFIXES = { provider: 'versions', module: 'module-versions' }
 /** An unknown version causes a refresh, but only one in this time per list: a scanner must not flood the origin. */
 const FORCED_INTERVAL_MS = 5_000
-/** If the old list is not enough, a slow origin gets all of the deadline but this, which is for a fleet's bucket. */
-const BUCKET_RESERVE_MS = 3_000
-/** The same for a sidecar's parent, which may itself wait 5 s before it sends an old list. */
-const PARENT_RESERVE_MS = 1_000
 
 /**
  * Caches the version lists of origins. An expired list is refreshed, and served stale if the origin is slow or down. A
@@ -175,19 +172,22 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     const key = this.#key(address)
     const entry = await this.#find(key)
     const { at = 0, found } = entry ?? {}
-    const settings = this.#parts.freshness(address.hostname)
-    const times = { ...withGraceForAge(settings, now() - at), ...settings.lists }
-    if (found && 'absent' in found && at >= fromMs && isFresh(now() - at, times.notFoundForMs)) throw found.absent
-    const cached = entry && 'list' in entry.found ? { value: entry, at } : undefined
-    if (cached && unwrapList(cached.value).isStale) times.freshForMs = Math.min(times.freshForMs, times.backOffMs)
-    if (at < fromMs) times.freshForMs = 0
-    if (cached && !isEnough(unwrapList(cached.value))) times.graceMs = times.deadlineMs - BUCKET_RESERVE_MS
+    const list = found && 'list' in found ? found.list : undefined
+    const ageMs = now() - at
+    const times = getListTimes(this.#parts.freshness(address.hostname), {
+      ageMs,
+      isTooOld: at < fromMs,
+      isMarkedStale: list?.isStale === true,
+      lacksVersion: list !== undefined && !isEnough(list),
+      isImpatient: context.isImpatient === true,
+    })
+    if (found && 'absent' in found && isFresh(ageMs, times.notFoundForMs)) throw found.absent
+    const cached = entry && list && { value: entry, at }
     const parent = this.#parts.sources?.parentOf?.(address.hostname)
-    const maxMs = context.isImpatient ? IMPATIENT_WAIT_MS : times.deadlineMs - PARENT_RESERVE_MS
-    if (context.isImpatient) times.graceMs = Math.min(times.graceMs, maxMs)
+    const parentTimes = { graceMs: times.graceMs, maxMs: times.parentWaitMs }
     const { value, ...result } = await this.#revalidator.get(key, cached, times, {
       ...this.#refresh(address, context),
-      wait: parent && ((done, ageMs) => parent.waitFor(done, { graceMs: times.graceMs, maxMs, ageMs })),
+      wait: parent && ((done, ageMs) => parent.waitFor(done, { ...parentTimes, ageMs })),
     })
     const current = result.outcome === 'hit' && { isCurrent: createFreshnessCheck(at, times.freshForMs, now) }
     return { ...result, ...current, value: unwrapList(value) }

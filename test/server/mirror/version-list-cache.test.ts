@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, it } from 'vitest'
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { ValueWithCacheOutcome } from '../../../src/server/mirror/request-context.ts'
 import { type OriginVersionList, VersionListCache } from '../../../src/server/mirror/version-list-cache.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
@@ -7,6 +7,7 @@ import {
   captureRejection,
   createRecordingLog,
   createTestContext,
+  flushEventLoop,
   ManualClock,
   testFreshness,
   widgetProviderAddress,
@@ -146,6 +147,23 @@ describe('an expired version list', () => {
     await lists.idle()
     expect(await get(lists)).toMatchObject({ value: 'late copy', outcome: 'hit' })
     expect(fetched).toBe(2)
+  })
+
+  it('an impatient client gets a list that expired long ago after 3 seconds, while other clients wait', async () => {
+    const lists = createLists()
+    await get(lists)
+    clock.advance(100 * testFreshness.freshForMs)
+    const gate = Promise.withResolvers<string>()
+    origin = () => gate.promise
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const [impatient, patient] = [true, false].map((isImpatient) =>
+      lists.get(widgetProviderAddress, { ...createTestContext(600_000), isImpatient }),
+    )
+    await flushEventLoop()
+    await vi.advanceTimersByTimeAsync(3_000)
+    gate.resolve('late copy')
+    expect([(await impatient)?.value.copy, (await patient)?.value.copy]).toEqual(['copy 1', 'late copy'])
   })
 
   it('after a failed refresh, a version list is served stale without origin requests during the backoff', async () => {

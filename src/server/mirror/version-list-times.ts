@@ -1,0 +1,50 @@
+import type { RevalidationDurations } from '../../base/concurrency/revalidator.ts'
+import { type FreshnessSettings, withGraceForAge } from './freshness.ts'
+import { IMPATIENT_WAIT_MS } from './request-context.ts'
+
+/** If the old list is not enough, a slow origin gets all of the deadline but this, which is for a fleet's bucket. */
+const BUCKET_RESERVE_MS = 3_000
+/** The same for a sidecar's parent, which may itself wait 5 s before it sends an old list. */
+const PARENT_RESERVE_MS = 1_000
+
+/** What is cached for a version list, and how well it suits one request. */
+export interface ListSituation {
+  readonly ageMs: number
+  /** The request demands a response that was fetched later. */
+  readonly isTooOld: boolean
+  /** The list came from another mirror, whose own origin did not confirm it. */
+  readonly isMarkedStale: boolean
+  /** The list lacks the version that the request needs. */
+  readonly lacksVersion: boolean
+  /** See `RequestContext.isImpatient`. */
+  readonly isImpatient: boolean
+}
+
+export interface ListTimes extends RevalidationDurations {
+  readonly notFoundForMs: number
+  /** How long a sidecar waits for a parent that is slow, but responds to a probe. */
+  readonly parentWaitMs: number
+}
+
+/** How long one request may use a cached version list or 404, and how long it waits for a newer list. */
+export function getListTimes(settings: FreshnessSettings, situation: ListSituation): ListTimes {
+  return { ...getLifetimes(settings, situation), ...getWaits(settings, situation), backOffMs: settings.backOffMs }
+}
+
+function getLifetimes(
+  settings: FreshnessSettings,
+  { isTooOld, isMarkedStale }: ListSituation,
+): Pick<ListTimes, 'freshForMs' | 'notFoundForMs'> {
+  if (isTooOld) return { freshForMs: 0, notFoundForMs: 0 }
+  const { freshForMs, notFoundForMs } = settings.lists ?? settings
+  return { freshForMs: isMarkedStale ? Math.min(freshForMs, settings.backOffMs) : freshForMs, notFoundForMs }
+}
+
+function getWaits(
+  settings: FreshnessSettings,
+  { ageMs, lacksVersion, isImpatient }: ListSituation,
+): Pick<ListTimes, 'graceMs' | 'parentWaitMs'> {
+  const graceMs = lacksVersion ? settings.deadlineMs - BUCKET_RESERVE_MS : withGraceForAge(settings, ageMs).graceMs
+  if (isImpatient) return { graceMs: Math.min(graceMs, IMPATIENT_WAIT_MS), parentWaitMs: IMPATIENT_WAIT_MS }
+  return { graceMs, parentWaitMs: settings.deadlineMs - PARENT_RESERVE_MS }
+}
