@@ -3,7 +3,7 @@ import { isFresh } from '../../base/runtime/age.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 
 /** The grace period for metadata that is probably outdated. */
-const LONG_GRACE_MS = 5_000
+export const LONG_GRACE_MS = 5_000
 const MANY_LIFETIMES = 10
 /** With a lifetime of 0, everything would count as long expired. */
 const MIN_LIFETIME_MS = 1_000

@@ -1,11 +1,6 @@
 import type { OriginState } from '../../admin-api/inventory.ts'
-import { type ErrorCode, isMirrorError, type MirrorError } from '../../base/errors.ts'
-import { isFresh } from '../../base/runtime/age.ts'
+import type { ErrorCode, MirrorError } from '../../base/errors.ts'
 
-/** A version list that takes this long comes too late for most clients that wait for it. */
-const HANGING_MS = 4_500
-/** How long a failed or late list says something about the next one. */
-const FAILING_MS = 60_000
 const MAX_LISTED_REPOSITORIES = 100
 const WHOLE_ORIGIN = ''
 
@@ -18,9 +13,6 @@ export class OriginHealthRecord {
   readonly #failures = new Map<string, Failure>()
   #lastResponseAt: number | undefined
   #lastError: OriginState['lastError'] = null
-  /** When the first request for a list started after the last one had ended. */
-  #listPendingSince: number | undefined
-  #listFailedAt = 0
   #limitedUntil = 0
   #postponedUntil = 0
 
@@ -49,25 +41,6 @@ export class OriginHealthRecord {
 
   postpone(untilMs: number): void {
     this.#postponedUntil = untilMs
-  }
-
-  watchList(request: Promise<unknown>): void {
-    const startedAt = this.#now()
-    this.#listPendingSince ??= startedAt
-    const end = (hasFailed: boolean): void => {
-      const now = this.#now()
-      this.#listPendingSince = undefined
-      this.#listFailedAt = hasFailed || now - startedAt >= HANGING_MS ? now : 0
-    }
-    request.then(
-      () => end(false),
-      (error: unknown) => end(isMirrorError(error) && isFailureOfOrigin(error.code)),
-    )
-  }
-
-  isFailing(): boolean {
-    const now = this.#now()
-    return now - (this.#listPendingSince ?? now) >= HANGING_MS || isFresh(now - this.#listFailedAt, FAILING_MS)
   }
 
   read(): Pick<OriginState, 'health' | 'lastAnswerAt' | 'lastError' | 'retryAt'> {

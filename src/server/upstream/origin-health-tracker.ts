@@ -1,4 +1,5 @@
 import type { OriginState } from '../../admin-api/inventory.ts'
+import { HangTracker } from '../../base/concurrency/hang-tracker.ts'
 import { isMirrorError, isRejectedByParent, type MirrorError } from '../../base/errors.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
@@ -6,6 +7,9 @@ import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform
 import type { RepositoryHealthRecorder } from './git-repository-store.ts'
 import { isFailureOfOrigin, OriginHealthRecord } from './origin-health-record.ts'
 import type { ParentMirror } from './parent-upstream.ts'
+
+/** A version list that takes this long comes too late for most clients that wait for it. */
+const LATE_LIST_MS = 4_500
 
 /** Receives the result of each request to one origin. Methods never throw. */
 export interface OriginHealthRecorder {
@@ -54,9 +58,11 @@ export interface OriginHealthTrackerParts {
 export class OriginHealthTracker implements RepositoryHealthRecorder {
   #parts: OriginHealthTrackerParts
   readonly #records = new Map<string, OriginHealthRecord>()
+  readonly #lists: HangTracker
 
   constructor(parts: OriginHealthTrackerParts) {
     this.#parts = parts
+    this.#lists = new HangTracker(parts.now, (error) => isMirrorError(error) && isFailureOfOrigin(error.code))
   }
 
   /** Replaces the configured origins. Those that stay keep their state. */
@@ -81,7 +87,7 @@ export class OriginHealthTracker implements RepositoryHealthRecorder {
         if (isRegistry) record.failed(error)
         void this.#attribute(hostname, error, () => isRegistry || record.failed(error))
       },
-      watchList: (request) => record.watchList(request),
+      watchList: (request) => this.#lists.watch(this.#findKey(hostname) ?? hostname, request, LATE_LIST_MS),
     }
   }
 
@@ -124,7 +130,7 @@ export class OriginHealthTracker implements RepositoryHealthRecorder {
    * count, because they go to the hosts of single items, or consist of several steps.
    */
   isFailing(hostname: string): boolean {
-    return this.#find(hostname)?.isFailing() ?? false
+    return this.#lists.isHanging(this.#findKey(hostname) ?? hostname)
   }
 
   /** All current states. `cached` are all cached items; it is read once. */

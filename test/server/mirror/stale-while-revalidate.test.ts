@@ -31,8 +31,6 @@ interface Subject {
   /** The outcomes that differ from those of a version list. */
   readonly outcomes?: Partial<typeof OUTCOMES>
   readonly graceMs?: number
-  /** What a second request waits while the origin is still slow. */
-  readonly laterGraceMs?: number
 }
 
 const OUTCOMES = { fresh: 'hit', refreshed: 'miss', stale: 'stale', gone: 'VERSION_NOT_FOUND' }
@@ -99,7 +97,6 @@ const SUBJECTS: Record<string, Subject> = {
   'a git repository': {
     outcomes: { refreshed: 'hit', gone: 'stale' },
     graceMs: 15_000,
-    laterGraceMs: 1_500,
     async open(query) {
       const clock = new ManualClock()
       const parts = stubOf<RepositoryParts & RepositoryUpdaterParts>({
@@ -121,7 +118,7 @@ const SUBJECTS: Record<string, Subject> = {
 }
 
 describe.each(Object.entries(SUBJECTS))('caching of %s', (_, subject) => {
-  const { graceMs = testFreshness.graceMs, laterGraceMs = 0 } = subject
+  const { graceMs = testFreshness.graceMs } = subject
   const outcomes = { ...OUTCOMES, ...subject.outcomes }
   const query = vi.fn(async (): Promise<void> => undefined)
   let clock: ManualClock
@@ -163,7 +160,7 @@ describe.each(Object.entries(SUBJECTS))('caching of %s', (_, subject) => {
     const response = Promise.withResolvers<void>()
     clock.advance(testFreshness.freshForMs)
     query.mockReturnValue(response.promise)
-    expect([await getWithin(graceMs), await getWithin(laterGraceMs)]).toEqual([outcomes.stale, outcomes.stale])
+    expect([await getWithin(graceMs), await getWithin(0)]).toEqual([outcomes.stale, outcomes.stale])
     response.resolve()
     await flushEventLoop()
     expect(await get()).toBe(outcomes.fresh)

@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { HangTracker } from '../../../base/concurrency/hang-tracker.ts'
 import type { SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
 import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
@@ -12,7 +13,7 @@ import type { UnverifiedRelease } from '../../../terraform/protocol/unverified-r
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
-import { createFreshnessCheck, isLongExpired, withGraceForAge } from '../freshness.ts'
+import { createFreshnessCheck, isLongExpired, LONG_GRACE_MS, withGraceForAge } from '../freshness.ts'
 import { awaitOriginOrTimeout, originTimeoutError } from '../origin-wait.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
@@ -48,9 +49,6 @@ export interface ProviderReleaseCacheParts extends ReleaseFetchParts, ReleaseRec
   readonly fleet: FleetReleaseSync
 }
 
-/** How long after one long wait in vain the other releases of an origin get only a short one. */
-const HUNG_MS = 30_000
-
 type WantedPlatforms = Platform | 'all'
 
 interface ExpiredRelease {
@@ -77,13 +75,14 @@ export class ProviderReleaseCache {
   readonly #revalidator: ReleaseRevalidator
   /** When the origin last failed to replace the derived metadata of each release. */
   readonly #unconfirmedAt = new LRUCache<string, number>({ max: 1_000 })
-  /** When a long grace period last ran out at each origin. Its files can hang while its lists are healthy. */
-  readonly #hungAt = new LRUCache<string, number>({ max: 100 })
+  /** By origin. Its files can hang while its lists are healthy. */
+  readonly #hangs: HangTracker
 
   constructor(parts: ProviderReleaseCacheParts) {
     this.#parts = parts
     this.#recorder = new ReleaseRecorder(parts)
     this.#revalidator = new ReleaseRevalidator(parts, this.#recorder)
+    this.#hangs = new HangTracker(parts.now)
   }
 
   /**
@@ -134,7 +133,7 @@ export class ProviderReleaseCache {
     context: RequestContext,
     { known, isFrozen, lacksPlatform, mayHaveGrown }: ExpiredRelease,
   ): Promise<ValueWithCacheOutcome<ReleaseWithPlatformStatus>> {
-    const { freshness, now } = this.#parts
+    const { now } = this.#parts
     const check = this.#revalidator.find(id)
     const flight = this.#revalidator.startCheck(id, { context, platformMetadata: 'needed' })
     if (known === undefined || releaseHasNoPackages(known)) return await this.#waitForResponse(id, flight, context)
@@ -142,14 +141,13 @@ export class ProviderReleaseCache {
     if (isFrozen && known.release.complete && !lacksPlatform && !mayHaveGrown) {
       return check === undefined ? { value: known, outcome: 'hit' } : this.#toResult({ ...check, known }, 'hit')
     }
+    if (!flight.joined) this.#hangs.watch(id.address.hostname, flight.done, LONG_GRACE_MS)
     const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
-    const { hostname } = id.address
     const graceMs = this.#getGraceMs(id, mayHaveGrown || lacksPlatform ? Infinity : now() - confirmedAt)
     // While platforms lack a response, there is no complete response to fall back to.
     const hasFallback = !(lacksPlatform && mayHaveGrown) && known.fetchError === undefined
     const maxWaitMs = Math.min(context.deadline.remainingMs(), hasFallback ? graceMs - flight.ageMs : Infinity)
     if (await settledWithin(flight.done, maxWaitMs)) return await this.#waitForResponse(id, flight, context)
-    if (graceMs > freshness(hostname).graceMs) this.#hungAt.set(hostname, now())
     return this.#toResult(
       { known, failure: originTimeoutError(releaseToAwaitedOriginItem(id, this.#parts)), confirmedAt },
       'hit',
@@ -157,9 +155,8 @@ export class ProviderReleaseCache {
   }
 
   #getGraceMs({ address: { hostname } }: ProviderReleaseId, ageMs: number): number {
-    const { freshness, now } = this.#parts
-    const hasHung = isFresh(now() - (this.#hungAt.get(hostname) ?? 0), HUNG_MS)
-    return withGraceForAge(freshness(hostname), hasHung ? 0 : ageMs).graceMs
+    const times = this.#parts.freshness(hostname)
+    return this.#hangs.isHanging(hostname) ? times.graceMs : withGraceForAge(times, ageMs).graceMs
   }
 
   /**

@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { HangTracker } from '../../../base/concurrency/hang-tracker.ts'
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
@@ -19,9 +20,8 @@ import type { RepositoryParts } from './repository-parts.ts'
 const FRESH_MS = 10_000
 /** How long a client waits for the origin before it gets the cached repository, which may lack the tag it needs. */
 const GRACE_MS = 15_000
-/** The grace period for a host that was recently unresponsive. */
+/** The grace period for a host that hangs. */
 const SHORT_GRACE_MS = 1_500
-const UNRESPONSIVE_MS = 60_000
 /** Packs that are made at the same time. */
 const MAX_PACKS = 8
 /** Packs that are sent at the same time. Each keeps two git processes until its client has read it. */
@@ -39,8 +39,8 @@ export class GitRepositoryService {
   readonly #packs = new ConcurrencyLimit(MAX_PACKS)
   readonly #downloads = new ResourceBudget({ name: 'git downloads', total: MAX_DOWNLOADS, maxWaitMs: MAX_WAIT_MS })
   readonly #refLists = new ResourceBudget({ name: 'lists of git refs', total: MAX_REF_LISTS, maxWaitMs: MAX_WAIT_MS })
-  /** When a host last took longer than clients wait. */
-  readonly #unresponsiveAt = new LRUCache<string, number>({ max: 1_000 })
+  /** By host. Only updates count, because a first clone can take long at a healthy host. */
+  readonly #hangs: HangTracker
   /** When a repository was last updated in vain for a commit that a client wanted. */
   readonly #missed = new LRUCache<string, number>({ max: 10_000 })
   /** Repositories whose running update has taken longer than clients wait. */
@@ -48,6 +48,7 @@ export class GitRepositoryService {
 
   constructor(parts: RepositoryParts) {
     this.#parts = parts
+    this.#hangs = new HangTracker(parts.now)
   }
 
   /**
@@ -142,10 +143,8 @@ export class GitRepositoryService {
     if (isUpdateFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
     const { done, joined, ageMs } = updates.join(address)
     if (isCached) {
-      if (!(await this.#waitOrMarkOverdue(done, address, ageMs))) {
-        this.#unresponsiveAt.set(address.host, now())
-        return 'stale'
-      }
+      if (!joined) this.#hangs.watch(address.host, done, GRACE_MS)
+      if (!(await this.#waitOrMarkOverdue(done, address, ageMs))) return 'stale'
       return await done.then(
         () => 'hit' as const,
         () => 'stale' as const,
@@ -176,14 +175,12 @@ export class GitRepositoryService {
     return failure?.code.startsWith('UPSTREAM_') ? FRESH_MS : (this.#parts.source.freshForMs ?? FRESH_MS)
   }
 
-  /** True if the update, which is `ageMs` old, ends in time. The requests of a clone share the short wait. */
-  async #waitForUpdate(done: Promise<unknown>, host: string, ageMs: number): Promise<boolean> {
-    const { sources, now } = this.#parts
-    const parent = sources.parentOf?.(host)
+  /** True if the update, which is `ageMs` old, ends in time. All requests for it share one grace period. */
+  #waitForUpdate(done: Promise<unknown>, host: string, ageMs: number): Promise<boolean> {
+    const parent = this.#parts.sources.parentOf?.(host)
     if (parent) return parent.waitFor(done, { ageMs, graceMs: parent.isHanging ? 0 : SHORT_GRACE_MS, maxMs: GRACE_MS })
-    if (await settledWithin(done, SHORT_GRACE_MS - ageMs)) return true
-    const wasUnresponsive = isFresh(now() - (this.#unresponsiveAt.get(host) ?? -Infinity), UNRESPONSIVE_MS)
-    return !wasUnresponsive && (await settledWithin(done, GRACE_MS - SHORT_GRACE_MS))
+    const graceMs = this.#hangs.isHanging(host) ? SHORT_GRACE_MS : GRACE_MS
+    return settledWithin(done, graceMs - ageMs)
   }
 
   /** Holds a slot only until the pack starts. After that the client sets the pace, and must not block others. */

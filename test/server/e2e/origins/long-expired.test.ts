@@ -82,8 +82,10 @@ describe.concurrent('metadata that expired long ago', () => {
     origin.fault({ kind: 'sums', version: '1.0.0' }, { hang: true })
     // A second long wait would get this response.
     origin.fault({ kind: 'sums', version: '1.1.0' }, { delayMs: 4_000 })
-    for (const version of versions)
+    for (const version of versions) {
       expect((await mirror.version('acme/widget', version)).headers['terramirror-cache']).toBe('stale')
+      clock.advance(1_000)
+    }
   })
 
   test("is refreshed although the origin limits a slow request's hedge", async ({ expect }) => {

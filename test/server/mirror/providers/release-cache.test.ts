@@ -1,4 +1,4 @@
-import { beforeAll, describe, expect, it } from 'vitest'
+import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
@@ -9,6 +9,7 @@ import {
   captureRejection,
   createProviderTestParts,
   createTestContext,
+  flushEventLoop,
   type ProviderTestParts,
   testFreshness,
   widgetProviderAddress,
@@ -241,6 +242,27 @@ describe('a release that is not frozen', () => {
     gate.resolve()
     await parts.releases.idle()
     expect(await get(parts)).toMatchObject({ outcome: 'hit' })
+  })
+
+  it('after a late check, releases get the long grace period again as soon as one check is timely', async () => {
+    const parts = await known({ freshness: { freshForMs: 1_000 } })
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const getIfOriginTakes = async (ms: number) => {
+      const gate = Promise.withResolvers<void>()
+      parts.upstream.beforeRelease = () => gate.promise
+      const result = get(parts, 600_000)
+      await flushEventLoop()
+      parts.clock.advance(ms)
+      await vi.advanceTimersByTimeAsync(ms)
+      gate.resolve()
+      await parts.releases.idle()
+      parts.clock.advance(11_000)
+      return (await result).outcome
+    }
+    parts.clock.advance(11_000)
+    const outcomes = [await getIfOriginTakes(6_000), await getIfOriginTakes(2_000), await getIfOriginTakes(2_000)]
+    expect(outcomes).toEqual(['stale', 'stale', 'miss'])
   })
 
   it('after a failed check, a release is served stale without origin requests during the backoff', async () => {

@@ -1,7 +1,11 @@
-import { expect, it, onTestFinished, vi } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { SingleFlight } from '../../../../src/base/concurrency/single-flight.ts'
 import { GitRepositoryService } from '../../../../src/server/mirror/repositories/git-repository-service.ts'
 import type { RepositoryParts } from '../../../../src/server/mirror/repositories/repository-parts.ts'
-import { parseRepositoryAddress } from '../../../../src/terraform/protocol/repository-address.ts'
+import {
+  parseRepositoryAddress,
+  type RepositoryAddress,
+} from '../../../../src/terraform/protocol/repository-address.ts'
 import { stubOf } from '../../../fixtures/stub.ts'
 import { unrestrictedView } from '../parts-fixture.ts'
 
@@ -61,6 +65,61 @@ it('responses are stale for as long as an update outlasts the wait of clients', 
   await repositories.serveUploadPack(unrestrictedView, address, request, send)
   update.resolve()
   expect([await outcome, send.mock.lastCall?.[1], await repositories.refresh(address)]).toEqual(['stale', true, 'hit'])
+})
+
+describe('a git host that usually takes 2 seconds', () => {
+  /** Returns a job that needs a repository whose fetch takes `ms`. It yields the outcome and the client's wait. */
+  function createJobs(): (name: string, ms?: number) => Promise<string> {
+    vi.useFakeTimers()
+    onTestFinished(() => void vi.useRealTimers())
+    const flights = new SingleFlight<void>()
+    let fetchMs = 0
+    const fetch = () => new Promise<void>((resolve) => setTimeout(resolve, fetchMs))
+    const repositories = new GitRepositoryService(
+      stubOf<RepositoryParts>({
+        gitStore: { has: async ({ path }: RepositoryAddress) => path !== 'acme/uncached' },
+        space: { use: (_: unknown, work: () => unknown) => work(), touch: () => undefined },
+        usage: { touch: () => undefined },
+        source: {},
+        sources: { canFetch: () => true },
+        updates: {
+          last: () => undefined,
+          restore: async () => false,
+          join: ({ path }: RepositoryAddress) => flights.run(path, fetch),
+        },
+        now: () => Date.now(),
+      }),
+    )
+    return async (name, ms = 2_000) => {
+      fetchMs = ms
+      const start = Date.now()
+      const outcome = repositories.refresh(parseRepositoryAddress('git.example.test', `acme/${name}`))
+      const result = outcome.then((value) => `${value} after ${Date.now() - start} ms`)
+      await vi.advanceTimersByTimeAsync(20_000)
+      return await result
+    }
+  }
+
+  it('delays only one client while it hangs', async () => {
+    const job = createJobs()
+    expect(await job('first', 600_000)).toBe('stale after 15000 ms')
+    expect(await job('second', 600_000)).toBe('stale after 1500 ms')
+    expect(await job('first')).toBe('stale after 0 ms')
+  })
+
+  it.each([
+    ['has ended', 16_000],
+    ['continues', 600_000],
+  ])('is waited for again after one timely fetch, if an earlier stall %s', async (_, stallMs) => {
+    const job = createJobs()
+    await job('stalled', stallMs)
+    expect([await job('net'), await job('net')]).toEqual(['stale after 1500 ms', 'hit after 2000 ms'])
+  })
+
+  it('is still waited for after a slow first clone', async () => {
+    const job = createJobs()
+    expect([await job('uncached', 19_000), await job('net')]).toEqual(['miss after 19000 ms', 'hit after 2000 ms'])
+  })
 })
 
 it('at most eight git packs are built concurrently', async () => {
