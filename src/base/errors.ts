@@ -60,11 +60,24 @@ export interface ErrorFieldsByCode {
   /** No response, or no complete response, within the time limit. */
   UPSTREAM_TIMEOUT: { host?: string; upstreamUrl?: string }
   /** A status that means neither success nor absence (401, 403, 5xx, an unexpected one). */
-  UPSTREAM_STATUS: { host: string; upstreamUrl: string; upstreamStatus: number; detail?: string }
+  UPSTREAM_STATUS: {
+    host: string
+    upstreamUrl: string
+    upstreamStatus: number
+    detail?: string
+    /** The body was another mirror's own error, and not that of a proxy in front of it. */
+    isFromMirror?: true
+  }
   /** 429, or 403 with an exhausted rate limit, or the mirror is still backing off after either. */
   UPSTREAM_RATE_LIMITED: { host: string; upstreamUrl: string; upstreamStatus: number; retryAfterMs: number }
   /** A response that violates the protocol: wrong media type, not JSON, a missing field, a broken encoding. */
-  UPSTREAM_INVALID: { host: string; upstreamUrl: string; reason: string }
+  UPSTREAM_INVALID: {
+    host: string
+    upstreamUrl: string
+    reason: string
+    /** The ref that a registry names for a module, and that its repository lacks. */
+    missingRef?: string | undefined
+  }
   /** A response larger than its limit. */
   UPSTREAM_TOO_LARGE: { host: string; upstreamUrl: string; maxBytes: number }
   /** The connection guard rejected a private address, or a host or scheme that is not allowed. */

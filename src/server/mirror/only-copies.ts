@@ -120,7 +120,7 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
 export function isWithdrawalError(error: unknown): boolean {
   if (!isMirrorError(error)) return false
   if (error.is('CHECKSUMS_INVALID')) return isWithdrawalError(error.cause)
-  if (error.is('UPSTREAM_INVALID')) return error.fields.reason.startsWith('it has no tag')
+  if (error.is('UPSTREAM_INVALID')) return error.fields.missingRef !== undefined
   if (!error.is('VERSION_NOT_FOUND', 'UPSTREAM_STATUS')) return false
   return error.fields.upstreamStatus === 404 && !error.fields.upstreamUrl?.includes('/.well-known/')
 }

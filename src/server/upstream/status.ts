@@ -1,4 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
+import { parseMirrorErrorBody } from '../../terraform/protocol/mirror-error.ts'
 import { parseRetryAfter } from './backoff.ts'
 import type { UpstreamAuthSelector } from './credentials.ts'
 import { extractOriginErrorMessage } from './origin-error-message.ts'
@@ -64,10 +65,11 @@ export async function readUpstreamStatusError(
   response: StreamingOriginResponse,
   options: ResponseStatusCheckOptions,
 ): Promise<MirrorError<'UPSTREAM_STATUS'>> {
-  const detail = await readDetail(response, options)
+  const explanation = await readExplanation(response, options)
+  const { detail } = explanation
   const upstreamFields = toUpstreamErrorFields(response.url)
   const message = `${upstreamFields.upstreamUrl} returned status ${response.status}${detail === undefined ? '' : `: ${detail}`}`
-  const fields = { ...upstreamFields, upstreamStatus: response.status, ...(detail !== undefined && { detail }) }
+  const fields = { ...upstreamFields, upstreamStatus: response.status, ...explanation }
   const { redirectNote = '', note = '' } = response
   return new MirrorError('UPSTREAM_STATUS', message + redirectNote + note, fields)
 }
@@ -75,20 +77,19 @@ export async function readUpstreamStatusError(
 const maxDetailBytes = 4_096
 const detailTimeoutMs = 1_000
 
-async function readDetail(
+async function readExplanation(
   response: StreamingOriginResponse,
   options: ResponseStatusCheckOptions,
-): Promise<string | undefined> {
+): Promise<{ detail?: string; isFromMirror?: true }> {
   const mediaType = getResponseMediaType(response)
   const isJson = mediaType === 'application/json' || mediaType.endsWith('+json')
-  if (isJson || mediaType === 'text/plain') {
-    return extractOriginErrorMessage(
-      options.credentials.redact(await readStart(response, options)),
-      isJson ? 'json' : 'text',
-    )
+  if (!isJson && mediaType !== 'text/plain') {
+    discardResponseBody(response)
+    return {}
   }
-  discardResponseBody(response)
-  return undefined
+  const body = options.credentials.redact(await readStart(response, options))
+  const detail = extractOriginErrorMessage(body, isJson ? 'json' : 'text')
+  return { ...(detail !== undefined && { detail }), ...(parseMirrorErrorBody(body) && { isFromMirror: true }) }
 }
 
 async function readStart(response: StreamingOriginResponse, options: UpstreamBodyReadOptions): Promise<Buffer> {

@@ -1,8 +1,22 @@
+import { execFile } from 'node:child_process'
 import { EventEmitter, once } from 'node:events'
 import type { ServerResponse } from 'node:http'
-import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
+import { promisify } from 'node:util'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { MirrorError } from '../../../src/base/errors.ts'
+import { toErrorResponse } from '../../../src/server/http/responses/error-response.ts'
+import { GitFailed } from '../../../src/server/upstream/git/git-command.ts'
+import { translateGitError } from '../../../src/server/upstream/git/git-failure.ts'
 import { ParentMirrorClient } from '../../../src/server/upstream/parent/parent-client.ts'
-import { archiveRequest, createTestOriginClient, startRecordingServer, TEST_ORIGIN_HOST } from './origin-fixture.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { BASE_ENV } from '../../programs.ts'
+import {
+  archiveRequest,
+  createTestOriginClient,
+  startRecordingServer,
+  TEST_ORIGIN_HOST,
+  type TestRequestHandler,
+} from './origin-fixture.ts'
 
 const PARENT_URL = `https://${TEST_ORIGIN_HOST}/`
 const TIMES = { ageMs: 0, graceMs: 1_500, maxMs: 7_000 }
@@ -78,4 +92,46 @@ test('that limit does not cut off an archive that is already arriving', async ()
   await vi.advanceTimersByTimeAsync(15 * 60_000)
   response.end('PK')
   expect(await Array.fromAsync(archive)).toEqual([{ kind: 'bytes', bytes: Buffer.from('PK') }])
+})
+
+describe.runIf(hasPrograms('git')).concurrent.for(['an archive', 'a repository'])('a 504 for %s', (item) => {
+  const isGit = item === 'a repository'
+  const timeout = new MirrorError('UPSTREAM_TIMEOUT', 'the origin is stuck', {})
+  const fromProxy = (type: string, body: string) => ({ headers: { 'Content-Type': type }, body })
+
+  /** The number of downloads that the sidecar starts, if the first gets `reply` and the second is denied. */
+  async function countDownloads({ headers, body }: { headers: Record<string, string>; body: string }): Promise<number> {
+    let downloads = 0
+    const respond: TestRequestHandler = (request, response) => {
+      if (!request.url?.startsWith('/item')) response.end('{}')
+      else if (downloads === 1) response.writeHead(504, headers).end(body)
+      else response.writeHead(403).end()
+    }
+    await using server = await startRecordingServer(respond)
+    await using gitServer = await startRecordingServer(respond, { http: true })
+    await using client = await createTestOriginClient(server, { retries: 0 })
+    const download = (): Promise<unknown> => {
+      downloads++
+      if (!isGit) return client.openArchive(archiveRequest(`${PARENT_URL}item.zip`))
+      const url = new URL(`http://127.0.0.1:${gitServer.port}/item.git`)
+      return promisify(execFile)('git', ['ls-remote', url.href], { env: BASE_ENV }).catch(({ stderr }) =>
+        Promise.reject(translateGitError(new GitFailed(stderr), url, undefined)),
+      )
+    }
+    const parent = new ParentMirrorClient(PARENT_URL, client, undefined)
+    await parent.awaitDownload(download, new AbortController().signal).catch(() => undefined)
+    return downloads
+  }
+
+  test("ends the wait if it is the parent's own, whatever its words", async ({ expect }) => {
+    expect(await countDownloads(toErrorResponse(timeout, 'id', { printsText: isGit }))).toBe(1)
+  })
+
+  test.for([
+    fromProxy('text/plain', 'the upstream server did not respond'),
+    fromProxy('application/json', '{"message":"the upstream did not respond","request_id":"1"}'),
+    fromProxy('text/html', '<h1>504 Gateway Time-out</h1>'),
+  ])('does not end the wait if a proxy has sent it: $body', async (reply, { expect }) => {
+    expect(await countDownloads(reply)).toBe(2)
+  })
 })

@@ -1,4 +1,5 @@
 import { type ErrorCode, isMirrorError, isVerificationError, MirrorError } from '../../../base/errors.ts'
+import { GIT_ERROR_PREFIX } from '../../../terraform/protocol/mirror-error.ts'
 import type { RequestCaller } from '../../access/caller-authenticator.ts'
 import { formatHttpReasonPhrase } from './reason-phrase.ts'
 
@@ -146,7 +147,7 @@ export function toErrorResponse(
   { caller, retriesServerErrors = false, printsText = false }: ErrorResponseOptions = {},
 ): ErrorResponse {
   const errorBody = toErrorResponseBody(caller?.view.filter?.isEnforced ? withoutTotals(error) : error, requestId)
-  const body = printsText ? `terramirror: ${errorBody.error}\n` : JSON.stringify(errorBody)
+  const body = printsText ? `${GIT_ERROR_PREFIX}${errorBody.error}\n` : JSON.stringify(errorBody)
   const status = toHttpStatus(error, retriesServerErrors)
   const cause = isMirrorError(error) ? errorBody.error : `request ${requestId}`
   return {

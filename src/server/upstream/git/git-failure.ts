@@ -1,6 +1,7 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
 import { redactSecrets } from '../../../base/redaction.ts'
+import { GIT_ERROR_PREFIX } from '../../../terraform/protocol/mirror-error.ts'
 import { rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
 import { findWithheldNote, type WithheldCredentials } from '../credentials.ts'
 import { toUpstreamErrorFields } from '../upstream-errors.ts'
@@ -78,7 +79,10 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
   [NOT_FOUND, (fields, gitMessage) => statusError(fields, 404, gitMessage)],
   [
     /error: (5\d\d)/i,
-    (fields, gitMessage, stderr) => statusError(fields, Number(/error: (5\d\d)/i.exec(stderr)?.[1]), gitMessage),
+    (fields, gitMessage, stderr) => {
+      const sender = stderr.includes(`remote: ${GIT_ERROR_PREFIX}`) && { isFromMirror: true as const }
+      return statusError({ ...fields, ...sender }, Number(/error: (5\d\d)/i.exec(stderr)?.[1]), gitMessage)
+    },
   ],
   [
     /could not resolve|connection|timed out|hung up|early eof|rpc failed|unreachable|too slow|ssl|tls|disconnect/i,
@@ -162,7 +166,7 @@ export function loginRejectedError(url: URL): MirrorError {
 }
 
 function statusError(
-  fields: { host: string; upstreamUrl: string },
+  fields: { host: string; upstreamUrl: string; isFromMirror?: true },
   upstreamStatus: number,
   gitMessage: string,
 ): MirrorError {

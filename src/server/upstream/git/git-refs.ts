@@ -67,15 +67,8 @@ export function unknownGitRefError(url: URL, ref: string | undefined): MirrorErr
   const upstreamUrl = redactUrl(url)
   const reason =
     ref === undefined ? 'it has no default branch' : `it has no tag, branch or commit ${JSON.stringify(ref)}`
-  return new MirrorError(
-    'UPSTREAM_INVALID',
-    `the repository ${upstreamUrl} does not have what the registry names: ${reason}`,
-    {
-      host: url.host,
-      upstreamUrl,
-      reason,
-    },
-  )
+  const message = `the repository ${upstreamUrl} does not have what the registry names: ${reason}`
+  return new MirrorError('UPSTREAM_INVALID', message, { host: url.host, upstreamUrl, reason, missingRef: ref })
 }
 
 function candidates(ref: string | undefined): string[] {

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError, isRejectedByParent, MirrorError, NOT_FOUND_AT_ORIGIN_CODES } from '../../../base/errors.ts'
-import { parseJsonObject } from '../../../base/json.ts'
 import { CLIENT_PROFILE_PATH } from '../../../terraform/protocol/client-profile.ts'
 import { METADATA_SERVING_DEADLINE_MS } from '../../../terraform/protocol/metadata-timeout.ts'
+import { parseMirrorErrorBody } from '../../../terraform/protocol/mirror-error.ts'
 import type {
   OriginClient,
   UpstreamArchiveRequest,
@@ -169,15 +169,13 @@ function isWaitCutOff(error: unknown): boolean {
   if (!isMirrorError(error)) return false
   const { code, message } = error
   if (!error.is('UPSTREAM_STATUS')) return code === 'UPSTREAM_TIMEOUT' || message.includes('Operation too slow')
-  return error.fields.upstreamStatus === 504 && !/terramirror: |did not (?:respond|finish)|sent nothing/.test(message)
+  return error.fields.upstreamStatus === 504 && !error.fields.isFromMirror
 }
 
 /** Undefined unless a mirror has sent the error. */
 function readError({ body, errorCode }: UpstreamMetadataResponse): { code: string; text: string } | undefined {
-  const forGit = /^terramirror: (.+)/.exec(body.toString())?.[1]
-  if (forGit !== undefined) return { code: errorCode ?? 'MODULE_NOT_FOUND', text: toLine(forGit) }
-  const { code, error, request_id: id } = parseJsonObject(body) ?? {}
-  return id && typeof code === 'string' && typeof error === 'string' ? { code, text: toLine(error) } : undefined
+  const error = parseMirrorErrorBody(body)
+  return error && { code: error.code ?? errorCode ?? 'MODULE_NOT_FOUND', text: toLine(error.text) }
 }
 
 function toLine(text: string): string {
