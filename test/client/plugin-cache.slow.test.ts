@@ -48,8 +48,13 @@ describe.runIf(hasPrograms('tofu'))('a locked version that OpenTofu takes from i
       '.tofurc': 'plugin_cache_dir = "$HOME/plugins"\n',
       'plugins/.keep': '',
       'own.tfrc': `plugin_cache_dir = "$HOME/plugins"\nprovider_installation {\n  filesystem_mirror { path = "${laptop.home}/copy" }\n}\n`,
-      // Like OpenTofu 1.12 with this cache, it sends no request.
-      'bin/tofu': `#!/bin/sh\n[ "$2" = -upgrade ] || export TF_CLI_CONFIG_FILE="$HOME/own.tfrc"\nexec '${tofu}' "$@"\n`,
+      // Like OpenTofu 1.12 with this cache, it sends no request, and accepts -concise.
+      'bin/tofu': [
+        '#!/bin/sh',
+        '[ "$2" = -upgrade ] || export TF_CLI_CONFIG_FILE="$HOME/own.tfrc"',
+        '[ "$2" != -concise ] || set -- init',
+        `exec '${tofu}' "$@"\n`,
+      ].join('\n'),
     })
     const cwd = await laptop.project(files)
     await laptop.useMirror(open)
@@ -73,10 +78,15 @@ describe.runIf(hasPrograms('tofu'))('a locked version that OpenTofu takes from i
     expect(globSync(`plugins/${WIDGET}/1.1.0/*/terraform-provider-*`, { cwd: laptop.home })).toHaveLength(1)
   })
 
+  test('fails init with an option that exec does not know', async () => {
+    expect(await init(banning, 'tofu init -concise')).toMatchObject({ code: 1, installed: 0 })
+  })
+
   test("passes a ban if init replaces it, drops it, or has it in the user's own mirror", async () => {
     expect(await init(banning, 'tofu init -upgrade')).toMatchObject({ code: 0 })
     expect(await init(banning, 'tofu init', { 'main.tf': '' })).toMatchObject({ code: 0 })
     expect(await init(banning, 'env TF_CLI_CONFIG_FILE=../home/own.tfrc tofu init')).toMatchObject({ code: 0 })
+    expect(await init(banning, `tofu init -plugin-dir ${laptop.home}/copy`)).toMatchObject({ code: 0 })
   })
 
   test('installs if a sealed mirror lacks it, and stays off the wanted list', async () => {

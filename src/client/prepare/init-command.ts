@@ -21,6 +21,8 @@ export interface ParsedInitCommand {
   readonly isJson: boolean
   /** The values of `-var-file`. */
   readonly variableFiles: readonly string[]
+  /** With `-plugin-dir`, the client takes providers only from there. */
+  readonly hasPluginDirectory: boolean
   /** False with an option that changes where providers come from, or that is not known here. */
   readonly hasOnlySafeOptions: boolean
 }
@@ -64,6 +66,7 @@ export function parseInitCommand(
     isLockReadOnly: options.get('lockfile') === 'readonly',
     isJson: options.has('json'),
     variableFiles: pairs.flatMap(([name, value]) => (name === 'var-file' ? [value] : [])),
+    hasPluginDirectory: options.has('plugin-dir'),
     hasOnlySafeOptions: [...options.keys()].every((name) => SAFE_OPTIONS.has(name)),
   }
 }

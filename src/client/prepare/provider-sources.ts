@@ -46,7 +46,7 @@ export class ProviderInstallationSources {
 
   /** Whether the client can get this provider only through the forwarder. */
   needsMirror(address: ProviderAddress, env: NodeJS.ProcessEnv): boolean {
-    return this.#init.hasOnlySafeOptions && !this.findOtherSource(address) && !this.#findOverride(env)
+    return !this.#init.hasPluginDirectory && !this.findOtherSource(address) && !this.#findOverride(env)
   }
 
   #findOverride(env: NodeJS.ProcessEnv): string | undefined {
