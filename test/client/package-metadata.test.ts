@@ -14,26 +14,42 @@ import { startOrigin } from '../fixtures/origin/origin.ts'
 const DIGEST = 'a'.repeat(64)
 const entry = createLockFileEntry(parseProviderAddressText('registry.opentofu.org/acme/tool'), '1.0.0' as Version)
 
+/** Fetches the metadata for OpenTofu, with `variable` set to true. */
+function fetchMetadata({ keys, variable }: { keys: object[]; variable: string }) {
+  const metadata = {
+    shasum: DIGEST,
+    filename: 'zip',
+    download_url: 'zip',
+    shasums_url: 'sums',
+    signing_keys: { gpg_public_keys: keys },
+    packages: { darwin_arm64: { hashes: ['h1:unsigned'] } },
+  }
+  const fetch = async (path: string) =>
+    Buffer.from(path.endsWith('sums') ? `${DIGEST}  zip\n` : JSON.stringify(metadata))
+  const env = { [variable]: 'true' }
+  const request = { client: 'tofu', env, platform: 'linux_amd64', signal: new AbortController().signal } as const
+  return fetchPackageMetadataFromMirror({ fetch } as MirrorConnection, entry, request)
+}
+
 test.each([
   { keys: [], variable: 'OTHER', isPrepared: true },
   { keys: [], variable: 'OPENTOFU_ENFORCE_GPG_VALIDATION', isPrepared: false },
   { keys: [{}], variable: 'OPENTOFU_ENFORCE_GPG_VALIDATION', isPrepared: true },
   { keys: [{}], variable: 'OPENTOFU_ENFORCE_GPG_EXPIRATION', isPrepared: false },
 ])("a provider is prepared only if OpenTofu's GPG settings allow it: $keys.length keys, $variable", async (given) => {
-  const metadata = {
-    shasum: DIGEST,
-    filename: 'zip',
-    download_url: 'zip',
-    shasums_url: 'sums',
-    signing_keys: { gpg_public_keys: given.keys },
-  }
-  const fetch = async (path: string) =>
-    Buffer.from(path.endsWith('sums') ? `${DIGEST}  zip\n` : JSON.stringify(metadata))
-  const env = { [given.variable]: 'true' }
-  const request = { client: 'tofu', env, platform: 'linux_amd64', signal: new AbortController().signal } as const
-  const results = [fetchPackageMetadataFromMirror({ fetch } as MirrorConnection, entry, request)]
-  expect(await Promise.allSettled(results)).toMatchObject([{ status: given.isPrepared ? 'fulfilled' : 'rejected' }])
+  const results = await Promise.allSettled([fetchMetadata(given)])
+  expect(results).toMatchObject([{ status: given.isPrepared ? 'fulfilled' : 'rejected' }])
 })
+
+test.each([
+  { variable: 'OTHER', declaredHashes: ['h1:unsigned'] },
+  { variable: 'OPENTOFU_ENFORCE_GPG_VALIDATION', declaredHashes: [] },
+])(
+  'unsigned hashes are locked only if signatures are not enforced: $variable',
+  async ({ variable, declaredHashes }) => {
+    expect(await fetchMetadata({ keys: [{}], variable })).toMatchObject({ declaredHashes })
+  },
+)
 
 test('verification fails if a listed signing key is unreadable, even if another key signed', async () => {
   await using origin = await startOrigin()

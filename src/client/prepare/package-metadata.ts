@@ -32,7 +32,7 @@ export interface ExecProviderPackageMetadata {
   readonly archive: string
   /** The hashes that a client adds to the lock file when it installs from the registry, besides its own `h1:`. */
   readonly signedHashes: readonly string[]
-  /** The additional hashes that OpenTofu adds, from version 1.12 on. */
+  /** The unsigned hashes that OpenTofu adds too, from version 1.12 on. */
   readonly declaredHashes: readonly string[]
   /** SHA256SUMS, and the path of its signature at the mirror. */
   readonly checksums: Buffer
@@ -62,9 +62,9 @@ export async function fetchPackageMetadataFromMirror(
   if (protocols?.length && !protocols.some((each) => /^[56]\b/.test(each)))
     throw new Error('its plugin protocol is not 5 or 6')
   const isOwnRegistry = client === 'tofu' && address.hostname === TERRAFORM_CLIS.tofu.registry
+  const acceptsUnsigned = isOwnRegistry && env.OPENTOFU_ENFORCE_GPG_VALIDATION !== 'true'
   const isSigned = !!keys?.gpg_public_keys?.length
-  if (!isSigned && (!isOwnRegistry || env.OPENTOFU_ENFORCE_GPG_VALIDATION === 'true'))
-    throw new Error('it is not signed')
+  if (!isSigned && !acceptsUnsigned) throw new Error('it is not signed')
   if (isSigned && client === 'tofu' && env.OPENTOFU_ENFORCE_GPG_EXPIRATION === 'true')
     throw new Error('OPENTOFU_ENFORCE_GPG_EXPIRATION makes the client check its key')
   const checksums = await connection.fetch(resolveMirrorResponseLink(path, data.shasums_url), signal)
@@ -77,7 +77,7 @@ export async function fetchPackageMetadataFromMirror(
     digest: data.shasum,
     archive: resolveMirrorResponseLink(path, data.download_url),
     signedHashes: lines.map((line) => `zh:${line.slice(0, 64)}`),
-    declaredHashes: isOwnRegistry ? Object.values(data.packages ?? {}).flatMap(({ hashes }) => hashes) : [],
+    declaredHashes: acceptsUnsigned ? Object.values(data.packages ?? {}).flatMap(({ hashes }) => hashes) : [],
     checksums,
     signature: resolveMirrorResponseLink(path, data.shasums_signature_url ?? ''),
     keys: (keys?.gpg_public_keys ?? []).map((key) => key.ascii_armor),
