@@ -12,7 +12,12 @@ import { CLIENT_COMMAND_USER_AGENT, type ConnectedMirror } from '../mirror-conne
 import type { MirrorResponseStream } from '../resumable-response.ts'
 import { GIT_FORWARDER_SECRET_HEADER } from './git-configuration.ts'
 import { ExecDirectRegistryFallback } from './registry-fallback.ts'
-import { findRepositoryInExecRequestPath, GIT_INFO_REFS_PATTERN, parseModuleDownloadPath } from './request-paths.ts'
+import {
+  findRepositoryInExecRequestPath,
+  GIT_INFO_REFS_PATTERN,
+  parseModuleDownloadPath,
+  resolveModuleLocation,
+} from './request-paths.ts'
 import type { ExecTrafficRecorder } from './traffic-recorder.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
@@ -156,9 +161,15 @@ async function relaySuccess(
     const metadata = resolveLinks(await readSmallBody(response, new URL(base)), base + path)
     return void outgoing.writeHead(200, { 'content-type': 'application/json' }).end(metadata)
   }
-  const module = parseModuleDownloadPath(path)
-  if (module) await forwarder.onLocation?.(module, String(response.headers['x-terraform-get'] ?? ''))
-  outgoing.writeHead(status, pick(response.headers, RESPONSE_HEADERS))
+  const headers = pick(response.headers, RESPONSE_HEADERS)
+  const location = headers['x-terraform-get']
+  if (typeof location === 'string') {
+    const module = parseModuleDownloadPath(path)
+    if (module) await forwarder.onLocation?.(module, location)
+    // Behind Terragrunt's provider cache, a client would resolve it against that server.
+    if (isFromClient(exchange)) headers['x-terraform-get'] = resolveModuleLocation(location, base + path)
+  }
+  outgoing.writeHead(status, headers)
   await pipeline(response, outgoing)
 }
 

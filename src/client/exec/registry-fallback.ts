@@ -10,6 +10,7 @@ import { type ClientHttpRequest, fetchFollowingRedirectsForCli } from '../http-r
 import type { ConnectedMirror, MirrorConnection } from '../mirror-connection.ts'
 import { formatTfTokenVariableName } from '../registry-tokens.ts'
 import type { MirrorResponseStream } from '../resumable-response.ts'
+import { resolveModuleLocation } from './request-paths.ts'
 import { discoverServices } from './service-discovery.ts'
 
 /** Starts the token of the registry that `exec` gives Terragrunt, which must never reach an origin. */
@@ -89,7 +90,7 @@ export class ExecDirectRegistryFallback implements Disposable {
       const link = os === undefined ? metadata.location || response.headers['x-terraform-get'] : metadata.download_url
       if (typeof link !== 'string') return undefined
       if (os !== undefined) return { name, status: 302, headers: { location: new URL(link, url).href } }
-      const location = /^\.{0,2}\//.test(link) ? new URL(link, url).href : link
+      const location = resolveModuleLocation(link, url)
       const headers = { 'content-type': 'application/json', 'x-terraform-get': location }
       return { name, status: 200, headers, body: JSON.stringify({ ...metadata, location }) }
     } catch {

@@ -33,6 +33,11 @@ export function parseModuleDownloadPath(path: string): string | undefined {
   return address && decodePath(address)
 }
 
+/** Resolves the location of a module as clients do. Other forms, such as `github.com/acme/net`, are not relative. */
+export function resolveModuleLocation(location: string, base: string | URL): string {
+  return /^\.{0,2}\//.test(location) ? new URL(location, base).href : location
+}
+
 /** The repository of git's first request; undefined for every other path. */
 export function findRepositoryInExecRequestPath(path: string): RepositoryAddress | undefined {
   const [, host, name = ''] = GIT_INFO_REFS_PATTERN.exec(path) ?? []

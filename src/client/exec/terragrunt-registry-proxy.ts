@@ -92,7 +92,7 @@ async function respond(
   if (typeof link !== 'string') return void outgoing.writeHead(status, json).end(body)
   const [, address, version] = /^(.+)\/([^/]+)\/download$/.exec(path) ?? []
   if (address && version) await rememberTerragruntModuleDownload(session, { registry, address, version })
-  outgoing.writeHead(204, { 'x-terraform-get': /^\.{0,2}\//.test(link) ? new URL(link, forwarded).href : link }).end()
+  outgoing.writeHead(204, { 'x-terraform-get': link }).end()
 }
 
 /** The token that Terragrunt would send to the registry. It ignores the port, and the files of OpenTofu. */

@@ -212,6 +212,18 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     expect(summary).toContain('tfr:/// (the provider cache would lock other constraints')
   })
 
+  test('a client without a shim gets registry modules through the provider cache', async () => {
+    const cwd = await laptop.project({
+      'terragrunt.hcl': '',
+      'main.tf': 'module "m" { source = "acme/net/aws//inner" }',
+    })
+    const env = { TG_PROVIDER_CACHE: '1', TG_TF_PATH: findPrograms('tofu')[0] }
+    expect(await laptop.exec(INIT, { cwd, env })).toMatchObject({
+      code: 0,
+      summary: expect.not.stringMatching(/ypassed/),
+    })
+  })
+
   test('an exec in a Terragrunt hook inherits the registry, and uses the mirror', async () => {
     const command = JSON.stringify([...PROGRAM, 'exec', '--', ...INIT, '--working-dir', 'inner'])
     const hook = `terraform {\n  before_hook "inner" {\n    commands = ["init"]\n    execute = ${command}\n  }\n}\n`
