@@ -9,6 +9,7 @@ import { parseWarmRequestItem } from '../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from './request-problems.ts'
 
 const JSON_TYPE = /^application\/(?:[a-z.-]+\+)?json\s*(?:;|$)/i
+const HOW_TO_SEND = 'send the contents of the file as the body, as with curl --data-binary @FILE'
 
 /**
  * Merges the query and body of `POST /warm`, and decides whether to wait for the job.
@@ -53,6 +54,10 @@ async function readBody(http: HonoRequest): Promise<unknown> {
   http.bodyCache = {}
   const type = http.header('content-type') ?? ''
   if (type === '' && text === '') return {}
+  // The body decides, because a script may put this label on a plain lock file.
+  const isMultipart = text.startsWith('--')
+  if (isMultipart)
+    throw createInvalidRequestError([`body: a multipart form (curl -F) is not supported; ${HOW_TO_SEND}`])
   const looksLikeJson = /^\s*[{[]/.test(text)
   if (JSON_TYPE.test(type) || (type === '' && looksLikeJson)) {
     const json: unknown = tryOrUndefined(() => JSON.parse(text))
@@ -68,11 +73,10 @@ function readPostedLockFile(text: string): string {
   // The byte order mark of UTF-16 is not valid UTF-8, so it arrives as replacement characters.
   const decoded = decodeTextFileOrProblem(Buffer.from(text.replace(/^\ufffd+/, '')))
   if ('problem' in decoded) throw createInvalidRequestError([`body: the lock file ${decoded.problem}`])
-  // Lock files begin with a comment, so without line breaks they are valid and lock nothing.
-  if (!text.includes('\n') && /^\s*(?:#|\/\/)/.test(text)) {
-    throw createInvalidRequestError([
-      'body: expected a lock file, but got one line; use curl --data-binary @FILE, not --data',
-    ])
+  // Without the @, curl sends the name of the file.
+  if (!text.includes('\n') && !text.includes('{')) {
+    const problem = 'body: expected a lock file, but got one line, such as a file name without the @'
+    throw createInvalidRequestError([`${problem}; ${HOW_TO_SEND}`])
   }
   return decoded.text
 }

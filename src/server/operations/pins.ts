@@ -25,6 +25,7 @@ import type { AuditEffects } from './audit/audited-change.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from './jobs/job.ts'
 import type { JobContext } from './jobs/job-handler.ts'
 import { isJobItemSuccessful } from './jobs/job-items.ts'
+import { checkSentLockFiles } from './lock-file-check.ts'
 import type { RepositoryOperations } from './repositories/repository-operations.ts'
 
 /** Yield to the event loop after this many items. */
@@ -94,6 +95,7 @@ export class PinSetOperations {
    *   `CONFIGURATION_FILE_INVALID`, `ITEM_NOT_FOUND` for a job, `STORAGE_*`
    */
   async put(name: string, request: DeepReadonly<PinRequest>, audit?: AuditEffects): Promise<DeepReadonly<PinSet>> {
+    checkSentLockFiles(request)
     const { jobs, defaultHost } = this.#parts
     const named = [...readItems(request.items, defaultHost), ...(await this.#lockedItems(request.lockFiles))]
     const results: JobSummary[] = []

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { readFile, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -44,7 +44,11 @@ afterAll(async () => {
 })
 
 /** Posts a file with curl's default headers. */
-async function post(query: string, content: string | Buffer, { at = mirror as TestMirror, as = '--data-binary' } = {}) {
+async function post(
+  query: string,
+  content: string | Buffer,
+  { at = mirror as TestMirror, as = '--data-binary', prefix = '@' } = {},
+) {
   const file = join(at.directory, 'posted.hcl')
   await writeFile(file, content)
   const headers = [
@@ -56,7 +60,7 @@ async function post(query: string, content: string | Buffer, { at = mirror as Te
   const ended = Promise.withResolvers<{ code: unknown; body: string }>()
   const child = execFile(
     'curl',
-    ['-s', '--fail-with-body', ...headers, `${at.adminUrl}admin/api/v1/warm?${query}`, as, `@${file}`],
+    ['-s', '--fail-with-body', ...headers, `${at.adminUrl}admin/api/v1/warm?${query}`, as, `${prefix}${file}`],
     (error, body) => ended.resolve({ code: error?.code ?? 0, body }),
   )
   return { child, file, ended: ended.promise }
@@ -164,6 +168,34 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     expect((await warm('', '{ "providers": [] }\n')).error).toContain('expected application/json')
     expect((await warm('', '')).error).toContain('body: empty')
     expect((await warm('wait=true', lockOf())).warnings).toEqual([expect.stringContaining('nothing to warm')])
+  })
+
+  test.each([
+    ['--form', 'file=@'],
+    ['--form', 'file=<'],
+    ['--data-binary', ''],
+    ['--data-raw', '@'],
+    ['--data-urlencode', '@'],
+  ])('says how to send a lock file after curl %s %sFILE', async (as, prefix) => {
+    const error = expect.stringContaining('curl --data-binary @FILE')
+    expect(await warm('strict=true', lockOf('alpha'), { as, prefix })).toMatchObject({ code: 'REQUEST_INVALID', error })
+  })
+
+  test('every warm and pin request rejects a lock file that has lost its line breaks', async () => {
+    const text = `${lockOf('alpha').replaceAll('\n', ' ')}\n`
+    const rejection = expect.stringContaining('has lost its line breaks')
+    expect((await warm('strict=true', text)).error).toEqual(rejection)
+    const root = join(mirror.directory, 'flattened')
+    const file = join(root, '.terraform.lock.hcl')
+    await mkdir(root)
+    await Promise.all([writeFile(file, text), writeFile(join(root, 'main.tf'), 'locals {}\n')])
+    for (const args of [
+      ['warm', '--lock-file', file],
+      ['warm', root],
+      ['warm', root, '--dry-run'],
+      ['pin', 'set', 'flattened', 'acme/alpha', '--lock-file', file],
+    ])
+      expect(await runAdminCommand(mirror, ...args), args.join(' ')).toMatchObject({ code: 2, stderr: rejection })
   })
 
   test('pins the warmed items even if the client disconnects', async () => {

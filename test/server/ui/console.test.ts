@@ -365,6 +365,10 @@ describe('console actions', () => {
   test.each([
     ['acme/widget 6.0.0\r\n# a comment\r\n', 'Fetch 1 item?'],
     [`provider "${SHARED_REGISTRY_HOST}/acme/widget" {\r\n  version = "6.0.0"\r\n}`, 'Fetch 1 item?'],
+    [
+      `# Maintained by init. provider "${SHARED_REGISTRY_HOST}/acme/widget" { version = "6.0.0" }`,
+      'lost its line breaks',
+    ],
     ['acme/forged', 'cannot be fetched'],
     ['widget', 'REQUEST_INVALID'],
   ])('the warm preview for %j shows "%s"', async (text, expected) => {

@@ -10,6 +10,7 @@ import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
 import type { AuditEffects } from '../audit/audited-change.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
+import { checkSentLockFiles } from '../lock-file-check.ts'
 import type { PinSetOperations } from '../pins.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { WarmCoverageTracker } from './coverage.ts'
@@ -83,8 +84,9 @@ export class CacheWarmer {
    * that cannot be looked up within a minute are `failed`, with that reason.
    * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION_FILE_INVALID`, `OVERLOADED`, or the signal's reason
    */
-  plan(request: WarmJobRequest, signal: AbortSignal): Promise<WarmDryRunResult> {
-    return this.#memoryBudget.run(request, signal, async (onParsed) => {
+  async plan(request: WarmJobRequest, signal: AbortSignal): Promise<WarmDryRunResult> {
+    checkSentLockFiles(request)
+    return await this.#memoryBudget.run(request, signal, async (onParsed) => {
       const parsed = await this.#parse(request, signal)
       onParsed()
       return await this.#plan(parsed, signal)
@@ -112,6 +114,8 @@ export class CacheWarmer {
   }
 
   async #check(request: WarmJobRequest): Promise<void> {
+    // Not part of parsing, because a job that an earlier release accepted must still resume.
+    checkSentLockFiles(request)
     // Among several roots, an invalid one does not invalidate the request, so they need not be read twice.
     const hasSeveral = (request.configurationRoots?.length ?? 1) > 1
     const checked = hasSeveral ? { ...request, configurationRoots: [] } : request

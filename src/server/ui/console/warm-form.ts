@@ -2,6 +2,7 @@ import { html } from 'hono/html'
 import { WarmRequest } from '../../../admin-api/warm.ts'
 import { parseWarmList } from '../../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from '../../admin/request-problems.ts'
+import { isFlattenedLockFile } from '../../operations/lock-file-check.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatCountWithNoun } from '../format.ts'
 import { formatSizeForPage } from '../status-line.ts'
@@ -84,6 +85,8 @@ function readRequest(form: URLSearchParams): WarmRequest {
 }
 
 function readText(text: string): object {
+  // As a list, it would be empty. As a lock file, it is rejected with the reason.
+  if (isFlattenedLockFile(text)) return { lockFiles: [text] }
   // Only lock files name a provider by its full address in the header of a block.
   if (/^[ \t]*provider[ \t]+"[^"/\n]+\//m.test(text)) return { lockFiles: [text] }
   // With the flag `m`, a line would also start at CR or U+2028, and many of those would take quadratic time.
