@@ -12,6 +12,15 @@ export interface LfsPointer {
   readonly isDocumentation: boolean
 }
 
+/** Removes comments and descriptions, which can mention a file without reading it. */
+export function removeHclProse(file: string): string {
+  const withoutLines = file.replaceAll(/^[ \t]*(?:description\b|#|\/\/).*/gm, '')
+  // A comment at the end of a line follows the last quote.
+  return withoutLines.replaceAll(/[^"\n]+/g, (part: string, start: number) =>
+    withoutLines[start + part.length] === '"' ? part : part.replace(/\s(?:#|\/\/).*/, ''),
+  )
+}
+
 /** Finds the Git LFS pointers in a module's archive while it is read. */
 export class LfsPointerFinder {
   readonly #paths: string[] = []
@@ -26,7 +35,7 @@ export class LfsPointerFinder {
   /** Empty without an LFS rule, because git then leaves the pointers too. `texts` are the configuration files. */
   list(texts: Iterable<string | undefined>): LfsPointer[] {
     if (!this.#hasRule) return []
-    const strings = [...texts].flatMap((file = '') => file.replaceAll(/^[ \t]*(?:description\b|#).*/gm, '').split('"'))
+    const strings = [...texts].flatMap((file = '') => removeHclProse(file).split('"'))
     // A glob or a template can name any picture of its type.
     const named = new Set(
       strings.filter((each) => PICTURE.test(each)).map((each) => posix.basename(each).replace(/^.*[*}][^*}]*\./s, '.')),

@@ -25,6 +25,7 @@ import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.t
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { resolveModuleCallTarget } from './call-target.ts'
 import { NO_WARM_REQUIREMENT_LOCATION } from './coverage.ts'
+import { findNeededPointer } from './needed-pointer.ts'
 import { keepModulesOpen } from './open-modules.ts'
 import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
 import type { ModuleToWarm, RepositoryToWarm, WarmCallTreeRoot } from './parsed-warm-request.ts'
@@ -162,37 +163,35 @@ export class ModuleCallWalker {
     if (!this.#follows) {
       // The module is cached, so it must not fail because its files cannot be read.
       const files = await open().catch(() => undefined)
-      if (files) this.#reportPointers(step, name, files)
+      if (files) await this.#reportPointers(step, name, files)
       return []
     }
     const location = work.coverage.addRequirement(`${name} //${subfolder ?? ''}`, step.origin)
     const next = await runWarmStepOrRecordFailure(work, location, async () => {
       const files = await open()
       if (!files) return this.#fail(location, step.origin, unreadable)
-      const { tree, published } = files
+      const { tree } = files
       const path = joinSourceTreePath(files.path, subfolder ?? '')
       if (path !== files.path && (await tree.files.list(path)) === undefined)
         return this.#fail(location, step.origin, noDirectory(path))
       const found: Step[][] = []
       const called = new Set<string>()
-      for (const each of subfolder === undefined ? published : [path])
+      for (const each of listCalledDirectories(files, subfolder))
         found.push(await this.#read(step, { tree, path: each }, called))
-      this.#reportPointers(step, name, files, called)
+      await this.#reportPointers(step, name, files, called)
       return found.flat()
     })
     return next ?? []
   }
 
   /** Names one Git LFS pointer of a registry module, preferably one that the call needs. */
-  #reportPointers(
+  async #reportPointers(
     { target, origin }: Step,
     name: string,
     files: CachedModuleHclFiles,
     called: Iterable<string> = [],
-  ): void {
-    const directories = [joinSourceTreePath(files.path, target.subfolder ?? ''), ...called]
-    const isInside = (path: string) => directories.some((each) => each === '' || path.startsWith(`${each}/`))
-    const needed = files.pointers?.find(({ path, isDocumentation }) => !isDocumentation && isInside(path))
+  ): Promise<void> {
+    const needed = await findNeededPointer(files, [...listCalledDirectories(files, target.subfolder), ...called])
     const pointer = needed ?? files.pointers?.[0]
     if (pointer === undefined || !this.#needsLfs) return
     const { file, line, isExtra } = origin
@@ -323,6 +322,11 @@ const tooDeep: JobItemFailure = { outcome: 'refused', reason: `its call is neste
 const unreadable: JobItemFailure = {
   outcome: 'failed',
   reason: 'its files cannot be read, so its dependencies are unknown',
+}
+
+/** A request that names no directory stands for all that the module publishes. */
+function listCalledDirectories(files: CachedModuleHclFiles, subfolder: string | undefined): readonly string[] {
+  return subfolder === undefined ? files.published : [joinSourceTreePath(files.path, subfolder)]
 }
 
 function noDirectory(path: string): JobItemFailure {

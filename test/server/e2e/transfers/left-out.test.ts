@@ -49,6 +49,14 @@ describe.runIf(findGitHttpBackend())('registry modules', () => {
       expect(await warm('--strict', `--module=${source}//${directory}`), directory).toMatchObject({ code, stdout })
   })
 
+  test('a pointer in an example is only a warning, unless that example is called', async () => {
+    const example = { 'examples/full/main.tf': 'locals { a = file("code.zip") }', 'examples/full/code.zip': POINTER }
+    const source = await publishModule('example', { ...RULE, ...example })
+    const stdout = expect.stringContaining('Git LFS, such as examples/full/code.zip')
+    expect(await warm('--strict', '--pin=example', source)).toMatchObject({ code: 0, stdout })
+    expect(await warm('--strict', `--module=${source}//examples/full`)).toMatchObject({ code: 1, stdout })
+  })
+
   test.each([
     ['rule', RULE],
     ['pointer', { 'code.zip': POINTER }],

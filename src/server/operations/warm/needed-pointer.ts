@@ -1,0 +1,89 @@
+import { posix } from 'node:path'
+import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
+import { joinSourceTreePath, type SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import { type LfsPointer, removeHclProse } from '../../mirror/modules/lfs-pointers.ts'
+import type { CachedModuleHclFiles } from '../../mirror/modules/module-calls-reader.ts'
+
+const EXAMPLE_DIRECTORY = /(?<=^|\/)(?:examples|docs)\//
+const LOCAL_SOURCE = /\bsource"?\s*[=:]\s*"(\.\.?\/[^"]*)"/g
+/** Marks a path segment with an interpolation, a format verb or a glob. */
+const COMPUTED = /[${}%*?[]/
+
+/**
+ * Finds a Git LFS pointer that a call of these directories may read. A pointer below `examples/` or `docs/` counts only
+ * if a called directory's configuration names it or its directory, or if that example is itself called.
+ */
+export async function findNeededPointer(
+  { tree, pointers = [] }: CachedModuleHclFiles,
+  directories: readonly string[],
+): Promise<LfsPointer | undefined> {
+  const candidates = pointers.filter(
+    ({ path, isDocumentation }) => !isDocumentation && directories.some((each) => isInside(path, each)),
+  )
+  if (candidates.length === 0) return undefined
+  const { called, names } = await readNamedPaths(tree, directories)
+  return candidates.find(({ path }) => {
+    const isModuleFile = called.some((each) => isInside(path, each) && !EXAMPLE_DIRECTORY.test(path.slice(each.length)))
+    return isModuleFile || listSpellings(path).some((spelling) => names.has(spelling))
+  })
+}
+
+function isInside(path: string, directory: string): boolean {
+  return directory === '' || path.startsWith(`${directory}/`)
+}
+
+/** Follows local calls itself, because the walk does not list them for Terragrunt, or without `followModules`. */
+async function readNamedPaths(
+  tree: SourceTree,
+  directories: readonly string[],
+): Promise<{ called: string[]; names: Set<string> }> {
+  const called = new Set(directories)
+  const names = new Set<string>()
+  for (const directory of called) {
+    const files = (await tree.files.list(directory)) ?? []
+    for (const file of files.filter((each) => getTerraformFileKind(each) === 'module')) {
+      const text = removeHclProse(tree.files.read(joinSourceTreePath(directory, file)) ?? '')
+      for (const [, source = ''] of text.matchAll(LOCAL_SOURCE)) {
+        const target = joinSourceTreePath(directory, source)
+        // Resources such as `aws_s3_object` have a `source` too.
+        if ((await tree.files.list(target)) === undefined) names.add(`/${target}`)
+        else called.add(target)
+      }
+      const words = listPathWords(text.replaceAll(LOCAL_SOURCE, ''))
+      for (const name of words.flatMap((word) => toNames(word, directory))) names.add(name)
+    }
+  }
+  return { called: [...called], names }
+}
+
+/** Each string, and each word with a slash, as in a command or a heredoc. */
+function listPathWords(text: string): string[] {
+  const strings = text.split('"').filter((each) => !each.includes('\n'))
+  const words = text.split(/[\s"'=;,()]/).filter((each) => each.includes('/'))
+  return [...strings, ...words]
+}
+
+/** What a word names, as in `listSpellings`. Only its first run of literal segments counts. */
+function toNames(word: string, directory: string): string[] {
+  if (word.startsWith('**/*.')) return [word]
+  const segments = word.split('/')
+  const start = segments.findIndex((each) => each !== '' && !COMPUTED.test(each))
+  if (start < 0) return []
+  const end = segments.findIndex((each, index) => index > start && COMPUTED.test(each))
+  const literal = segments.slice(start, end < 0 ? undefined : end).join('/')
+  const resolved = joinSourceTreePath(directory, literal)
+  if (resolved === directory) return []
+  const isInModule = segments[start - 1]?.endsWith('{path.module}')
+  return isInModule ? [`/${resolved}`] : [`/${resolved}`, joinSourceTreePath('/', literal).slice(1)]
+}
+
+/** The names of a file below `examples/` or `docs/`, and of its directories. A leading slash stands for the package. */
+function listSpellings(path: string): string[] {
+  const withParents = (each: string) => each.split('/').map((_, index, all) => all.slice(0, index + 1).join('/'))
+  return [
+    ...withParents(path).map((each) => `/${each}`),
+    ...withParents(path.slice(path.search(EXAMPLE_DIRECTORY))),
+    posix.basename(path),
+    `**/*${posix.extname(path)}`,
+  ]
+}

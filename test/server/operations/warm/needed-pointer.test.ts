@@ -1,0 +1,71 @@
+import { expect, test } from 'vitest'
+import { findNeededPointer } from '../../../../src/server/operations/warm/needed-pointer.ts'
+import { createInMemorySourceFileSystem, SourceTree } from '../../../../src/terraform/hcl/source-tree.ts'
+
+const ZIP = 'examples/full/code.zip'
+const reads = (path: string) => `locals {\n  a = filesha256("${path}")\n}\n`
+const inModule = (path: string) => reads(`\${path.module}/${path}`)
+const calls = (source: string) => `module "a" {\n  source = "${source}"\n}\n`
+
+async function isNeeded(path: string, files: Record<string, string>, called = ''): Promise<boolean> {
+  const texts = new Map(Object.entries({ 'main.tf': '', 'examples/full/main.tf': reads('code.zip'), ...files }))
+  const tree = new SourceTree(createInMemorySourceFileSystem(texts))
+  const pointers = [{ path, isDocumentation: false }]
+  const module = { tree, path: '', published: [], directories: [], length: 0, pointers }
+  return (await findNeededPointer(module, [called])) !== undefined
+}
+
+test.each([
+  inModule(ZIP),
+  inModule('examples'),
+  inModule('examples/full/'),
+  inModule(`examples/\${var.name}/code.zip`),
+  inModule(`\${var.directory}/code.zip`),
+  reads(`./${ZIP}`),
+  reads(`\${local.top}/../${ZIP}`),
+  'locals { a = fileset(path.module, "examples/**") }',
+  'locals { a = fileset(path.module, "**/*.zip") }',
+  'locals { a = join("/", [path.module, "examples", "full"]) }',
+  'locals { a = format("%s/examples/full", path.module) }',
+  `locals {\n  a = <<-END\n    unzip '\${path.module}/${ZIP}' # unpack\n  END\n}`,
+  `resource "aws_s3_object" "a" {\n  source = "./${ZIP}"\n}`,
+  calls('./examples/full'),
+])('a pointer in an example is needed by %j', async (text) => {
+  expect(await isNeeded(ZIP, { 'main.tf': text })).toBe(true)
+})
+
+test.each([
+  '',
+  `# See ${ZIP}\n// See ${ZIP}\nlocals {\n  a = "b" # as in ${ZIP}\n}`,
+  `variable "a" {\n  description = "See ${ZIP}"\n}`,
+  'locals { a = "https://example.com/acme/examples/full" }',
+  'locals { size = "full" }',
+  inModule('code.zip'),
+  inModule(`\${var.name}.zip`),
+  inModule('examples/full-2/code.zip'),
+  inModule('examples/full/policy.json'),
+])('a pointer in an example is not needed by %j', async (text) => {
+  expect(await isNeeded(ZIP, { 'main.tf': text })).toBe(false)
+})
+
+test('only the configuration of called directories can name a pointer', async () => {
+  const files = { 'modules/a/main.tf': inModule(`../../${ZIP}`), 'a.tftest.hcl': calls('./examples/full') }
+  expect(await isNeeded(ZIP, files)).toBe(false)
+  expect(await isNeeded(ZIP, { ...files, 'main.tf': calls('./modules/a') })).toBe(true)
+  expect(await isNeeded(ZIP, { 'main.tf.json': JSON.stringify({ locals: { a: `\${path.module}/${ZIP}` } }) })).toBe(
+    true,
+  )
+})
+
+test.each([
+  ['docs/manual.pdf', '', '', false],
+  ['docs/user guide.pdf', '', inModule('docs/user guide.pdf'), true],
+  ['modules/a/examples/code.zip', '', calls('./modules/a'), false],
+  ['modules/a/docs/manual.pdf', 'modules/a', '', false],
+  ['site/docs/manual.pdf', '', inModule('site'), true],
+  ['my-examples/code.zip', '', '', true],
+  ['docs.zip', '', '', true],
+  [ZIP, 'examples/full', '', true],
+])('%s in a call of %j, with the root %j, is needed: %s', async (path, called, text, expected) => {
+  expect(await isNeeded(path, { 'main.tf': text, 'modules/a/main.tf': '' }, called)).toBe(expected)
+})
