@@ -4,11 +4,13 @@ import { type ConfigCliOptions, loadConfigFromOptions } from './command-line/con
 import { printCommandFailure } from './command-line/report-failure.ts'
 import { findLocalHealthzProblem } from './server/startup/health-check.ts'
 
-/** Undefined for `--help` and for usage errors, which need the whole command line. */
+/** Undefined for `--help`, usage errors and a repeated `--config`, which need the whole command line. */
 export function parseHealthcheckOptions(args: string[]): ConfigCliOptions | undefined {
   try {
-    const options = { config: { type: 'string' }, set: { type: 'string', multiple: true } } as const
-    return { set: [], ...parseArgs({ args, options }).values }
+    const options = { config: { type: 'string', multiple: true }, set: { type: 'string', multiple: true } } as const
+    const { config: [config, ...repeated] = [], set = [] } = parseArgs({ args, options }).values
+    if (repeated.length > 0) return undefined
+    return config === undefined ? { set } : { config, set }
   } catch {
     return undefined
   }

@@ -7,6 +7,7 @@ import { findDefaultMirrorUrl } from './client/login/default-mirror.ts'
 import { addConfigCliOptions, type ConfigCliOptions } from './command-line/config-options.ts'
 import { groupCommandsInHelp, HELP_LAYOUT } from './command-line/help.ts'
 import { addLazyCommands } from './command-line/lazy-commands.ts'
+import { warnOfRepeatedOptions } from './command-line/repeated-options.ts'
 import { findNearestWord } from './config/nearest-word.ts'
 import { addDoctorCommand } from './doctor/command.ts'
 import { addGatewayCommand } from './gateway/command.ts'
@@ -76,6 +77,7 @@ export async function createCliProgram({ version, args, serve }: ProgramParts): 
     .action(() => void process.stdout.write(`${version}\n`))
   await addCompletionCommand(program, args)
   groupCommandsInHelp(program, HELP_COMMAND_GROUPS)
+  warnOfRepeatedOptions(program)
   return program
 }
 

@@ -12,7 +12,7 @@ This page is generated from \`terramirror COMMAND --help\`, which has more examp
 
 A provider's address is \`[HOST/]NAMESPACE/TYPE\`, and a module's is \`[HOST/]NAMESPACE/NAME/SYSTEM\`. The default host is \`defaultOrigin\`, but
 \`list\`, \`show\` and \`purge\` search every origin. Results go to standard output, as JSON with \`--json\`. Progress goes to standard error
-unless you pass \`--quiet\`.`
+unless you pass \`--quiet\`. If you repeat an option that takes one value, the command warns and uses the last value.`
 
 /** Options that many commands have. A set comes before the sets that it includes. */
 const SHARED_OPTIONS = {

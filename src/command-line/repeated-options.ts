@@ -1,0 +1,32 @@
+import type { Command } from 'commander'
+import { printNotice } from './terminal/output.ts'
+
+/** Commander has no aliases, so it takes these for options of their own. */
+const ALIASES: Readonly<Record<string, string>> = { door: 'protocol' }
+
+/**
+ * Makes `command` and its subcommands warn if a repeated option discards a different value. The warning shows no
+ * values, because they may be secrets. Call this after all options are defined.
+ */
+export function warnOfRepeatedOptions(command: Command): void {
+  const given: { readonly name: string; readonly key: string; readonly value: unknown }[] = []
+  for (const option of command.options) {
+    const name = option.name()
+    // Defaults and environment variables do not emit this event.
+    command.on(`option:${name}`, (value) => given.push({ name, key: option.attributeName(), value }))
+  }
+  command.hook('preAction', () => {
+    for (const [key, uses] of Map.groupBy(given.splice(0), (use) => ALIASES[use.key] ?? use.key)) {
+      const collects = Array.isArray(command.getOptionValue(key))
+      const values = new Set(uses.map(({ value }) => value))
+      if (collects || values.size === 1) continue
+      const flags = [...new Set(uses.map(({ name }) => `--${name}`))]
+      printNotice(
+        flags.length === 1
+          ? `warning: ${flags[0]} takes one value, but was repeated with different values; only the last one is used`
+          : `warning: ${flags.join(' and ')} are the same option, but have different values; only one is used`,
+      )
+    }
+  })
+  for (const subcommand of command.commands) warnOfRepeatedOptions(subcommand)
+}

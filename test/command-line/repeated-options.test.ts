@@ -1,0 +1,56 @@
+import { afterEach, expect, test, vi } from 'vitest'
+import { parseHealthcheckOptions } from '../../src/healthcheck.ts'
+import { listVisibleCommands, loadCliWithAllCommands } from '../docs/commands-page.ts'
+
+afterEach(() => {
+  vi.restoreAllMocks()
+  vi.unstubAllEnvs()
+})
+
+/** Parses a command line of the real program, without running the command. */
+async function parse(line: string): Promise<{ stderr: string; options: object }> {
+  const program = await loadCliWithAllCommands()
+  const options = {}
+  for (const command of listVisibleCommands(program).filter(({ commands }) => commands.length === 0))
+    command.action(() => void Object.assign(options, command.opts()))
+  const write = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
+  await program.parseAsync(line.split(' '), { from: 'user' })
+  return { stderr: write.mock.calls.map(([text]) => text).join(''), options }
+}
+
+test.each([
+  ['export a.tar --pins a --pins b', '--pins', { pins: 'b' }],
+  ['export a.tar --pins=a --strict --pins b --pins a', '--pins', { pins: 'a' }],
+  ['pin set a --token secret-1 --token=secret-2', '--token', { token: 'secret-2' }],
+  ['pin --server a --server b', '--server', { server: 'b' }],
+  ['list --limit 1 --limit 2', '--limit', { limit: 2 }],
+  ['exec --mirror a --mirror b -- true', '--mirror', { mirror: 'b' }],
+  ['serve --config a --config b', '--config', { config: 'b' }],
+  ['client-config --for tofu --for terraform', '--for', { for: 'terraform' }],
+])('%s warns once, without the values, and uses the last value', async (line, flag, options) => {
+  const stderr = `terramirror: warning: ${flag} takes one value, but was repeated with different values; only the last one is used\n`
+  expect(await parse(line)).toMatchObject({ stderr, options })
+})
+
+test('an option and its alias count as one option', async () => {
+  expect((await parse('client-config --door both --protocol host')).stderr).toContain('--door and --protocol are')
+})
+
+test.each([
+  'export a.tar --pins a --pins=a',
+  'export a.tar --since 14d --since 14d',
+  'export a.tar -q --quiet -qq --layout mirror',
+  'warm --platform a --platform b --for tofu --for terraform --set a=1 --set a=2',
+  'gateway --watch-namespace a --watch-namespace b',
+  'install --version-file a --version-file b',
+  'client-config --door host --protocol host',
+  'exec --mirror a -- tool --mirror b --mirror c',
+])('%s does not warn', async (line) => {
+  vi.stubEnv('TERRAMIRROR_URL', 'https://other.example/')
+  expect((await parse(line)).stderr).toBe('')
+})
+
+test('healthcheck leaves a repeated --config to the whole program, which warns', () => {
+  expect(parseHealthcheckOptions(['--config=a', '--set=b', '--set=c'])).toEqual({ config: 'a', set: ['b', 'c'] })
+  expect(parseHealthcheckOptions(['--config=a', '--config=b'])).toBeUndefined()
+})
