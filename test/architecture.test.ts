@@ -27,7 +27,7 @@ const PARTS: Readonly<Record<string, readonly string[]>> = {
 /** The layers of `src/server/`, from the top down. A directory imports only from lower layers, never from its own. */
 const LAYERS = [
   ['startup'],
-  ['listener', 'ui'],
+  ['listener', 'ui', 'seed'],
   ['admin'],
   ['http'],
   ['access', 'metrics', 'fleet'],
@@ -40,7 +40,7 @@ const LAYERS = [
 
 /** The files that build a part of the server without starting it. */
 const PASSIVE_SERVER =
-  /^server\/(startup\/(origin-upstreams|s3-connection-settings|admin-token|health-check|file-check|signed-export)|listener\/malformed-requests)\./
+  /^server\/(startup\/(origin-upstreams|s3-connection-settings|admin-token|health-check|file-check|signed-export)|listener\/malformed-requests|seed\/(files|record|export-index|chain))\./
 const UPSTREAM_INTERFACES =
   /^server\/upstream\/(provider-upstream|module-upstream|parent-upstream|git-repository-store)\./
 
@@ -82,7 +82,7 @@ const BOUNDARIES: readonly { promise: string; from: RegExp; denies: (target: str
     promise: 'doctor starts no part of the server',
     from: /^doctor\//,
     denies: (to) =>
-      /^server\/(startup|listener|admin|ui|http|metrics|fleet|operations|mirror)\//.test(to) &&
+      /^server\/(startup|listener|seed|admin|ui|http|metrics|fleet|operations|mirror)\//.test(to) &&
       !PASSIVE_SERVER.test(to),
   },
   {

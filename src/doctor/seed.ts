@@ -4,23 +4,17 @@ import { getErrorMessage, isMirrorError } from '../base/errors.ts'
 import { parseJson } from '../base/json.ts'
 import { pluralize } from '../base/plural.ts'
 import { describeSkippedSeedItems, skipsSeedItem, suggestOriginAndGitSettings } from '../config/unlisted-sources.ts'
+import { findSeedChainGaps } from '../server/seed/chain.ts'
+import { indexExport } from '../server/seed/export-index.ts'
+import { listSeedFiles, readSeedFile, statSeedFile } from '../server/seed/files.ts'
+import { findImportedSeedFile, SEED_RECORD_KEY, SeedImportRecord } from '../server/seed/record.ts'
 import { prepareExportVerification } from '../server/startup/signed-export.ts'
 import { unpackExportArchive } from '../server/store/disk/export-archive.ts'
-import { indexExport } from '../server/store/disk/export-index.ts'
 import { recordFilePath } from '../server/store/disk/record-path.ts'
-import {
-  findImportedSeedFile,
-  listSeedFiles,
-  readSeedFile,
-  SEED_RECORD_KEY,
-  SeedImportRecord,
-  statSeedFile,
-} from '../server/store/disk/seed-files.ts'
 import { assertExportBlobIntact } from '../server/store/export-entry.ts'
 import { findDetachedExportSignatureFiles, readDetachedExportSignatures } from '../terraform/verify/signature-files.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
-import { findSeedChainGaps } from './seed-chain.ts'
 
 const report = createDoctorFindingFactory('seed')
 const RETRY = 'Correct that. If the mirror does not retry by itself, send SIGHUP or restart it.'

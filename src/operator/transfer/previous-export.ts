@@ -1,8 +1,8 @@
 import { createReadStream } from 'node:fs'
 import { realpath } from 'node:fs/promises'
 import { json } from 'node:stream/consumers'
-import { z } from 'zod'
-import { MAX_PREVIOUS_ITEMS, PreviousExportItem } from '../../admin-api/incremental-export.ts'
+import { readExportRecords } from '../../admin-api/export-records.ts'
+import { MAX_PREVIOUS_ITEMS, type PreviousExportItem } from '../../admin-api/incremental-export.ts'
 import { getErrorMessage } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress, startsWithGzipOrZstd } from '../../base/files/decompress.ts'
@@ -11,25 +11,6 @@ import { CommandError, cliUsageError } from '../../command-line/command-error.ts
 
 /** The limit of an import. */
 const MAX_RECORD_BYTES = 4_000_000
-
-/** The keys that identify an item, in the records of releases, packages, modules and bundles. */
-const ExportRecord = z
-  .object({
-    version: z.string(),
-    platform: z.string(),
-    digest: z.string(),
-    refsDigest: z.string(),
-    platforms: z.record(z.string(), z.object({ authentication: z.object({ rule: z.string() }) })),
-    state: z.object({
-      digest: z.string(),
-      tarDigest: z.string(),
-      cachedAt: z.string(),
-      fetchedAt: z.string().optional(),
-    }),
-    omitted: z.array(PreviousExportItem),
-  })
-  .partial()
-  .extend({ address: z.string() })
 
 /**
  * The items that the export `file` contains or lists as omitted. `output` is the export that follows it.
@@ -50,34 +31,25 @@ export async function readPreviousExport(file: string, output: string): Promise<
 }
 
 async function* listItems(file: string): AsyncGenerator<PreviousExportItem> {
-  const invalid = (cause?: unknown) => new Error('it is damaged, incomplete or not an export', { cause })
+  for await (const { item, omitted = [] } of readExportRecords(readDocuments(file), invalid)) {
+    yield* omitted
+    if (item !== undefined) yield item
+  }
+}
+
+async function* readDocuments(file: string): AsyncGenerator<unknown> {
   using reader = new ByteReader(createReadStream(file))
   const tar = (await startsWithGzipOrZstd(reader)) ? decompress(reader) : reader.read()
-  let release: z.infer<typeof ExportRecord>['platforms']
   let last: string | undefined
-  for await (const { name: path, isFile, size, content } of readTarEntries(tar, invalid)) {
-    last = path
-    if (!isFile || !path.startsWith('records/')) continue
-    const record = ExportRecord.safeParse(size > MAX_RECORD_BYTES || (await json(content).catch(invalid))).data
-    if (record === undefined) throw invalid()
-    const { address, version, platform, digest, refsDigest, state, omitted = [] } = record
-    const name = [address, version, platform].filter(Boolean).join(' ')
-    release = record.platforms ?? release
-    yield* omitted
-    if (refsDigest !== undefined) yield { name, digest: refsDigest }
-    else if (state !== undefined)
-      yield {
-        name,
-        digest: state.digest,
-        tarDigest: state.tarDigest,
-        seenAt: Date.parse(state.fetchedAt ?? state.cachedAt),
-      }
-    else if (platform !== undefined && digest !== undefined)
-      yield {
-        name,
-        digest,
-        ...(release?.[platform]?.authentication.rule !== 'signed-checksums' && { isUnsigned: true }),
-      }
+  for await (const { name, isFile, size, content } of readTarEntries(tar, invalid)) {
+    last = name
+    if (!isFile || !name.startsWith('records/')) continue
+    if (size > MAX_RECORD_BYTES) throw invalid()
+    yield await json(content).catch((cause: unknown) => Promise.reject(invalid(cause)))
   }
   if (last !== 'format') throw invalid()
+}
+
+function invalid(cause?: unknown): Error {
+  return new Error('it is damaged, incomplete or not an export', { cause })
 }

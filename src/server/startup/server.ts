@@ -5,6 +5,7 @@ import type { ReadinessState } from '../http/routes/health-routes.ts'
 import { createTlsHandshakeErrorLogger } from '../listener/handshake-log.ts'
 import { formatListenerUrl } from '../listener/listener.ts'
 import { registerLiveMetrics } from '../metrics/live-metrics.ts'
+import { SeedImporter } from '../seed/importer.ts'
 import { createAdminOperations } from './admin-operations.ts'
 import { openAdminServer } from './admin-server.ts'
 import { assembleMirror } from './assemble-mirror.ts'
@@ -12,7 +13,6 @@ import { populateClientConfigDir } from './client-files.ts'
 import { assertFilesUsable } from './file-check.ts'
 import { openPublicServer } from './public-server.ts'
 import { type ConfigReloader, type ConfigReloadResult, createConfigReloader } from './reload.ts'
-import { SeedImporter } from './seed.ts'
 import type { ServerOptions } from './server-options.ts'
 import { auditChangedSettings } from './settings-audit.ts'
 
@@ -60,7 +60,8 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
 
   const identity = opened.use(await openIdentity(options))
   const watchCache = (): void => void Promise.all([mirror.loadInventory(), mirror.space.watch()])
-  const seed = config.seed === undefined ? undefined : new SeedImporter(config.seed, mirror, operations.import)
+  const seedParts = { ...mirror, records: mirror.dataDirectory.records, imports: operations.import }
+  const seed = config.seed === undefined ? undefined : new SeedImporter(config.seed, seedParts)
   if (seed !== undefined) {
     watchCache()
     // No port is open yet, so no client or probe of any kind can take a half-seeded mirror for a ready one.

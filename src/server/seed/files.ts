@@ -1,11 +1,9 @@
-import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { z } from 'zod'
-import { MirrorError } from '../../../base/errors.ts'
-import { getErrnoCode, getErrnoCodeOrUnknown } from '../../../base/files/storage-error.ts'
-import { unpackExportArchive } from './export-archive.ts'
+import { MirrorError } from '../../base/errors.ts'
+import { getErrnoCode, getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
+import { unpackExportArchive } from '../store/disk/export-archive.ts'
 
 /** A file with such a name must be importable. Unsupported compression is included, so that it is reported. */
 const EXPORT_NAME = /\.(?:tar(?:\.(?:gz|zstd?|xz|bz2|lz4))?|tgz|tzst)$/i
@@ -13,36 +11,6 @@ const EXPORT_NAME = /\.(?:tar(?:\.(?:gz|zstd?|xz|bz2|lz4))?|tgz|tzst)$/i
 const SKIPPED_NAME = /^\.|^lost\+found$|\.(?:part|partial|filepart|crdownload|tmp)$/i
 /** Chunks of 1 MiB cause so many full garbage collections that an import takes almost twice the CPU time. */
 const READ_BYTES = 256 * 1024
-
-/** The record is in the data directory, so that it cannot outlive the items. */
-export const SEED_RECORD_KEY = ['seed']
-
-const ImportedFile = z.object({
-  sha256: z.string(),
-  size: z.number(),
-  items: z.number(),
-  stamp: z.string().optional(),
-  /** The addresses that a sidecar did not serve. */
-  skipped: z.array(z.string()).optional(),
-  /** Its archives were not copied, and `sha256` is that of its `ExportIndex`. */
-  inPlace: z.boolean().optional(),
-})
-type ImportedFile = z.infer<typeof ImportedFile>
-
-/** Records which seed files were imported. A missing or damaged record counts as a first start. */
-export const SeedImportRecord = z
-  .object({
-    /** Whether all files of a seed were imported at least once. */
-    hasSucceeded: z.boolean(),
-    files: z.array(ImportedFile),
-    /** Files with skipped items or in place are stored apart, so that version 1.0 does not take them for imported. */
-    partial: z.array(ImportedFile).default([]),
-    /** Why the last attempt failed. */
-    problems: z.array(z.string()),
-  })
-  .transform(({ partial, ...record }) => ({ ...record, files: [...record.files, ...partial] }))
-  .catch(() => ({ hasSucceeded: false, files: [], problems: [] }))
-export type SeedImportRecord = z.infer<typeof SeedImportRecord>
 
 export interface SeedFile {
   readonly path: string
@@ -121,28 +89,6 @@ export async function* readSeedFile(
     signal?.throwIfAborted()
     failToRead(error)
   }
-}
-
-/**
- * Finds the imported file with the same content. Calls `read` only if the size and the stamp are inconclusive.
- * A file that was left in place counts only with an `index`, so that it is imported once `seedInPlace` is off.
- * @throws the errors of `read`
- */
-export async function findImportedSeedFile(
-  { files }: SeedImportRecord,
-  file: SeedFile,
-  read: () => AsyncIterable<Uint8Array>,
-  index: { readonly sha256: string } | undefined,
-): Promise<ImportedFile | undefined> {
-  const indexed = files.find(({ inPlace, sha256 }) => inPlace && sha256 === index?.sha256)
-  if (indexed !== undefined) return indexed
-  const candidates = files.filter(({ inPlace, size }) => !inPlace && size === file.size)
-  const untouched = candidates.find(({ stamp }) => stamp !== undefined && stamp === file.stamp)
-  if (untouched !== undefined || candidates.length === 0) return untouched
-  const hash = createHash('sha256')
-  for await (const chunk of read()) hash.update(chunk)
-  const digest = hash.digest('hex')
-  return candidates.find(({ sha256 }) => sha256 === digest)
 }
 
 export function seedImportError(message: string, cause?: unknown): MirrorError {

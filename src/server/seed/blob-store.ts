@@ -13,11 +13,11 @@ import type { AllowedUpstreamSources } from '../mirror/upstreams.ts'
 import type { OperationsByItemKind } from '../operations/kinds/kind.ts'
 import type { BlobHoldTracker } from '../store/blob-holds.ts'
 import type { BlobStat, OpenBlobHandle } from '../store/blob-store.ts'
-import { type ExportIndex, type ExportRange, indexExport, readExportRange } from '../store/disk/export-index.ts'
-import { listSeedFiles, type SeedFile, statSeedFile } from '../store/disk/seed-files.ts'
 import { EvictionSafeBlobStore } from '../store/eviction-safe-blob-store.ts'
 import type { SeedArchives } from '../store/seed-archives.ts'
 import type { BlobRecheckResult, VerifyingBlobStore } from '../store/verifying-blob-store.ts'
+import { type ExportIndex, type ExportRange, indexExport, readExportRange } from './export-index.ts'
+import { listSeedFiles, type SeedFile, statSeedFile } from './files.ts'
 
 const MAX_COPIES = 4
 

@@ -1,8 +1,9 @@
 import { detectItemKind } from '../../terraform/protocol/item-address.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import { AuditedChange } from '../operations/audit/audited-change.ts'
-import { type SeedImportRecord, seedImportError } from '../store/disk/seed-files.ts'
-import type { AssembledMirror } from './assemble-mirror.ts'
+import { seedImportError } from './files.ts'
+import type { SeedParts } from './parts.ts'
+import type { SeedImportRecord } from './record.ts'
 
 const LOST = 'these items are no longer served, because their seed file was removed or replaced before they were used'
 
@@ -11,8 +12,8 @@ const LOST = 'these items are no longer served, because their seed file was remo
  * `importAgain` imports the named items from the remaining files.
  * @throws MirrorError `CONFIGURATION` if a pin keeps such an item, `STORAGE_*`; the errors of `importAgain`
  */
-export async function dropLostSeedItems(
-  { seedArchives, inventory, blobs, sources, removal, audit, log }: AssembledMirror,
+export async function dropItemsOfRemovedFiles(
+  { seedArchives, inventory, blobs, sources, removal, audit, log }: SeedParts,
   record: SeedImportRecord,
   importAgain: (names: ReadonlySet<string>) => Promise<void>,
   signal: AbortSignal,

@@ -1,7 +1,7 @@
 import type { ImportItemResult } from '../../admin-api/transfer.ts'
 import type { Log } from '../../base/log.ts'
 import { pluralize } from '../../base/plural.ts'
-import type { SeedFile } from '../store/disk/seed-files.ts'
+import type { SeedFile } from './files.ts'
 
 const PROGRESS_MS = 5_000
 /** How many different reasons are reported for one file. */

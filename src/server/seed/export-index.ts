@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
-import { parseTarHeader, startsWithTarHeader, TAR_BLOCK_BYTES, type TarHeader } from '../../../base/files/tar.ts'
-import { type ExportEntry, invalidExportError, unsupportedImportFileError } from '../export-entry.ts'
-import { damagedExportError, readExportEntries } from './export-archive.ts'
-import { readSeedFile, type SeedFile } from './seed-files.ts'
+import { parseTarHeader, startsWithTarHeader, TAR_BLOCK_BYTES, type TarHeader } from '../../base/files/tar.ts'
+import { damagedExportError, readExportEntries } from '../store/disk/export-archive.ts'
+import { type ExportEntry, invalidExportError, unsupportedImportFileError } from '../store/export-entry.ts'
+import { readSeedFile, type SeedFile } from './files.ts'
 
 /** Enough for a header with the longest name. */
 const WINDOW_BYTES = 16 * TAR_BLOCK_BYTES

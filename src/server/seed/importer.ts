@@ -1,0 +1,184 @@
+import { basename } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
+import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import type { Config } from '../../config/schema.ts'
+import { describeSkippedSeedItems, suggestOriginAndGitSettings } from '../../config/unlisted-sources.ts'
+import { nextPoll, type ReloadCause } from '../../config/watch.ts'
+import { listPossibleExportSignaturePaths } from '../../terraform/verify/signature-files.ts'
+import { getAddressFromItemName } from '../operations/activity/name-query.ts'
+import { importSeedFile, type SeedFileRequest, type SeedFileResult } from './file-import.ts'
+import { listSeedFiles, seedImportError, stampSeedFiles } from './files.ts'
+import { summarizeImportReasons } from './log.ts'
+import type { SeedParts } from './parts.ts'
+import { SEED_RECORD_KEY, SeedImportRecord, saveSeedRecord } from './record.ts'
+import { dropItemsOfRemovedFiles } from './removed-files.ts'
+
+const POLL_MS = 1_000
+/** A purge cannot help a mirror that does not start, or the next pod with an empty cache. */
+const REPLACE_SEED =
+  'an item differs from its first copy. If an older export in the seed has that copy, a purge does not help. In that case, replace the whole seed with one new full export, and start with an empty cache'
+const ADD_SETTINGS =
+  'Add this to the configuration (with Helm, under "config"), and keep the settings of existing entries:'
+const NO_ITEMS = 'it has no items. Warm the online mirror, and export again'
+const LATER_FAILURE = 'could not import the seed; the mirror serves what it has, and tries again at the next reload'
+
+/** Imports the exports of the setting `seed`. */
+export class SeedImporter {
+  readonly #path: string
+  readonly #parts: SeedParts
+  readonly #oneAtATime = new ConcurrencyLimit(1)
+  readonly #closed = new AbortController()
+  #isQueued = false
+  /** A file that is still being copied has an empty stamp. */
+  #stamps = new Map<string, string>()
+  /** The watcher tries a file again only if it has another stamp. */
+  readonly #attempts = new Map<string, { stamp: string | undefined; result: Promise<SeedFileResult> }>()
+  #warning: string | undefined
+
+  constructor(path: string, parts: SeedParts) {
+    this.#path = path
+    this.#parts = parts
+  }
+
+  /**
+   * Imports the new files.
+   * @throws MirrorError `CONFIGURATION` unless a seed has succeeded before; `STORAGE_*`; the abort reason of `signal`
+   */
+  async import(signal = this.#closed.signal, isPoll = false): Promise<void> {
+    const { records, metrics, log } = this.#parts
+    const stored = SeedImportRecord.parse(await records.get(SEED_RECORD_KEY))
+    const record = structuredClone(stored)
+    if (!isPoll) {
+      this.#attempts.clear()
+      this.#stamps = await stampSeedFiles(this.#path, listPossibleExportSignaturePaths)
+    }
+    const problems = await this.#importAll(record, signal, isPoll)
+    const result = { ...record, problems, hasSucceeded: record.hasSucceeded || problems.length === 0 }
+    if (!isDeepStrictEqual(result, stored)) await saveSeedRecord(result, this.#parts)
+    metrics.instance.setSeedStatus({ hasFailed: problems.length > 0 })
+    if (!result.hasSucceeded)
+      throw seedImportError(['cannot start, because the seed was not imported', ...problems].join('\n'))
+    if (isPoll && isDeepStrictEqual(problems, stored.problems)) return
+    if (problems.length > 0) log.error({ problems }, LATER_FAILURE + (this.#isWatched ? ' or change of the file' : ''))
+    else log.info({ newFiles: record.files.length - stored.files.length }, 'the seed is imported')
+  }
+
+  /** Other operators check a file between copying it and SIGHUP. */
+  get #isWatched(): boolean {
+    const { clientConfigDir, trustedExportKeys } = this.#parts.config
+    return clientConfigDir !== undefined || trustedExportKeys !== undefined
+  }
+
+  /** Imports each file that has changed and then stayed the same for one poll, until `close`. Never rejects. */
+  async watch(): Promise<void> {
+    let seen = this.#stamps
+    while (await nextPoll(this.#closed.signal, POLL_MS)) {
+      if (!this.#isWatched) continue
+      await this.#oneAtATime.run(async () => {
+        const [before, now] = [this.#stamps, await stampSeedFiles(this.#path, listPossibleExportSignaturePaths)]
+        const isAtRest = (path: string) => [seen.get(path), before.get(path)].includes(now.get(path))
+        this.#stamps = new Map(Array.from(now, ([path, stamp]) => [path, isAtRest(path) ? stamp : '']))
+        seen = now
+        // With archives in place, it matters that all files are gone.
+        const matters = this.#parts.config.seedInPlace || [...this.#stamps.values()].some(Boolean)
+        if (matters && !isDeepStrictEqual(this.#stamps, before)) await this.#importAgain(true)
+      })
+    }
+  }
+
+  /** A reload must not wait for the import, because the next reload may revoke a token. */
+  onReload(cause: ReloadCause): void {
+    if (this.#isQueued || this.#closed.signal.aborted || (cause === 'mount' && !this.#isWatched)) return
+    this.#isQueued = true
+    void this.#oneAtATime.run(() => {
+      this.#isQueued = false
+      return this.#importAgain(false)
+    })
+  }
+
+  async #importAgain(isPoll: boolean): Promise<void> {
+    await this.import(this.#closed.signal, isPoll).catch((err: unknown) => {
+      if (this.#closed.signal.aborted) return
+      this.#parts.metrics.instance.setSeedStatus({ hasFailed: true })
+      this.#parts.log.error({ err }, LATER_FAILURE)
+    })
+  }
+
+  /** Interrupts an import in the background. */
+  async close(): Promise<void> {
+    this.#closed.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is stopping', {}))
+    await this.#oneAtATime.run(async () => undefined)
+  }
+
+  /** Returns the problems of all files, so that one correction is enough. */
+  async #importAll(record: SeedImportRecord, signal: AbortSignal, isPoll: boolean): Promise<string[]> {
+    const { seedArchives, log } = this.#parts
+    const problems: string[] = []
+    const report = (path: string) => (err: unknown) => {
+      signal.throwIfAborted()
+      if (!isMirrorError(err)) log.error({ file: path, err }, 'unexpected error while importing the seed')
+      problems.push(`${path}: ${isMirrorError(err) ? err.message : 'an unexpected error; see the log'}`)
+      return undefined
+    }
+    const paths = (await this.#listFiles(isPoll).catch(report(this.#path))) ?? []
+    await seedArchives?.scan()
+    const request = { record, mayBeIncomplete: record.hasSucceeded && this.#isWatched, signal }
+    const results: SeedFileResult[] = []
+    for (const path of paths) {
+      const result = await this.#importIfDue(path, request, isPoll).catch(report(path))
+      if (result === undefined) continue
+      results.push(result)
+      problems.push(...describeRejections(result).map((text) => `${path}: ${text}`))
+    }
+    await seedArchives?.copyPinned()
+    // A file that is still being copied may have the archives of the one that it replaces.
+    if (problems.length === 0 && paths.every((path) => this.#stamps.get(path))) {
+      const importAgain = async (again: ReadonlySet<string>) => {
+        for (const path of paths) await importSeedFile(path, { ...request, again }, this.#parts)
+      }
+      await dropItemsOfRemovedFiles(this.#parts, record, importAgain, signal).catch(report(this.#path))
+    }
+    problems.push(...suggestSettings(this.#parts.config, results))
+    const isEmpty = problems.length === 0 && record.files.every(({ items }) => items === 0)
+    const warning = describeSkipped(this.#parts.config, results)
+    if (isEmpty) problems.push(`${this.#path}: ${warning ? `nothing is left after ${warning}` : NO_ITEMS}`)
+    else if (warning && warning !== this.#warning) log.warn(warning)
+    this.#warning = warning
+    return problems
+  }
+
+  async #listFiles(isPoll: boolean): Promise<string[]> {
+    const { paths, ignored } = await listSeedFiles(this.#path)
+    const signatures = paths.flatMap((path) => listPossibleExportSignaturePaths(basename(path)))
+    const names = ignored.filter((name) => !signatures.includes(name))
+    if (!isPoll && names.length > 0)
+      this.#parts.log.warn({ names: names.slice(0, 20) }, 'ignoring entries of the seed that are not exports')
+    return paths
+  }
+
+  /** The result of the last attempt, if a poll finds the file unchanged or still being copied. */
+  async #importIfDue(path: string, request: SeedFileRequest, isPoll: boolean): Promise<SeedFileResult | undefined> {
+    const stamp = this.#stamps.get(path)
+    const hasChanged = Boolean(stamp) && stamp !== this.#attempts.get(path)?.stamp
+    if (!isPoll || hasChanged) this.#attempts.set(path, { stamp, result: importSeedFile(path, request, this.#parts) })
+    return await this.#attempts.get(path)?.result
+  }
+}
+
+function describeRejections({ rejected }: SeedFileResult): string[] {
+  const reasons = summarizeImportReasons(rejected).map((text) => `rejected ${text}`)
+  return rejected.some(({ code }) => code === 'RELEASE_CHANGED') ? [REPLACE_SEED, ...reasons] : reasons
+}
+
+/** The settings that would allow the items of unlisted hosts. */
+function suggestSettings(config: Config, results: readonly SeedFileResult[]): string[] {
+  const unlisted = results.flatMap(({ rejected }) => rejected).filter(({ code }) => code === 'ORIGIN_NOT_ALLOWED')
+  const lines = suggestOriginAndGitSettings(config, new Set(unlisted.map(({ item }) => getAddressFromItemName(item))))
+  return lines.length === 0 ? [] : [ADD_SETTINGS, ...lines]
+}
+
+function describeSkipped(config: Config, results: readonly SeedFileResult[]): string | undefined {
+  const unserved = new Set(results.flatMap(({ skipped }) => skipped))
+  return unserved.size === 0 ? undefined : describeSkippedSeedItems(config, unserved).join('. ')
+}

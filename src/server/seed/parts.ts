@@ -1,0 +1,28 @@
+import type { Log } from '../../base/log.ts'
+import type { Config } from '../../config/schema.ts'
+import type { AdminOperations } from '../admin/operations.ts'
+import type { CacheInventory } from '../cache/inventory/inventory.ts'
+import type { ItemRemover } from '../cache/inventory/item-remover.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import type { AuditLog } from '../operations/audit/audit-log.ts'
+import type { BlobStore } from '../store/blob-store.ts'
+import type { RecordStore } from '../store/record-store.ts'
+import type { SeedBlobStore } from './blob-store.ts'
+
+/** What the import of a seed needs from the mirror. */
+export interface SeedParts {
+  /** A reload changes it in place. */
+  readonly config: Config
+  readonly imports: AdminOperations['import']
+  /** Those of the data directory. */
+  readonly records: RecordStore
+  readonly blobs: BlobStore
+  /** Undefined without `seedInPlace`. */
+  readonly seedArchives: SeedBlobStore | undefined
+  readonly inventory: CacheInventory
+  readonly removal: ItemRemover
+  readonly sources: { canFetch(host: string): boolean }
+  readonly audit: AuditLog
+  readonly metrics: Metrics
+  readonly log: Log
+}
