@@ -6,6 +6,7 @@ import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
 import { splitPlatformLists } from '../../terraform/protocol/platform.ts'
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import { parseWarmRequestItem } from '../../terraform/protocol/warm-source.ts'
+import { wronglySentFileError } from '../operations/lock-file-check.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from './request-problems.ts'
 
 const JSON_TYPE = /^application\/(?:[a-z.-]+\+)?json\s*(?:;|$)/i
@@ -13,7 +14,7 @@ const HOW_TO_SEND = 'send the contents of the file as the body, as with curl --d
 
 /**
  * Merges the query and body of `POST /warm`, and decides whether to wait for the job.
- * @throws MirrorError `REQUEST_INVALID`
+ * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION_FILE_INVALID`
  */
 export async function readWarmHttpRequest(http: HonoRequest): Promise<WarmRequest & { readonly wait: boolean }> {
   const values = Object.entries(http.queries()).map(([name, given = []]) => {
@@ -54,10 +55,6 @@ async function readBody(http: HonoRequest): Promise<unknown> {
   http.bodyCache = {}
   const type = http.header('content-type') ?? ''
   if (type === '' && text === '') return {}
-  // The body decides, because a script may put this label on a plain lock file.
-  const isMultipart = text.startsWith('--')
-  if (isMultipart)
-    throw createInvalidRequestError([`body: a multipart form (curl -F) is not supported; ${HOW_TO_SEND}`])
   const looksLikeJson = /^\s*[{[]/.test(text)
   if (JSON_TYPE.test(type) || (type === '' && looksLikeJson)) {
     const json: unknown = tryOrUndefined(() => JSON.parse(text))
@@ -73,11 +70,17 @@ function readPostedLockFile(text: string): string {
   // The byte order mark of UTF-16 is not valid UTF-8, so it arrives as replacement characters.
   const decoded = decodeTextFileOrProblem(Buffer.from(text.replace(/^\ufffd+/, '')))
   if ('problem' in decoded) throw createInvalidRequestError([`body: the lock file ${decoded.problem}`])
-  // Without the @, curl sends the name of the file.
-  if (!text.includes('\n') && !text.includes('{')) {
-    const problem = 'body: expected a lock file, but got one line, such as a file name without the @'
-    throw createInvalidRequestError([`${problem}; ${HOW_TO_SEND}`])
+  // The body decides, because a script may put that content type on a plain lock file.
+  if (text.startsWith('--')) throw wronglySentFileError(`the body is a multipart form (curl -F); ${HOW_TO_SEND}`)
+  if (text.includes('\n')) return decoded.text
+  // Lock files begin with a comment, so without line breaks they are valid and lock nothing.
+  if (/^\s*(?:#|\/\/)/.test(text)) {
+    throw createInvalidRequestError([
+      'body: expected a lock file, but got one line; use curl --data-binary @FILE, not --data',
+    ])
   }
+  const isHcl = text.includes('{') || text.includes('/*')
+  if (!isHcl) throw wronglySentFileError(`the body is one line, such as a file name without the @; ${HOW_TO_SEND}`)
   return decoded.text
 }
 

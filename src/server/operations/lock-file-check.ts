@@ -16,7 +16,7 @@ export function isFlattenedLockFile(text: string): boolean {
 
 /**
  * Rejects the lock files of a new warm or pin request that were sent the wrong way.
- * @throws MirrorError `REQUEST_INVALID`
+ * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION_FILE_INVALID`
  */
 export function checkSentLockFiles({ lockFiles, configuration = {} }: RequestFiles): void {
   for (const [index, text] of lockFiles.entries())
@@ -28,13 +28,13 @@ export function checkSentLockFiles({ lockFiles, configuration = {} }: RequestFil
 
 function check(name: string, text: string): void {
   if (isFlattenedLockFile(text)) {
-    throw invalid(
-      `${name} has lost its line breaks, so a comment hides its providers; send the original file. In a script, quote the variable, and use curl --data-binary @FILE, not --data`,
-    )
+    const problem = `${name} has lost its line breaks, so a comment hides its providers; send the original file. In a script, quote the variable, and use curl --data-binary @FILE, not --data`
+    throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
   }
-  if (/^[^\s#]+\.hcl$/.test(text)) throw invalid(`${name} is only a file name; send the contents of that file`)
+  if (/^[^\s#]+\.hcl$/.test(text)) throw wronglySentFileError(`${name} is only a file name; send the file's contents`)
 }
 
-function invalid(problem: string): MirrorError<'REQUEST_INVALID'> {
-  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+/** Has the code of a syntax error, on which scripts may rely, and a message that does not blame the file. */
+export function wronglySentFileError(reason: string): MirrorError<'CONFIGURATION_FILE_INVALID'> {
+  return new MirrorError('CONFIGURATION_FILE_INVALID', reason, { file: LOCK_FILE_NAME, reason })
 }

@@ -178,7 +178,8 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     ['--data-urlencode', '@'],
   ])('says how to send a lock file after curl %s %sFILE', async (as, prefix) => {
     const error = expect.stringContaining('curl --data-binary @FILE')
-    expect(await warm('strict=true', lockOf('alpha'), { as, prefix })).toMatchObject({ code: 'REQUEST_INVALID', error })
+    const code = 'CONFIGURATION_FILE_INVALID'
+    expect(await warm('strict=true', lockOf('alpha'), { as, prefix })).toMatchObject({ code, error })
   })
 
   test('every warm and pin request rejects a lock file that has lost its line breaks', async () => {

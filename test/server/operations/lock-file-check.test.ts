@@ -28,7 +28,7 @@ test.each(['', HEADER, '# No providers.\n', BLOCK, `/* Locked. */ ${BLOCK}`, `${
 )
 
 test('rejects the name of a lock file in place of its contents', () => {
-  expect(() => checkSentLockFiles({ lockFiles: ['live/.terraform.lock.hcl'] })).toThrow('send the contents')
+  expect(() => checkSentLockFiles({ lockFiles: ['live/.terraform.lock.hcl'] })).toThrow("send the file's contents")
 })
 
 test('a job that an earlier release accepted with such a lock file still runs', async () => {
