@@ -6,7 +6,7 @@ import { PurgeResult } from '../../src/admin-api/changes.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
 import { MockedAdminApi } from './mocked-admin-api.ts'
-import { SAMPLE_STATISTICS, samplePackage } from './samples.ts'
+import { SAMPLE_STATISTICS, SAMPLE_TAR, samplePackage } from './samples.ts'
 import { adminErrorBody, type StubRouteResponse } from './stub-admin-routes.ts'
 
 let api: MockedAdminApi
@@ -101,12 +101,12 @@ test('import does not let an older mirror silently ignore a signature', async ()
 test('export requires --replica if an older mirror cannot export its whole fleet', async () => {
   await using tempDir = await createTempDirectory()
   const file = join(tempDir.path, 'mirror.tar')
-  stubOldRoute('GET export', 'prefix', { body: 'tar', headers: { 'terramirror-items': '1' } })
+  stubOldRoute('GET export', 'prefix', { body: SAMPLE_TAR, headers: { 'terramirror-items': '1' } })
   let replica: string | undefined = 'a'
   api.route('GET stats', () => ({ body: { ...SAMPLE_STATISTICS, replica } }))
   expect(await run('export', file)).toMatchObject(TOO_OLD)
   expect((await run('export', file, '--replica')).code).toBe(0)
   replica = undefined
   expect((await run('export', file)).code).toBe(0)
-  expect(await readFile(file, 'utf8')).toBe('"tar"')
+  expect(await readFile(file)).toEqual(SAMPLE_TAR)
 })

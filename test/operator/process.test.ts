@@ -11,7 +11,7 @@ import { Job, JobWithItems } from '../../src/admin-api/jobs.ts'
 import { WarmStartedResponse } from '../../src/admin-api/warm.ts'
 import { MIRROR_PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
 import { PROGRAM, QUOTED_PROGRAM } from '../programs.ts'
-import { sampleFinishedJob, samplePackage, sampleRunningJob } from './samples.ts'
+import { SAMPLE_TAR, sampleFinishedJob, samplePackage, sampleRunningJob } from './samples.ts'
 import { StubAdminServer } from './stub-admin-server.ts'
 
 const [NODE, MAIN = ''] = PROGRAM
@@ -56,12 +56,18 @@ describe('standard output', () => {
   })
 
   test('"export /dev/stdout" writes only the tar to standard output', async () => {
-    api.route('GET export', () => ({ body: 'a tar', headers: { 'terramirror-items': '1' } }))
-    expect((await shell('terramirror export /dev/stdout --quiet $options | cat')).stdout).toBe('"a tar"')
+    api.route('GET export', () => ({ body: SAMPLE_TAR, headers: { 'terramirror-items': '1' } }))
+    expect((await shell('terramirror export /dev/stdout --quiet $options | cat')).stdout).toBe(SAMPLE_TAR.toString())
+  })
+
+  test('export to standard output fails if the tar is cut off', async () => {
+    api.route('GET export', () => ({ body: SAMPLE_TAR.subarray(0, -1_024) }))
+    const { code, stderr } = await shell('terramirror export - --quiet $options > /dev/null')
+    expect([code, stderr]).toEqual([1, expect.stringContaining('is incomplete')])
   })
 
   test('export prints a one-line error if it cannot write to standard output', async () => {
-    api.route('GET export', () => ({ body: 'a tar' }))
+    api.route('GET export', () => ({ body: SAMPLE_TAR }))
     const { code, stderr } = await shell('terramirror export - --quiet $options > /dev/full')
     expect([code, stderr]).toEqual([1, expect.stringMatching(/^terramirror: cannot write to standard output: .*\n$/)])
   })

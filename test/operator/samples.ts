@@ -1,5 +1,7 @@
+import { buffer } from 'node:stream/consumers'
 import type { CachedModule, CachedPackage } from '../../src/admin-api/inventory.ts'
 import type { Job, JobItem } from '../../src/admin-api/jobs.ts'
+import { packTar } from '../../src/base/files/tar.ts'
 
 export const SAMPLE_TIMESTAMP = '2026-11-30T10:00:00.000Z'
 
@@ -115,3 +117,7 @@ export const SAMPLE_STATISTICS = {
   evictions: { items: 0, bytes: 0 },
   quarantine: { files: 0, bytes: 0 },
 }
+
+export const SAMPLE_TAR = await buffer(
+  packTar([{ name: 'format', size: 2, mode: 0o644, content: [Buffer.from('1\n')] }]),
+)

@@ -14,6 +14,7 @@ export interface RecordedAdminRequest {
 export interface StubRouteResponse {
   readonly status?: number
   readonly headers?: Record<string, string>
+  /** Sent as JSON, unless it is a Buffer. */
   readonly body: unknown
 }
 
@@ -50,6 +51,7 @@ export class StubAdminRoutes {
     const result = handler(seen)
     if (Symbol.asyncIterator in result) return streamEvents(result)
     const { status = 200, headers = {}, body } = await result
+    if (Buffer.isBuffer(body)) return new Response(Uint8Array.from(body), { status, headers })
     return Response.json(body, { status, headers })
   }
 }

@@ -2,9 +2,13 @@ import type { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract as createExtract, pack as createPack, type Header, type Pack } from 'tar-stream'
 import { isMirrorError } from '../errors.ts'
+import { ByteReader } from './byte-reader.ts'
 
 const NO_TIME = new Date(0)
 export const TAR_BLOCK_BYTES = 512
+/** Enough for a header with a long name. */
+export const TAR_HEADER_WINDOW_BYTES = 16 * TAR_BLOCK_BYTES
+const END_MARKER = Buffer.alloc(2 * TAR_BLOCK_BYTES)
 
 export interface TarInputFile {
   readonly name: string
@@ -116,6 +120,29 @@ export function parseTarHeader(bytes: Buffer, toError: (cause: unknown) => Error
     extract.on('finish', () => resolve(undefined))
     extract.end(bytes)
   })
+}
+
+/**
+ * Passes a tar through unchanged. It follows the headers, so zeros in a file never count as the end marker.
+ * @throws any error of `archive`; `toError(cause)` if it ends before its end marker, is damaged or is not a tar
+ */
+export async function* requireCompleteTar(
+  archive: AsyncIterable<Uint8Array>,
+  toError: (cause?: unknown) => Error,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  using reader = new ByteReader(archive)
+  for (;;) {
+    const header = await parseTarHeader(await reader.peek(TAR_HEADER_WINDOW_BYTES), toError)
+    if (header === undefined) break
+    yield* reader.read(header.length + padToTarBlocks(header.size))
+  }
+  if (!END_MARKER.equals(await reader.peek(END_MARKER.length))) throw toError()
+  yield* reader.read()
+}
+
+/** The bytes that a file of this size takes in a tar, without its header. */
+export function padToTarBlocks(size: number): number {
+  return Math.ceil(size / TAR_BLOCK_BYTES) * TAR_BLOCK_BYTES
 }
 
 function describe({ name, type, size = 0 }: Header): Omit<TarEntry, 'content'> {

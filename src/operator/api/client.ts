@@ -20,6 +20,7 @@ import {
   errorFromAdminApiResponse,
   explainAdminConnectionError,
   explainResponseNotFromAdminApi,
+  incompleteResponseError,
 } from './errors.ts'
 import { readServerSentEvents, type ServerSentEvent } from './event-stream.ts'
 import type { AdminServerAddress } from './server-address.ts'
@@ -102,7 +103,8 @@ export class AdminClient {
   }
 
   /**
-   * Requests a large response that is not JSON. The caller must read the body or abort.
+   * Requests a large response that is not JSON. The caller must read the body or abort, and must tell from the content
+   * whether it is complete.
    * @throws AdminApiUnreachableError if the connection breaks
    */
   async download(
@@ -119,8 +121,7 @@ export class AdminClient {
     try {
       yield* response
     } catch (error) {
-      const advice = "check the mirror's log"
-      throw new AdminApiUnreachableError(`the connection to ${this.name} was interrupted; ${advice}`, { cause: error })
+      throw incompleteResponseError(this.name, error)
     }
   }
 
@@ -257,12 +258,15 @@ export class AdminClient {
 
   /** The parsed body, or its text if it is not JSON. */
   async #readBody(response: IncomingMessage): Promise<unknown> {
-    const { address, trust } = this.#parts
     const bytes = await readResponseBody(response, MAX_BODY_BYTES).catch((error: Error) => {
       if (error instanceof RangeError) throw new CommandError(`the response from ${this.name} is too large`)
-      throw explainAdminConnectionError(error, address, trust)
+      throw incompleteResponseError(this.name, error)
     })
-    return parseJson(bytes) ?? bytes.toString()
+    const json = parseJson(bytes)
+    const isDeclaredJson = /^application\/json\b/.test(response.headers['content-type'] ?? '')
+    const isCutOff = json === undefined && isDeclaredJson && response.statusCode !== 204
+    if (isCutOff) throw incompleteResponseError(this.name)
+    return json ?? bytes.toString()
   }
 
   #toError(status: number, body: unknown): CommandError {

@@ -72,6 +72,14 @@ const SMALL_REQUEST_BYTES = 8_000
 const RAISE_LIMIT =
   'raise its size limit for request bodies (nginx: client_max_body_size; ingress-nginx: the annotation proxy-body-size)'
 
+const TIME_LIMITS = 'Traefik: respondingTimeouts.readTimeout; nginx: proxy_read_timeout'
+
+/** A response began, but did not arrive whole. */
+export function incompleteResponseError(mirror: string, cause?: unknown): AdminApiUnreachableError {
+  const advice = "check the mirror's log and that of any reverse proxy, and run the command again"
+  return new AdminApiUnreachableError(`the response from ${mirror} is incomplete or damaged; ${advice}`, { cause })
+}
+
 /** Describes a failed connection, with the address and what to do. */
 export function explainAdminConnectionError(
   error: CliHttpTransportError,
@@ -82,7 +90,7 @@ export function explainAdminConnectionError(
   const { name } = address
   // A proxy that closes the connection right after its 413 often keeps that response from arriving.
   if (sentBytes > SMALL_REQUEST_BYTES && (code === 'ECONNRESET' || code === 'EPIPE')) {
-    const advice = `check the mirror's log. If there is a reverse proxy, ${RAISE_LIMIT}`
+    const advice = `check the mirror's log. If there is a reverse proxy, ${RAISE_LIMIT}, or its time limit (${TIME_LIMITS})`
     return new AdminApiUnreachableError(`${name} closed the connection during the upload (${code}); ${advice}`, {
       cause: error,
     })
@@ -140,8 +148,14 @@ export function explainResponseNotFromAdminApi(
       'Send fewer signatures with an import, or a smaller token. If there is a reverse proxy, raise its limit (nginx: large_client_header_buffers)'
     return new CommandError(`${name} rejected the request's URL or headers as too large (status ${status}). ${advice}`)
   }
-  if (status >= 502 && status <= 504) {
-    const advice = "check that the mirror is running, and the proxy's log and timeouts"
+  // Traefik sends 499 for an upload that exceeds its time limit.
+  if (status === 408 || status === 499) {
+    return new AdminApiUnreachableError(
+      `the request to ${name} timed out (status ${status}); if there is a reverse proxy, raise its time limit (${TIME_LIMITS})`,
+    )
+  }
+  if (status >= 500) {
+    const advice = `check that the mirror is running, and the proxy's log and time limits (${TIME_LIMITS})`
     return new AdminApiUnreachableError(
       `a reverse proxy at ${name} got no response from the mirror (status ${status}); ${advice}`,
     )

@@ -5,6 +5,7 @@ import prettyBytes from 'pretty-bytes'
 import type { PreviousExportItem } from '../../admin-api/incremental-export.ts'
 import { MirrorStatistics } from '../../admin-api/inventory.ts'
 import { formatExportSigner } from '../../admin-api/transfer.ts'
+import { requireCompleteTar } from '../../base/files/tar.ts'
 import { pluralize } from '../../base/plural.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
@@ -12,7 +13,7 @@ import { print, printJson, printNotice } from '../../command-line/terminal/outpu
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import { parseDuration } from '../../config/units.ts'
 import type { AdminClient, AdminQueryParams } from '../api/client.ts'
-import { MirrorTooOldError } from '../api/errors.ts'
+import { incompleteResponseError, MirrorTooOldError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { resolveItemNamePrefix } from '../cached-items.ts'
 import { unpackProviderMirrorDirectory } from '../mirror-directory.ts'
@@ -155,8 +156,10 @@ function receive(
       if (warnings !== '') printNotice(warnings)
       if (items === 0) throw noMatchError(query)
       if (strict) assertNoGaps(headers['terramirror-gaps'], client)
+      // The response has no length, and a reverse proxy may end it normally although the mirror has stopped.
+      const tar = requireCompleteTar(body, (cause) => incompleteResponseError(client.name, cause))
       const measured = async function* () {
-        for await (const chunk of trackProgress(body, total)) {
+        for await (const chunk of trackProgress(tar, total)) {
           hash.update(chunk)
           bytes += chunk.length
           yield chunk

@@ -1,12 +1,17 @@
 import { createHash } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
-import { parseTarHeader, startsWithTarHeader, TAR_BLOCK_BYTES, type TarHeader } from '../../base/files/tar.ts'
+import {
+  padToTarBlocks,
+  parseTarHeader,
+  startsWithTarHeader,
+  TAR_BLOCK_BYTES,
+  TAR_HEADER_WINDOW_BYTES,
+  type TarHeader,
+} from '../../base/files/tar.ts'
 import { damagedExportError, readExportEntries } from '../store/disk/export-archive.ts'
 import { type ExportEntry, invalidExportError, unsupportedImportFileError } from '../store/export-entry.ts'
 import { readSeedFile, type SeedFile } from './files.ts'
 
-/** Enough for a header with the longest name. */
-const WINDOW_BYTES = 16 * TAR_BLOCK_BYTES
 /** GNU tar pads the two closing blocks to a multiple of 20. */
 const MAX_PADDING_BYTES = 22 * TAR_BLOCK_BYTES
 /** Headers and records stay in memory. That is room for about 4,000 provider versions. */
@@ -43,14 +48,14 @@ export async function indexExport(file: SeedFile, signal: AbortSignal): Promise<
   const read = (start: number, size: number) => readExportRange(file, { start, size }, signal)
   const members: Member[] = []
   for (let position = 0, room = MAX_KEPT_BYTES; ; ) {
-    const window = await buffer(read(position, Math.min(WINDOW_BYTES, file.size - position)))
+    const window = await buffer(read(position, Math.min(TAR_HEADER_WINDOW_BYTES, file.size - position)))
     if (position === 0 && !startsWithTarHeader(window)) return undefined
     const header = await parseTarHeader(window, damagedExportError)
     // Another export may follow a long run of zeros.
     if (header === undefined && file.size - position > MAX_PADDING_BYTES) return undefined
     if (header === undefined) break
     const start = position + header.length
-    const next = start + Math.ceil(header.size / TAR_BLOCK_BYTES) * TAR_BLOCK_BYTES
+    const next = start + padToTarBlocks(header.size)
     if (next > file.size) throw damagedExportError()
     const keptSize = isBlob(header) ? 0 : header.size
     room -= header.length + keptSize

@@ -210,7 +210,11 @@ describe('a reverse proxy', () => {
     [413, 'rejected the request as too large (status 413); raise its size limit'],
     [414, 'URL or headers as too large (status 414)'],
     [431, 'URL or headers as too large (status 431)'],
+    [408, 'timed out (status 408); if there is a reverse proxy, raise its time limit'],
+    [499, 'timed out (status 499); if there is a reverse proxy, raise its time limit (Traefik: '],
+    [500, 'got no response from the mirror (status 500)'],
     [504, 'got no response from the mirror (status 504)'],
+    [524, 'got no response from the mirror (status 524)'],
   ])('status %i is attributed to a reverse proxy', async (status, reason) => {
     await using proxy = await listen(createServer((_request, response) => response.writeHead(status).end('<html>')))
     expect((await run(['--server', `http://localhost:${proxy.port}/`, '--token', STUB_ADMIN_TOKEN])).stderr).toContain(
@@ -218,7 +222,18 @@ describe('a reverse proxy', () => {
     )
   })
 
-  test("a connection that closes during an upload gets a hint about the proxy's size limit", async () => {
+  test.each([
+    ['without a length', '', '{"items":['],
+    ['before its body', '', ''],
+    ['short of its length', 'Content-Length: 99\r\n', '{"items":['],
+  ])('a response that ends %s is reported as incomplete, not as a wrong URL', async (_name, header, body) => {
+    const response = `HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n${header}\r\n${body}`
+    await using proxy = await listen(createServer((request) => request.socket.end(response)))
+    const { code, stderr } = await run(['--server', `http://localhost:${proxy.port}/`, '--token', STUB_ADMIN_TOKEN])
+    expect([code, stderr]).toEqual([1, expect.stringContaining('is incomplete')])
+  })
+
+  test("a connection that closes during an upload gets a hint about the proxy's limits", async () => {
     await using tempDir = await createTempDirectory()
     const file = join(tempDir.path, 'export.tar')
     await writeFile(file, Buffer.alloc(1_000_000))
@@ -233,7 +248,7 @@ describe('a reverse proxy', () => {
       '--token',
       STUB_ADMIN_TOKEN,
     ])
-    expect(stderr).toMatch(/closed the connection during the upload.*raise its size limit/)
+    expect(stderr).toMatch(/closed the connection during the upload.*raise its size limit.*time limit/)
   })
 })
 
