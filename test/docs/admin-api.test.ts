@@ -37,7 +37,8 @@ afterAll(async () => {
 /** Runs a command of the page as it stands, in the shell that the page sets up. */
 async function run(command: string): Promise<{ status: number; body: string }> {
   const shell = setUp.replace('https://localhost:8444/', mirror.adminUrl)
-  const script = `${shell}\n${command.replaceAll('JOB', job)} --write-out '\\n%{http_code}'\n`
+  const withStatus = command.replace(/^admin /, "admin --write-out '\\n%{http_code}' ")
+  const script = `${shell}\n${withStatus.replaceAll('JOB', job)}\n`
   const { stdout } = await execute('bash', ['-euc', script], { cwd: mirror.directory })
   const [, body = '', status = ''] = /^(.*)\n(\d{3})$/s.exec(stdout) ?? []
   return { status: Number(status), body }
