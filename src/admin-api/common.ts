@@ -32,6 +32,10 @@ export const AdminApiErrorBody = z.object({
   code: z.string(),
   /** One entry for each validation error in the request. */
   problems: z.array(z.string()).optional(),
+  /** The parameters in the request that this version does not know, such as `query.scope`. */
+  unknown: z.array(z.string()).optional(),
+  /** Tells errors with the same `code` apart, such as `JWT_REJECTED`. */
+  subcode: z.string().optional(),
   upstream_url: z.string().optional(),
   upstream_status: z.int().optional(),
   /** When the token of the request expired. */

@@ -119,13 +119,18 @@ export interface ErrorFieldsByCode {
   RELEASE_CHANGED: { address: string; version: string; filename: string; held: string; offered: string }
 
   /** A request to the admin API does not match its schema. Each problem is one line, with its location. */
-  REQUEST_INVALID: { problems: readonly string[] }
+  REQUEST_INVALID: {
+    problems: readonly string[]
+    /** The locations of the parameters that the schema lacks. */
+    unknown?: readonly string[]
+    subcode?: 'FILE_UNSUPPORTED' | 'LENGTH_REQUIRED'
+  }
   /** An import is not signed by a trusted key, or is signed although no key is trusted. Nothing was imported. */
   EXPORT_UNVERIFIED: Record<string, never>
   /** The role of an operator does not allow the request. */
   ROLE_INSUFFICIENT: Record<string, never>
   /** No bearer token, a wrong one, or one that has expired. */
-  UNAUTHORIZED: { expiredAt?: string }
+  UNAUTHORIZED: { expiredAt?: string; subcode?: 'JWT_REJECTED' }
   /** A lock file or configuration that Terraform would reject, or that cannot be read here. Lines count from 1. */
   CONFIGURATION_FILE_INVALID: { file: string; line?: number; reason: string }
   /** A version constraint outside the grammar of Terraform. */

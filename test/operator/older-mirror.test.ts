@@ -56,9 +56,53 @@ test.each([
   'not a provider address: "registry.terraform.io/git::https://a.example/b"',
   'the record git-bundles/a.example/b belongs to no export',
   'body: needs a Content-Length',
+  'strict: needs the result, so wait cannot be false',
 ])("an older mirror's error is recognized as a missing feature: %s", async (text) => {
   api.route('GET stats', () => ({ status: 400, body: adminErrorBody('REQUEST_INVALID', text) }))
   expect(await run('stats')).toMatchObject(TOO_OLD)
+})
+
+/** The standard error of an import that the mirror rejects with this body. */
+async function rejectImport(body: { code: string; error: string; subcode?: string; unknown?: string[] }) {
+  await using tempDir = await createTempDirectory()
+  const file = join(tempDir.path, 'mirror.tar')
+  await writeFile(file, '{}')
+  const status = body.code === 'UNAUTHORIZED' ? 401 : 400
+  api.route('POST import', () => ({ status, body: { ...body, request_id: 'req-1' } }))
+  return (await run('import', file)).stderr
+}
+
+// These messages are copied from releases, so they never change.
+test.each([
+  [
+    'REQUEST_INVALID',
+    'cannot import this file: it is compressed with xz. Run "xz -d FILE", and import the result',
+    /req-1\)$/,
+  ],
+  [
+    'REQUEST_INVALID',
+    'this is not a complete export of a mirror: it is damaged, incomplete, or not a tar file',
+    /decompress it first/,
+  ],
+  [
+    'REQUEST_INVALID',
+    'this is not a complete export of a mirror: it is damaged or incomplete',
+    /req-1\)\ncompare its SHA-256/,
+  ],
+  ['UNAUTHORIZED', 'the JWT was rejected: it is not valid yet', /--token\nthe JWT was rejected/],
+  ['UNAUTHORIZED', 'acme/shop matches the identity jobs, which has no admin role', /--token\nacme\/shop matches/],
+  ['UNAUTHORIZED', 'the Authorization header does not contain the bearer token of the admin API', /--token$/],
+])('a released mirror that sends no subcode gets the right advice: %s, %s', async (code, error, advice) => {
+  expect(await rejectImport({ code, error })).toMatch(advice)
+})
+
+test.each([
+  [{ code: 'REQUEST_INVALID', error: 'other words', subcode: 'FILE_UNSUPPORTED' }, /req-1\)$/],
+  [{ code: 'REQUEST_INVALID', error: 'other words', unknown: ['query.layout'] }, /too old .*\(query\.layout\)/],
+  [{ code: 'REQUEST_INVALID', error: 'body: needs a Content-Length', subcode: 'LENGTH_REQUIRED' }, /: body: needs a/],
+  [{ code: 'UNAUTHORIZED', error: 'other words', subcode: 'JWT_REJECTED' }, /--token\nother words/],
+])("an error's fields decide the advice, whatever its message says: %j", async (body, advice) => {
+  expect(await rejectImport(body)).toMatch(advice)
 })
 
 test.each([

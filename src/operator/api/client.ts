@@ -23,6 +23,7 @@ import {
   incompleteResponseError,
 } from './errors.ts'
 import { readServerSentEvents, type ServerSentEvent } from './event-stream.ts'
+import { addMissingErrorFields } from './released-messages.ts'
 import type { AdminServerAddress } from './server-address.ts'
 import type { AdminTlsTrust } from './trust.ts'
 
@@ -271,12 +272,11 @@ export class AdminClient {
 
   #toError(status: number, body: unknown): CommandError {
     const { address, token } = this.#parts
-    const { success, data } = AdminApiErrorBody.safeParse(body)
+    const { success, data } = AdminApiErrorBody.transform(addMissingErrorFields).safeParse(body)
     if (status === 401) {
       const which = data?.expired_at === undefined ? '' : `, which expired at ${data.expired_at}`
       // The mirror explains a JWT itself. Its advice on other tokens is for callers without this command.
-      const reason =
-        data && /\b(?:JWT|identity)\b/.test(data.error) ? `\n${data.error} (request ${data.request_id})` : ''
+      const reason = data?.subcode === 'JWT_REJECTED' ? `\n${data.error} (request ${data.request_id})` : ''
       return new CommandError(`${this.name} does not accept the token${which}; it came from ${token.source}${reason}`)
     }
     // The port for clients allows only GET and HEAD.

@@ -7,13 +7,6 @@ import type { AdminTlsTrust } from './trust.ts'
 /** Relative to the admin server's base path. */
 export const ADMIN_API_RELATIVE_PATH = 'admin/api/v1/'
 
-/** The messages with which older releases reject a missing feature as invalid input. */
-const OLD_SYMPTOMS = {
-  'git repositories': /not (?:an|a provider) address: "(?:[^"/]+\/)?git::|record git-bundles\/\S+ belongs to no export/,
-  'strict jobs': /strict: needs the result/,
-  publishing: /body: needs a Content-Length/,
-}
-
 /** The connection failed or broke. A retry may succeed. */
 export class AdminApiUnreachableError extends CommandError {
   override readonly name = 'AdminApiUnreachableError'
@@ -58,8 +51,7 @@ export function errorFromAdminApiResponse(
   status: number,
   problem: AdminApiErrorBody,
 ): AdminApiError | MirrorTooOldError {
-  const unknown = (problem.problems ?? []).flatMap((line) => /^((?:query|body)\.\S+): unknown$/.exec(line)?.[1] ?? [])
-  for (const [feature, symptom] of Object.entries(OLD_SYMPTOMS)) if (symptom.test(problem.error)) unknown.push(feature)
+  const { unknown = [] } = problem
   return unknown.length > 0 ? new MirrorTooOldError(name, unknown) : new AdminApiError(status, problem)
 }
 

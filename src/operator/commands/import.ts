@@ -204,16 +204,17 @@ async function send(
 function explainRejection(file: string, cause: AdminApiError): CommandError {
   if (cause.problem.code === 'EXPORT_UNVERIFIED') return new CommandError(`${file}: ${cause.message}`, { cause })
   return cause.status === 400
-    ? new CommandError(`${file}: ${cause.message}${adviseOn(cause.message)}`, { cause })
+    ? new CommandError(`${file}: ${cause.message}${adviseOn(cause.problem.subcode)}`, { cause })
     : cause
 }
 
-function adviseOn(problem: string): string {
-  if (problem.startsWith('cannot import this file')) return ''
-  const advice = `\ncompare its SHA-256, without any compression, with the output of "terramirror export". The items that arrived completely are cached`
-  // Only mirrors that cannot decompress send this message.
-  const isOld = problem.includes('incomplete, or not a tar file')
-  return isOld ? `\nif the file is compressed, decompress it first: this mirror is too old to do that${advice}` : advice
+function adviseOn(subcode: string | undefined): string {
+  // The mirror's message has the remedy.
+  if (subcode === 'FILE_UNSUPPORTED') return ''
+  const advice = `\ncompare its SHA-256, without any compression, with the output of "terramirror export"; if they match, export again. The items that arrived completely are cached`
+  // Only mirrors that cannot decompress reject a file for this reason.
+  if (subcode !== 'FILE_NOT_PLAIN_TAR') return advice
+  return `\nif the file is compressed, decompress it first: this mirror is too old to do that${advice}`
 }
 
 function formatResult(items: readonly ImportItemResult[], changes: readonly string[]): string {

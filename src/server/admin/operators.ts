@@ -116,7 +116,7 @@ export class OperatorAuthenticator {
         identityToOperator(verified) ?? {
           refusal: 'wrong',
           name,
-          error: new MirrorError('UNAUTHORIZED', message, {}, cause),
+          error: new MirrorError('UNAUTHORIZED', message, { subcode: 'JWT_REJECTED' }, cause),
         }
       )
     } catch (error) {
@@ -126,7 +126,7 @@ export class OperatorAuthenticator {
       return {
         refusal: error.code === 'TOKEN_EXPIRED' ? 'expired' : 'wrong',
         ...(holder && { name: getOidcTokenHolderName(holder) }),
-        error: new MirrorError('UNAUTHORIZED', error.message, {}, error.cause),
+        error: new MirrorError('UNAUTHORIZED', error.message, { subcode: 'JWT_REJECTED' }, error.cause),
       }
     }
   }

@@ -33,7 +33,8 @@ export function limitRequestBodies(): MiddlewareHandler<AdminHonoEnv> {
   const name = `admin requests (${TOTAL_BODY_BYTES / 1_000_000} MB together)`
   const budget = new ResourceBudget({ name, total: TOTAL_BODY_BYTES, maxWaitMs: BODY_WAIT_MS })
   return async ({ req, env }, next) => {
-    if (req.header('transfer-encoding') !== undefined) throw createInvalidRequestError(['body: needs a Content-Length'])
+    if (req.header('transfer-encoding') !== undefined)
+      throw createInvalidRequestError(['body: needs a Content-Length'], undefined, { subcode: 'LENGTH_REQUIRED' })
     const bytes = Number(req.header('content-length') ?? 0)
     if (bytes > MAX_BODY_BYTES) throw createInvalidRequestError([`body: larger than ${MAX_BODY_BYTES / 1_000_000} MB`])
     if (bytes === 0) return await next()

@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import { MirrorError } from '../../base/errors.ts'
+import { type ErrorFieldsByCode, MirrorError } from '../../base/errors.ts'
 
 const MAX_PROBLEMS = 100
 const MAX_LOCATION_LENGTH = 200
@@ -10,27 +10,34 @@ type Issue = z.core.$ZodIssue
 export function zodIssuesToRequestError(part: 'body' | 'query' | 'path', issues: readonly Issue[]): MirrorError {
   const problems = issues.slice(0, MAX_PROBLEMS).flatMap((issue) => describeIssue(part, issue, []))
   if (issues.length > MAX_PROBLEMS) problems.push(`and ${issues.length - MAX_PROBLEMS} more`)
-  return createInvalidRequestError(problems)
+  const unknown = issues.flatMap((issue) => listUnknownKeys(part, issue)).slice(0, MAX_PROBLEMS)
+  return createInvalidRequestError(problems, undefined, unknown.length > 0 ? { unknown } : {})
 }
 
 /** @param problems human-readable messages, each with its location in the request */
 export function createInvalidRequestError(
   problems: readonly string[],
   cause?: unknown,
+  fields: Omit<ErrorFieldsByCode['REQUEST_INVALID'], 'problems'> = {},
 ): MirrorError<'REQUEST_INVALID'> {
-  return new MirrorError('REQUEST_INVALID', `the request is not valid: ${problems.join('; ')}`, { problems }, cause)
+  const message = `the request is not valid: ${problems.join('; ')}`
+  return new MirrorError('REQUEST_INVALID', message, { problems, ...fields }, cause)
 }
 
 function describeIssue(part: string, issue: Issue, parentPath: readonly PropertyKey[]): string[] {
   const path = [...parentPath, ...issue.path]
   const location = formatLocation(part, path)
-  if (issue.code === 'unrecognized_keys') {
-    return issue.keys.slice(0, MAX_PROBLEMS).map((key) => `${formatLocation(part, [...path, key])}: unknown`)
-  }
+  // The commands of 1.0 and 1.1 recognize this wording.
+  if (issue.code === 'unrecognized_keys') return listUnknownKeys(part, issue).map((key) => `${key}: unknown`)
   if (issue.code === 'invalid_key') return issue.issues.flatMap((inner) => describeIssue(part, inner, path))
   if (issue.code === 'invalid_value') return [`${location}: expected ${issue.values.map(String).join(' or ')}`]
   if (issue.code === 'invalid_type' && issue.message.endsWith('received undefined')) return [`${location}: missing`]
   return [`${location}: ${issue.message.replace(/^(Invalid input|Too small|Too big): /, '')}`]
+}
+
+function listUnknownKeys(part: string, issue: Issue): string[] {
+  if (issue.code !== 'unrecognized_keys') return []
+  return issue.keys.slice(0, MAX_PROBLEMS).map((key) => formatLocation(part, [...issue.path, key]))
 }
 
 /** `body.providers[0].source` */

@@ -45,11 +45,11 @@ export function invalidExportError(reason: string, cause?: unknown): MirrorError
 
 /**
  * The file may be intact, but cannot be imported in this form. `reason` ends with the remedy. The `import` command
- * recognizes the start of the message.
+ * of 1.0 and 1.1 recognizes the start of the message.
  */
 export function unsupportedImportFileError(reason: string): MirrorError<'REQUEST_INVALID'> {
   const problem = `cannot import this file: ${reason}`
-  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem], subcode: 'FILE_UNSUPPORTED' })
 }
 
 /**

@@ -268,6 +268,7 @@ describe('admin request validation', () => {
       'body.dryRun: expected boolean, received string',
       expect.stringMatching(/^body\.(hunter2)+\w*…: unknown$/),
     ])
+    expect(json.unknown).toEqual(['body.providers[1].versions', expect.stringMatching(/^body\.(hunter2)+\w*…$/)])
   })
 
   test('lists at most 100 validation problems, and counts the rest', async () => {
@@ -336,7 +337,7 @@ describe('admin request validation', () => {
     const type = ['Content-Type: application/json', 'Transfer-Encoding: chunked']
     socket.write(`${[...head, ...type].join('\r\n')}\r\n\r\n2\r\n{}\r\n`)
     const [response] = await once(socket, 'data')
-    expect(String(response)).toMatch(/^HTTP\/1\.1 400 [\s\S]*body: needs a Content-Length/)
+    expect(String(response)).toMatch(/^HTTP\/1\.1 400 [\s\S]*body: needs a Content-Length.*"subcode":"LENGTH_REQUIRED"/)
     socket.destroy()
   })
 })

@@ -108,7 +108,11 @@ test('the admin API needs a valid JWT of an identity with a role, and a reload c
     key.jwt({ ...ADA, groups: ['platform-guests'] }),
     new TestJwtSigningKey().jwt(ADA),
   ]
-  for (const other of others) expect(await statusWith(other)).toBe(401)
+  for (const other of others) {
+    // The commands of 1.0 and 1.1 show the message only if it has one of these words.
+    const json = { subcode: 'JWT_REJECTED', error: expect.stringMatching(/\b(?:JWT|identity)\b/) }
+    expect(await requestAdmin(mirror, '/stats', { token: other })).toMatchObject({ status: 401, json })
+  }
   await reload([{ ...OPERATORS, admin: undefined }])
   expect(await statusWith(token)).toBe(401)
   expect(mirror.logText).not.toContain(token)

@@ -102,7 +102,11 @@ describe.runIf(hasPrograms('zstd', 'pzstd', 'xz', 'bzip2', 'gpg'))(
       ['base64', 'base64 -d'],
       [`printf '\\377\\376'; iconv -f latin1 -t utf-16le`, 'PowerShell'],
     ])('an export piped through %s is rejected with a remedy', async (command, advice) => {
-      await expect(unpack(through(command))).rejects.toThrow(new RegExp(`^cannot import this file: .*${advice}`))
+      await expect(unpack(through(command))).rejects.toMatchObject({
+        // The commands of 1.0 and 1.1 recognize the start of the message.
+        message: expect.stringMatching(new RegExp(`^cannot import this file: .*${advice}`)),
+        fields: { subcode: 'FILE_UNSUPPORTED' },
+      })
     })
   },
 )

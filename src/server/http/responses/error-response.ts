@@ -102,7 +102,9 @@ export interface ErrorResponseBody {
   readonly error: string
   /** A code of `errors.ts`, or `UNEXPECTED`. */
   readonly code: string
+  readonly subcode?: string
   readonly problems?: string[]
+  readonly unknown?: string[]
   readonly hint?: string
   readonly base_url?: string
   readonly upstream_url?: string
@@ -118,11 +120,13 @@ export function toErrorResponseBody(error: unknown, requestId: string): ErrorRes
     return { error: message, code: 'UNEXPECTED', request_id: requestId }
   }
   const fields: Record<string, unknown> = { ...error.fields }
-  const { problems, hint, baseUrl, upstreamUrl, upstreamStatus, expiredAt } = fields
+  const { subcode, problems, unknown, hint, baseUrl, upstreamUrl, upstreamStatus, expiredAt } = fields
   return {
     error: error.message,
     code: error.code,
+    ...(typeof subcode === 'string' ? { subcode } : {}),
     ...(Array.isArray(problems) ? { problems } : {}),
+    ...(Array.isArray(unknown) ? { unknown } : {}),
     ...(typeof hint === 'string' ? { hint } : {}),
     ...(typeof baseUrl === 'string' ? { base_url: baseUrl } : {}),
     ...(typeof upstreamUrl === 'string' && upstreamUrl !== '' ? { upstream_url: upstreamUrl } : {}),
