@@ -1,7 +1,9 @@
 import { mkdir, readdir, rm, stat, utimes } from 'node:fs/promises'
-import { join, sep } from 'node:path'
+import { dirname, join, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../../base/errors.ts'
+import { fsyncDirectory } from '../../../base/files/replace-file.ts'
+import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
 import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
@@ -120,6 +122,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
     // First, so that a crash leaves no copy that looks complete.
     await rm(join(copy, 'HEAD'), { force: true })
     this.#responses.invalidate(copy)
+    await fallbackIfFileMissing(fsyncDirectory(copy), undefined)
     await rm(copy, { recursive: true, force: true })
   }
 
@@ -192,7 +195,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
       const remote = { ...unpacked, pinned: [...this.#parts.getPinnedCommits(address), ...served] }
       const updated = merged
         ? { ...(await this.#cloneOrUpdate(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
-        : await cloneBareRepository(remote, copy, options)
+        : await this.#clone(remote, copy, options)
       const hasBundledRefs =
         isOlder === undefined
           ? merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined)
@@ -304,13 +307,25 @@ export class BareRepositoryStore implements GitRepositoryStore {
     })
   }
 
+  async #clone(
+    remote: GitRemoteWithRefs,
+    copy: string,
+    options: RepositoryUpdateOptions,
+  ): Promise<RepositoryUpdateResult> {
+    const cloned = await cloneBareRepository(remote, copy, options)
+    // Any directory on the way to the copy may be new.
+    for (let path = copy; path.startsWith(this.#parts.directory); path = dirname(path))
+      await fsyncDirectory(dirname(path))
+    return cloned
+  }
+
   async #cloneOrUpdate(
     address: RepositoryAddress,
     remote: GitRemoteWithRefs,
     options: RepositoryUpdateOptions,
   ): Promise<RepositoryUpdateResult> {
     const copy = this.#getDirectory(address)
-    if (!(await this.has(address))) return await cloneBareRepository(remote, copy, options)
+    if (!(await this.has(address))) return await this.#clone(remote, copy, options)
     await this.#cleaner.removeLeftovers(copy)
     try {
       return await updateBareRepository(remote, copy, options)
@@ -319,7 +334,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
       // Git cannot even list the refs if one of their objects is unreadable.
       const isDamaged =
         !this.#parts.keepsDamaged(address.host) && !(await gitCommandSucceeds(readBranchesAndTags(remote.git, copy)))
-      if (isDamaged) return await cloneBareRepository(remote, copy, options)
+      if (isDamaged) return await this.#clone(remote, copy, options)
       throw error
     }
   }

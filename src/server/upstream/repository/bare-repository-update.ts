@@ -4,7 +4,9 @@ import { GitFailed } from '../git/git-command.ts'
 import { isGitNotFoundError } from '../git/git-failure.ts'
 import type { GitCommandRunner } from '../git/git-session.ts'
 import type { ReleaseTagCommits, RepositoryUpdateOptions, RepositoryUpdateResult } from '../git-repository-store.ts'
-import { findExistingGitObjects, readBranchesAndTags, readDefaultBranch, writeGitRefs } from './local-git.ts'
+import { changeRefs, type RefChanges } from './change-refs.ts'
+import { flushRepository } from './flush.ts'
+import { findExistingGitObjects, readBranchesAndTags } from './local-git.ts'
 import {
   createRefNameConflictCheck,
   findMovedTags,
@@ -27,19 +29,13 @@ export interface GitRemoteWithRefs {
   readonly pinned: readonly string[]
 }
 
-/** By the full names of refs. */
-interface Changes {
-  readonly removed: readonly string[]
-  readonly written: ReadonlyMap<string, string>
-}
-
 /** Redirects were followed when the refs were listed. */
 const NO_REDIRECTS = ['-c', 'http.followRedirects=false'] as const
 /** The errors of git and Gerrit for a commit that a host does not have, or does not serve by its id. */
 const NO_SUCH_COMMIT = /not our ref|unadvertised object|no such remote ref|want \S+ not valid/
 
 /**
- * Clones into a temporary directory, which is renamed to `copy` when it is complete.
+ * Clones into a temporary directory, which is renamed to `copy` when it is complete and flushed.
  * @throws GitFailed
  */
 export async function cloneBareRepository(
@@ -56,6 +52,7 @@ export async function cloneBareRepository(
   const updated = await updateFrom(refs, { ...remote, refs }, cwd, options)
   // The bitmap only makes responses faster.
   await git.run(['multi-pack-index', 'write', '--bitmap'], { cwd }).catch(() => options.signal.throwIfAborted())
+  await flushRepository(cwd)
   await mkdir(dirname(copy), { recursive: true })
   // Anything already at this path is not a complete copy.
   await rm(copy, { recursive: true, force: true })
@@ -98,7 +95,7 @@ async function updateFrom(
   const { restored, lost } = await restoreTags(remote, cwd, missing)
   const removed = [...deleted, ...lost.filter((tag) => before.tags.has(tag)).map((tag) => `refs/tags/${tag}`)]
   const changes = await keepPinned(before, remote, cwd, { removed, written: new Map([...updated, ...restored]) })
-  const isChanged = await changeRefs(remote, cwd, changes)
+  const isChanged = await changeRefs(git, cwd, { ...changes, head: offered.head })
   const after = isChanged ? await readBranchesAndTags(git, cwd) : before
   const leftOut = lost.map((tag) => ({ tag, cached: undefined, offered: offered.tags.get(tag)?.commit }))
   const moved = [...findMovedTags(after, offered), ...leftOut]
@@ -112,8 +109,8 @@ async function keepPinned(
   before: GitBranchesAndTags,
   remote: GitRemoteWithRefs,
   cwd: string,
-  { removed, written }: Changes,
-): Promise<Changes & { readonly lacksPinned: boolean }> {
+  { removed, written }: RefChanges,
+): Promise<RefChanges & { readonly lacksPinned: boolean }> {
   const cached = mapRefsToObjectIds(before, 'commit')
   const after = new Map([...cached, ...written])
   for (const ref of removed) after.delete(ref)
@@ -198,22 +195,4 @@ async function fetchCommit(remote: GitRemoteWithRefs, cwd: string, commit: strin
     if (isMissingCommitError(error)) remote.lost.add(commit)
     return false
   }
-}
-
-/** Returns false if no branch or tag had to change, and the default branch is the same. */
-async function changeRefs(
-  { git, refs: { head } }: GitRemoteWithRefs,
-  cwd: string,
-  { removed, written }: Changes,
-): Promise<boolean> {
-  // First, so that `a` makes room for `a/b`. The objects stay.
-  const input = removed.map((ref) => `delete ${ref}\0\0`).join('')
-  if (input !== '') await git.run(['update-ref', '-z', '--stdin'], { cwd, input })
-  await writeGitRefs(git, cwd, written)
-  const isSwitched = head !== undefined && head !== (await readDefaultBranch(git, cwd))
-  if (isSwitched) await git.run(['symbolic-ref', '--', 'HEAD', head], { cwd })
-  if (removed.length + written.size === 0 && !isSwitched) return false
-  // This also dates the change, for `export --since`.
-  await git.run(['pack-refs', '--all'], { cwd })
-  return true
 }

@@ -18,7 +18,13 @@ import type {
 } from '../git-repository-store.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
 import type { GitRemoteWithRefs } from './bare-repository-update.ts'
-import { gitCommandSucceeds, readBranchesAndTags, readDefaultBranch, runGitShowRef, writeGitRefs } from './local-git.ts'
+import {
+  formatRefUpdates,
+  gitCommandSucceeds,
+  readBranchesAndTags,
+  readDefaultBranch,
+  runGitShowRef,
+} from './local-git.ts'
 import { computePinnedExportRefs } from './pinned-refs.ts'
 import {
   GIT_BUNDLE_REF_ARGS,
@@ -119,7 +125,8 @@ export async function unpackGitBundle(git: GitCommandRunner, bundle: IncomingGit
   const cwd = await initRepository(git, heads.split(' ', 1)[0])
   await git.run(['bundle', 'unbundle', file], { cwd })
   await rm(file)
-  await writeGitRefs(git, cwd, mapRefsToObjectIds(parseBranchesAndTags(heads)))
+  const input = formatRefUpdates(mapRefsToObjectIds(parseBranchesAndTags(heads)))
+  await git.run(['update-ref', '-z', '--stdin'], { cwd, input })
   if (head !== undefined) await git.run(['symbolic-ref', '--', 'HEAD', head], { cwd })
   return {
     git,

@@ -86,17 +86,9 @@ export async function findExistingGitObjects(
   return new Set(found.match(/^[0-9a-f]+$/gm))
 }
 
-/**
- * Sets refs atomically.
- * @throws GitFailed
- */
-export async function writeGitRefs(
-  git: GitCommandRunner,
-  cwd: string,
-  refs: ReadonlyMap<string, string>,
-): Promise<void> {
-  const input = Array.from(refs, ([ref, id]) => `update ${ref}\0${id}\0\0`).join('')
-  if (input !== '') await git.run(['update-ref', '-z', '--stdin'], { cwd, input })
+/** The input for `git update-ref -z --stdin` that sets these refs atomically. */
+export function formatRefUpdates(refs: ReadonlyMap<string, string>): string {
+  return Array.from(refs, ([ref, id]) => `update ${ref}\0${id}\0\0`).join('')
 }
 
 /**

@@ -1,6 +1,7 @@
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
 import { fetchGitObjects, type GitRemoteWithRefs, isMissingCommitError } from './bare-repository-update.ts'
-import { gitCommandSucceeds, runGitShowRef, writeGitRefs } from './local-git.ts'
+import { changeRefs } from './change-refs.ts'
+import { gitCommandSucceeds, runGitShowRef } from './local-git.ts'
 import { FETCHED_BY_ID_REF_PREFIX, parseNonBranchNonTagRefs } from './refs.ts'
 
 /** What to fetch besides branches and tags. */
@@ -44,10 +45,7 @@ export async function fetchOffBranchCommits(
       if (!isMissingCommitError(error)) throw error
     }
   }
-  if (fetched.size === 0) return false
-  await writeGitRefs(remote.git, cwd, fetched)
-  await remote.git.run(['pack-refs', '--all'], { cwd })
-  return true
+  return await changeRefs(remote.git, cwd, { removed: [], written: fetched })
 }
 
 /** Fetches the commit of a ref, and changes no ref. Undefined if that fails. */

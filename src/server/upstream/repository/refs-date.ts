@@ -1,5 +1,6 @@
-import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { fsyncDirectory, writeDurably } from '../../../base/files/replace-file.ts'
 
 const FILE = 'refs-seen-at'
 
@@ -28,8 +29,8 @@ export async function isBundleOlderThanRepository(
 /** Keeps the date as it is, because the clock of an air-gapped server can be far from that of the exporting mirror. */
 export async function writeRefsFetchTime(copy: string, seenAt: number | undefined): Promise<void> {
   const file = join(copy, FILE)
-  const forget = () => rm(file, { force: true })
-  const write = () => writeFile(`${file}.lock`, String(seenAt)).then(() => rename(`${file}.lock`, file))
+  const forget = () => rm(file, { force: true }).then(() => fsyncDirectory(copy))
+  const write = () => writeDurably(file, String(seenAt), { partial: `${file}.lock` })
   // A full disk must not fail an update that has succeeded.
   await (seenAt === undefined ? forget() : write().catch(forget))
 }
