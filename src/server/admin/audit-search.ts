@@ -12,10 +12,14 @@ const DAY_MS = 86_400_000
 
 type AuditFilters = Omit<AuditQuery, 'cursor' | 'limit'>
 type SearchParts = { readonly audit: AuditLog; readonly replica?: string | undefined }
-type SearchResult = { readonly audit: AuditLog; readonly found: AuditLogLine[]; readonly coverage: AuditCoverage }
+type Search = AuditFilters & PaginationOptions
+type PositionedLine = { readonly line: AuditLogLine; readonly position: number }
+/** `found` has the entries of a page, and one more if there is a next page. */
+type SearchResult = { readonly found: PositionedLine[]; readonly coverage: AuditCoverage }
+type Bookmark = { readonly audit: AuditLog; readonly position: number; readonly coverage: AuditCoverage }
 
-/** What is left of the latest searches, by filters and cursor. Otherwise each page would read the whole log. */
-const unfinished = new LRUCache<string, SearchResult>({ max: 2, ttl: 30_000, ttlAutopurge: true })
+/** Where the latest searches stopped, by filters and cursor. Otherwise each page would read the whole log. */
+const bookmarks = new LRUCache<string, Bookmark>({ max: 100, ttl: 30_000, ttlAutopurge: true })
 
 /**
  * One page of the audit log, the last written entry first. A page continues at an entry, not at a time or an offset, so
@@ -24,60 +28,86 @@ const unfinished = new LRUCache<string, SearchResult>({ max: 2, ttl: 30_000, ttl
  */
 export async function searchAuditLog(
   parts: SearchParts,
-  { after, limit, ...filters }: AuditFilters & PaginationOptions,
+  search: Search,
 ): Promise<CursorPage<AuditLogLine> & { readonly coverage: AuditCoverage }> {
+  const { audit } = parts
+  const { after, limit, ...filters } = search
   const keyOf = (cursor?: string) => JSON.stringify([filters, cursor])
-  const rest = unfinished.get(keyOf(after))
-  unfinished.delete(keyOf(after))
-  const result = rest?.audit === parts.audit ? rest : await readMatches(parts, filters, after)
-  const items = result.found.splice(-limit).reverse()
-  const last = items.at(-1)
-  const next = last && result.found.length > 0 ? toCursorKey(last) : undefined
-  if (next !== undefined) unfinished.set(keyOf(next), result)
-  return { items, next, coverage: result.coverage }
+  const bookmark = bookmarks.get(keyOf(after))
+  bookmarks.delete(keyOf(after))
+  const resumed = bookmark?.audit === audit ? await resumeSearch(bookmark, search) : undefined
+  const { found, coverage } = resumed ?? (await searchWholeLog(parts, search))
+  const items = found.slice(0, limit).map(({ line }) => line)
+  const last = found[limit - 1]
+  if (last === undefined || found.length <= limit) return { items, next: undefined, coverage }
+  const next = toCursorKey(last.line)
+  bookmarks.set(keyOf(next), { audit, position: last.position, coverage })
+  return { items, next, coverage }
 }
 
-/** The matching entries that were written before the entry `after`, oldest first. */
-async function readMatches(
+/** Reads only as far as the page needs. Undefined if a trim has moved the cursor's entry. */
+async function resumeSearch(
+  { audit, position, coverage }: Bookmark,
+  { after, limit, ...filters }: Search,
+): Promise<SearchResult | undefined> {
+  const matches = createFilter(filters)
+  let found: PositionedLine[] | undefined
+  for await (const each of readLines(audit, position)) {
+    if (found === undefined) {
+      if (toCursorKey(each.line) !== after) return undefined
+      found = []
+    } else if (matches(each.line)) found.push(each)
+    if (found.length > limit) break
+  }
+  return found && { found, coverage }
+}
+
+/** The coverage depends on every entry, but only those of the page stay in memory. */
+async function searchWholeLog(
   { audit, replica }: SearchParts,
-  filters: AuditFilters,
-  after?: string,
+  { after, limit, ...filters }: Search,
 ): Promise<SearchResult> {
   const matches = createFilter(filters)
   const matchesButForTarget = createFilter({ ...filters, target: undefined })
-  const found: AuditLogLine[] = []
+  /** Undefined until the cursor's entry. */
+  let found: PositionedLine[] | undefined = after === undefined ? [] : undefined
   let since: string | null = null
   let hasDamagedLines = false
-  /** Versions that entries count and do not name. Older releases wrote no further entries, and a trim drops some. */
-  let unnamed = 0
-  let isCounting = false
-  let hasReachedCursor = false
+  let hasUnsearchedVersions = false
+  /** The versions named so far by the entries of one effect. Its first entry, which has the count, is read last. */
+  let named = 0
   const onDamage = () => {
     hasDamagedLines = true
   }
-  for await (const stored of audit.read(onDamage)) {
-    const line = AuditLogLine.safeParse(stored).data
-    if (line === undefined) {
-      onDamage()
-      continue
-    }
-    // Older releases wrote some targets without redaction.
-    line.target = redactUrlsInText(line.target)
-    since ??= line.at
-    hasReachedCursor ||= toCursorKey(line) === after
-    if (!hasReachedCursor && matches(line)) found.push(line)
-    if (mayLackEffects(line) && matchesButForTarget(line) && !matches(line)) unnamed += 1
-    if (line.versionCount !== undefined) isCounting = matchesButForTarget(line) && !matches(line)
-    if (isCounting) unnamed += (line.versionCount ?? 0) - (line.versions?.length ?? 0)
+  for await (const { line, position } of readLines(audit, undefined, onDamage)) {
+    const isMatch = matches(line)
+    if (toCursorKey(line) === after) found = []
+    else if (isMatch && found !== undefined && found.length <= limit) found.push({ line, position })
+    since = line.at
+    named += line.versions?.length ?? 0
+    // Older releases wrote no further entries, and a trim drops some.
+    const isIncomplete = mayLackEffects(line) || (line.versionCount ?? 0) > named
+    if (isIncomplete && !isMatch && matchesButForTarget(line)) hasUnsearchedVersions = true
+    if (line.versionCount !== undefined) named = 0
   }
-  if (after !== undefined && !hasReachedCursor) {
+  if (found === undefined) {
     const cause = replica === undefined ? '' : `, or belongs to another replica than ${replica}`
     throw createInvalidRequestError([
       `cursor: its entry was dropped from the audit log${cause}; start again at the first page`,
     ])
   }
-  const caveats = { ...(unnamed > 0 && { hasUnsearchedVersions: true }), ...(replica && { replica }) }
-  return { audit, found, coverage: { since, mayHaveDropped: audit.mayHaveDropped, hasDamagedLines, ...caveats } }
+  const caveats = { ...(hasUnsearchedVersions && { hasUnsearchedVersions }), ...(replica && { replica }) }
+  return { found, coverage: { since, mayHaveDropped: audit.mayHaveDropped, hasDamagedLines, ...caveats } }
+}
+
+/** Newest first. */
+async function* readLines(audit: AuditLog, from?: number, onDamage?: () => void): AsyncIterable<PositionedLine> {
+  for await (const { entry, position } of audit.readBackward(from, onDamage)) {
+    const line = AuditLogLine.safeParse(entry).data
+    if (line === undefined) onDamage?.()
+    // Older releases wrote some targets without redaction.
+    else yield { line: { ...line, target: redactUrlsInText(line.target) }, position }
+  }
 }
 
 /** After a crash, only the target is known, which for these actions names no item. */

@@ -26,3 +26,24 @@ export interface Journal extends AsyncDisposable {
    */
   replace(entries: Iterable<unknown>): Promise<void>
 }
+
+/** An entry and its place in a journal. */
+export interface PositionedEntry {
+  readonly entry: unknown
+  /** Opaque. After `replace` or `retain`, it may stand for another entry. */
+  readonly position: number
+}
+
+/** A journal that may be too large to hold in memory. */
+export interface SeekableJournal extends Journal {
+  /**
+   * Like `read`, in reverse order. Starts with the entry at `from`, or with the last entry.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  readBackward(from?: number, onDamage?: () => void): AsyncIterable<PositionedEntry>
+  /**
+   * Like `replace`, with the entries that `keep` accepts. Calls it once for each entry, in order.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; then the journal is unchanged
+   */
+  retain(keep: (entry: unknown) => boolean): Promise<void>
+}

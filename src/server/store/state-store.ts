@@ -1,16 +1,20 @@
 import { MirrorError } from '../../base/errors.ts'
-import type { Journal } from './journal.ts'
+import type { Journal, SeekableJournal } from './journal.ts'
 import type { RecordStore } from './record-store.ts'
 
 /** Stores the state of this instance, which is never shared. One conformance suite tests every implementation. */
-export interface InstanceStateStore {
+export interface InstanceStateStore extends JournalStore<SeekableJournal> {
   readonly records: RecordStore
+}
+
+/** Journals by name. */
+export interface JournalStore<Kind extends Journal = Journal> {
   /**
    * Opens or creates a journal. Callers that have it open see the same entries, and each disposes of its own handle. A
    * name has up to 100 characters of `a-z0-9._-`, and starts with a letter or digit.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  journal(name: string): Promise<Journal>
+  journal(name: string): Promise<Kind>
   /**
    * The names of all journals that have entries, sorted.
    * @throws MirrorError `STORAGE_FAILED`

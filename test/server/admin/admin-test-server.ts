@@ -13,7 +13,7 @@ import { openHttpListener } from '../../../src/server/listener/listener.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
 import { AuditLog } from '../../../src/server/operations/audit/audit-log.ts'
 import { openServerStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
-import type { Journal } from '../../../src/server/store/journal.ts'
+import type { SeekableJournal } from '../../../src/server/store/journal.ts'
 import { createStubAdminOperations } from './stub-operations.ts'
 
 export const TEST_ADMIN_TOKEN = 'a-token-that-nobody-guesses'
@@ -52,7 +52,7 @@ export interface AdminTestServer extends AsyncDisposable {
 /** Operations that are not provided are stubs. The audit log is real. */
 export async function startAdminTestServer(
   operations: Partial<AdminOperations> = {},
-  given?: Journal,
+  given?: SeekableJournal,
 ): Promise<AdminTestServer> {
   const directory = await mkdtemp(join(tmpdir(), 'test-admin-'))
   const lines: string[] = []

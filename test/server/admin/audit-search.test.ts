@@ -1,6 +1,6 @@
 import { appendFile, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { AuditLogLine } from '../../../src/admin-api/audit.ts'
 import { searchAuditLog } from '../../../src/server/admin/audit-search.ts'
 import { AuditedChange } from '../../../src/server/operations/audit/audited-change.ts'
@@ -175,7 +175,7 @@ test('audit paging skips and repeats nothing across new entries, clock changes a
   await audit.record([{ ...PIN, requestId: 'earlier clock' }])
   const first = await searchAuditLog({ audit }, { limit: 2 })
   await audit.record([{ ...PIN, requestId: 'trims' }])
-  // The second request, like a retry, does not get what is left of the first search.
+  // The second request, like a retry, has no bookmark.
   for (const _ of [1, 2]) {
     const second = await searchAuditLog({ audit }, { limit: 2, after: first.next ?? '' })
     expect([...idsOf(first), ...idsOf(second)]).toEqual(['earlier clock', '24998', '24997', '24996'])
@@ -183,13 +183,11 @@ test('audit paging skips and repeats nothing across new entries, clock changes a
   }
 })
 
-test('all pages of a search together read the audit log once, and have every entry of a large operation', async () => {
-  const { journal, open } = await createMemoryAuditLog()
-  const audit = await open()
+test('the pages of a search have every entry of a large operation', async () => {
+  const audit = await (await createMemoryAuditLog()).open()
   const names = Array.from({ length: 1_001 }, (_, index) => `a.example/acme/widget 1.0.${index}`)
   const change = new AuditedChange(audit, 'import')
   await change.run('a file', async () => change.note('added', names))
-  const read = vi.spyOn(journal, 'read')
   const found: string[] = []
   let after: string | undefined
   do {
@@ -197,7 +195,7 @@ test('all pages of a search together read the audit log once, and have every ent
     found.unshift(...(items[0]?.versions ?? []))
     after = next
   } while (after !== undefined)
-  expect([found, read.mock.calls.length]).toEqual([names, 1])
+  expect(found).toEqual(names)
   const { items, coverage } = await searchAuditLog({ audit }, { limit: 9, target: 'widget 1.0.1000' })
   expect(items).toMatchObject([{ action: 'import', target: 'a file', effect: 'added', part: 6 }])
   expect(coverage.hasUnsearchedVersions).toBeUndefined()

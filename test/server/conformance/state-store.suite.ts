@@ -85,6 +85,40 @@ export function describeStateStoreContract(name: string, create: () => Promise<S
       expect(await Array.fromAsync(journal.read())).toEqual([])
     })
 
+    test('a journal can be read backward, from its end or from any entry', async () => {
+      await using subject = await create()
+      await using journal = await subject.store.journal('j')
+      expect(await Array.fromAsync(journal.readBackward())).toEqual([])
+      // On disk, the last three put a line feed at each side of the border between two chunks.
+      const long = [262_140, 262_141, 262_142].map((length) => 'x'.repeat(length))
+      const entries = [0, 'ü'.repeat(400_001), null, { a: '\n' }, ...long]
+      await journal.replace(entries)
+      const all = await Array.fromAsync(journal.readBackward())
+      expect(all.map(({ entry }) => entry)).toEqual(entries.toReversed())
+      await journal.append('later')
+      for (const [index, { position }] of all.entries())
+        expect(await Array.fromAsync(journal.readBackward(position))).toEqual(all.slice(index))
+    })
+
+    test('a position from before a replacement yields only whole entries, and reports no damage', async () => {
+      await using subject = await create()
+      await using journal = await subject.store.journal('j')
+      await journal.replace([10, 20, 30, 40, 50])
+      const before = await Array.fromAsync(journal.readBackward())
+      await journal.replace([1234, 5678])
+      for (const { position } of before)
+        for await (const { entry } of journal.readBackward(position, () => expect.fail('no entry is damaged')))
+          expect([1234, 5678]).toContain(entry)
+    })
+
+    test('retaining some entries of a journal keeps their order, and later appends', async () => {
+      await using subject = await create()
+      await using journal = await subject.store.journal('j')
+      const before = [1, 2, 3].map((entry) => journal.append(entry))
+      await Promise.all([...before, journal.retain((entry) => entry !== 2), journal.append(2)])
+      expect(await read(subject.store, 'j')).toEqual([1, 3, 2])
+    })
+
     test('a journal reader sees a snapshot, despite concurrent appends and replacements', async () => {
       await using subject = await create()
       await using journal = await subject.store.journal('j')

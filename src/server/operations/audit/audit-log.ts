@@ -2,7 +2,7 @@ import { AuditLogLine } from '../../../admin-api/audit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrlsInText } from '../../../base/redaction.ts'
-import type { Journal } from '../../store/journal.ts'
+import type { PositionedEntry, SeekableJournal } from '../../store/journal.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 
 /** One line, without its time. */
@@ -16,7 +16,7 @@ interface RunningOperation {
 }
 
 export interface AuditLogParts {
-  readonly journal: Journal
+  readonly journal: SeekableJournal
   /** Everything below `audit` belongs to the log. */
   readonly records: RecordStore
   readonly now: () => number
@@ -45,7 +45,7 @@ export class AuditLog {
   readonly #parts: AuditLogParts
   readonly #counts = { change: 0, denial: 0, export: 0, exportPart: 0 }
   readonly #running = new Map<string, RunningOperation>()
-  /** Serializes writes, so that no line is appended while a trim reads and replaces the journal. */
+  /** Serializes writes, so that a trim starts from exact counts. */
   #lastWrite: Promise<unknown> = Promise.resolve()
   #unauthorized = { notedAt: Number.NEGATIVE_INFINITY, attempts: 0 }
 
@@ -124,12 +124,12 @@ export class AuditLog {
   }
 
   /**
-   * Yields the stored lines, oldest first, including pending writes.
-   * @throws the same errors as `Journal.read`
+   * Yields the stored lines, newest first, including pending writes.
+   * @throws the same errors as `SeekableJournal.readBackward`
    */
-  async *read(onDamage: () => void): AsyncIterable<unknown> {
+  async *readBackward(from?: number, onDamage?: () => void): AsyncIterable<PositionedEntry> {
     await this.#lastWrite
-    yield* this.#parts.journal.read(onDamage)
+    yield* this.#parts.journal.readBackward(from, onDamage)
   }
 
   /** Gives running operations `graceMs` to end, records the others as interrupted, and waits for all writes. */
@@ -158,10 +158,8 @@ export class AuditLog {
   }
 
   async #trim(name: LineClass): Promise<void> {
-    const { journal } = this.#parts
-    const lines = await Array.fromAsync(journal.read())
-    let excess = lines.filter((line) => classify(line) === name).length - KEPT_LINES[name]
-    await journal.replace(lines.filter((line) => classify(line) !== name || excess-- <= 0))
+    let excess = this.#counts[name] - KEPT_LINES[name]
+    await this.#parts.journal.retain((line) => classify(line) !== name || excess-- <= 0)
     this.#counts[name] = KEPT_LINES[name]
   }
 }

@@ -3,7 +3,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { JobObserver } from '../../cache/observer.ts'
 import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
-import type { InstanceStateStore } from '../../store/state-store.ts'
+import type { JournalStore } from '../../store/state-store.ts'
 import { EndedJobStore } from './ended-jobs.ts'
 import {
   isFinalJobState,
@@ -23,7 +23,7 @@ const MAX_WAITING = 100
 const TIME_DIGITS = 9
 
 export interface BackgroundJobServiceParts {
-  readonly store: Pick<InstanceStateStore, 'journal' | 'journals' | 'deleteJournal'>
+  readonly store: JournalStore
   readonly clientWork: ForegroundOriginFetchCounter
   readonly observer?: JobObserver
   readonly now: () => number

@@ -3,7 +3,7 @@ import { withJobVerdict } from '../../../admin-api/job-failure.ts'
 import type { Log } from '../../../base/log.ts'
 import { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
 import type { Journal } from '../../store/journal.ts'
-import type { InstanceStateStore } from '../../store/state-store.ts'
+import type { JournalStore } from '../../store/state-store.ts'
 import { isFinalJobState, type ReadonlyJob, type ReadonlyJobItem } from './job.ts'
 
 /*
@@ -81,10 +81,10 @@ export interface StoredJob {
 
 /** The job journals in the state store. An unreadable journal is logged and left in place, and affects no other job. */
 export class JobJournalStore {
-  readonly #store: Pick<InstanceStateStore, 'journal' | 'journals' | 'deleteJournal'>
+  readonly #store: JournalStore
   readonly #log: Log
 
-  constructor(store: Pick<InstanceStateStore, 'journal' | 'journals' | 'deleteJournal'>, log: Log) {
+  constructor(store: JournalStore, log: Log) {
     this.#store = store
     this.#log = log
   }

@@ -5,12 +5,17 @@ import { fsyncDirectory } from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
-import type { Journal, JournalDurability } from '../journal.ts'
+import type { JournalDurability, PositionedEntry, SeekableJournal } from '../journal.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
+import { CHUNK_BYTES, findEnd, readLines, readLinesBackward } from './journal-lines.ts'
 import { TempFile } from './temp-file.ts'
 
-const LINE_FEED = 0x0a
-const CHUNK_BYTES = 256 * 1024
+/** The file as it was at one moment. Later writes do not change its first `size` bytes. */
+interface Snapshot {
+  /** Undefined if there is no file yet. */
+  readonly handle: FileHandle | undefined
+  readonly size: number
+}
 
 interface PendingEntry {
   readonly line: Buffer
@@ -29,7 +34,7 @@ export interface DiskJournalOptions {
  * A journal in a text file, with one JSON value per line. An incomplete last line, left by a crash or a full disk, is
  * truncated before the next write.
  */
-export class DiskJournal implements Journal {
+export class DiskJournal implements SeekableJournal {
   readonly #directories: DurableDirectoryTree
   readonly #path: string
   readonly #log: Log
@@ -69,31 +74,23 @@ export class DiskJournal implements Journal {
   }
 
   async *read(onDamage?: () => void): AsyncIterable<unknown> {
-    const { handle, size } = await this.#run(async () => ({
-      handle: await withStorageErrors('read', this.#path, () =>
-        fallbackIfFileMissing(open(this.#path, 'r'), undefined),
-      ),
-      size: this.#size,
-    }))
-    if (handle === undefined) return
-    let damaged = 0
-    try {
-      for await (const line of readLines(handle, this.#path, size)) {
-        const parsed = parseJson(line)
-        if (parsed === undefined) damaged += 1
-        else yield parsed
-      }
-    } finally {
-      await handle.close()
-      if (damaged > 0) onDamage?.()
-      if (damaged > 0) this.#log.error({ path: this.#path, lines: damaged }, 'skipped damaged lines in a journal')
-    }
+    const snapshot = await this.#run(() => this.#openSnapshot())
+    for await (const { entry } of this.#readEntries(snapshot, readLines, onDamage)) yield entry
   }
 
-  replace(entries: Iterable<unknown>): Promise<void> {
+  async *readBackward(from = Number.POSITIVE_INFINITY, onDamage?: () => void): AsyncIterable<PositionedEntry> {
+    const { handle, size } = await this.#run(() => this.#openSnapshot())
+    yield* this.#readEntries({ handle, size: Math.min(from, size) }, readLinesBackward, onDamage)
+  }
+
+  replace(entries: Iterable<unknown> | AsyncIterable<unknown>): Promise<void> {
     // Entries that are appended from now on come after these.
     this.#batch = undefined
     return this.#run(() => withStorageErrors('write', this.#path, () => this.#replace(entries)))
+  }
+
+  retain(keep: (entry: unknown) => boolean): Promise<void> {
+    return this.replace(this.#readKept(keep))
   }
 
   /** Waits for earlier operations. */
@@ -116,6 +113,40 @@ export class DiskJournal implements Journal {
     const result = this.#work.then(action)
     this.#work = result.then(ignore, ignore)
     return result
+  }
+
+  /** Only within `#run`. */
+  async #openSnapshot(): Promise<Snapshot> {
+    const handle = await withStorageErrors('read', this.#path, () =>
+      fallbackIfFileMissing(open(this.#path, 'r'), undefined),
+    )
+    return { handle, size: this.#size }
+  }
+
+  /** Closes the snapshot. */
+  async *#readEntries(
+    { handle, size }: Snapshot,
+    split: typeof readLines,
+    onDamage?: () => void,
+  ): AsyncIterable<PositionedEntry> {
+    if (handle === undefined) return
+    let damaged = 0
+    try {
+      for await (const { text, end } of split(handle, this.#path, size)) {
+        const entry = parseJson(text)
+        if (entry === undefined) damaged += 1
+        else yield { entry, position: end }
+      }
+    } finally {
+      await handle.close()
+      if (damaged > 0) onDamage?.()
+      if (damaged > 0) this.#log.error({ path: this.#path, lines: damaged }, 'skipped damaged lines in a journal')
+    }
+  }
+
+  /** For `replace`, which `read` would wait for. */
+  async *#readKept(keep: (entry: unknown) => boolean): AsyncIterable<unknown> {
+    for await (const { entry } of this.#readEntries(await this.#openSnapshot(), readLines)) if (keep(entry)) yield entry
   }
 
   #beginBatch(batch: PendingEntry[]): void {
@@ -185,10 +216,10 @@ export class DiskJournal implements Journal {
     return handle
   }
 
-  async #replace(entries: Iterable<unknown>): Promise<void> {
+  async #replace(entries: Iterable<unknown> | AsyncIterable<unknown>): Promise<void> {
     if (this.#closed) await this.#open()
     await using temp = await TempFile.open(this.#directories)
-    for (const chunk of toChunks(entries)) await temp.write(chunk)
+    for await (const chunk of toChunks(entries)) await temp.write(chunk)
     const size = temp.size
     await temp.publish(this.#path, this.#directories.modes.file)
     await this.#handle?.close().catch(() => undefined)
@@ -199,44 +230,9 @@ export class DiskJournal implements Journal {
 
 function ignore(): void {}
 
-/** The offset after the last complete line. */
-async function findEnd(path: string): Promise<number> {
-  await using handle = await open(path, 'r')
-  const { size } = await handle.stat()
-  const chunk = Buffer.allocUnsafe(CHUNK_BYTES)
-  for (let end = size; end > 0; ) {
-    const start = Math.max(0, end - CHUNK_BYTES)
-    const { bytesRead } = await handle.read(chunk, 0, end - start, start)
-    const last = chunk.subarray(0, bytesRead).lastIndexOf(LINE_FEED)
-    if (last !== -1) return start + last + 1
-    end = start
-  }
-  return 0
-}
-
-async function* readLines(handle: FileHandle, path: string, size: number): AsyncIterable<string> {
-  let rest: Buffer[] = []
-  for (let position = 0; position < size; ) {
-    const chunk = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, size - position))
-    const { bytesRead } = await withStorageErrors('read', path, () => handle.read(chunk, 0, chunk.length, position))
-    if (bytesRead === 0) return
-    position += bytesRead
-    let start = 0
-    for (;;) {
-      const end = chunk.subarray(0, bytesRead).indexOf(LINE_FEED, start)
-      if (end === -1) break
-      rest.push(chunk.subarray(start, end))
-      yield rest.length === 1 ? (rest[0]?.toString() ?? '') : Buffer.concat(rest).toString()
-      rest = []
-      start = end + 1
-    }
-    rest.push(chunk.subarray(start, bytesRead))
-  }
-}
-
-function* toChunks(entries: Iterable<unknown>): Iterable<Buffer> {
+async function* toChunks(entries: Iterable<unknown> | AsyncIterable<unknown>): AsyncIterable<Buffer> {
   let text = ''
-  for (const entry of entries) {
+  for await (const entry of entries) {
     text += `${JSON.stringify(entry)}\n`
     if (text.length < CHUNK_BYTES) continue
     yield Buffer.from(text)

@@ -4,7 +4,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { fsyncDirectory } from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
-import type { Journal, JournalDurability } from '../journal.ts'
+import type { JournalDurability, PositionedEntry, SeekableJournal } from '../journal.ts'
 import { assertStateStoreJournalName, isStateStoreJournalName } from '../state-store.ts'
 import { DiskJournal } from './disk-journal.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
@@ -34,7 +34,7 @@ export class DiskJournalStore {
    * Implements `InstanceStateStore.journal`.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async open(name: string): Promise<Journal> {
+  async open(name: string): Promise<SeekableJournal> {
     assertStateStoreJournalName(name)
     const opened = this.#open.get(name) ?? this.#begin(name)
     opened.shares += 1
@@ -114,7 +114,7 @@ export class DiskJournalStore {
 }
 
 /** One caller's handle of a shared journal. */
-class JournalHandle implements Journal {
+class JournalHandle implements SeekableJournal {
   readonly #journal: DiskJournal
   #release: (() => Promise<void>) | undefined
 
@@ -130,6 +130,15 @@ class JournalHandle implements Journal {
 
   read(onDamage?: () => void): AsyncIterable<unknown> {
     return this.#journal.read(onDamage)
+  }
+
+  readBackward(from?: number, onDamage?: () => void): AsyncIterable<PositionedEntry> {
+    return this.#journal.readBackward(from, onDamage)
+  }
+
+  async retain(keep: (entry: unknown) => boolean): Promise<void> {
+    this.#assertOpen()
+    await this.#journal.retain(keep)
   }
 
   async replace(entries: Iterable<unknown>): Promise<void> {

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import type { JobContext } from '../../../../src/server/operations/jobs/job-handler.ts'
 import { isJobItemSuccessful } from '../../../../src/server/operations/jobs/job-items.ts'
-import type { Journal } from '../../../../src/server/store/journal.ts'
+import type { SeekableJournal } from '../../../../src/server/store/journal.ts'
 import { captureRejection, flushEventLoop } from '../../mirror/parts-fixture.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
 import {
@@ -124,7 +124,7 @@ describe('a job', () => {
 class FullStore extends MemoryStateStore {
   full = false
 
-  override async journal(name: string): Promise<Journal> {
+  override async journal(name: string): Promise<SeekableJournal> {
     const journal = await super.journal(name)
     const check = (): void => {
       if (this.full) throw new MirrorError('STORAGE_FULL', 'the disk is full', { operation: 'write' })
@@ -139,6 +139,8 @@ class FullStore extends MemoryStateStore {
         await journal.replace(entries)
       },
       read: () => journal.read(),
+      readBackward: (from) => journal.readBackward(from),
+      retain: (keep) => journal.retain(keep),
       [Symbol.asyncDispose]: () => journal[Symbol.asyncDispose](),
     }
   }

@@ -1,5 +1,5 @@
 import { MirrorError } from '../../../../src/base/errors.ts'
-import type { Journal } from '../../../../src/server/store/journal.ts'
+import type { PositionedEntry, SeekableJournal } from '../../../../src/server/store/journal.ts'
 import type { RecordStore } from '../../../../src/server/store/record-store.ts'
 import { assertStateStoreJournalName, type InstanceStateStore } from '../../../../src/server/store/state-store.ts'
 import { MemoryRecordStore } from './memory-record-store.ts'
@@ -9,7 +9,7 @@ export class MemoryStateStore implements InstanceStateStore {
   readonly records: RecordStore = new MemoryRecordStore()
   readonly #lines = new Map<string, string[]>()
 
-  async journal(name: string): Promise<Journal> {
+  async journal(name: string): Promise<SeekableJournal> {
     assertStateStoreJournalName(name)
     return new MemoryJournal({
       get: () => this.#lines.get(name) ?? [],
@@ -35,7 +35,7 @@ interface Lines {
   set(lines: string[]): void
 }
 
-class MemoryJournal implements Journal {
+class MemoryJournal implements SeekableJournal {
   readonly #lines: Lines
   #closed = false
 
@@ -53,6 +53,21 @@ class MemoryJournal implements Journal {
 
   async *read(): AsyncIterable<unknown> {
     for (const line of [...this.#lines.get()]) yield JSON.parse(line)
+  }
+
+  async *readBackward(from = Number.POSITIVE_INFINITY): AsyncIterable<PositionedEntry> {
+    const lines = [
+      ...this.#lines
+        .get()
+        .slice(0, from + 1)
+        .entries(),
+    ]
+    for (const [position, line] of lines.reverse()) yield { entry: JSON.parse(line), position }
+  }
+
+  async retain(keep: (entry: unknown) => boolean): Promise<void> {
+    this.#assertOpen()
+    this.#lines.set(this.#lines.get().filter((line) => keep(JSON.parse(line))))
   }
 
   async replace(entries: Iterable<unknown>): Promise<void> {
