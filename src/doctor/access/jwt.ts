@@ -6,7 +6,7 @@ import { findJwtClaim, findUnmatchedClaims, matchesIssuerAndAudience } from '../
 import { IssuerKeyCache } from '../../server/access/issuer-key-cache.ts'
 import { JwtVerifier, type OidcIdentityWithIssuerKeys } from '../../server/access/jwt-verifier.ts'
 import { MAX_HEADER_BYTES } from '../../server/listener/malformed-requests.ts'
-import { JWT_LACKS_CLAIM_MESSAGE } from '../../terraform/protocol/login.ts'
+import { JWT_LACKS_CLAIM_MESSAGE, summarizeJwtError } from '../../terraform/protocol/login.ts'
 import type { DoctorContext } from '../doctor-context.ts'
 import type { DoctorFinding, DoctorFindingFactory } from '../finding.ts'
 import type { DoctorOidcIssuerResult } from './issuers.ts'
@@ -57,7 +57,7 @@ export async function diagnoseJwtIdentityMatch(
   if (keys === undefined) return { account, finding: report.skipped(`${text}; without keys, the JWT was not verified`) }
   if (decision.result === 'yes') return { account, finding: report.ok(`${text}, and the JWT is valid`) }
   const error: MirrorError = decision.error
-  const reason = error.is('TOKEN_REFUSED') ? `the JWT was rejected: ${error.fields.reason}` : 'the JWT has expired'
+  const reason = summarizeJwtError(error)
   const remedy = reason.includes(JWT_LACKS_CLAIM_MESSAGE)
     ? 'Have the issuer include the claim, or require another one, such as an app role.'
     : "Get a new JWT; check the clock and the issuer's keys."

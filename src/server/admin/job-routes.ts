@@ -3,6 +3,7 @@ import { z } from 'zod'
 import { VerifyCacheRequest } from '../../admin-api/changes.ts'
 import { paginationQuerySchema } from '../../admin-api/common.ts'
 import { Job, JobItemsQuery, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
+import { TARGET_WORDS } from '../operations/audit/audit-target.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import { sendJobEvents } from './job-events.ts'
@@ -103,7 +104,7 @@ export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRout
     const { change } = context.var
     await change.begin(redactPasswordInNamePrefix(request.prefix) || 'everything', { repair: request.repair })
     const job = await operations.verify.start(request, change)
-    change.target += `: job ${job.id}`
+    change.target += TARGET_WORDS.job + job.id
     return context.json(asMutable<Job>(job), 202, { Location: `${base}/jobs/${job.id}` })
   })
   return routes

@@ -3,6 +3,7 @@ import { PurgeUnpinnedRequest, PurgeUnpinnedResult } from '../../admin-api/chang
 import { pluralize } from '../../base/plural.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { AUDIT_INTERRUPTED } from '../operations/audit/audit-log.ts'
+import { TARGET_WORDS } from '../operations/audit/audit-target.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
 import type { AdminOperations } from './operations.ts'
@@ -38,7 +39,7 @@ export function createPurgeUnpinnedRoutes({
     disableIdleTimeout(context.env.incoming)
     const signal = AbortSignal.any([context.req.raw.signal, stopping])
     const result = await cleanup.run(request, signal, change)
-    change.target += `: ${pluralize(result.removed.length, 'item')}, ${result.bytes} bytes`
+    change.target += `: ${pluralize(result.removed.length, 'item')}, ${result.bytes}${TARGET_WORDS.bytes}`
     stopping.throwIfAborted()
     if (signal.aborted) await change.end(AUDIT_INTERRUPTED)
     return context.json(result, 200)

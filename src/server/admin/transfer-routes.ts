@@ -9,6 +9,7 @@ import { IncrementalExportRequest } from '../../admin-api/incremental-export.ts'
 import { ExportQuery, ImportQuery, ImportResult, SIGNED_IMPORT_TIMEOUT_MS } from '../../admin-api/transfer.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { AUDIT_INTERRUPTED } from '../operations/audit/audit-log.ts'
+import { TARGET_WORDS } from '../operations/audit/audit-target.ts'
 import { toAuditCode } from '../operations/audit/audited-change.ts'
 import type { ExportSelection } from '../operations/transfer/export-selection.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
@@ -101,7 +102,7 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
     )
     const url = new URL(raw.url)
     if (/[@?]/.test(selection.prefix)) url.searchParams.set('prefix', prefix)
-    change.target = `${prepared.items} items${url.search.replace('?', ' with ')}`
+    change.target = `${prepared.items} items${url.search.replace('?', TARGET_WORDS.query)}`
     change.note('exported', prepared.names)
     // The client may have left before the stream started, or may stop reading it.
     finished(context.env.outgoing, () => void change.end(AUDIT_INTERRUPTED).catch(() => undefined))

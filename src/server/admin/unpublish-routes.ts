@@ -6,6 +6,7 @@ import {
   parseFullItemAddress,
   parseItemVersionOrThrow,
 } from '../../terraform/protocol/item-address.ts'
+import { TARGET_WORDS } from '../operations/audit/audit-target.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import { createEmptyAdminRouter, defineAdminRoute, defineJsonResponse } from './route.ts'
@@ -41,7 +42,7 @@ export function createUnpublishRoutes({ unpublish }: Pick<AdminOperations, 'unpu
     const query = context.req.valid('query')
     const [item, forget] = [parseItemVersion(query), query.forget === 'true']
     const { change } = context.var
-    await change.begin(`${formatItemName(item)}${forget ? ' with forget' : ''}`, { forget })
+    await change.begin(`${formatItemName(item)}${forget ? TARGET_WORDS.forget : ''}`, { forget })
     const result = await unpublish.run(item, { forget })
     if (result.removed.length > 0 || result.forgotten)
       change.note(result.forgotten ? 'forgotten' : 'removed', [formatItemName(item)])

@@ -16,6 +16,7 @@ import { MirrorError } from '../../base/errors.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponseBody } from '../http/responses/error-response.ts'
 import type { AuditLog } from '../operations/audit/audit-log.ts'
+import { TARGET_WORDS } from '../operations/audit/audit-target.ts'
 import { isFinalJobState } from '../operations/jobs/job.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { readJobWithItems } from './job-with-items.ts'
@@ -84,9 +85,9 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEn
       { ...request, strict, ...(pin !== undefined && { allowUncovered: !strict }) },
       change,
     )
-    change.target += `: job ${job.id}`
+    change.target += TARGET_WORDS.job + job.id
     // A separate entry, so that a search for the action `pin` finds every change to a pin set.
-    const target = `${pin}: at the end of job ${job.id}`
+    const target = `${pin}${TARGET_WORDS.pinJob}${job.id}`
     if (pin !== undefined) await parts.audit.record([{ ...change.caller, action: 'pin', target, result: 'done' }])
     if (wait) context.set('finish', respondWhenJobEnds.bind(undefined, context, parts, { id: job.id, pin, strict }))
     const started = { ...job, ...(named === undefined && { warnings: [NOTHING_TO_WARM] }) }

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import type { MirrorError } from '../../base/errors.ts'
 import type { JsonObject } from '../../base/json.ts'
 
 /** Where a mirror serves its login settings to anyone, below its base URL. */
@@ -67,4 +68,9 @@ export function buildLoginDiscoveryEntry(settings: OidcLoginSettings, endpoints:
     // They never use the upper bound.
     ports: [first, last + 1],
   }
+}
+
+/** Why a JWT was not accepted, for operators. The error's own message also has advice for the caller. */
+export function summarizeJwtError(error: MirrorError): string {
+  return error.is('TOKEN_REFUSED') ? `the JWT was rejected: ${error.fields.reason}` : 'the JWT has expired'
 }

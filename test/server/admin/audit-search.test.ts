@@ -201,7 +201,10 @@ test('the pages of a search have every entry of a large operation', async () => 
   expect(coverage.hasUnsearchedVersions).toBeUndefined()
 })
 
+// Releases have stored these targets, so they must never change.
 test.each<[Partial<AuditLogLine>, string]>([
+  [{ action: 'verifyEnded', target: 'everything', job: 'j1' }, 'Finished verifying everything ([job j1])'],
+  [{ action: 'clearWanted', target: 'wanted: a/b 1.0.0' }, 'Cleared a/b 1.0.0 from the wanted list'],
   [{ action: 'warm', target: '1 providers, 2 modules: job j1' }, 'Started warming 1 provider, 2 modules ([job j1])'],
   [{ action: 'pin', target: 'infra: at the end of job j1' }, 'Asked to update the set [infra] ([job j1])'],
   [

@@ -8,7 +8,13 @@ const THE_OPERATOR = /\b(?:ask|give|tell|have|contact) (?:its|the|the mirror\S+)
 
 const render = (message: string) => String(renderLogMessageAsHtml(message))
 
+// The history of a release has only these words, so they must stay recognized.
 test.each([
+  ['the token has expired; ask the operator of this mirror for a new one', 'The token has expired.'],
+  [
+    'it does not accept your account; ask its operator about ann and this request id',
+    'It does not accept your account.',
+  ],
   ["it has 1.0.0. Ask the mirror's operator to import it. The mirror has a/b.", 'It has 1.0.0. The mirror has a/b.'],
   ["it failed: set hosts.a.test. Try again later, or ask the mirror's operator.", 'It failed: set hosts.a.test.'],
   ['it is not allowed for you; check its name, or give the operator the request id', 'It is not allowed for you.'],

@@ -1,6 +1,7 @@
 import { AUTHENTICATION_ERROR_CODES, isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import { getOidcTokenHolderName, type OidcTokenHolder } from '../../../base/token-holder.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
+import { summarizeJwtError } from '../../../terraform/protocol/login.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
 import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
 import type { ActivityRecorder } from '../../operations/activity/activity-recorder.ts'
@@ -77,14 +78,13 @@ function isNotable(error: MirrorError, fields: Fields, { incoming: { headers }, 
 
 /** Details that only operators may see: the rule that hides an item, or the claim that got a token rejected. */
 function describeCause(
-  { code, message, cause }: MirrorError,
+  error: MirrorError,
   holder: OidcTokenHolder | undefined,
 ): Pick<RejectedRequestSummary, 'message' | 'rule' | 'token'> {
+  const { code, message, cause } = error
   if (cause instanceof HiddenByPolicy) return { message: `it is ${cause.message}`, rule: cause.rule }
   const mismatch = code === 'TOKEN_REFUSED' && cause instanceof Error ? cause.message : ''
   const subject = holder?.subject ? `subject ${holder.subject}` : ''
   const token = [subject, mismatch.replaceAll(` for ${holder?.subject}`, '')].filter(Boolean).join(': ')
-  if (token === '') return { message }
-  // What follows the semicolon is advice for the caller.
-  return { message: message.replace(/;.*/s, ''), token }
+  return token === '' ? { message } : { message: summarizeJwtError(error), token }
 }

@@ -5,6 +5,7 @@ import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { ReadonlyJobItem } from '../jobs/job.ts'
 import type { JobHandler } from '../jobs/job-handler.ts'
 import type { AuditLog } from './audit-log.ts'
+import { TARGET_WORDS } from './audit-target.ts'
 import { AuditCaller, type AuditEffect, AuditedChange, toAuditCode } from './audited-change.ts'
 
 /** Stored with the request of a job that an operator started, because the job may end in another process. */
@@ -41,7 +42,7 @@ export function withJobAudit<Request extends { readonly startedBy?: JobStarter |
         const effect = findEffect(item, Date.parse(job.startedAt ?? job.createdAt))
         if (effect !== undefined) change.note(effect, [item.item])
       }
-      change.target = `${request.startedBy.target}: job ${job.id}`
+      change.target = request.startedBy.target + TARGET_WORDS.job + job.id
       change.details.job = job.id
       change.countFailures(items)
       const hasFailed = error !== undefined || !withJobVerdict({ ...job, state: 'done' }).succeeded

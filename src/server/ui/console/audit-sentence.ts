@@ -1,6 +1,7 @@
 import { html } from 'hono/html'
 import type { AuditLogLine } from '../../../admin-api/audit.ts'
 import { pluralize } from '../../../base/plural.ts'
+import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import type { HtmlContent } from '../elements.ts'
 import { formatSizeForPage } from '../status-line.ts'
@@ -46,19 +47,23 @@ const OPTIONS: Readonly<Record<string, (value: string) => HtmlContent>> = {
 /** The target of a request that was rejected before it was read is its path. */
 const ROUTE =
   /^(?:packages|modules|pins|jobs)\/|^(?:warm|verify|refresh|purge|repositories|(?:im|ex)port\S*|(?:un)?publish)$/
+const TARGET = new RegExp(
+  `^(.*?)(?:(${TARGET_WORDS.forget})|${TARGET_WORDS.query}(\\w+=\\S*))?` +
+    `(?:(?:${TARGET_WORDS.job}|${TARGET_WORDS.pinJob})(\\S+))?$`,
+  's',
+)
+const PURGE_TOTALS = new RegExp(`: (\\d+) items?, (\\d+)${TARGET_WORDS.bytes}$`)
 
-/** Says what an entry records. It reads the target, because entries of older releases have nothing else. */
+/** Says what an entry records. */
 export function renderAuditSentence(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
   const { action, result } = line
   const [, done, tried] = VERBS.find(([prefix]) => action.startsWith(prefix)) ?? [action, action, action]
-  const [, rest = '', query, job = line.job] =
-    /^(.*?)(?: with (forget|\w+=\S*))?(?:: (?:at the end of )?job (\S+))?$/s.exec(line.target) ?? []
-  const options = line.options ?? Object.fromEntries(new URLSearchParams(query === 'forget' ? 'forget=true' : query))
+  const { subject, job, options } = readTarget(line)
   const phrases = Object.entries(options).flatMap(([name, value]) => {
     const phrase = value && Object.hasOwn(OPTIONS, name) && OPTIONS[name]?.([value].flat().join(', '))
     return phrase ? [html`, ${phrase}`] : []
   })
-  const isSet = action === 'pin' && !rest.includes('/')
+  const isSet = action === 'pin' && !subject.includes('/')
   const verb =
     result !== 'done' || line.effect === 'kept'
       ? `Tried to ${tried}`
@@ -67,14 +72,23 @@ export function renderAuditSentence(context: ConsolePageContext, line: AuditLogL
           ? 'Asked to update'
           : 'Updated'
         : done
-  const object = renderObject(context, line, rest)
+  const object = renderObject(context, line, subject)
   return html`${verb}${object && html` ${object}`}${phrases}${job && html` (${renderJob(job)})`}`
+}
+
+/** Takes the job and the options from the target only if the entry has no fields for them. */
+function readTarget(line: AuditLogLine) {
+  const [, subject = '', forget, query, job] = TARGET.exec(line.target) ?? []
+  const options = forget ? { forget: true } : Object.fromEntries(new URLSearchParams(query))
+  return { subject, job: line.job ?? job, options: line.options ?? options }
 }
 
 function renderObject(context: ConsolePageContext, { action, result }: AuditLogLine, target: string): HtmlContent {
   const name = result === 'done' ? target : target.replace(ROUTE, '')
-  if (action === 'clearWanted')
-    return /^wanted: ./.test(target) ? `${target.slice(8)} from the wanted list` : 'the wanted list'
+  if (action === 'clearWanted') {
+    const lines = target.startsWith(TARGET_WORDS.wanted) && target.slice(TARGET_WORDS.wanted.length)
+    return lines ? `${lines} from the wanted list` : 'the wanted list'
+  }
   if (name === '' || action === 'configure' || action === 'importSeed') return name
   if (action === 'cancelJob') return renderJob(name)
   if (/pin$/.test(action) && !name.includes('/')) return renderPinSet(name)
@@ -82,7 +96,7 @@ function renderObject(context: ConsolePageContext, { action, result }: AuditLogL
   return name
     .replace(/\b1 (provider|module|item|(?:lock )?file)s\b/g, '1 $1')
     .replace(
-      /: (\d+) items?, (\d+) bytes$/,
+      PURGE_TOTALS,
       (_, items, bytes) => ` (${pluralize(Number(items), 'item')}, ${formatSizeForPage(Number(bytes))})`,
     )
 }

@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
 import { type HtmlMarkup, renderCodeBlock } from '../code-block.ts'
 import {
   paginateRows,
@@ -53,7 +54,7 @@ export const dismissWantedEntryConsoleAction: ConsoleAction = {
   auditName: 'clearWanted',
   async run({ operations }, form, change) {
     const lines = form.getAll('line')
-    change.target = `wanted: ${lines.join(', ')}`.slice(0, MAX_TARGET_LENGTH)
+    change.target = `${TARGET_WORDS.wanted}${lines.join(', ')}`.slice(0, MAX_TARGET_LENGTH)
     await operations.wanted.clear(lines)
     return 'wanted'
   },

@@ -2,6 +2,7 @@ import { html } from 'hono/html'
 import { WarmRequest } from '../../../admin-api/warm.ts'
 import { parseWarmList } from '../../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from '../../admin/request-problems.ts'
+import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
 import { isFlattenedLockFile } from '../../operations/lock-file-check.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatCountWithNoun } from '../format.ts'
@@ -68,7 +69,7 @@ export const warmCacheConsoleAction: ConsoleAction = {
     const request = readRequest(form)
     await change.begin('pasted text', { platforms: request.platforms })
     const { id } = await operations.warm.start(request, change)
-    change.target += `: job ${id}`
+    change.target += TARGET_WORDS.job + id
     return buildConsoleUrl('job', { id })
   },
 }
