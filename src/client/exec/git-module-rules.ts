@@ -1,5 +1,5 @@
-import { chmod, writeFile } from 'node:fs/promises'
-import { basename } from 'node:path'
+import { chmod, mkdir, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import {
@@ -9,6 +9,10 @@ import {
   TERRAGRUNT_STORE_GLOB,
 } from '../../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../../terraform/protocol/git-version.ts'
+import {
+  TERRAGRUNT_STORE_GIT_FILES,
+  TERRAGRUNT_STORE_MAIN_FILE,
+} from '../../terraform/protocol/terragrunt-store-rules.ts'
 import {
   appendGitConfigParameters,
   buildGitConfigIncludeEnv,
@@ -47,7 +51,8 @@ export async function writeGitRemoteHelperRules(
   if (routes.length === 0) return {}
   if (findGitVersionProblem(readGitOutput(['version'], env))) return {}
   if (!isGitProtocolAllowed(HELPER_NAME, readUserConfiguration(env), env)) return {}
-  const { gitHelperFile, gitStoreFile, gitSettingsFile } = session
+  const { gitHelperFile, gitStoreDirectory, gitSettingsFile } = session
+  const gitStoreFile = join(gitStoreDirectory, 'routes')
   const program = [process.execPath, fileURLToPath(HELPER), gitSettingsFile].map(shellQuote).join(' ')
   const rules = [
     formatGitSetting('remote.origin.vcs', HELPER_NAME),
@@ -57,35 +62,30 @@ export async function writeGitRemoteHelperRules(
       `!run() { eval "$(NODE_OPTIONS= ${program} $PPID "$@" </dev/null)"; }; run`,
     ),
     formatGitSetting(includeKey(TERRAGRUNT_STORE_GLOB), gitStoreFile),
+    await writeTerragruntStoreRules(session),
   ]
   // The store fetches by URL. The helper hands protocols other than http and ssh back to git, which would loop.
   const storeRules = routes
     .filter(({ prefix }) => /^(?:https?:|ssh:|[^/]*@)/.test(prefix))
     .map(({ prefix }) => formatGitSetting(`url.${HELPER_NAME}::${prefix}.insteadOf`, prefix))
-  for (const [file, lines] of Object.entries({ [gitHelperFile]: rules, [gitStoreFile]: storeRules })) {
-    await writeFile(file, lines.join(''), { flag: 'wx', mode: 0o644 })
-    await chmod(file, 0o644)
-  }
+  await writePublicFile(gitStoreFile, storeRules.join(''))
+  await writePublicFile(gitHelperFile, rules.join(''))
   // Not GIT_CONFIG_COUNT, which scripts overwrite with their own settings.
   return { GIT_CONFIG_PARAMETERS: appendGitConfigParameters(listModuleGitConfigIncludes(session, env), env) }
 }
 
 /** Replaces `writeGitRemoteHelperRules` where no script can run. These rules lead straight to the forwarder. */
 export async function writeGitInsteadOfRules(
-  { gitConfigFile }: ExecSession,
+  session: ExecSession,
   git: GitForwardingSettings,
   env: NodeJS.ProcessEnv,
 ): Promise<NodeJS.ProcessEnv> {
   if (git.routes.length === 0) return {}
   const user = readUserConfiguration(env)
   if (!isGitProtocolAllowed('http', user, env)) return {}
-  await writeFile(
-    gitConfigFile,
-    formatForwardingGitConfig(listCatchAllGitRewriteRoutes(git, user), git, { user, env }),
-    {
-      mode: 0o600,
-    },
-  )
+  const { gitConfigFile } = session
+  const rules = formatForwardingGitConfig(listCatchAllGitRewriteRoutes(git, user), git, { user, env })
+  await writeFile(gitConfigFile, rules + (await writeTerragruntStoreRules(session)), { mode: 0o600 })
   const directories = [...MODULE_INSTALL_DIRECTORY_GLOBS, ...inDataDirectory('modules/', env)]
   return buildGitConfigIncludeEnv(gitConfigFile, env, directories.map(includeKey))
 }
@@ -96,6 +96,21 @@ export function listModuleGitConfigIncludes({ gitHelperFile }: ExecSession, env:
     .flatMap((tree) => [`${tree}/.git`, `${tree}/.git/modules/`])
     .concat(TERRAGRUNT_STORE_GLOB, TERRAGRUNT_CLONE_GLOB)
     .map((directory) => `${includeKey(directory)}=${gitHelperFile}`)
+}
+
+/** @returns the setting that includes them */
+async function writeTerragruntStoreRules({ gitStoreDirectory: directory }: ExecSession): Promise<string> {
+  await mkdir(directory, { mode: 0o755 })
+  await chmod(directory, 0o755)
+  for (const [name, text] of Object.entries(TERRAGRUNT_STORE_GIT_FILES))
+    await writePublicFile(join(directory, name), text)
+  return formatGitSetting('include.path', join(directory, TERRAGRUNT_STORE_MAIN_FILE))
+}
+
+/** Every user can read the file, whatever the umask is. */
+async function writePublicFile(file: string, text: string): Promise<void> {
+  await writeFile(file, text, { flag: 'wx', mode: 0o644 })
+  await chmod(file, 0o644)
 }
 
 function includeKey(gitDirectory: string): string {

@@ -20,7 +20,7 @@ export const PROVIDER_LINK_MODES = ['link', 'copy'] as const
 const DIRECTORY_PREFIX = 'terramirror-session-'
 const SETTINGS_FILE = 'session.json'
 const HELPER_SUFFIX = '.gitconfig'
-const STORE_SUFFIX = '.store.gitconfig'
+const STORE_SUFFIX = '.store'
 const LOCK_LIMIT_MS = 10_000
 /** More than the resolution of any file system's timestamps. */
 const BACKDATE_MS = 10_000
@@ -122,8 +122,8 @@ export class ExecSession {
     return this.directory + HELPER_SUFFIX
   }
 
-  /** The part of those rules that applies only in Terragrunt's content store. */
-  get gitStoreFile(): string {
+  /** Holds the part of those rules that applies only in Terragrunt's content store. */
+  get gitStoreDirectory(): string {
     return this.directory + STORE_SUFFIX
   }
 

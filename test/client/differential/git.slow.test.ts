@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { globSync } from 'node:fs'
-import { chmod, readFile, symlink } from 'node:fs/promises'
+import { chmod, readFile, rename, symlink } from 'node:fs/promises'
 import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -308,12 +308,49 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
         await laptop.write({ 'no-host': `[core]\nsshCommand = false\n[http "${BASE}"]\nproxy = 127.0.0.1:1\n` })
         const cwd = await laptop.project(forms)
         const { code, stderr } = await init(setup, { cwd, env })
-        expect({ code, stderr }).toEqual({ code: 0, stderr: expect.not.stringMatching(/falling back/i) })
+        expect(code, stderr).toBe(0)
+        // Without the git shim, the two commits come from a temporary clone.
+        const fallbacks = setup === 'exec' ? [] : Array(2).fill('falling back to temporary clone')
+        expect(stderr.match(/falling back(?: to temporary clone)?/gi) ?? []).toEqual(fallbacks)
         expect(await readSources(cwd)).toEqual(Object.keys(forms).map((_, n) => `# ${n}`))
         expect(globSync('volume/cas/store/git/*/repo', { cwd: env.XDG_CACHE_HOME })).not.toEqual([])
         expect(globSync('terramirror-*', { cwd: laptop.tmp })).toEqual([])
       },
     )
+
+    test.each(['exec after a reset of the PATH', 'exec without scripts', 'a sidecar'])(
+      'keeps commits, but no branch or tag that Terragrunt 1.1 would never update, with %s',
+      async (setup) => {
+        // What Terragrunt 1.1 does if the host is unreachable.
+        const script = `
+          store=store/git/0123456789abcdef/repo clone=$PWD/terragrunt-cas-fallback-1
+          git init -q --bare $store
+          git -C $store fetch -- ${BASE}/forms.git '+refs/*:refs/*' || git clone -q --bare -- ${BASE}/forms.git "$clone"
+          git -C "$clone" rev-parse b0 t0 refs/heads/b0
+          git -C $store cat-file -t ${varied.git('rev-parse', 'b0')}
+          git -C $store for-each-ref`
+        const env = { ...(await createEnv('[core]\nhooksPath = ~/hooks\n')), https_proxy: 'http://127.0.0.1:1' }
+        const cwd = await laptop.project({ '.keep': '' })
+        expect(await init(setup, { cwd, env }, ['sh', '-ec', script])).toMatchObject({
+          stdout: `${varied.git('rev-parse', 'b0', 't0', 'refs/heads/b0')}\ncommit\n`,
+          stderr: expect.stringContaining('Terramirror keeps refs out of this store'),
+        })
+      },
+    )
+
+    test('beside a sidecar, fetches what only a pull request has from a host that is not mirrored', async () => {
+      const other = await world.stage.publish('unmirrored')
+      const units: Record<string, string> = {}
+      for (const n of [1, 2]) {
+        const commit = await other.commit({ 'main.tf': `# pull ${n}` })
+        other.git('update-ref', `refs/pull/${n}/head`, commit)
+        other.git('reset', '--quiet', '--hard', 'HEAD~')
+        units[`${n}/terragrunt.hcl`] = unit(`git::file://${other.path}?ref=${n === 1 ? commit : 'refs/pull/2/head'}`)
+      }
+      const cwd = await laptop.project(units)
+      expect(await init('a sidecar', { cwd, env: await createEnv('') })).toMatchObject({ code: 0 })
+      expect(await readSources(cwd)).toEqual(['# pull 1', '# pull 2'])
+    })
 
     test.each(['exec after a reset of the PATH', 'a sidecar'])(
       'cannot fetch a denied repository with %s',
@@ -336,13 +373,21 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       },
     )
 
-    async function init(setup: string, options: LaptopRunOptions): Promise<LaptopRunResult> {
-      if (setup !== 'a sidecar') return await laptop.exec([...(setup === 'exec' ? [] : resetPath()), ...INIT], options)
+    async function init(setup: string, options: LaptopRunOptions, command = INIT): Promise<LaptopRunResult> {
+      if (setup === 'exec') return await laptop.exec(command, options)
+      if (setup === 'exec after a reset of the PATH') return await laptop.exec([...resetPath(), ...command], options)
+      if (setup === 'exec without scripts') {
+        const TMPDIR = join(await laptop.project({ 'a:b/.keep': '' }), 'a:b')
+        return await laptop.exec(command, { ...options, env: { ...options.env, TMPDIR } })
+      }
       const clientConfigDir = world.stage.newPath()
       const listen = { port: await freePort(), tls: 'off' }
       await using _sidecar = await world.stage.start({ clientConfigDir, listen, policy: POLICY })
-      const env = { ...options.env, GIT_CONFIG_NOSYSTEM: '0', GIT_CONFIG_SYSTEM: join(clientConfigDir, 'gitconfig') }
-      return await waitForProcessResult(laptop.start(INIT, { ...options, env }))
+      // A job may mount the volume at another path.
+      const mounted = world.stage.newPath()
+      await rename(clientConfigDir, mounted)
+      const env = { ...options.env, GIT_CONFIG_NOSYSTEM: '0', GIT_CONFIG_SYSTEM: join(mounted, 'gitconfig') }
+      return await waitForProcessResult(laptop.start(command, { ...options, env }))
     }
   })
 
@@ -469,8 +514,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       expect(run).toMatchObject({ stdout: '128\n', stderr: expect.stringContaining('has no remote') })
     })
 
-    test.runIf(runsAsRoot())('lets the git of another user work in a module', async () => {
-      const script = `cd "$(mktemp -d)"; HOME=$PWD; git init -q .terraform/modules/a; git -C .terraform/modules/a status`
+    test.runIf(runsAsRoot())('lets the git of another user work in a module, and in a content store', async () => {
+      const script = `cd "$(mktemp -d)"; HOME=$PWD; git init -q .terraform/modules/a; git -C .terraform/modules/a status
+        git init -q --bare store/git/0123456789abcdef/repo; git -C store/git/0123456789abcdef/repo for-each-ref`
       const command = ['setpriv', '--reuid=65534', 'sh', '-ec', script]
       expect(await laptop.exec(command, { env: { TMPDIR: tmpdir() } })).toMatchObject({ code: 0 })
     })
