@@ -67,6 +67,8 @@ export interface ErrorFieldsByCode {
     detail?: string
     /** The body was another mirror's own error, and not that of a proxy in front of it. */
     isFromMirror?: true
+    /** The `base_url` of a mirror's error. */
+    upstreamBaseUrl?: string
   }
   /** 429, or 403 with an exhausted rate limit, or the mirror is still backing off after either. */
   UPSTREAM_RATE_LIMITED: { host: string; upstreamUrl: string; upstreamStatus: number; retryAfterMs: number }

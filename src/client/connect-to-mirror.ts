@@ -223,8 +223,8 @@ export async function sendFirstMirrorRequest<T>(
 }
 
 /** The port for clients has other codes. With an admin token, the response is a 404 that points to the admin API. */
-export function isResponseFromAdminPort({ fields: { detail }, message }: MirrorError<'UPSTREAM_STATUS'>): boolean {
-  return detail === 'UNAUTHORIZED' || (detail === 'ROUTE_NOT_FOUND' && message.includes('/admin/api/v1/openapi.json'))
+export function isResponseFromAdminPort({ fields }: MirrorError<'UPSTREAM_STATUS'>): boolean {
+  return fields.detail === 'UNAUTHORIZED' || fields.upstreamBaseUrl === '/admin/api/v1/'
 }
 
 function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string | undefined): string {

@@ -95,10 +95,15 @@ export class MirrorConnection implements Disposable {
   async readRejection(response: MirrorResponseStream): Promise<MirrorError<'UPSTREAM_STATUS'>> {
     const { url } = this.#endpoint
     const { statusCode: upstreamStatus = 0 } = response
-    const { error, code, request_id: id } = parseJsonObject(await readSmallBody(response, url)) ?? {}
+    const { error, code, request_id: id, base_url: base } = parseJsonObject(await readSmallBody(response, url)) ?? {}
     // The other errors are also in the summary of `exec`, with the ID.
     const reference = upstreamStatus === 401 && typeof id === 'string' ? `, request ${id}` : ''
-    const fields = { host: url.host, upstreamUrl: url.origin, upstreamStatus }
+    const fields = {
+      host: url.host,
+      upstreamUrl: url.origin,
+      upstreamStatus,
+      ...(typeof base === 'string' && { upstreamBaseUrl: base }),
+    }
     return typeof error === 'string' && typeof code === 'string'
       ? new MirrorError('UPSTREAM_STATUS', `${error} (${code}${reference})`, { ...fields, detail: code })
       : new MirrorError('UPSTREAM_STATUS', `${url.host} responded with HTTP ${upstreamStatus}`, fields)

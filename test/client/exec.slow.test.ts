@@ -7,6 +7,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients, findPrograms, sampleClients } from '../clients.ts'
+import { readAdminToken } from '../fixtures/admin-client.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
@@ -280,8 +281,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
 
   test('reports that --mirror points to the admin port', async () => {
     await using laptop = await signedIn()
-    const run = await laptop.exec(['true'], { flags: ['--mirror', mirror.adminUrl] })
-    expect(run).toMatchObject({ code: 1, summary: expect.stringContaining("the mirror's admin port") })
+    for (const env of [{}, { TERRAMIRROR_TOKEN: await readAdminToken(mirror) }]) {
+      const run = await laptop.exec(['true'], { flags: ['--mirror', mirror.adminUrl], env })
+      expect(run).toMatchObject({ code: 1, summary: expect.stringContaining("the mirror's admin port") })
+    }
   })
 
   test("a nested exec for the same mirror uses the outer one's credentials, unless it has its own token", async () => {

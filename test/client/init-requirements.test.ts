@@ -83,7 +83,17 @@ test("the summary omits the 404 of the client's name suggestion lookup once the 
 test('the summary says so if a provider was prepared for one init but not for another', () => {
   const item = 'registry.terraform.io/hashicorp/aws'
   const traffic = new ExecTrafficRecorder('the mirror')
-  traffic.addReport({ skipped: [`${item}, because it is not locked`] })
+  traffic.addReport({ skipped: [{ item, reason: 'it is not locked' }] })
   traffic.addReport({ prepared: [{ item: `${item} 5.100.0 linux_amd64`, verifier: 'its lock file' }] })
   expect(traffic.summarize({ hasFailed: false })).toContain(`Not prepared: ${item} in another init, because`)
+})
+
+test('the summary omits a rejection only if an explanation of its item has the same error code', () => {
+  const item = 'registry.terraform.io/hashicorp/aws'
+  const traffic = new ExecTrafficRecorder('the mirror')
+  traffic.recordRejection(`v1/providers/${item}/versions`, { message: 'no route', code: 'UPSTREAM_TLS', status: 502 })
+  traffic.addExplanation(item, 'its words name UPSTREAM_TLS', 'NOT_CACHED')
+  expect(traffic.summarize({ hasFailed: true })).toContain('Rejected: no route')
+  traffic.addExplanation(item, 'in other words', 'UPSTREAM_TLS')
+  expect(traffic.summarize({ hasFailed: true })).not.toContain('Rejected')
 })

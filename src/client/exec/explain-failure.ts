@@ -37,6 +37,13 @@ const CAUSES =
 
 type GetJson = (path: string) => Promise<JsonObject>
 
+/** Why a requirement failed. The code and the request ID are those of the mirror's error, if it sent one. */
+interface Cause {
+  readonly message: string
+  readonly code?: string
+  readonly requestId?: string
+}
+
 const versionsSchema = z.object({ versions: z.array(z.object({ version: z.string() })) })
 const versionListSchema = z.union([
   versionsSchema,
@@ -71,22 +78,21 @@ export async function explainInitFailure(
   }
   const causes = await findCauses(traffic.listRequirements())
   // A client stops at a missing module, but the transfer that brings the module must bring the providers too.
-  const needsTransfer = ({ cause }: { cause: string }): boolean => cause.includes('(NOT_CACHED, ')
+  const needsTransfer = ({ cause }: { cause: Cause }): boolean => cause.code === 'NOT_CACHED'
   const next = dedupeExecFailedInitRequirements(
     causes.filter(needsTransfer).flatMap((requirement) => requirement.next ?? []),
   )
   causes.push(...(await findCauses(next)).filter(needsTransfer))
   // A constraint and the version that the client chose for it can have the same cause.
-  for (const [first, ...others] of Map.groupBy(causes, ({ cause }) => cause.replace(/, request \S+\)$/, '')).values()) {
+  for (const [first, ...others] of Map.groupBy(causes, ({ cause }) => cause.message).values()) {
     if (first === undefined) continue
-    const { address, cause } = first
+    const { message, code, requestId } = first.cause
+    const text = code === undefined ? message : `${message} (${code}, request ${requestId})`
     const files = new Set([first, ...others].flatMap((each) => each.places ?? []))
     const where = Array.from(files, (file) => relative('.', file)).join(', ')
     const remedy =
-      where.includes(LOCK_FILE_NAME) && cause.includes('VERSION_NOT_FOUND')
-        ? '; "init -upgrade" selects another version'
-        : ''
-    traffic.addExplanation(address, where === '' ? cause : `${cause}\n  required by ${where}${remedy}`)
+      where.includes(LOCK_FILE_NAME) && code === 'VERSION_NOT_FOUND' ? '; "init -upgrade" selects another version' : ''
+    traffic.addExplanation(first.address, where === '' ? text : `${text}\n  required by ${where}${remedy}`, code)
   }
   if (failures.length === 0 || interrupted.aborted) return
   const reason = signal.aborted ? `it did not respond within ${TIMEOUT_MS / 1_000} s` : getErrorMessage(failures[0])
@@ -97,21 +103,25 @@ export async function explainInitFailure(
 async function findCause(
   { address, version, directory, platform = '', hashes = [] }: ExecFailedInitRequirement,
   get: GetJson,
-): Promise<string | undefined> {
+): Promise<Cause | undefined> {
   const called = directory ? { directory } : {}
   if (hasGitSourcePrefix(address)) {
     const response = await get(
       `${EXPLAIN_MISSING_GIT_REF_PATH}?${new URLSearchParams({ repository: address, ref: version, ...called })}`,
     )
     if (response.code !== 'INVALID_ADDRESS') return readCause(response)
-    return `the mirror cannot check the ref ${version} of ${address}, because its name has unusual characters. If git did not find that ref on a sealed mirror, ask the mirror's operator to import a newer copy.`
+    return {
+      message: `the mirror cannot check the ref ${version} of ${address}, because its name has unusual characters. If git did not find that ref on a sealed mirror, ask the mirror's operator to import a newer copy.`,
+    }
   }
   const kind = detectItemKind(address) ?? 'provider'
   const parse = kind === 'module' ? parseModuleVersionConstraint : parseVersionConstraint
   const constraint = version === '' ? ANY_VERSION : tryOrUndefined(() => parse(version))
   if (constraint === undefined) return undefined
   if (lowestPossibleVersion(constraint) === undefined)
-    return `no version of ${address} can satisfy all of its constraints: ${version}. The mirror is not the cause.`
+    return {
+      message: `no version of ${address} can satisfy all of its constraints: ${version}. The mirror is not the cause.`,
+    }
 
   const path = encodeURI(address)
   const query = new URLSearchParams({ version, platform, ...called })
@@ -126,9 +136,11 @@ async function findCause(
   )
   if (data === undefined || newestMatchingVersion(versions, constraint) !== undefined) return undefined
   const offer = formatNearestVersions(versions, constraint)
-  return `${address} ${version || '(any release)'} is not available at this mirror, which offers ${offer}. Check the version, or ask the mirror's operator.`
+  return {
+    message: `${address} ${version || '(any release)'} is not available at this mirror, which offers ${offer}. Check the version, or ask the mirror's operator.`,
+  }
 }
 
-function readCause({ error, code, request_id: id }: JsonObject): string | undefined {
-  return CAUSES.test(String(code)) ? `${error} (${code}, request ${id})` : undefined
+function readCause({ error, code, request_id: id }: JsonObject): Cause | undefined {
+  return CAUSES.test(String(code)) ? { message: String(error), code: String(code), requestId: String(id) } : undefined
 }

@@ -3,9 +3,9 @@ import { once } from 'node:events'
 import { createServer, type IncomingHttpHeaders, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
-import { parseJsonObject } from '../../base/json.ts'
 import { DIRECT_GIT_FALLBACK_ERROR_PATTERN, GIT_ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../terraform/protocol/diagnostic-request.ts'
+import { GIT_ERROR_PREFIX, type MirrorErrorBody, parseMirrorErrorBody } from '../../terraform/protocol/mirror-error.ts'
 import { matchesRepositoryPatterns } from '../../terraform/protocol/repository-patterns.ts'
 import { type ClientHttpRequest, readSmallBody } from '../http-request.ts'
 import { CLIENT_COMMAND_USER_AGENT, type ConnectedMirror } from '../mirror-connection.ts'
@@ -182,20 +182,22 @@ async function handleErrorResponse(
   const { base, path, incoming, outgoing } = exchange
   const { mirror, fallback, traffic } = parts
   const text = await readSmallBody(response, new URL(base))
-  const code = String(response.headers[GIT_ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
+  const error = parseMirrorErrorBody(text)
+  const code = String(response.headers[GIT_ERROR_CODE_HEADER] ?? error?.code ?? '')
   if (findRepositoryInExecRequestPath(path) && (mirror.isBuiltIn || DIRECT_GIT_FALLBACK_ERROR_PATTERN.test(code)))
     return redirectToGitHost(exchange, traffic, 'the mirror cannot fetch it')
   const redirect = isFromClient(exchange) ? await fallback.findOriginRedirect(path, code) : undefined
   if (redirect !== undefined) {
-    traffic.recordBypass(redirect.name, `the mirror failed with ${code}`)
+    traffic.recordBypass(redirect.name, `the mirror failed with ${code}`, code)
     return void outgoing.writeHead(redirect.status, redirect.headers).end(redirect.body)
   }
   const status = getStatus(response)
   const { statusMessage } = response
   if (isFromClient(exchange) && status === 404) traffic.recordNotFound(path)
-  const message = describeRejection(text) ?? `HTTP ${status} ${statusMessage}`
+  const message = error ? describeRejection(error) : `HTTP ${status} ${statusMessage}`
+  const requestId = response.headers['x-request-id']?.toString()
   if (incoming.method !== 'HEAD' && !incoming.headers[DIAGNOSTIC_REQUEST_HEADER.toLowerCase()])
-    traffic.recordRejection(path, { message, status, requestId: response.headers['x-request-id']?.toString() })
+    traffic.recordRejection(path, { message, code: code || undefined, status, requestId })
   // After a 401, git would ask for a password that cannot help.
   outgoing.writeHead(status === 401 ? 403 : status, statusMessage, pick(response.headers, RESPONSE_HEADERS)).end(text)
 }
@@ -207,15 +209,14 @@ function resolveLinks(metadata: Buffer, url: string): string {
   )
 }
 
-function describeRejection(body: Buffer): string | undefined {
-  const { error, code } = parseJsonObject(body) ?? {}
-  return typeof error === 'string' ? `${error} (${code})` : /^terramirror: (.+)/.exec(body.toString())?.[1]
+function describeRejection({ text, code }: MirrorErrorBody): string {
+  return code === undefined ? text : `${text} (${code})`
 }
 
 /** Terraform prints only the status line, and git only the body. */
 function sendError(outgoing: ServerResponse, status: number, message: string): void {
   const line = message.replaceAll(/[^\x20-\x7e]+/g, ' ').slice(0, 500)
-  outgoing.writeHead(status, line, { 'content-type': 'text/plain' }).end(`terramirror: ${message}\n`)
+  outgoing.writeHead(status, line, { 'content-type': 'text/plain' }).end(`${GIT_ERROR_PREFIX}${message}\n`)
 }
 
 function pick(headers: IncomingHttpHeaders, names: RegExp): IncomingHttpHeaders {

@@ -9,19 +9,36 @@ export interface RejectedMirrorRequest {
   /** The address that was requested. */
   readonly name: string | undefined
   readonly message: string
+  readonly code?: string | undefined
   readonly status: number
   readonly requestId?: string | undefined
+}
+
+/** Why a provider was left to the client. */
+export interface SkippedProvider {
+  /** A line for `warm --from-file`. Undefined if the reason applies to all providers. */
+  readonly item?: string | undefined
+  readonly reason: string
+}
+
+/** What a bypass or an explanation is about. */
+export interface NoticeSubject {
+  /** The address of the item. */
+  readonly name: string
+  /** The mirror's error code, if that was the cause. */
+  readonly code?: string | undefined
 }
 
 interface Outcome {
   readonly hasFailed: boolean
   /** Maps each item to the key or lock file that verified it. */
   readonly prepared: ReadonlyMap<string, string>
-  readonly skipped: ReadonlySet<string>
-  readonly bypassed: ReadonlySet<string>
+  readonly skipped: readonly SkippedProvider[]
+  /** By text. */
+  readonly bypassed: ReadonlyMap<string, NoticeSubject>
   readonly rejections: readonly RejectedMirrorRequest[]
-  /** Maps each text that is printed before the summary to the name of its item. */
-  readonly explanations: ReadonlyMap<string, string>
+  /** By the text that is printed before the summary. */
+  readonly explanations: ReadonlyMap<string, NoticeSubject>
   readonly requirements: readonly { readonly address: string; readonly places?: readonly string[] }[]
 }
 
@@ -31,7 +48,7 @@ export function formatExecSummary(headline: string, outcome: Outcome): string {
     headline,
     ...list('Verified', describeVerified(outcome)),
     ...list('Not prepared', describeSkipped(outcome)),
-    ...list('Bypassed the mirror', [...outcome.bypassed]),
+    ...list('Bypassed the mirror', [...outcome.bypassed.keys()]),
     ...list('Rejected', describeRejected(outcome)),
   ]
     .join('. ')
@@ -41,7 +58,7 @@ export function formatExecSummary(headline: string, outcome: Outcome): string {
 /** A 404 is mentioned only if the command failed, because clients may find the item elsewhere. */
 function describeRejected(outcome: Outcome): string[] {
   const { hasFailed, rejections, explanations } = outcome
-  const explained = new Set<string | undefined>(explanations.values())
+  const explained = new Set<string | undefined>(Array.from(explanations.values(), ({ name }) => name))
   return (
     rejections
       .filter(({ status, name }) => status !== 404 || (hasFailed && !explained.has(name)))
@@ -59,11 +76,11 @@ function formatRejection({ name, message, requestId }: RejectedMirrorRequest, { 
   return [message, requestId && `request ${requestId}`, where].filter(Boolean).join(', ')
 }
 
-/** Whether an explanation, or the reason for a bypass, already has the error code of this rejection. */
-function isExplained({ name, message }: RejectedMirrorRequest, { explanations, bypassed }: Outcome): boolean {
-  const [, code = message] = /\(([A-Z_]+)\)$/.exec(message) ?? []
-  const causes = [...explanations, ...Array.from(bypassed, (text) => [text, getWarmListLineAddress(text)] as const)]
-  return causes.some(([text, item]) => item === name && text.includes(code))
+/** Whether an explanation, or the reason for a bypass, already has the error code or the message of this rejection. */
+function isExplained({ name, code, message }: RejectedMirrorRequest, { explanations, bypassed }: Outcome): boolean {
+  return [...explanations, ...bypassed]
+    .filter(([, subject]) => subject.name === name)
+    .some(([text, subject]) => (code === undefined ? text.includes(message) : subject.code === code))
 }
 
 /** Keys come before lock files, because the client would have printed them, and lock files can be numerous. */
@@ -78,16 +95,14 @@ function describeVerified({ prepared }: Outcome): string[] {
 
 /** Each reason once. A provider that bypassed the mirror or is explained has its reason there. */
 function describeSkipped({ skipped, prepared, bypassed, explanations }: Outcome): string[] {
-  const covered = [...Array.from(bypassed, getWarmListLineAddress), ...explanations.values()]
+  const covered = [...bypassed.values(), ...explanations.values()].map(({ name }) => name)
   const preparedNames = Array.from(prepared.keys(), getWarmListLineAddress)
-  const skips = [...skipped]
-    .map((text) => text.split(/, because (.*)/s))
-    .filter(([item = '']) => !covered.includes(getWarmListLineAddress(item)))
-  return [...Map.groupBy(skips, ([, reason]) => reason)].flatMap(([reason, same]) => {
-    const items = same.map(([item = '']) =>
-      preparedNames.includes(getWarmListLineAddress(item)) ? `${item} in another init` : item,
-    )
-    if (reason === undefined) return items
+  const nameItem = (item: string) =>
+    preparedNames.includes(getWarmListLineAddress(item)) ? `${item} in another init` : item
+  const skips = skipped.filter(({ item }) => item === undefined || !covered.includes(getWarmListLineAddress(item)))
+  return [...Map.groupBy(skips, ({ reason }) => reason)].map(([reason, same]) => {
+    const items = [...new Set(same.flatMap(({ item }) => item ?? []))].map(nameItem)
+    if (items.length === 0) return reason
     return `${abridge(items, ', ')}, ${items.length > 1 ? 'each ' : ''}because ${reason}`
   })
 }

@@ -9,7 +9,7 @@ import {
   parseRegistryDownloadPath,
   requestPathToWarmListLine,
 } from './request-paths.ts'
-import { formatExecSummary, type RejectedMirrorRequest } from './summary.ts'
+import { formatExecSummary, type NoticeSubject, type RejectedMirrorRequest, type SkippedProvider } from './summary.ts'
 
 /** A provider, module or repository that a failed client required. */
 export interface ExecFailedInitRequirement {
@@ -32,8 +32,7 @@ export interface ExecFailedInitRequirement {
 export interface ExecInitRunSummary {
   /** Providers that were offered unpacked. `verifier` is the absolute path of a lock file, or else a phrase. */
   readonly prepared?: readonly { readonly item: string; readonly verifier: string }[]
-  /** Why a provider was left to the client, as `ITEM, because REASON`. Only the reason if all providers were. */
-  readonly skipped?: readonly string[]
+  readonly skipped?: readonly SkippedProvider[]
   /** What is installed afterwards and comes from the mirror, also if no request was needed. */
   readonly installed?: readonly string[]
   /** The part of `installed` that was not there before. */
@@ -61,15 +60,16 @@ export class ExecTrafficRecorder {
   readonly #used = new Set<string>()
   /** For each item, the key or lock file that verified it first. */
   readonly #prepared = new Map<string, string>()
-  readonly #skipped = new Set<string>()
-  readonly #bypassed = new Set<string>()
+  readonly #skipped: SkippedProvider[] = []
+  /** By text. */
+  readonly #bypassed = new Map<string, NoticeSubject>()
   /** By message. */
   readonly #rejections = new Map<string, RejectedMirrorRequest>()
   readonly #requirements: ExecFailedInitRequirement[] = []
   /** The versions that clients requested, and that the mirror did not find. */
   readonly #misses: ExecFailedInitRequirement[] = []
-  /** Maps each explanation to the name of its item. */
-  readonly #explanations = new Map<string, string>()
+  /** By text. */
+  readonly #explanations = new Map<string, NoticeSubject>()
 
   /**
    * `mirror` is the name in the summary. `seesClient` means that the command is a client, so it cannot bypass the
@@ -110,16 +110,19 @@ export class ExecTrafficRecorder {
   }
 
   /** Adds a cause of the failure. In the summary, it replaces that address's 404s and errors of the same code. */
-  addExplanation(address: string, text: string): void {
-    this.#explanations.set(text, getWarmListLineAddress(address))
+  addExplanation(address: string, text: string, code?: string): void {
+    this.#explanations.set(text, { name: getWarmListLineAddress(address), code })
   }
 
-  recordBypass(name: string, reason?: string): void {
-    this.#bypassed.add(reason === undefined ? name : `${name} (${reason})`)
+  recordBypass(name: string, reason?: string, code?: string): void {
+    this.#bypassed.set(reason === undefined ? name : `${name} (${reason})`, {
+      name: getWarmListLineAddress(name),
+      code,
+    })
   }
 
   recordSkip(reason: string): void {
-    this.#skipped.add(reason)
+    this.#skipped.push({ reason })
   }
 
   /** Call it after the last request, because an item that was installed without any has bypassed the mirror. */
@@ -142,7 +145,7 @@ export class ExecTrafficRecorder {
       if (!this.#prepared.has(item)) this.#prepared.set(item, verifier)
       if (!this.#served.has(item)) this.#served.set(item, false)
     }
-    for (const reason of skipped) this.#skipped.add(reason)
+    this.#skipped.push(...skipped)
     for (const item of installed) this.#used.add(item)
   }
 

@@ -56,14 +56,14 @@ export interface PreparedInit {
 }
 
 /**
- * Unpacks the providers that an `init` will install, and offers them to the client as a filesystem mirror. `skipped`
+ * Unpacks the providers that an `init` will install, and offers them to the client as a filesystem mirror. `skip`
  * receives the reason for each provider that is left to the client.
  * @throws Error with the reason if no provider can be prepared
  */
 export async function prepareProvidersForInit(
   init: ParsedInitCommand,
   given: OfferParts,
-  skipped: string[],
+  skip: (error: Error, entry: LockFileEntry) => void,
 ): Promise<PreparedInit> {
   const { session, connection, runner, env } = given
   await finalizeStagedProviders(init.dataDirectory)
@@ -100,7 +100,7 @@ export async function prepareProvidersForInit(
           if (reason !== undefined) throw new Error(reason)
           return await prepareProviderForExec(entry, findInstalled(entry), parts)
         })
-        .catch((error: Error) => void skipped.push(`${entry.source} ${entry.version}, because ${error.message}`)),
+        .catch((error: Error) => void skip(error, entry)),
     ),
   )
   const providers = results.filter((provider) => provider !== undefined)

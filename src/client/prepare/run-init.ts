@@ -1,10 +1,12 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import { isMirrorError } from '../../base/errors.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { CommandExitStatus, ExecChildProcessRunner } from '../exec/child-process.ts'
 import type { ExecSession } from '../exec/session.ts'
+import type { SkippedProvider } from '../exec/summary.ts'
 import type { ConnectedMirror } from '../mirror-connection.ts'
 import { findClientCacheSizeLimit } from '../user-directories.ts'
 import type { ParsedInitCommand } from './init-command.ts'
@@ -28,6 +30,12 @@ export interface RunInitParts {
   readonly warn: (text: string) => void
 }
 
+/** Why a provider was not prepared. Without `entry`, none was. */
+interface Skip {
+  readonly error: Error
+  readonly entry: LockFileEntry | undefined
+}
+
 /**
  * Runs one `init`, with its providers unpacked beforehand. This changes only its speed: any doubtful provider is left
  * to the client, and the session's report says why. `TF_CLI_CONFIG_FILE` in `env` names the redirected configuration.
@@ -40,14 +48,13 @@ export async function runInitWithPreparedProviders(
   { isRetry = false, prepare = parts.session.settings.prepare } = {},
 ): Promise<CommandExitStatus> {
   const { session, mirror, runner, env, warn } = parts
-  const skipped: string[] = []
+  const skipped: Skip[] = []
+  const skip = (error: Error, entry?: LockFileEntry) => void skipped.push({ error, entry })
   const listInstalled = async () => (mirror ? await listInstalledItems(init, mirror.profile) : [])
   const before = await listInstalled()
   const offer =
     init.installsProviders && prepare && mirror
-      ? await prepareProvidersForInit(init, { ...parts, connection: mirror.connection }, skipped).catch(
-          (error: Error) => void skipped.push(error.message),
-        )
+      ? await prepareProvidersForInit(init, { ...parts, connection: mirror.connection }, skip).catch(skip)
       : undefined
   const { providers = [], store } = offer ?? {}
   if (init.installsProviders && !runner.interrupted.aborted)
@@ -79,12 +86,10 @@ export async function runInitWithPreparedProviders(
   )
   const used = providers.filter(({ entry }) => installed.includes(formatWarmLine(entry)))
   const present = skipped.length > 0 ? await listInstalledProviders(init.dataDirectory) : []
-  const absent = offer?.expected.filter((entry) => !present.some((each) => isSameProviderVersion(entry, each))) ?? []
+  const isAbsent = ({ entry }: Skip) => entry && !present.some((each) => isSameProviderVersion(entry, each))
   // After a success, an absent provider was not needed. After a failure, the mirror's errors are reported as the client
   // received them.
-  const reasons = skipped.filter((text) =>
-    status === 0 ? !absent.some(({ source }) => text.startsWith(`${source} `)) : !/\([A-Z_]+\)$/.test(text),
-  )
+  const reasons = skipped.filter((each) => (status === 0 ? !isAbsent(each) : !isRejectedByMirror(each)))
   const lockFile = join(init.directory, LOCK_FILE_NAME)
   const hasFailed = exitStatus !== 0 && typeof exitStatus === 'number' && !runner.interrupted.aborted
   await Promise.allSettled([
@@ -96,7 +101,10 @@ export async function runInitWithPreparedProviders(
       prepared: used
         .filter((each) => !each.isInstalled)
         .map(({ entry, verifier = lockFile }) => ({ item: formatWarmLine(entry), verifier })),
-      skipped: [...reasons, ...unexpected.map((item) => `${item}, because ${offer?.otherwise}`)],
+      skipped: [
+        ...reasons.map(describeSkip),
+        ...(offer ? unexpected.map((item) => ({ item, reason: offer.otherwise })) : []),
+      ],
       installed,
       added,
       checked: verdicts.map(formatWarmLine),
@@ -104,6 +112,14 @@ export async function runInitWithPreparedProviders(
     }),
   ])
   return status
+}
+
+function isRejectedByMirror({ error }: Skip): boolean {
+  return isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.detail !== undefined
+}
+
+function describeSkip({ error, entry }: Skip): SkippedProvider {
+  return { item: entry && `${entry.source} ${entry.version}`, reason: error.message }
 }
 
 /** Whether the client has kept a banned version. Until it ends, any entry of the lock file may prove unused. */
