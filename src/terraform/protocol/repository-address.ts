@@ -106,6 +106,11 @@ export function isFullCommitId(ref: string): boolean {
   return /^(?:[0-9a-f]{40}|[0-9a-f]{64})$/.test(ref)
 }
 
+/** A release tag has three numbers: `v1.2.3`, `vpc-1.2.3`, `2026-01-05`. Tags like `v1` and `latest` may move. */
+export function isReleaseTag(tag: string): boolean {
+  return /\d+[._-]\d+[._-]\d+/.test(tag)
+}
+
 /** True if an operator means a repository. Without `git::`, `github.com/acme/net` is the address of a provider. */
 export function hasGitSourcePrefix(text: string): boolean {
   return text.startsWith('git::')

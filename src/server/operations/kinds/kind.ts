@@ -55,6 +55,8 @@ export interface ProviderOrModuleOperations extends VersionMetadataSource {
   ): Promise<NewReleasePrefetchResult>
   /** Why no mirror can import a cached version, and what to do. */
   findImportProblem?(version: Version): Promise<string | undefined>
+  /** True if the files of a cached version change with a git branch. */
+  followsBranch?(version: Version): Promise<boolean>
   /** `isFirst`: the export has no other item of this version yet. Undefined if a record or file is missing. */
   export(part: VersionAndPlatform, options: { isFirst: boolean }): Promise<ItemToExport | undefined>
 }

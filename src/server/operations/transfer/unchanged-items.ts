@@ -1,6 +1,7 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { dispatchByItemKind, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { isReleaseTag } from '../../../terraform/protocol/repository-address.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
 import type { ExportContentParts } from './export-content.ts'
@@ -15,25 +16,28 @@ type Item = { readonly id: ItemVersion; readonly name: string; readonly size: nu
 
 /**
  * Compares a selection with the previous export. An item counts as changed if it cannot be compared, or not before
- * `limit`. Each list of `omitted` needs the record of an exported item, so the smallest `unchanged` items may be in
- * no list.
+ * `limit`. Some `unchanged` items are in no list of `omitted`:
+ * - What a pin set uses by a ref that can move. If the file with its last move is lost, clients get old code instead of
+ *   an error, so every later file must repair that.
+ * - The smallest items, if there are too few others. Each list needs the record of an exported item.
  */
 export async function findUnchangedItems(
   items: readonly Item[],
   copies: readonly RepositoryToExport[],
-  { after }: ExportSelection,
+  { after, pins }: ExportSelection,
   parts: Parts,
   limit: AbortSignal,
 ): Promise<{ unchanged: Set<string>; omitted: OmittedItem[][] }> {
   if (after === undefined) return { unchanged: new Set(), omitted: [] }
   const previous = new Map(after.map((item) => [item.name, item]))
-  const found: { entry: OmittedItem; size: number }[] = []
+  const found: { entry: OmittedItem; size: number; canMove: boolean }[] = []
+  const isPinSet = pins !== undefined
   let changed = 0
   for await (const { id, name, size, digest = parts.inventory.get(name)?.digest } of withEventLoopYields(items)) {
     const entry = previous.get(name)
     const isSame = entry !== undefined && entry.digest === digest
-    if (isSame && !(entry.isUnsigned && (await isSigned(id, parts).catch(() => true)))) found.push({ entry, size })
-    else changed += 1
+    if (!isSame || (entry.isUnsigned && (await isSigned(id, parts).catch(() => true)))) changed += 1
+    else found.push({ entry, size, canMove: isPinSet && (await mayFollowBranch(id, parts, limit)) })
   }
   for (const copy of copies) {
     if (limit.aborted) break
@@ -41,11 +45,26 @@ export async function findUnchangedItems(
     // It may have no commits, and so no record.
     if (state === undefined) continue
     const { refsDigest: digest, refs, seenAt, refDates } = state
+    const entry = { name: copy.name, digest, refs, seenAt, refDates }
     if (previous.get(copy.name)?.digest !== digest) changed += 1
-    else found.push({ entry: { name: copy.name, digest, refs, seenAt, refDates }, size: copy.bytes })
+    else found.push({ entry, size: copy.bytes, canMove: isPinSet && mayBeUsedByMovingRef(copy) })
   }
-  const entries = found.sort((a, b) => b.size - a.size).map(({ entry }) => entry)
-  return { unchanged: new Set(entries.map(({ name }) => name)), omitted: splitIntoLists(entries, changed) }
+  const fixed = found.filter(({ canMove }) => !canMove)
+  const entries = fixed.sort((a, b) => b.size - a.size).map(({ entry }) => entry)
+  const omitted = splitIntoLists(entries, changed + found.length - fixed.length)
+  return { unchanged: new Set(found.map(({ entry }) => entry.name)), omitted }
+}
+
+async function mayFollowBranch(id: ItemVersion, { kinds }: Parts, limit: AbortSignal): Promise<boolean> {
+  const operations = dispatchByItemKind(kinds, id)
+  if (operations.followsBranch === undefined) return false
+  return limit.aborted || (await operations.followsBranch(id.version).catch(() => true))
+}
+
+/** A set records no refs for a repository that was pinned by name, so its roots may use any. */
+function mayBeUsedByMovingRef({ pinned }: RepositoryToExport): boolean {
+  if (pinned === undefined) return true
+  return pinned.own.some(({ ref, commit }) => ref !== commit && !(ref.startsWith('refs/tags/') && isReleaseTag(ref)))
 }
 
 async function isSigned(id: ItemVersion, { kinds }: Parts): Promise<boolean> {

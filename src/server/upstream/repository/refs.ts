@@ -1,3 +1,4 @@
+import { isReleaseTag } from '../../../terraform/protocol/repository-address.ts'
 import type { MovedTag, ReleaseTagCommits } from '../git-repository-store.ts'
 
 /** A tag: the object that the ref names, and its commit. They differ for annotated tags. */
@@ -23,9 +24,6 @@ export interface GitRefChanges {
   /** Release tags that have their first commit neither in the copy nor at the origin. */
   readonly missing: ReleaseTagCommits
 }
-
-/** A release tag has three numbers: `v1.2.3`, `vpc-1.2.3`, `2026-01-05`. Tags like `v1` and `latest` may move. */
-const RELEASE_TAG = /\d+[._-]\d+[._-]\d+/
 
 /** Holds commits that were fetched by their ids, so that bundles have them. Clients do not see these refs. */
 export const FETCHED_BY_ID_REF_PREFIX = 'refs/kept/'
@@ -60,7 +58,7 @@ export function parseRefsOfCommitsFetchedById(text: string): Map<string, string>
 }
 
 export function getReleaseTags({ tags }: GitBranchesAndTags): ReleaseTagCommits {
-  return new Map([...tags].filter(([tag]) => RELEASE_TAG.test(tag)).map(([tag, { commit }]) => [tag, commit]))
+  return new Map([...tags].filter(([tag]) => isReleaseTag(tag)).map(([tag, { commit }]) => [tag, commit]))
 }
 
 /** The objects of all refs, by their full names. With `commit`, annotated tags count as their commits. */
@@ -134,7 +132,7 @@ export function withoutConflictingRefs(older: GitBranchesAndTags, newer: GitBran
     const collides = createRefNameConflictCheck(sameKind)
     return [...refs].filter(([name]) => sameKind.has(name) || !(otherKind.has(name) || collides(name)))
   }
-  const releases = [...older.tags].filter(([tag]) => RELEASE_TAG.test(tag))
+  const releases = [...older.tags].filter(([tag]) => isReleaseTag(tag))
   return {
     head: older.head,
     branches: new Map(keep(older.branches, newer.branches, newer.tags)),

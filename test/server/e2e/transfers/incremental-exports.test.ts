@@ -212,23 +212,57 @@ describe.runIf(findGitHttpBackend())('modules and repositories', () => {
     return () => pin().then(() => next())
   }
 
-  test('a repository is omitted while its exported refs are unchanged, whatever its cached copy has', async () => {
+  test('a repository is omitted while its exported refs are unchanged', async () => {
     const [repository, name] = [await airGap.testbed.publish('steady'), getGitItemName('steady')]
-    const next = await createPinnedChain('steady', name)
-    const first = await next()
-    await importStrictly(first)
+    const next = await createPinnedChain('steady', `${name}?ref=v1.0.0`)
+    await importStrictly(await next())
+    const unchanged = await next()
+    expect(await importStrictly(unchanged)).toEqual({ code: 0, items: [nameOf('steady')], gaps: [] })
     await repository.commit({ 'main.tf': '# two' })
-    await airGap.run('refresh', name)
-    const heldBack = await airGap.export('--pins=steady', '--after', first)
-    expect(await importStrictly(heldBack)).toEqual({ code: 0, items: [nameOf('steady')], gaps: [] })
     expect(await importStrictly(await next())).toEqual({ code: 0, items: [name], gaps: [] })
     expect(await airGap.checkOut('steady', 'main')).toBe('# two')
-    expect(await importStrictly(heldBack), 'the mirror is ahead').toMatchObject({ code: 0 })
+    expect(await importStrictly(unchanged), 'the mirror is ahead').toMatchObject({ code: 0 })
+  })
+
+  test('a pin set repeats what it uses by a ref that can move, and any other export omits it', async () => {
+    await using online = await airGap.testbed.start()
+    const run = async (...args: string[]) => {
+      const result = await runAdminCommand(online, ...args)
+      expect(result).toMatchObject({ code: 0 })
+      return result.stdout
+    }
+    const queries = { default: '', branch: 'release-1.0.0', moving: 'v1', release: 'v1.0.0', commit: 'COMMIT' }
+    const sources: string[] = []
+    for (const [kind, ref] of Object.entries(queries)) {
+      const repository = await airGap.testbed.publish(`by-${kind}`)
+      repository.git('branch', 'release-1.0.0')
+      repository.git('tag', 'v1')
+      const query = ref && `?ref=${ref.replace('COMMIT', repository.git('rev-parse', 'HEAD'))}`
+      sources.push(`${getGitItemName(`by-${kind}`)}${query}`)
+    }
+    for (const [version, ref] of Object.entries({ '1.0.0': 'main', '2.0.0': 'v1.0.0' })) {
+      const location = `${getGitItemName('by-default')}.git?ref=${ref}`
+      airGap.testbed.origin.publishModule({ module: 'acme/by/aws', version, location })
+      sources.push(`${REGISTRY_HOST}/acme/by/aws@${version}`)
+    }
+    await run('warm', '--pin=refs', ...sources.map((source) => `--module=${source}`))
+    await run('pin', 'set', 'named', getGitItemName('by-release'), getGitItemName('by-commit'))
+    const first = airGap.testbed.newPath()
+    await run('export', first)
+    const listRepeated = async (...flags: string[]) => {
+      const file = airGap.testbed.newPath()
+      await run('export', file, '--after', first, '--strict', ...flags)
+      return (await importStrictly(file)).items.sort()
+    }
+    const moving = ['by-branch', 'by-default', 'by-moving'].map(getGitItemName)
+    expect(await listRepeated('--pins=refs')).toEqual([...moving, `${REGISTRY_HOST}/acme/by/aws 1.0.0`].sort())
+    expect(await listRepeated('--pins=named')).toEqual(['by-commit', 'by-release'].map(getGitItemName))
+    expect(await listRepeated(), 'only the smallest item').toHaveLength(1)
   })
 
   test('a lost repository, commit or tag is a gap that the wanted list closes', async () => {
     const [repository, name] = [await airGap.testbed.publish('behind'), getGitItemName('behind')]
-    const next = await createPinnedChain('behind', name)
+    const next = await createPinnedChain('behind', `${name}?ref=v1.0.0`)
     const changes = [
       async () => `module ${name}`,
       async () => `module ${name} ${await repository.commit({ 'main.tf': '# two' })}`,
@@ -245,6 +279,8 @@ describe.runIf(findGitHttpBackend())('modules and repositories', () => {
       const list = join(await airGap.write({ list: await listWanted() }), 'list')
       await airGap.pin('wanted', '--from-file', list)
       await airGap.transfer('wanted')
+      // It would hold the default branch back.
+      await airGap.run('pin', 'delete', 'wanted')
       expect(await importStrictly(file)).toMatchObject({ code: 0 })
     }
   })
@@ -255,7 +291,9 @@ describe.runIf(findGitHttpBackend())('modules and repositories', () => {
     })
     const [source, location] = [`${REGISTRY_HOST}/acme/branch/aws`, `${getGitItemName('branch')}.git?ref=main`]
     airGap.testbed.origin.publishModule({ module: 'acme/branch/aws', version: '1.0.0', location })
-    const next = await createPinnedChain('branch', source)
+    await cache('branch', '1.0.0', { files: { 'terraform-provider-branch': Buffer.from('') } })
+    await airGap.run('warm', `--module=${source}`)
+    const next = createChain(`${REGISTRY_HOST}/acme/branch`)
     await importStrictly(await next())
     const unchanged = await next()
     expect(await importStrictly(unchanged)).toEqual({ code: 0, items: [nameOf('branch')], gaps: [] })

@@ -13,6 +13,7 @@ import {
   createModuleImportReader,
   exportModule,
   findModuleImportProblem,
+  isModuleOnBranch,
   type ModuleTransferParts,
 } from './module-transfer.ts'
 
@@ -76,6 +77,7 @@ function createAddressOperations(address: ModuleAddress, parts: ModuleOperations
     prefetch: ({ version }, { shutdown }) =>
       archives.get({ address, version }, createBackgroundRequestContext(shutdown, PREFETCH_MS)),
     findImportProblem: (version) => findModuleImportProblem({ address, version }, parts),
+    followsBranch: (version) => isModuleOnBranch({ address, version }, parts),
     export: ({ version }) => exportModule({ address, version }, parts),
   }
 }

@@ -2,7 +2,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../../../base/files/expansion-limit.ts'
 import { parseModuleAddressText } from '../../../../terraform/protocol/module-address.ts'
 import type { ModuleVersionId } from '../../../cache/item-name.ts'
-import { assertModuleUnchanged, type ModuleContentCheck } from '../../../mirror/modules/module-change.ts'
+import {
+  acceptAnyModuleContent,
+  assertModuleUnchanged,
+  type ModuleContentCheck,
+} from '../../../mirror/modules/module-change.ts'
 import type { FleetModuleSync } from '../../../mirror/modules/module-fleet.ts'
 import {
   type CachedModuleSnapshot,
@@ -43,11 +47,25 @@ export interface ModuleTransferParts {
 /** An import checks the ratio of our archive. A fetch checks that of the origin's archive, and none for git. */
 export async function findModuleImportProblem(
   id: ModuleVersionId,
-  { moduleStore, sharedModules }: ModuleTransferParts,
+  parts: ModuleTransferParts,
 ): Promise<string | undefined> {
-  const { state } = (await moduleStore.read(id)) ?? (await sharedModules?.find(id)) ?? {}
+  const state = await findState(id, parts)
   if (state === undefined || !isDecompressionBomb(state.unpackedBytes, state.size)) return undefined
   return `it unpacks to more than ${MAX_COMPRESSION_RATIO} times its size. Use a version without its large, repetitive files, or call it with a git source and export that repository`
+}
+
+/** Implements `ProviderOrModuleOperations.followsBranch`. */
+export async function isModuleOnBranch(id: ModuleVersionId, parts: ModuleTransferParts): Promise<boolean> {
+  const state = await findState(id, parts)
+  return state !== undefined && isBranch(state)
+}
+
+async function findState(id: ModuleVersionId, { moduleStore, sharedModules }: ModuleTransferParts) {
+  return ((await moduleStore.read(id)) ?? (await sharedModules?.find(id)))?.state
+}
+
+function isBranch({ revision }: CachedModuleSnapshot): boolean {
+  return revision.kind === 'commit' && revision.moving
 }
 
 /** Implements `ProviderOrModuleOperations.export`. Earlier states of a branch are left out. */
@@ -88,18 +106,36 @@ async function importModule(
   const cached = await moduleStore.find(id)
   const isStored =
     cached && (await (isInPlace ? blobs.stat(cached.state.digest) : isBlobIntact(blobs, cached.state.digest)))
-  if (isStored && (cached.state.tarDigest === exported.tarDigest || isOutdated(exported, cached))) return 'held'
+  if (isStored && isOutdated(exported, cached)) return 'held'
+  const fetchedAt = exported.fetchedAt ?? exported.cachedAt
+  if (isStored && cached.state.tarDigest === exported.tarDigest) {
+    await advanceBranchDate(id, cached, fetchedAt, parts)
+    return 'held'
+  }
   const before = cached ?? (await moduleStore.findIncludingRemoved(id))
   const checkChange: ModuleContentCheck = (offered) => before && assertModuleUnchanged(id, before.state, offered)
   await using packed = isInPlace
     ? moduleRecorder.adopt(id, { ...exported, size }, checkChange)
     : await repack(id, exported, { bytes, signal, checkChange }, parts)
-  const state = { ...packed.state, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
+  const state = { ...packed.state, fetchedAt }
   const change = { spelling, tieOrder, before, earlier: listCachedModuleSnapshots(before) }
   const recorded = await moduleRecorder.record(id, { ...packed, state }, change)
   // Another replica may have been first.
   assertModuleUnchanged(id, recorded.state, state)
   return 'done'
+}
+
+/** A branch can return to the same files. An export from in between must not replace them if it arrives late. */
+async function advanceBranchDate(
+  id: ModuleVersionId,
+  cached: ModuleRecord,
+  fetchedAt: string,
+  { moduleRecorder }: ModuleTransferParts,
+): Promise<void> {
+  const { state } = cached
+  if (!isBranch(state) || state.fetchedAt === undefined || state.fetchedAt >= fetchedAt) return
+  await using adopted = moduleRecorder.adopt(id, state, acceptAnyModuleContent)
+  await moduleRecorder.record(id, { ...adopted, state: { ...state, fetchedAt } }, { ...cached, before: cached })
 }
 
 /** Implements `ProviderOrModuleOperations.copyFromSeed`. */
@@ -142,7 +178,6 @@ function isOutdated(
   { revision, cachedAt, fetchedAt = cachedAt }: CachedModuleSnapshot,
   { state, earlier }: ModuleRecord,
 ): boolean {
-  const isBranch = state.revision.kind === 'commit' && state.revision.moving
-  if (isBranch && state.fetchedAt !== undefined) return fetchedAt < state.fetchedAt
+  if (isBranch(state) && state.fetchedAt !== undefined) return fetchedAt < state.fetchedAt
   return earlier.some((each) => isDeepStrictEqual(each.revision, revision))
 }
