@@ -121,8 +121,13 @@ function createImporters(
     beforeVersion,
     repositories: git && {
       async import(address, bundle) {
-        mirror.usage.touch(toLastImportTimeKey(formatRepositoryAddress(address)), 0)
-        await impactReporter.beforeRefs(formatRepositoryAddress(address))
+        const name = formatRepositoryAddress(address)
+        mirror.usage.touch(toLastImportTimeKey(name), 0)
+        if (await git.operations.repeatImport(address, bundle)) {
+          await impactReporter.addUnchanged(name)
+          return { outcome: 'held' }
+        }
+        await impactReporter.beforeRefs(name)
         return await git.operations.import(address, bundle, audit)
       },
     },

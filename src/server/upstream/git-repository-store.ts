@@ -93,6 +93,10 @@ export interface TemporaryGitBundle extends GitBundleInfo, GitBundleRefs, AsyncD
 
 /** A bundle from elsewhere. Its digest is not checked yet. */
 export interface IncomingGitBundle extends GitBundleInfo {
+  /** As in `GitBundleRefs`. Exports of 1.0 do not record it. */
+  readonly refsDigest?: string | undefined
+  /** True if it stays in a seed file, where bytes that are not needed are not checked. */
+  readonly isInPlace?: boolean | undefined
   /** Passes its bytes to `save`. */
   receive(save: (bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>) => Promise<void>): Promise<void>
 }
@@ -178,6 +182,13 @@ export interface GitRepositoryStore {
     bundle: IncomingGitBundle,
     options: RepositoryUpdateOptions,
   ): Promise<RepositoryUpdateResult>
+
+  /**
+   * Does what `import` would, without running git, if the copy is intact and has exactly what the last import of the
+   * same refs left. Only its date changes. Otherwise returns false, and does not read the bundle.
+   * @throws MirrorError `CHECKSUM_MISMATCH`, or the reason of the signal
+   */
+  repeatImport(address: RepositoryAddress, bundle: IncomingGitBundle, signal: AbortSignal): Promise<boolean>
 
   /**
    * Bundles a copy, with branches and moving tags at their `pinned` commits. Undefined if it has no commits. The caller

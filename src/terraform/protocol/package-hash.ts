@@ -31,7 +31,7 @@ export function parseSha256OrThrow(text: string): Sha256 {
   })
 }
 
-export async function computeStreamSha256(bytes: AsyncIterable<Uint8Array>): Promise<Sha256> {
+export async function computeStreamSha256(bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<Sha256> {
   const hash = createHash('sha256')
   for await (const chunk of bytes) hash.update(chunk)
   return parseSha256OrThrow(hash.digest('hex'))

@@ -143,6 +143,17 @@ export class RepositoryUpdater {
     return await this.#update(address, () => this.#parts.source.import(address, bundle, this.#createTimeoutSignal()))
   }
 
+  /** See `GitRepositoryStore.repeatImport`. Always false in a fleet, where an import must reach the bucket too. */
+  async repeatImport(address: RepositoryAddress, bundle: IncomingGitBundle): Promise<boolean> {
+    const { gitStore, space, source, isAllowed } = this.#parts
+    if (!isAllowed(address) || source.publish !== undefined) return false
+    return await this.#runExclusive(address, async () => {
+      const isRepeated = await gitStore.repeatImport(address, bundle, this.#createTimeoutSignal())
+      if (isRepeated) await space.measure(address)
+      return isRepeated
+    })
+  }
+
   /** See `RepositorySyncStrategy.purge`. */
   async purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number> {
     return await this.#runExclusive(address, () => {

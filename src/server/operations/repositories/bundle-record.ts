@@ -45,8 +45,8 @@ export function createGitBundleImportReader(
 ): ImportRecordReader {
   return (entry) => {
     if (entry.key[0] !== BUNDLES) return undefined
-    const { address: name, digest, head, seenAt, refDates } = parseExportRecord(entry, BundleRecord)
-    const importArchive: ItemToImport['importArchive'] = async ({ size, bytes }) => {
+    const { address: name, digest, head, seenAt, refDates, refsDigest } = parseExportRecord(entry, BundleRecord)
+    const importArchive: ItemToImport['importArchive'] = async ({ size, bytes, isInPlace }) => {
       const address = parseRepositoryFromGitSource(name)
       if (repositories === undefined) throw repositoryNotServedError(address)
       return await repositories.import(address, {
@@ -54,7 +54,9 @@ export function createGitBundleImportReader(
         head,
         seenAt,
         refDates,
+        refsDigest,
         size,
+        isInPlace,
         receive: (save) => save(bytes),
       })
     }

@@ -9,6 +9,7 @@ import {
 } from '../../../terraform/protocol/repository-address.ts'
 import { openCommitConfigFiles, resolveRefToCommit } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
+import type { IncomingGitBundle } from '../../upstream/git-repository-store.ts'
 import type { AuditEffects } from '../audit/audited-change.ts'
 import type { BackgroundJobItemOutcome } from '../jobs/job.ts'
 import { readCachedRefs, readIfRepositoryCached } from './cached-refs.ts'
@@ -54,6 +55,9 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     verify: verifyRepository.bind(undefined, parts),
     export: exportRepository.bind(undefined, parts),
     import: withResolvedAddress(importRepository),
+    repeatImport: withResolvedAddress(({ updates }, address, bundle: IncomingGitBundle) =>
+      updates.repeatImport(address, bundle),
+    ),
     warm: withResolvedAddress(warmRepository),
     findOutage: withResolvedAddress(findOutage, { isLookup: true }),
     findExportedRefs: findPinnedRefsToExport.bind(undefined, parts),

@@ -96,6 +96,14 @@ export class ImportImpactReporter {
     if (review.before === undefined) await this.#begin(review, [...(await this.#readRefs(review).catch(() => []))])
   }
 
+  /**
+   * Repeats the open gaps of a repository that is imported without a change.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async addUnchanged(name: string): Promise<void> {
+    await this.#open(name)
+  }
+
   /** @throws MirrorError `REQUEST_INVALID` */
   addOmitted(item: OmittedItem): void {
     if (this.#omitted.push(item) > MAX_PREVIOUS_ITEMS) throw invalidExportError('it lists too many omitted items')

@@ -27,6 +27,7 @@ import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream
 import { BareRepositoryCleaner } from './bare-repository-cleaner.ts'
 import { cloneBareRepository, type GitRemoteWithRefs, updateBareRepository } from './bare-repository-update.ts'
 import {
+  assertGitBundleIntact,
   createGitBundle,
   mergeBundleAndLocalRefs,
   planGitBundle,
@@ -34,6 +35,7 @@ import {
   unpackGitBundle,
 } from './bundles.ts'
 import { openCommitTree } from './commit-tree.ts'
+import { matchesLastImport, recordLastImport } from './last-import.ts'
 import {
   createLocalGitRunner,
   findExistingGitObjects,
@@ -44,6 +46,7 @@ import {
 } from './local-git.ts'
 import { fetchOffBranchCommits, type OffBranchFetchOptions } from './off-branch-commits.ts'
 import { guessGitSourceForRepository, listOriginRefs, rethrow404AsModuleNotFound } from './origin-refs.ts'
+import { areGitPacksIntact } from './pack-check.ts'
 import {
   mapRefsToObjectIds,
   parseBranchesAndTags,
@@ -201,10 +204,27 @@ export class BareRepositoryStore implements GitRepositoryStore {
           ? merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined)
           : !isOlder
       if (merged === undefined || hasBundledRefs) await writeRefsFetchTime(copy, bundle.seenAt)
-      if (remote.fetchedById.size === 0) return updated
       const wanted = { wanted: [...remote.fetchedById.values()], listed: remote.fetchedById, allowsUnlisted: false }
-      return await this.#addOffBranchCommits(updated, remote, copy, wanted)
+      const result =
+        wanted.wanted.length === 0 ? updated : await this.#addOffBranchCommits(updated, remote, copy, wanted)
+      // The same refs with a later date would move what this import has left, and a moved release tag must fail again.
+      const keptOwnRefs =
+        merged !== undefined && (isOlder || merged.ahead.length > 0 || merged.refs.head !== bundle.head)
+      const isRepeatable = !keptOwnRefs && updated.moved.every(({ offered }) => offered === undefined)
+      if (isRepeatable && bundle.refsDigest !== undefined) await recordLastImport(copy, bundle.refsDigest)
+      return result
     }).finally(() => this.#responses.invalidate(this.#getDirectory(address)))
+  }
+
+  async repeatImport(address: RepositoryAddress, bundle: IncomingGitBundle, signal: AbortSignal): Promise<boolean> {
+    const { refsDigest, seenAt, isInPlace } = bundle
+    const copy = this.#getDirectory(address)
+    if (refsDigest === undefined || !(await matchesLastImport(copy, refsDigest))) return false
+    if (!(await areGitPacksIntact(copy, { signal }))) return false
+    if (!isInPlace) await bundle.receive((bytes) => assertGitBundleIntact(bundle, bytes))
+    const isOlder = await isBundleOlderThanRepository(seenAt, copy)
+    if (seenAt !== undefined && !isOlder) await writeRefsFetchTime(copy, seenAt)
+    return true
   }
 
   async export(

@@ -113,14 +113,10 @@ async function initRepository(git: GitCommandRunner, sampleId: string | undefine
  * @throws GitFailed, MirrorError `CHECKSUM_MISMATCH`, or the errors of reading the bundle
  */
 export async function unpackGitBundle(git: GitCommandRunner, bundle: IncomingGitBundle): Promise<UnpackedBundle> {
-  const { digest: expected, head } = bundle
+  const { head } = bundle
   const file = join(git.directory, FILE)
   await bundle.receive((bytes) => writeFile(file, bytes))
-  const actual = await computeStreamSha256(createReadStream(file))
-  if (actual !== expected) {
-    const message = `its git bundle is damaged: the SHA-256 is ${actual} instead of ${expected}`
-    throw new MirrorError('CHECKSUM_MISMATCH', message, { filename: FILE, expected, actual })
-  }
+  await assertGitBundleIntact(bundle, createReadStream(file))
   const heads = await git.run(['bundle', 'list-heads', file])
   const cwd = await initRepository(git, heads.split(' ', 1)[0])
   await git.run(['bundle', 'unbundle', file], { cwd })
@@ -135,6 +131,17 @@ export async function unpackGitBundle(git: GitCommandRunner, bundle: IncomingGit
     lost: new Set(),
     fetchedById: parseRefsOfCommitsFetchedById(heads),
   }
+}
+
+/** @throws MirrorError `CHECKSUM_MISMATCH`, or the errors of `bytes` */
+export async function assertGitBundleIntact(
+  { digest: expected }: GitBundleInfo,
+  bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>,
+): Promise<void> {
+  const actual = await computeStreamSha256(bytes)
+  if (actual === expected) return
+  const message = `its git bundle is damaged: the SHA-256 is ${actual} instead of ${expected}`
+  throw new MirrorError('CHECKSUM_MISMATCH', message, { filename: FILE, expected, actual })
 }
 
 /**
