@@ -1,6 +1,9 @@
 import { z } from 'zod'
 import { PreviousExportItem } from './incremental-export.ts'
 
+/** `refs` has the commits of a repository by their full names. */
+const OmittedRecordItem = PreviousExportItem.extend({ refs: z.record(z.string(), z.string()).optional() })
+
 /** The keys that identify an item, in the records of releases, packages, modules and bundles. */
 const ExportRecord = z
   .object({
@@ -8,14 +11,17 @@ const ExportRecord = z
     platform: z.string(),
     digest: z.string(),
     refsDigest: z.string(),
-    platforms: z.record(z.string(), z.object({ authentication: z.object({ rule: z.string() }) })),
+    releaseCommits: z.record(z.string(), z.string()),
+    platforms: z.record(z.string(), z.object({ digest: z.string(), authentication: z.object({ rule: z.string() }) })),
+    files: z.array(z.object({ filename: z.string(), digest: z.string() })),
     state: z.object({
       digest: z.string(),
       tarDigest: z.string(),
+      revision: z.object({ moving: z.boolean().optional() }),
       cachedAt: z.string(),
       fetchedAt: z.string().optional(),
     }),
-    omitted: z.array(PreviousExportItem),
+    omitted: z.array(OmittedRecordItem),
   })
   .partial()
   .extend({ address: z.string() })
@@ -26,7 +32,12 @@ export interface ExportedItemRecord {
   /** Undefined for a repository in an export of 1.0, which does not record its refs. */
   readonly item: PreviousExportItem | undefined
   /** Only the first items of an export from `--after` have such lists. */
-  readonly omitted: readonly PreviousExportItem[] | undefined
+  readonly omitted: ExportRecord['omitted']
+  readonly address: string
+  /** For a provider package: the record of its release. */
+  readonly release: Pick<ExportRecord, 'platforms' | 'files'> | undefined
+  /** For a repository: the commits of its release tags. Missing if there are too many, and in exports up to 1.1. */
+  readonly releaseCommits: ExportRecord['releaseCommits']
 }
 
 /**
@@ -37,12 +48,26 @@ export async function* readExportRecords(
   documents: AsyncIterable<unknown>,
   invalid: () => Error,
 ): AsyncGenerator<ExportedItemRecord> {
-  let release: ExportRecord['platforms']
+  const read = createExportRecordReader(invalid)
   for await (const document of documents) {
+    const record = read(document)
+    if (record !== undefined) yield record
+  }
+}
+
+/** Like `readExportRecords`, for one record at a time. The result is undefined for the record of a release. */
+export function createExportRecordReader(invalid: () => Error): (document: unknown) => ExportedItemRecord | undefined {
+  let lastRelease: ExportRecord | undefined
+  return (document) => {
     const record = ExportRecord.safeParse(document).data
     if (record === undefined) throw invalid()
-    if (record.platforms !== undefined) release = record.platforms
-    else yield { item: toItem(record, release), omitted: record.omitted }
+    if (record.platforms !== undefined) {
+      lastRelease = record
+      return undefined
+    }
+    const { address, platform, omitted, releaseCommits } = record
+    const release = platform === undefined ? undefined : lastRelease
+    return { item: toItem(record, release?.platforms), omitted, address, release, releaseCommits }
   }
 }
 
@@ -53,7 +78,13 @@ function toItem(record: ExportRecord, release: ExportRecord['platforms']): Previ
   if (refsDigest !== undefined) return { name, digest: refsDigest }
   if (state !== undefined) {
     const seenAt = Date.parse(state.fetchedAt ?? state.cachedAt)
-    return { name, digest: state.digest, tarDigest: state.tarDigest, seenAt }
+    return {
+      name,
+      digest: state.digest,
+      tarDigest: state.tarDigest,
+      seenAt,
+      followsBranch: state.revision.moving ?? false,
+    }
   }
   if (platform === undefined || digest === undefined) return undefined
   const isSigned = release?.[platform]?.authentication.rule === 'signed-checksums'

@@ -12,6 +12,8 @@ export const PreviousExportItem = z.object({
   isUnsigned: z.boolean().optional(),
   /** For a module: identifies its files at the importing mirror, which packs them again. */
   tarDigest: z.string().max(64).optional(),
+  /** For a module: its files change with a git branch. Release 1.1 does not list this for omitted items. */
+  followsBranch: z.boolean().optional(),
   /** For a module or repository: when its origin was seen in this state, in milliseconds since 1970. */
   seenAt: z.number().optional(),
 })

@@ -2,7 +2,6 @@ import { createHash } from 'node:crypto'
 import { unescape as unescapeText } from 'node:querystring'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import type { PreviousExportItem } from '../../admin-api/incremental-export.ts'
 import { MirrorStatistics } from '../../admin-api/inventory.ts'
 import { formatExportSigner } from '../../admin-api/transfer.ts'
 import { requireCompleteTar } from '../../base/files/tar.ts'
@@ -23,7 +22,7 @@ import {
   warnOfLeftoverExportSignatures,
 } from '../transfer/export-signing.ts'
 import { type ExportOutputWriter, openOutputFileOrStdout } from '../transfer/output.ts'
-import { readPreviousExport } from '../transfer/previous-export.ts'
+import { type PreviousExport, readPreviousExport, warnOfChangedReleases } from '../transfer/previous-export.ts'
 
 /** If the tar goes to one of these, the summary must not go to standard output. */
 const STANDARD_OUTPUT = ['-', '/dev/stdout', '/dev/fd/1']
@@ -32,7 +31,9 @@ const COMPRESSED_NAME = /\.(?:t?gz|t?zst|zstd|t?xz|bz2|lz4|zip)$/i
 const NOTES = `
 A name with a host is a prefix, so registry.terraform.io/hashicorp/aws also selects awscc.
 If no item matches all filters, the command writes nothing and exits with 1.
---layout mirror leaves out modules, git repositories and programs. That is only a warning, even with --strict.`
+--layout mirror leaves out modules, git repositories and programs. That is only a warning, even with --strict.
+With --pins, --after never omits what the set uses by a branch or a moving tag.
+--after warns if a release differs from the one in the earlier export. --strict then fails, and leaves a piped tar incomplete.`
 
 const EXAMPLES = [
   'terramirror export mirror.tar                                          everything cached or published',
@@ -58,7 +59,7 @@ interface Options extends AdminCommandOptions, ExportSigningOptions {
 
 interface ExportRequest {
   readonly query: AdminQueryParams
-  readonly after: readonly PreviousExportItem[] | undefined
+  readonly after: PreviousExport | undefined
 }
 
 /** `terramirror export`: writes what is cached to one file for another mirror. */
@@ -108,7 +109,7 @@ async function exportTo(command: Command, file: string, options: Options & { arg
   if (!isPiped && !layout) await warnOfLeftoverExportSignatures(file, signing?.file)
   const signed = signing && { signature: signing.file, signer: signing.signer }
   const result = { file, items, ...(after && { omitted }), bytes, ...(layout ? {} : { sha256 }), ...signed }
-  if (json) return await printJson({ ...result, ...(warnings && { warnings: warnings.split('\n') }) })
+  if (json) return await printJson({ ...result, ...(warnings.length > 0 && { warnings }) })
   const summary = layout
     ? `exported ${pluralize(items, 'archive')} to ${file}, ${prettyBytes(bytes)}`
     : `exported ${pluralize(items, 'item')}${after ? ` (${omitted} omitted)` : ''}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
@@ -140,7 +141,7 @@ function receive(
     quiet,
     strict,
   }: ExportRequest & { write: ExportOutputWriter; quiet: boolean; strict: boolean },
-): Promise<{ items: number; omitted: number; bytes: number; sha256: string; warnings: string }> {
+): Promise<{ items: number; omitted: number; bytes: number; sha256: string; warnings: string[] }> {
   // A response that is not read to its end would keep the process waiting for it.
   const cancel = new AbortController()
   const hash = createHash('sha256')
@@ -152,12 +153,15 @@ function receive(
       const [items = 0, omitted = 0, total = 0] = ['items', 'omitted', 'bytes'].map((name) =>
         Number(headers[`terramirror-${name}`]),
       )
-      const warnings = unescapeText(String(headers['terramirror-warning'] ?? '')).trimEnd()
-      if (warnings !== '') printNotice(warnings)
+      const notice = unescapeText(String(headers['terramirror-warning'] ?? '')).trimEnd()
+      if (notice !== '') printNotice(notice)
+      const warnings = notice === '' ? [] : notice.split('\n')
       if (items === 0) throw noMatchError(query)
       if (strict) assertNoGaps(headers['terramirror-gaps'], client)
+      const invalid = (cause?: unknown) => incompleteResponseError(client.name, cause)
       // The response has no length, and a reverse proxy may end it normally although the mirror has stopped.
-      const tar = requireCompleteTar(body, (cause) => incompleteResponseError(client.name, cause))
+      const complete = requireCompleteTar(body, invalid)
+      const tar = after ? warnOfChangedReleases(complete, after, { strict, warnings, invalid }) : complete
       const measured = async function* () {
         for await (const chunk of trackProgress(tar, total)) {
           hash.update(chunk)
@@ -182,7 +186,7 @@ async function download(
 ) {
   try {
     const request = after
-      ? ({ method: 'POST', path: ['export', 'incremental'], body: { after } } as const)
+      ? ({ method: 'POST', path: ['export', 'incremental'], body: { after: after.items } } as const)
       : { path: ['export'] }
     return await client.download({ ...request, query: { scope, ...query } }, signal)
   } catch (error) {

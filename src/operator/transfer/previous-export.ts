@@ -1,53 +1,79 @@
 import { createReadStream } from 'node:fs'
 import { realpath } from 'node:fs/promises'
-import { json } from 'node:stream/consumers'
-import { readExportRecords } from '../../admin-api/export-records.ts'
 import { MAX_PREVIOUS_ITEMS, type PreviousExportItem } from '../../admin-api/incremental-export.ts'
 import { getErrorMessage } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress, startsWithGzipOrZstd } from '../../base/files/decompress.ts'
-import { readTarEntries } from '../../base/files/tar.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import { type ExportVisitor, type ScannedExportItem, scanExport } from './export-scanner.ts'
+import { ExportedReleases } from './exported-releases.ts'
 
-/** The limit of an import. */
-const MAX_RECORD_BYTES = 4_000_000
+const MAX_NAMED = 5
+const NEW_CHAIN =
+  'start a new chain: export without --after, and let that file replace all files of a seed. A mirror that keeps its data must first purge the changed items with --forget'
+
+export interface PreviousExport {
+  readonly file: string
+  /** What it contains or lists as omitted. */
+  readonly items: readonly PreviousExportItem[]
+  readonly releases: ExportedReleases
+}
 
 /**
- * The items that the export `file` contains or lists as omitted. `output` is the export that follows it.
+ * `output` is the export that follows `file`.
  * @throws CommandError
  */
-export async function readPreviousExport(file: string, output: string): Promise<PreviousExportItem[]> {
+export async function readPreviousExport(file: string, output: string): Promise<PreviousExport> {
   const [previous, next] = await Promise.all([file, output].map((path) => realpath(path).catch(() => undefined)))
   if (previous !== undefined && previous === next)
     throw cliUsageError(`${output} would replace the export that has its omitted items; give the new file another name`)
   const items: PreviousExportItem[] = []
+  const releases = new ExportedReleases()
+  const onItem = (scanned: ScannedExportItem): void => {
+    const { item, omitted = [] } = scanned
+    releases.add(scanned)
+    // The refs would make the request too large.
+    for (const { refs: _, ...each } of omitted) items.push(each)
+    if (item !== undefined) items.push(item)
+  }
   try {
-    for await (const item of listItems(file)) if (items.length < MAX_PREVIOUS_ITEMS) items.push(item)
+    using reader = new ByteReader(createReadStream(file))
+    const tar = (await startsWithGzipOrZstd(reader)) ? decompress(reader) : reader.read()
+    for await (const _ of scanExport(tar, { onItem, invalid }));
   } catch (cause) {
     const advice = 'name a complete export, which may be compressed with gzip or zstd, or leave out --after'
     throw new CommandError(`cannot read the previous export ${file}: ${getErrorMessage(cause)}; ${advice}`, { cause })
   }
-  return items
+  return { file, items: items.slice(0, MAX_PREVIOUS_ITEMS), releases }
 }
 
-async function* listItems(file: string): AsyncGenerator<PreviousExportItem> {
-  for await (const { item, omitted = [] } of readExportRecords(readDocuments(file), invalid)) {
-    yield* omitted
-    if (item !== undefined) yield item
+/**
+ * Passes an export through, and warns of each release that differs from the one in `previous`. The command compares
+ * them, because all release tags may not fit into a request.
+ * @throws CommandError with `strict`, before the export is complete; `invalid()`; the errors of `tar`
+ */
+export function warnOfChangedReleases(
+  tar: AsyncIterable<Uint8Array>,
+  previous: PreviousExport,
+  { strict, warnings, invalid }: { strict: boolean; warnings: string[] } & Pick<ExportVisitor, 'invalid'>,
+): AsyncIterable<Uint8Array> {
+  const releases = new ExportedReleases()
+  const beforeEnd = (): void => {
+    const lines = releases.findChanges(previous.releases).map((change) => describeChange(change, previous.file))
+    if (lines.length === 0) return
+    if (!strict) lines.push(`no new sidecar starts with both files in its seed, so ${NEW_CHAIN}`)
+    printNotice(lines.join('\n'))
+    for (const line of lines) warnings.push(line)
+    if (strict) throw new CommandError(`the export was canceled, because a release has changed; ${NEW_CHAIN}`)
   }
+  return scanExport(tar, { onItem: (item) => releases.add(item), beforeEnd, invalid })
 }
 
-async function* readDocuments(file: string): AsyncGenerator<unknown> {
-  using reader = new ByteReader(createReadStream(file))
-  const tar = (await startsWithGzipOrZstd(reader)) ? decompress(reader) : reader.read()
-  let last: string | undefined
-  for await (const { name, isFile, size, content } of readTarEntries(tar, invalid)) {
-    last = name
-    if (!isFile || !name.startsWith('records/')) continue
-    if (size > MAX_RECORD_BYTES) throw invalid()
-    yield await json(content).catch((cause: unknown) => Promise.reject(invalid(cause)))
-  }
-  if (last !== 'format') throw invalid()
+function describeChange({ name, parts }: { name: string; parts: readonly string[] }, file: string): string {
+  const more = parts.length > MAX_NAMED ? ` and ${parts.length - MAX_NAMED} more` : ''
+  const what = `${name} ${parts.slice(0, MAX_NAMED).join(', ')}${more}`.trimEnd()
+  return `${what} changed since ${file}, so a mirror that has imported that file will reject it`
 }
 
 function invalid(cause?: unknown): Error {

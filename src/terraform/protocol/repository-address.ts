@@ -111,6 +111,11 @@ export function isReleaseTag(tag: string): boolean {
   return /\d+[._-]\d+[._-]\d+/.test(tag)
 }
 
+/** `ref` is a full name. A branch can be named like a release too. */
+export function isReleaseTagRef(ref: string): boolean {
+  return ref.startsWith('refs/tags/') && isReleaseTag(ref)
+}
+
 /** True if an operator means a repository. Without `git::`, `github.com/acme/net` is the address of a provider. */
 export function hasGitSourcePrefix(text: string): boolean {
   return text.startsWith('git::')

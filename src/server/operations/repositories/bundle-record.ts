@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
+import { isReleaseTagRef, parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { storedSha256Schema } from '../../cache/stored-record.ts'
 import type { NamedRepositoryCopy } from '../../mirror/repositories/repository-space.ts'
 import { repositoryNotServedError } from '../../mirror/view.ts'
@@ -14,6 +14,9 @@ import type { RepositoryOperations } from './repository-operations.ts'
 
 /** Where the records of git bundles are. A data directory has none: it keeps repositories as directories. */
 const BUNDLES = 'git-bundles'
+
+/** Every release rejects a record of more than 4 MB, and a list of omitted items takes up to 3 MB. */
+const MAX_RELEASE_COMMITS_BYTES = 800_000
 
 const BundleRecord = z.object({
   format: z.literal(1),
@@ -31,12 +34,19 @@ const BundleRecord = z.object({
 /** The record of a repository's bundle in an export. */
 export function createGitBundleExportRecord(
   { name, address }: NamedRepositoryCopy,
-  { digest, head, seenAt, refDates, refsDigest }: TemporaryGitBundle,
+  { digest, head, seenAt, refDates, refsDigest, refs }: TemporaryGitBundle,
 ): ItemToExport {
   const record = { format: 1, address: name, digest, head, seenAt, refDates, refsDigest } satisfies z.input<
     typeof BundleRecord
   >
-  return { key: [BUNDLES, address.host, ...address.path.split('/')], record, digest }
+  const key: ItemToExport['key'] = [BUNDLES, address.host, ...address.path.split('/')]
+  return { key, record: { ...record, releaseCommits: listReleaseCommits(refs) }, digest }
+}
+
+/** For `export --after`. A bundle's header has only the object of an annotated tag, but an import compares commits. */
+function listReleaseCommits(refs: TemporaryGitBundle['refs']): Record<string, string> | undefined {
+  const commits = Object.fromEntries(Object.entries(refs).filter(([ref]) => isReleaseTagRef(ref)))
+  return Buffer.byteLength(JSON.stringify({ commits }, null, 2)) > MAX_RELEASE_COMMITS_BYTES ? undefined : commits
 }
 
 /** Without `repositories`, every bundle is reported as not served. */

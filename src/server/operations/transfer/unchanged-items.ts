@@ -1,7 +1,7 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { dispatchByItemKind, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import { isReleaseTag } from '../../../terraform/protocol/repository-address.ts'
+import { isReleaseTagRef } from '../../../terraform/protocol/repository-address.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { RepositoryToExport } from '../repositories/repository-transfer.ts'
 import type { ExportContentParts } from './export-content.ts'
@@ -64,7 +64,7 @@ async function mayFollowBranch(id: ItemVersion, { kinds }: Parts, limit: AbortSi
 /** A set records no refs for a repository that was pinned by name, so its roots may use any. */
 function mayBeUsedByMovingRef({ pinned }: RepositoryToExport): boolean {
   if (pinned === undefined) return true
-  return pinned.own.some(({ ref, commit }) => ref !== commit && !(ref.startsWith('refs/tags/') && isReleaseTag(ref)))
+  return pinned.own.some(({ ref, commit }) => ref !== commit && !isReleaseTagRef(ref))
 }
 
 async function isSigned(id: ItemVersion, { kinds }: Parts): Promise<boolean> {
