@@ -16,8 +16,8 @@ import type { BlobStat, OpenBlobHandle } from '../store/blob-store.ts'
 import { EvictionSafeBlobStore } from '../store/eviction-safe-blob-store.ts'
 import type { SeedArchives } from '../store/seed-archives.ts'
 import type { BlobRecheckResult, VerifyingBlobStore } from '../store/verifying-blob-store.ts'
-import { type ExportIndex, type ExportRange, indexExport, readExportRange } from './export-index.ts'
-import { listSeedFiles, type SeedFile, statSeedFile } from './files.ts'
+import { type ExportIndex, indexExport } from './export-index.ts'
+import { type FileRange, listSeedFiles, type SeedFile, SeedFileReader, statSeedFile } from './files.ts'
 
 const MAX_COPIES = 4
 
@@ -48,6 +48,13 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
   constructor(parts: SeedBlobStoreParts) {
     super(parts.checked, parts.holds)
     this.#parts = parts
+  }
+
+  /** Makes the archives of a file available, so that `scan` need not index it again. */
+  add(file: SeedFile, { sha256, archives }: ExportIndex): Promise<void> {
+    return this.#scanLimit.run(async () => {
+      this.#files = [...this.#files.filter(({ path }) => path !== file.path), { ...file, sha256, archives }]
+    })
   }
 
   /**
@@ -139,7 +146,7 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
     })
   }
 
-  #locate(digest: string): (ExportRange & { readonly file: SeedFile })[] {
+  #locate(digest: string): (FileRange & { readonly file: SeedFile })[] {
     return this.#files.flatMap((file) => {
       const range = file.archives.get(digest)
       return range === undefined ? [] : { ...range, file }
@@ -149,7 +156,7 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
   /** Tries each file that has the archive. `bytes` throws instead of ending if the archive is damaged. */
   async #withArchive(
     digest: string,
-    use: (item: CachedItem, found: ExportRange & { file: SeedFile }, bytes: AsyncIterable<Buffer>) => Promise<void>,
+    use: (item: CachedItem, found: FileRange & { file: SeedFile }, bytes: AsyncIterable<Buffer>) => Promise<void>,
   ): Promise<void> {
     const { path, inventory, shutdown } = this.#parts
     await inventory.whenComplete(shutdown)
@@ -159,7 +166,8 @@ export class SeedBlobStore extends EvictionSafeBlobStore implements SeedArchives
     let failure: unknown
     for (const found of this.#locate(digest).filter(({ size }) => size === item.size)) {
       try {
-        return await use(item, found, verified(readExportRange(found.file, found, shutdown), digest, item.name))
+        await using reader = new SeedFileReader(found.file, shutdown)
+        return await use(item, found, verified(reader.read(found), digest, item.name))
       } catch (error) {
         shutdown.throwIfAborted()
         if (!isMirrorError(error)) throw error

@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto'
-import { buffer } from 'node:stream/consumers'
 import {
   padToTarBlocks,
   parseTarHeader,
@@ -9,8 +8,8 @@ import {
   type TarHeader,
 } from '../../base/files/tar.ts'
 import { damagedExportError, readExportEntries } from '../store/disk/export-archive.ts'
-import { type ExportEntry, invalidExportError, unsupportedImportFileError } from '../store/export-entry.ts'
-import { readSeedFile, type SeedFile } from './files.ts'
+import { type ExportEntry, unsupportedImportFileError } from '../store/export-entry.ts'
+import { type FileRange, type SeedFile, SeedFileReader } from './files.ts'
 
 /** GNU tar pads the two closing blocks to a multiple of 20. */
 const MAX_PADDING_BYTES = 22 * TAR_BLOCK_BYTES
@@ -22,18 +21,19 @@ export interface ExportIndex {
   /** Of the headers and records, which name the digest of each blob. */
   readonly sha256: string
   /** Where the archive of each item is, by digest. */
-  readonly archives: ReadonlyMap<string, ExportRange>
+  readonly archives: ReadonlyMap<string, FileRange>
   entries(): AsyncIterable<ExportEntry>
   /** The whole file, with the headers and records of `entries` even if the file has changed since. */
   read(): AsyncIterable<Buffer>
 }
 
-export interface ExportRange {
-  readonly start: number
-  readonly size: number
+export interface IndexedSeedFile {
+  readonly file: SeedFile
+  /** Undefined if the file can only be read from start to end. */
+  readonly index: ExportIndex | undefined
 }
 
-interface Member extends TarHeader, ExportRange {
+interface Member extends TarHeader, FileRange {
   /** Where its header starts in the file. */
   readonly position: number
   /** Its header and, unless it is a blob, its content. */
@@ -45,32 +45,9 @@ interface Member extends TarHeader, ExportRange {
  * @throws MirrorError `REQUEST_INVALID` if it is not a complete export, `CONFIGURATION`; the reason of `signal`
  */
 export async function indexExport(file: SeedFile, signal: AbortSignal): Promise<ExportIndex | undefined> {
-  const read = (start: number, size: number) => readExportRange(file, { start, size }, signal)
-  const members: Member[] = []
-  for (let position = 0, room = MAX_KEPT_BYTES; ; ) {
-    const window = await buffer(read(position, Math.min(TAR_HEADER_WINDOW_BYTES, file.size - position)))
-    if (position === 0 && !startsWithTarHeader(window)) return undefined
-    const header = await parseTarHeader(window, damagedExportError)
-    // Another export may follow a long run of zeros.
-    if (header === undefined && file.size - position > MAX_PADDING_BYTES) return undefined
-    if (header === undefined) break
-    const start = position + header.length
-    const next = start + padToTarBlocks(header.size)
-    if (next > file.size) throw damagedExportError()
-    const keptSize = isBlob(header) ? 0 : header.size
-    room -= header.length + keptSize
-    if (room < 0) throw unsupportedImportFileError('it has too many records for seedInPlace. Split it into several')
-    const kept = Buffer.concat([window.subarray(0, header.length), await buffer(read(start, keptSize))])
-    members.push({ ...header, position, start, kept })
-    position = next
-  }
-  async function* entries(): AsyncGenerator<ExportEntry> {
-    const contentOf = async function* (member: Member) {
-      yield* isBlob(member) ? read(member.start, member.size) : [member.kept.subarray(member.length)]
-    }
-    for await (const entry of readExportEntries(members.map((member) => ({ ...member, content: contentOf(member) }))))
-      yield entry.kind === 'blob' ? { ...entry, isInPlace: true } : entry
-  }
+  const members = await readMembers(file, signal)
+  if (members === undefined) return undefined
+  const entries = () => readEntries(members, new SeedFileReader(file, signal))
   for await (const _ of entries());
   // The blobs after a release are its checksums, signatures and keys.
   const followsItem = (index: number) => /^records\/.*(?<!\/release\.json)$/.test(members[index - 1]?.name ?? '')
@@ -80,25 +57,48 @@ export async function indexExport(file: SeedFile, signal: AbortSignal): Promise<
     archives: new Map(archives.map(({ name, start, size }) => [name.slice(-64), { start, size }])),
     entries,
     async *read() {
+      await using reader = new SeedFileReader(file, signal)
       let end = 0
       for (const { position, kept } of members) {
-        yield* read(end, position - end)
+        yield* reader.read({ start: end, size: position - end })
         yield kept
         end = position + kept.length
       }
-      yield* read(end, file.size - end)
+      yield* reader.read({ start: end, size: file.size - end })
     },
   }
 }
 
-/** @throws MirrorError `REQUEST_INVALID` if the file ends earlier, `CONFIGURATION`; the reason of `signal` */
-export async function* readExportRange(file: SeedFile, { start, size }: ExportRange, signal: AbortSignal) {
-  let missing = size
-  for await (const chunk of size > 0 ? readSeedFile(file, signal, { start, end: start + size - 1 }) : []) {
-    missing -= chunk.length
-    yield chunk
+async function readMembers(file: SeedFile, signal: AbortSignal): Promise<Member[] | undefined> {
+  await using reader = new SeedFileReader(file, signal)
+  const read = async (start: number, size: number) => Buffer.concat(await Array.fromAsync(reader.read({ start, size })))
+  const members: Member[] = []
+  for (let position = 0, room = MAX_KEPT_BYTES; ; ) {
+    const window = await read(position, Math.min(TAR_HEADER_WINDOW_BYTES, file.size - position))
+    if (position === 0 && !startsWithTarHeader(window)) return undefined
+    const header = await parseTarHeader(window, damagedExportError)
+    // Another export may follow a long run of zeros.
+    if (header === undefined) return file.size - position > MAX_PADDING_BYTES ? undefined : members
+    const start = position + header.length
+    const next = start + padToTarBlocks(header.size)
+    if (next > file.size) throw damagedExportError()
+    const keptSize = header.length + (isBlob(header) ? 0 : header.size)
+    room -= keptSize
+    if (room < 0) throw unsupportedImportFileError('it has too many records for seedInPlace. Split it into several')
+    const head = window.subarray(0, keptSize)
+    const kept = Buffer.concat([head, await read(position + head.length, keptSize - head.length)])
+    members.push({ ...header, position, start, kept })
+    position = next
   }
-  if (missing > 0) throw invalidExportError('it was truncated while it was read')
+}
+
+async function* readEntries(members: readonly Member[], opened: SeedFileReader): AsyncGenerator<ExportEntry> {
+  await using reader = opened
+  const contentOf = async function* (member: Member) {
+    yield* isBlob(member) ? reader.read(member) : [member.kept.subarray(member.length)]
+  }
+  for await (const entry of readExportEntries(members.map((member) => ({ ...member, content: contentOf(member) }))))
+    yield entry.kind === 'blob' ? { ...entry, isInPlace: true } : entry
 }
 
 function isBlob({ name }: TarHeader): boolean {

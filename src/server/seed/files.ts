@@ -1,9 +1,10 @@
 import { createReadStream } from 'node:fs'
-import { readdir, stat } from 'node:fs/promises'
+import { type FileHandle, open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
 import { getErrnoCode, getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
 import { unpackExportArchive } from '../store/disk/export-archive.ts'
+import { invalidExportError } from '../store/export-entry.ts'
 
 /** A file with such a name must be importable. Unsupported compression is included, so that it is reported. */
 const EXPORT_NAME = /\.(?:tar(?:\.(?:gz|zstd?|xz|bz2|lz4))?|tgz|tzst)$/i
@@ -78,16 +79,46 @@ export async function statSeedFile(path: string): Promise<SeedFile> {
 }
 
 /** @throws MirrorError `CONFIGURATION`; the reason of `signal` */
-export async function* readSeedFile(
-  { path }: SeedFile,
-  signal?: AbortSignal,
-  range?: { start: number; end: number },
-): AsyncGenerator<Buffer> {
+export async function* readSeedFile({ path }: SeedFile, signal?: AbortSignal): AsyncGenerator<Buffer> {
   try {
-    yield* createReadStream(path, { highWaterMark: READ_BYTES, signal, ...range })
+    yield* createReadStream(path, { highWaterMark: READ_BYTES, signal })
   } catch (error) {
     signal?.throwIfAborted()
     failToRead(error)
+  }
+}
+
+export interface FileRange {
+  readonly start: number
+  readonly size: number
+}
+
+/** Reads parts of a file through one handle, which the first read opens. On a network volume, an open is slow. */
+export class SeedFileReader implements AsyncDisposable {
+  readonly #path: string
+  readonly #signal: AbortSignal
+  #handle: Promise<FileHandle> | undefined
+
+  constructor({ path }: SeedFile, signal: AbortSignal) {
+    this.#path = path
+    this.#signal = signal
+  }
+
+  /** @throws MirrorError `REQUEST_INVALID` if the file ends earlier, `CONFIGURATION`; the reason of the signal */
+  async *read({ start, size }: FileRange): AsyncGenerator<Buffer> {
+    for (let position = start; position < start + size; ) {
+      this.#signal.throwIfAborted()
+      this.#handle ??= open(this.#path)
+      const chunk = Buffer.allocUnsafe(Math.min(READ_BYTES, start + size - position))
+      const { bytesRead } = await this.#handle.then((handle) => handle.read(chunk, { position })).catch(failToRead)
+      if (bytesRead === 0) throw invalidExportError('it was truncated while it was read')
+      position += bytesRead
+      yield chunk.subarray(0, bytesRead)
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await (await this.#handle?.catch(() => undefined))?.close()
   }
 }
 
