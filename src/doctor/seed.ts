@@ -4,7 +4,7 @@ import { getErrorMessage, isMirrorError } from '../base/errors.ts'
 import { parseJson } from '../base/json.ts'
 import { pluralize } from '../base/plural.ts'
 import { describeSkippedSeedItems, skipsSeedItem, suggestOriginAndGitSettings } from '../config/unlisted-sources.ts'
-import { findSeedChainGaps } from '../server/seed/chain.ts'
+import { SeedChain } from '../server/seed/chain.ts'
 import { indexExport } from '../server/seed/export-index.ts'
 import { listSeedFiles, readSeedFile, statSeedFile } from '../server/seed/files.ts'
 import { findImportedSeedFile, SEED_RECORD_KEY, SeedImportRecord } from '../server/seed/record.ts'
@@ -36,7 +36,7 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
   const skipped = new Set([...addresses].filter((address) => skipsSeedItem(config, address)))
   const maySkip = skipped.size > 0 && (!isEmpty || skipped.size < addresses.size)
   const notes = maySkip ? [report.warning(...describeSkippedSeedItems(config, skipped))] : []
-  const gaps = await findSeedChainGaps(paths, signal).catch((error: unknown) => {
+  const gaps = await findChainGaps(paths, signal).catch((error: unknown) => {
     // Any other finding already names the file that cannot be read.
     if (findings.length === 0) notes.push(report.skipped(`could not look for omitted items: ${getErrorMessage(error)}`))
     return []
@@ -72,6 +72,15 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
     ),
     ...notes,
   ]
+}
+
+async function findChainGaps(paths: readonly string[], signal: AbortSignal): Promise<string[]> {
+  const chain = new SeedChain(signal)
+  for (const path of paths) {
+    const file = await statSeedFile(path)
+    await chain.add({ file, index: await indexExport(file, signal).catch(() => undefined) })
+  }
+  return await chain.findGaps()
 }
 
 async function inspect(seed: string, record: SeedImportRecord, { config, now }: DoctorContext, signal: AbortSignal) {

@@ -1,35 +1,75 @@
 import { type ExportedItemRecord, readExportRecords } from '../../admin-api/export-records.ts'
 import { damagedExportError, unpackExportArchive } from '../store/disk/export-archive.ts'
 import type { ExportEntry } from '../store/export-entry.ts'
-import { indexExport } from './export-index.ts'
-import { readSeedFile, type SeedFile, statSeedFile } from './files.ts'
+import type { IndexedSeedFile } from './export-index.ts'
+import { readSeedFile, type SeedFile } from './files.ts'
 
-/**
- * The names of the items that an export from `--after` omits, and that no export has in that state or a later one.
- * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION`; the reason of `signal`
- */
-export async function findSeedChainGaps(paths: readonly string[], signal: AbortSignal): Promise<string[]> {
-  const files = await Promise.all(paths.map(statSeedFile))
-  const read = (file: SeedFile) => unpackExportArchive(readSeedFile(file, signal))
-  const lacking = new Map<string, { digest: string; position: number }>()
-  for (const [position, file] of files.entries()) {
-    for await (const { omitted } of toItems(read(file))) {
-      // Only the first records have such lists.
-      if (omitted === undefined) break
-      for (const { name, digest } of omitted) lacking.set(name, { digest, position })
-    }
-  }
-  for (const [position, file] of files.entries()) {
-    if (lacking.size === 0) break
-    for await (const { item } of toItems((await indexExport(file, signal))?.entries() ?? read(file))) {
-      const wanted = item && lacking.get(item.name)
-      if (wanted && (wanted.digest === item.digest || wanted.position < position)) lacking.delete(item.name)
-    }
-  }
-  return [...lacking.keys()]
+/** `position` is the number of a file in the seed. */
+interface Mention {
+  readonly digest: string
+  readonly position: number
 }
 
-function toItems(entries: AsyncIterable<ExportEntry>): AsyncIterable<ExportedItemRecord> {
+/**
+ * Finds the gaps in a chain of exports: the items that a file omits, and that no file has in that state or a later one.
+ * Methods throw MirrorError `REQUEST_INVALID` or `CONFIGURATION`, or the reason of the signal.
+ */
+export class SeedChain {
+  readonly #signal: AbortSignal
+  /** The last omission of each item. */
+  readonly #omitted = new Map<string, Mention>()
+  readonly #contained = new Map<string, Mention[]>()
+  /** Files without an index. Only their lists of omitted items have been read. */
+  readonly #unread = new Map<number, SeedFile>()
+  #count = 0
+
+  constructor(signal: AbortSignal) {
+    this.#signal = signal
+  }
+
+  /** Add the files in the order of their import. */
+  async add({ file, index }: IndexedSeedFile): Promise<void> {
+    const position = this.#count++
+    if (index === undefined) this.#unread.set(position, file)
+    for await (const { item, omitted } of readItems(index?.entries() ?? this.#unpack(file))) {
+      this.#noteContained(item, position)
+      // Only the first records have such lists.
+      if (omitted === undefined && index === undefined) break
+      for (const { name, digest } of omitted ?? []) this.#omitted.set(name, { digest, position })
+    }
+  }
+
+  /**
+   * The names of the items. Reading a compressed file takes long, so the result is empty if it would take one to decide
+   * about items for which `isHarmless` is true.
+   */
+  async findGaps(isHarmless: (name: string) => Promise<boolean> = async () => false): Promise<string[]> {
+    for (const [position, file] of this.#unread) {
+      const verdicts = await Array.fromAsync(this.#listOpenGaps(), isHarmless)
+      if (!verdicts.includes(false)) return []
+      for await (const { item } of readItems(this.#unpack(file))) this.#noteContained(item, position)
+    }
+    return this.#listOpenGaps()
+  }
+
+  #listOpenGaps(): string[] {
+    const isOpen = ([name, wanted]: [string, Mention]) =>
+      !this.#contained.get(name)?.some(({ digest, position }) => digest === wanted.digest || position > wanted.position)
+    return [...this.#omitted].filter(isOpen).map(([name]) => name)
+  }
+
+  #noteContained(item: ExportedItemRecord['item'], position: number): void {
+    if (item === undefined) return
+    const { name, digest } = item
+    this.#contained.set(name, [...(this.#contained.get(name) ?? []), { digest, position }])
+  }
+
+  #unpack(file: SeedFile): AsyncIterable<ExportEntry> {
+    return unpackExportArchive(readSeedFile(file, this.#signal))
+  }
+}
+
+function readItems(entries: AsyncIterable<ExportEntry>): AsyncIterable<ExportedItemRecord> {
   const documents = async function* () {
     for await (const entry of entries) if (entry.kind === 'record') yield entry.document
   }

@@ -8,7 +8,7 @@ import {
 import { AuditedChange } from '../operations/audit/audited-change.ts'
 import { isJobItemSuccessful } from '../operations/jobs/job-items.ts'
 import { unpackExportArchive } from '../store/disk/export-archive.ts'
-import { type ExportIndex, indexExport } from './export-index.ts'
+import { type ExportIndex, type IndexedSeedFile, indexExport } from './export-index.ts'
 import { readSeedFile, type SeedFile, statSeedFile } from './files.ts'
 import { logSeedProgress, summarizeImportReasons } from './log.ts'
 import type { SeedParts } from './parts.ts'
@@ -34,18 +34,32 @@ export interface SeedFileResult {
 }
 
 /**
+ * Indexes a file if it can. With `seedInPlace`, its archives then count as stored.
+ * @throws the same errors as `indexExport`
+ */
+export async function openSeedFile(path: string, signal: AbortSignal, parts: SeedParts): Promise<IndexedSeedFile> {
+  const { seedArchives } = parts
+  const file = await statSeedFile(path)
+  // The import of a file that is copied has fewer limits, and reports any damage itself.
+  if (seedArchives === undefined) return { file, index: await indexExport(file, signal).catch(() => undefined) }
+  const index = await indexExport(file, signal)
+  if (index !== undefined) await seedArchives.add(file, index)
+  return { file, index }
+}
+
+/**
  * Imports one file of a seed. Of a known file, it imports only the items that were skipped and are served now.
  * @throws MirrorError `CONFIGURATION`; the same errors as `importArchive`; the reason of `signal`
  */
 export async function importSeedFile(
-  path: string,
+  { file, index: indexed }: IndexedSeedFile,
   request: SeedFileRequest,
   parts: SeedParts,
 ): Promise<SeedFileResult> {
   const { config, log } = parts
   const { record, again, signal } = request
-  const file = await statSeedFile(path)
-  const found = config.seedInPlace ? await indexExport(file, signal) : undefined
+  const { path } = file
+  const found = config.seedInPlace ? indexed : undefined
   const known = await recognize(file, found, request, parts)
   if (known && !again && !hasNewlyServedItems(known, parts)) return { rejected: [], skipped: known.skipped ?? [] }
 

@@ -7,9 +7,11 @@ import { describeSkippedSeedItems, suggestOriginAndGitSettings } from '../../con
 import { nextPoll, type ReloadCause } from '../../config/watch.ts'
 import { listPossibleExportSignaturePaths } from '../../terraform/verify/signature-files.ts'
 import { getAddressFromItemName } from '../operations/activity/name-query.ts'
-import { importSeedFile, type SeedFileRequest, type SeedFileResult } from './file-import.ts'
+import { SeedChain } from './chain.ts'
+import { importSeedFile, openSeedFile, type SeedFileRequest, type SeedFileResult } from './file-import.ts'
 import { listSeedFiles, seedImportError, stampSeedFiles } from './files.ts'
 import { summarizeImportReasons } from './log.ts'
+import { markLostItems } from './lost-items.ts'
 import type { SeedParts } from './parts.ts'
 import { SEED_RECORD_KEY, SeedImportRecord, saveSeedRecord } from './record.ts'
 import { dropItemsOfRemovedFiles } from './removed-files.ts'
@@ -21,6 +23,9 @@ const REPLACE_SEED =
 const ADD_SETTINGS =
   'Add this to the configuration (with Helm, under "config"), and keep the settings of existing entries:'
 const NO_ITEMS = 'it has no items. Warm the online mirror, and export again'
+const LOST =
+  'an export is missing from the seed, so jobs that select these versions fail; restore that file, or ban the versions'
+const UNCHECKED = 'could not check whether an export is missing from the seed, so jobs may install older versions'
 const LATER_FAILURE = 'could not import the seed; the mirror serves what it has, and tries again at the next reload'
 
 /** Imports the exports of the setting `seed`. */
@@ -35,6 +40,7 @@ export class SeedImporter {
   /** The watcher tries a file again only if it has another stamp. */
   readonly #attempts = new Map<string, { stamp: string | undefined; result: Promise<SeedFileResult> }>()
   #warning: string | undefined
+  #lost: readonly string[] = []
 
   constructor(path: string, parts: SeedParts) {
     this.#path = path
@@ -122,20 +128,24 @@ export class SeedImporter {
       return undefined
     }
     const paths = (await this.#listFiles(isPoll).catch(report(this.#path))) ?? []
-    await seedArchives?.scan()
+    const chain = new SeedChain(signal)
     const request = { record, mayBeIncomplete: record.hasSucceeded && this.#isWatched, signal }
     const results: SeedFileResult[] = []
     for (const path of paths) {
-      const result = await this.#importIfDue(path, request, isPoll).catch(report(path))
+      const result = await this.#importIfDue(path, request, { chain, isPoll }).catch(report(path))
       if (result === undefined) continue
       results.push(result)
       problems.push(...describeRejections(result).map((text) => `${path}: ${text}`))
     }
+    // Before any item is dropped, so that no job selects an older version in between.
+    await this.#markLostItems(chain, signal)
+    await seedArchives?.scan()
     await seedArchives?.copyPinned()
     // A file that is still being copied may have the archives of the one that it replaces.
     if (problems.length === 0 && paths.every((path) => this.#stamps.get(path))) {
       const importAgain = async (again: ReadonlySet<string>) => {
-        for (const path of paths) await importSeedFile(path, { ...request, again }, this.#parts)
+        for (const path of paths)
+          await importSeedFile(await openSeedFile(path, signal, this.#parts), { ...request, again }, this.#parts)
       }
       await dropItemsOfRemovedFiles(this.#parts, record, importAgain, signal).catch(report(this.#path))
     }
@@ -157,12 +167,35 @@ export class SeedImporter {
     return paths
   }
 
-  /** The result of the last attempt, if a poll finds the file unchanged or still being copied. */
-  async #importIfDue(path: string, request: SeedFileRequest, isPoll: boolean): Promise<SeedFileResult | undefined> {
+  /**
+   * Returns the result of the last attempt if a poll finds the file unchanged or still being copied. Only an accepted
+   * file joins the chain, so a file with a bad signature has no effect.
+   */
+  async #importIfDue(
+    path: string,
+    request: SeedFileRequest,
+    { chain, isPoll }: { chain: SeedChain; isPoll: boolean },
+  ): Promise<SeedFileResult | undefined> {
     const stamp = this.#stamps.get(path)
-    const hasChanged = Boolean(stamp) && stamp !== this.#attempts.get(path)?.stamp
-    if (!isPoll || hasChanged) this.#attempts.set(path, { stamp, result: importSeedFile(path, request, this.#parts) })
-    return await this.#attempts.get(path)?.result
+    if (isPoll && !stamp) return await this.#attempts.get(path)?.result
+    const opening = openSeedFile(path, request.signal, this.#parts)
+    if (!isPoll || stamp !== this.#attempts.get(path)?.stamp)
+      this.#attempts.set(path, { stamp, result: opening.then((file) => importSeedFile(file, request, this.#parts)) })
+    const [opened, result] = await Promise.all([opening, this.#attempts.get(path)?.result])
+    await chain.add(opened).catch((err: unknown) => this.#warnOfUnchecked(err, request.signal))
+    return result
+  }
+
+  async #markLostItems(chain: SeedChain, signal: AbortSignal): Promise<void> {
+    const lost = await markLostItems(chain, this.#parts, signal).catch((err) => this.#warnOfUnchecked(err, signal))
+    if (lost === undefined || isDeepStrictEqual(lost, this.#lost)) return
+    this.#lost = lost
+    if (lost.length > 0) this.#parts.log.warn({ count: lost.length, items: lost.slice(0, 100) }, LOST)
+  }
+
+  #warnOfUnchecked(err: unknown, signal: AbortSignal): undefined {
+    signal.throwIfAborted()
+    this.#parts.log.warn({ err }, UNCHECKED)
   }
 }
 

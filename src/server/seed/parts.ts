@@ -4,6 +4,7 @@ import type { AdminOperations } from '../admin/operations.ts'
 import type { CacheInventory } from '../cache/inventory/inventory.ts'
 import type { ItemRemover } from '../cache/inventory/item-remover.ts'
 import type { Metrics } from '../metrics/metrics.ts'
+import type { LostItemIndex } from '../mirror/lost-items.ts'
 import type { AuditLog } from '../operations/audit/audit-log.ts'
 import type { BlobStore } from '../store/blob-store.ts'
 import type { RecordStore } from '../store/record-store.ts'
@@ -20,6 +21,7 @@ export interface SeedParts {
   /** Undefined without `seedInPlace`. */
   readonly seedArchives: SeedBlobStore | undefined
   readonly inventory: CacheInventory
+  readonly lostItems: LostItemIndex | undefined
   readonly removal: ItemRemover
   readonly sources: { canFetch(host: string): boolean }
   readonly audit: AuditLog

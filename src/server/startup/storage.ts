@@ -15,6 +15,7 @@ import { CacheEvictor } from '../cache/space/evictor.ts'
 import { OrphanBlobSweeper } from '../cache/space/orphan-sweep.ts'
 import { DiskSpaceTrackingTempWorkspaces } from '../cache/space/space-tracking-workspaces.ts'
 import type { Metrics } from '../metrics/metrics.ts'
+import { LostItemIndex } from '../mirror/lost-items.ts'
 import { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
 import { ModuleItemRecordStore } from '../mirror/modules/module-item-records.ts'
 import { ModuleStore } from '../mirror/modules/module-store.ts'
@@ -149,6 +150,8 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     blobs,
     /** Undefined without `seedInPlace`. */
     seedArchives,
+    /** Undefined without `seed`. */
+    lostItems: config.seed === undefined ? undefined : new LostItemIndex(inventory, providerStore.epochs),
     derived,
     holds,
     usage,

@@ -98,9 +98,10 @@ function createProviders(
   onlyCopies: OnlyCopyTracker,
 ) {
   const { config, dataDirectory, blobs, holds, providerStore, hashes, removal, usage } = infrastructure
-  const { sources, clientWork, metrics, shutdown, now, log } = infrastructure
+  const { sources, lostItems, clientWork, metrics, shutdown, now, log } = infrastructure
   const common = {
     providerStore,
+    lostItems,
     sources,
     upstreamFor: sources.providers,
     hashes,
@@ -161,10 +162,11 @@ function createModules(
   onlyCopies: OnlyCopyTracker,
 ) {
   const { blobs, holds, moduleStore, usage, sources, clientWork, metrics, shutdown, now, log } = infrastructure
-  const { seedArchives } = infrastructure
+  const { seedArchives, lostItems } = infrastructure
   const { freshness } = lists
   const common = {
     moduleStore,
+    lostItems,
     sources,
     upstreamFor: sources.modules,
     blobs,
@@ -179,7 +181,7 @@ function createModules(
   const observer = metrics.verification
   const fetcher = new ModuleFetcher({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })
   const moduleArchives = new ModuleArchiveCache({ ...common, fetcher, clientWork, seedArchives })
-  const modules = new ModuleService({ lists: moduleLists, archives: moduleArchives, usage, sources })
+  const modules = new ModuleService({ lists: moduleLists, archives: moduleArchives, usage, sources, lostItems })
   return { modules, moduleLists, moduleArchives, moduleRecorder }
 }
 

@@ -6,6 +6,7 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
+import type { LostItemIndex } from '../lost-items.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { createInternalRequestContext } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
@@ -20,6 +21,7 @@ export interface ModuleServiceParts {
   readonly archives: ModuleArchiveCache
   readonly usage: ItemUsageObserver
   readonly sources: AllowedUpstreamSources
+  readonly lostItems?: LostItemIndex | undefined
 }
 
 /**
@@ -161,9 +163,10 @@ export class ModuleService {
     work: () => Promise<ValueWithCacheOutcome<T>>,
   ) {
     const item = toItemVersion(id)
-    return runIfVisibleToCaller(view, item, context, () =>
-      runIfListedByParent(item, context ?? createInternalRequestContext(), this.#parts, work),
-    )
+    return runIfVisibleToCaller(view, item, context, async () => {
+      this.#parts.lostItems?.assertNotLost(item)
+      return await runIfListedByParent(item, context ?? createInternalRequestContext(), this.#parts, work)
+    })
   }
 }
 

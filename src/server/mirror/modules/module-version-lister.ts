@@ -13,6 +13,7 @@ import type { ModuleVersionId } from '../../cache/item-name.ts'
 import { moduleVersionStringSchema } from '../../cache/stored-record.ts'
 import { chooseOriginOrBucketError } from '../fleet-failure.ts'
 import type { FleetVersionSource } from '../fleet-versions.ts'
+import type { LostItemIndex } from '../lost-items.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, type ModuleUpstreamByHost, notCachedError } from '../upstreams.ts'
 import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../version-list-cache.ts'
@@ -26,6 +27,7 @@ export interface ModuleVersionListerParts extends VersionListCacheParts {
   readonly moduleStore: ModuleStore
   readonly sources: AllowedUpstreamSources
   readonly upstreamFor: ModuleUpstreamByHost
+  readonly lostItems?: LostItemIndex | undefined
   readonly fleet: FleetVersionSource<ModuleAddress, CachedVersion>
 }
 
@@ -33,6 +35,7 @@ export interface ModuleVersionListerParts extends VersionListCacheParts {
 export class ModuleVersionLister {
   readonly #moduleStore: ModuleStore
   readonly #sources: AllowedUpstreamSources
+  readonly #lostItems: LostItemIndex | undefined
   readonly #fleet: ModuleVersionListerParts['fleet']
   readonly #lists: VersionListCache<ModuleAddress, ModuleVersionList>
 
@@ -40,6 +43,7 @@ export class ModuleVersionLister {
     const { moduleStore, upstreamFor } = parts
     this.#moduleStore = moduleStore
     this.#sources = parts.sources
+    this.#lostItems = parts.lostItems
     this.#fleet = parts.fleet
     this.#lists = new VersionListCache(parts, {
       name: 'module',
@@ -55,7 +59,7 @@ export class ModuleVersionLister {
 
   /**
    * All versions that a client may choose, ascending. While the origin is down or has dropped the module: the cached
-   * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
+   * versions. Sealed: only the cached and the lost versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `MODULE_NOT_FOUND`, `NO_MODULE_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
   async list(address: ModuleAddress, context: RequestContext): Promise<ValueWithCacheOutcome<readonly Version[]>> {
@@ -72,9 +76,10 @@ export class ModuleVersionLister {
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ModuleVersionsResponseInput>> {
     const cached = this.#sources.parentOf?.(address.hostname) ? [] : await this.#moduleStore.cachedVersions(address)
+    const lost = this.#lostItems?.list({ kind: 'module', address }) ?? []
     const withoutOrigin = async () => {
       const { entries, failure } = await this.#fleet.all(address, { context, hasOwn: cached.length > 0 })
-      return { versions: await this.#restoreOrder(address, cached, entries), failure }
+      return { versions: await this.#restoreOrder(address, [...cached, ...versionsOf(lost)], entries), failure }
     }
     if (this.#sources.isSealed(address.hostname)) {
       const { versions, failure } = await withoutOrigin()

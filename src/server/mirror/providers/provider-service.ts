@@ -14,6 +14,7 @@ import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker
 import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
 import type { ItemCacheValidityEpoch } from '../epochs.ts'
+import type { LostItemIndex } from '../lost-items.ts'
 import {
   addResponseCacheCondition,
   type CacheOutcome,
@@ -78,6 +79,7 @@ export interface ProviderServiceParts {
   readonly details: ProviderVersionDescriptionCache
   readonly usage: ItemUsageObserver
   readonly sources: AllowedUpstreamSources
+  readonly lostItems?: LostItemIndex | undefined
   readonly hits?: ArchiveHitCounter
   readonly parentUse?: ParentUseReporter | undefined
 }
@@ -180,12 +182,13 @@ export class ProviderService {
     id: ProviderReleaseId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ServedProviderRelease>> {
-    const { providerStore, releases, hashes, sources } = this.#parts
+    const { providerStore, releases, hashes, sources, lostItems } = this.#parts
     const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
     const result = await releases.get(id, context, 'all')
     const { release, inferred, problems, fetchError } = result.value
     if (fetchError !== undefined) throw fetchError
     const { archives } = await providerStore.find(id)
+    if (archives.size === 0) lostItems?.assertNotLost(toItemVersion(id))
     const isSealed = sources.isSealed(id.address.hostname)
     const packages: ServedProviderPackage[] = []
     const originHashes = await this.#readHashesOfInferred(id, result.value)
@@ -414,7 +417,10 @@ export class ProviderService {
     work: () => Promise<ValueWithCacheOutcome<T>>,
   ) {
     const item = toItemVersion(id)
-    const run = () => runIfListedByParent(item, context, this.#parts, work)
+    const run = async () => {
+      if ('platform' in id) this.#parts.lostItems?.assertNotLost(item)
+      return await runIfListedByParent(item, context, this.#parts, work)
+    }
     const result = await runIfVisibleToCaller(view, item, context, run)
     if ('platform' in id && result.outcome === 'hit') this.#parts.parentUse?.report(id, context)
     return result

@@ -9,6 +9,7 @@ import type { ProviderReleaseId } from '../../cache/item-name.ts'
 import { providerVersionStringSchema } from '../../cache/stored-record.ts'
 import { chooseOriginOrBucketError } from '../fleet-failure.ts'
 import type { FleetVersionSource } from '../fleet-versions.ts'
+import type { LostItemIndex } from '../lost-items.ts'
 import { addResponseCacheDeadline, type RequestContext, type ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError, type ProviderUpstreamByHost } from '../upstreams.ts'
 import { type CachedVersionListState, VersionListCache, type VersionListCacheParts } from '../version-list-cache.ts'
@@ -25,6 +26,7 @@ export interface ProviderVersionListerParts extends VersionListCacheParts {
   readonly providerStore: ProviderStore
   readonly sources: AllowedUpstreamSources
   readonly upstreamFor: ProviderUpstreamByHost
+  readonly lostItems?: LostItemIndex | undefined
   readonly fleet: FleetVersionSource<ProviderAddress, ProviderVersionEntry>
 }
 
@@ -32,6 +34,7 @@ export interface ProviderVersionListerParts extends VersionListCacheParts {
 export class ProviderVersionLister {
   readonly #providerStore: ProviderStore
   readonly #sources: AllowedUpstreamSources
+  readonly #lostItems: LostItemIndex | undefined
   readonly #fleet: ProviderVersionListerParts['fleet']
   readonly #lists: VersionListCache<ProviderAddress, ProviderVersionList>
 
@@ -39,6 +42,7 @@ export class ProviderVersionLister {
     const { providerStore, upstreamFor } = parts
     this.#providerStore = providerStore
     this.#sources = parts.sources
+    this.#lostItems = parts.lostItems
     this.#fleet = parts.fleet
     this.#lists = new VersionListCache(parts, {
       name: 'provider',
@@ -55,7 +59,7 @@ export class ProviderVersionLister {
 
   /**
    * All versions that a client may choose, ascending. While the origin is down or has dropped the provider: the cached
-   * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
+   * versions. Sealed: only the cached and the lost versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
   async list(address: ProviderAddress, context: RequestContext): Promise<ValueWithCacheOutcome<readonly Version[]>> {
@@ -65,7 +69,7 @@ export class ProviderVersionLister {
 
   /**
    * Like `list`, with the origin's protocols, platforms and warnings. Versions that the origin does not list are
-   * described from their records, or omitted if they have none. A sealed mirror lists only cached platforms.
+   * described from their records, or omitted if they have none. A sealed mirror lists only cached and lost platforms.
    * @throws the same errors as `list`
    */
   async describe(
@@ -115,8 +119,9 @@ export class ProviderVersionLister {
     const cached = this.#sources.parentOf?.(address.hostname)
       ? []
       : await this.#providerStore.installableVersions(address)
+    const lost = this.#lostItems?.list({ kind: 'provider', address }) ?? []
     const join = (shared: readonly ProviderVersionEntry[], origin?: ProviderVersionList): JoinedVersions => {
-      const others = [...(origin?.versions ?? []), ...shared].map(({ version }) => version)
+      const others = [...(origin?.versions ?? []), ...shared, ...lost].map(({ version }) => version)
       return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }
     }
     const withoutOrigin = async () => {
@@ -143,11 +148,14 @@ export class ProviderVersionLister {
 
   async #describeRecorded(id: ProviderReleaseId): Promise<ProviderVersionEntry | undefined> {
     const { release, archives } = await this.#providerStore.find(id)
-    if (release === undefined) return undefined
+    const lost = this.#lostItems?.list({ kind: 'provider', address: id.address }) ?? []
+    const lostPlatforms = lost.flatMap(({ version, platform }) => (version === id.version && platform) || [])
+    if (release === undefined && lostPlatforms.length === 0) return undefined
+    const published = release?.platforms ?? {}
     const isSealed = this.#sources.isSealed(id.address.hostname)
-    const names = Object.keys(release.platforms).filter((name) => !isSealed || archives.has(name))
-    const protocols = Object.values(release.platforms)[0]?.protocols ?? []
-    return { version: id.version, protocols, platforms: names.map(parsePlatform) }
+    const names = Object.keys(published).filter((name) => !isSealed || archives.has(name))
+    const protocols = Object.values(published)[0]?.protocols ?? []
+    return { version: id.version, protocols, platforms: [...names.map(parsePlatform), ...lostPlatforms] }
   }
 }
 

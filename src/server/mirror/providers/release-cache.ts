@@ -14,6 +14,7 @@ import type { AuthenticatedRelease } from '../../../terraform/verify/authenticat
 import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
 import { createFreshnessCheck, isLongExpired, LONG_GRACE_MS, withGraceForAge } from '../freshness.ts'
+import type { LostItemIndex } from '../lost-items.ts'
 import { awaitOriginOrTimeout, originTimeoutError } from '../origin-wait.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
@@ -47,6 +48,7 @@ export interface ProviderReleaseCacheParts extends ReleaseFetchParts, ReleaseRec
   /** Counts the checks that clients wait for. */
   readonly clientWork?: ForegroundOriginFetchCounter
   readonly fleet: FleetReleaseSync
+  readonly lostItems?: LostItemIndex | undefined
 }
 
 type WantedPlatforms = Platform | 'all'
@@ -109,8 +111,9 @@ export class ProviderReleaseCache {
     const known =
       cached.release === undefined ? check?.known : toReleaseWithPlatformStatus(cached.release, check?.known)
     if (sources.isSealed(id.address.hostname)) {
-      if (known === undefined) throw notCachedError(formatReleaseId(id))
-      return { value: known, outcome: 'hit', isCurrent: always }
+      if (known !== undefined) return { value: known, outcome: 'hit', isCurrent: always }
+      this.#parts.lostItems?.assertNotLost({ kind: 'provider', address: id.address, version: id.version })
+      throw notCachedError(formatReleaseId(id))
     }
     const lacksPlatform = known !== undefined && typeof wanted === 'object' && !hasPlatform(known, wanted)
     const mayHaveGrown =

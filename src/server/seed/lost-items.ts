@@ -1,0 +1,30 @@
+import { skipsSeedItem } from '../../config/unlisted-sources.ts'
+import { formatItemAddress, formatItemName, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { parseItemName } from '../cache/item-name.ts'
+import type { SeedChain } from './chain.ts'
+import type { SeedParts } from './parts.ts'
+
+/**
+ * Tells the mirror which versions are missing from a chain of exports, and returns the names of those that it lacks.
+ * @throws the same errors as `SeedChain`; MirrorError `STORAGE_FAILED`
+ */
+export async function markLostItems(chain: SeedChain, parts: SeedParts, signal: AbortSignal): Promise<string[]> {
+  const { inventory, blobs, lostItems } = parts
+  const gaps = await chain.findGaps(async (name) => {
+    await inventory.whenComplete(signal)
+    const cached = inventory.get(name)
+    // An archive that was left in a removed file is about to be dropped.
+    return cached ? (await blobs.stat(cached.digest)) !== undefined : toServedVersion(name, parts) === undefined
+  })
+  const versions = gaps.flatMap((name) => toServedVersion(name, parts) ?? [])
+  if (versions.length > 0) await inventory.whenComplete(signal)
+  lostItems?.setGaps(versions)
+  return versions.map(formatItemName).filter((name) => !inventory.has(name))
+}
+
+/** Undefined for a repository, whose clients fail by themselves, and for an item that the seed need not provide. */
+function toServedVersion(name: string, { config, sources }: SeedParts): ItemVersion | undefined {
+  const id = parseItemName(name)
+  if (id === undefined || sources.canFetch(id.address.hostname)) return undefined
+  return skipsSeedItem(config, formatItemAddress(id)) ? undefined : id
+}

@@ -1,0 +1,150 @@
+import { readFile, rm } from 'node:fs/promises'
+import { gzipSync } from 'node:zlib'
+import { beforeAll, describe, expect, test } from 'vitest'
+import { runAdminCommand } from '../../fixtures/git-testbed.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { requestModuleDownload, requestModuleVersions } from '../../fixtures/module-client.ts'
+import { publishModuleFiles } from '../../fixtures/origin/sample-modules.ts'
+import { requestDownloadMetadata, requestProviderVersions } from '../../fixtures/registry-client.ts'
+import { AirGapTestbed } from '../e2e/transfers/air-gap.ts'
+import { prepareSeededMirror, type SeedFiles } from '../e2e/transfers/seeded-mirror.ts'
+
+const [WIDGET, NET] = ['acme/widget', 'acme/net/aws']
+const [LINUX, MAC] = ['linux_amd64', 'darwin_arm64']
+/** Clients print only the status line of an error. */
+const LOST = expect.stringMatching(/^500 STORAGE_FAILED: .{0,120}restore that file, or ban the version/)
+const COMPLETE = { providers: ['1.0.0', '1.1.0'], modules: ['1.0.0', '1.1.0'], downloads: ['200', '200', '204'] }
+const WITH_LOSS = { ...COMPLETE, downloads: [LOST, LOST, LOST] }
+const WITHOUT = { providers: ['1.0.0'], modules: ['1.0.0'], downloads: ['404', 'empty', '404'] }
+
+const airGap = new AirGapTestbed()
+/** The second week brings 1.1.0 of both items, and a further platform of the provider's 1.0.0. */
+let first: Buffer, second: Buffer, third: Buffer
+
+beforeAll(async () => {
+  const { origin } = airGap.testbed
+  for (const version of ['1.0.0', '1.1.0']) {
+    await origin.publish({ provider: WIDGET, version, platforms: [LINUX, MAC] })
+    for (const module of [NET, 'acme/dns/aws'])
+      publishModuleFiles(origin, module, version, { 'main.tf': `# ${module} ${version}` })
+  }
+  let after: string[] = []
+  const exportWeek = async (...warms: string[][]) => {
+    for (const args of warms) await airGap.run('warm', ...args)
+    const file = await airGap.export(...after)
+    after = ['--after', file]
+    return await readFile(file)
+  }
+  first = await exportWeek([`${WIDGET}@1.0.0`, `${NET}@1.0.0`, '--platform', LINUX])
+  second = await exportWeek(
+    [`${WIDGET}@1.1.0`, `${NET}@1.1.0`, '--platform', LINUX],
+    [`${WIDGET}@1.0.0`, '--platform', MAC],
+  )
+  third = await exportWeek(['acme/dns/aws@1.0.0'])
+})
+
+const createSidecar = (files: SeedFiles, config?: Record<string, unknown>) =>
+  prepareSeededMirror(airGap.testbed, files, { seedInPlace: true, ...config })
+
+function describeResponse({ status, json }: Awaited<ReturnType<TestMirror['request']>>): string {
+  if (status === 500) return `500 ${json().code}: ${json().error}`
+  return status === 200 && Object.keys(json().archives ?? { any: 0 }).length === 0 ? 'empty' : String(status)
+}
+
+/** What clients see of version 1.1.0, in the provider registry, network mirror and module registry protocols. */
+async function observe(mirror: TestMirror) {
+  const providers = Object.keys((await mirror.index(WIDGET)).json().versions)
+  const listed: { version: string }[] = (await requestProviderVersions(mirror, WIDGET)).json().versions
+  expect(listed.map(({ version }) => version)).toEqual(providers)
+  const modules: { version: string }[] = (await requestModuleVersions(mirror, NET)).json().modules[0].versions
+  const responses = [
+    await requestDownloadMetadata(mirror, WIDGET, '1.1.0', LINUX),
+    await mirror.version(WIDGET, '1.1.0'),
+    await requestModuleDownload(mirror, NET, '1.1.0'),
+  ]
+  return { providers, modules: modules.map(({ version }) => version), downloads: responses.map(describeResponse) }
+}
+
+describe.each([
+  ['in place', (file: Buffer) => file, true],
+  ['copied', (file: Buffer) => file, false],
+  ['compressed', (file: Buffer) => gzipSync(file), true],
+])('a seed that is %s', (_, encode, seedInPlace) => {
+  test('lists the versions of a lost export and fails their downloads, also after a restart, until it arrives', async () => {
+    const sidecar = await createSidecar({ '1.tar': encode(first), '3.tar': encode(third) }, { seedInPlace })
+    {
+      await using mirror = await sidecar.start()
+      expect(await observe(mirror)).toEqual(WITH_LOSS)
+    }
+    await using mirror = await sidecar.start()
+    expect(mirror.logText).toMatch(/acme\/net\/aws 1\.1\.0.*an export is missing from the seed/)
+    expect(await observe(mirror)).toEqual(WITH_LOSS)
+    await sidecar.write({ '2.tar': encode(second) })
+    await sidecar.reload(mirror)
+    expect(await observe(mirror)).toEqual(COMPLETE)
+  })
+
+  test('does not take a purged version for a lost one while a file has it', async () => {
+    const files = { '1.tar': encode(first), '2.tar': encode(second), '3.tar': encode(third) }
+    const sidecar = await createSidecar(files, { seedInPlace })
+    {
+      await using mirror = await sidecar.start()
+      for (const item of [WIDGET, NET])
+        await runAdminCommand(mirror, 'purge', `${REGISTRY_HOST}/${item}`, '1.1.0', '--yes')
+    }
+    await using mirror = await sidecar.start()
+    expect(await observe(mirror)).toMatchObject({ providers: ['1.0.0'], modules: ['1.0.0'] })
+  })
+})
+
+test('a lost platform fails only its own downloads', async () => {
+  await using mirror = await (await createSidecar({ '1.tar': first, '3.tar': third })).start()
+  const download = (platform: string) => requestDownloadMetadata(mirror, WIDGET, '1.0.0', platform)
+  expect([await download(LINUX), await download(MAC)].map(describeResponse)).toEqual(['200', LOST])
+  expect(Object.keys((await mirror.version(WIDGET, '1.0.0')).json().archives)).toEqual([LINUX])
+  expect((await mirror.archive(WIDGET, '1.0.0', LINUX)).status).toBe(200)
+})
+
+test('a running sidecar notices the loss when the next file arrives, and a manual import ends it', async () => {
+  const sidecar = await createSidecar({ '1.tar': first, '.2.tar': second })
+  await using mirror = await sidecar.start()
+  expect(await observe(mirror)).toEqual(WITHOUT)
+  await sidecar.write({ '3.tar': third })
+  await sidecar.reload(mirror)
+  expect(await observe(mirror)).toEqual(WITH_LOSS)
+  expect(await runAdminCommand(mirror, 'import', sidecar.pathOf('.2.tar'))).toMatchObject({ code: 0 })
+  expect(await observe(mirror)).toEqual(COMPLETE)
+})
+
+test.each([
+  [true, WITH_LOSS],
+  [false, COMPLETE],
+])('removing a file loses only the versions that were not copied (seedInPlace: %s)', async (seedInPlace, expected) => {
+  const sidecar = await createSidecar({ '1.tar': first, '2.tar': second, '3.tar': third }, { seedInPlace })
+  await using mirror = await sidecar.start()
+  await rm(sidecar.pathOf('2.tar'))
+  await sidecar.reload(mirror)
+  expect(await observe(mirror)).toEqual(expected)
+})
+
+test('a file that was cut off counts as lost', async () => {
+  const sidecar = await createSidecar({ '1.tar': first })
+  await using mirror = await sidecar.start()
+  await sidecar.write({ '2.tar': second.subarray(0, 3_000), '3.tar': third })
+  await sidecar.reload(mirror)
+  expect(await observe(mirror)).toEqual(WITH_LOSS)
+})
+
+test('a ban hides a lost version, so that jobs install the older one', async () => {
+  const versions = Object.fromEntries([WIDGET, NET].map((item) => [`${REGISTRY_HOST}/${item}`, '!= 1.1.0']))
+  await using mirror = await (await createSidecar({ '1.tar': first, '3.tar': third }, { policy: { versions } })).start()
+  expect(await observe(mirror)).toEqual(WITHOUT)
+})
+
+test('a minimum age does not hide a lost version, whose date is unknown', async () => {
+  const policy = { minimumAge: '1s' }
+  await using mirror = await (await createSidecar({ '1.tar': first, '3.tar': third }, { policy })).start()
+  airGap.testbed.expire()
+  expect(await observe(mirror)).toEqual(WITH_LOSS)
+})
