@@ -27,6 +27,7 @@ import {
 } from './report.ts'
 import type { BenchReportSection } from './row.ts'
 import { measureSeedImport } from './seed.ts'
+import { measureSeedChain } from './seed-chain.ts'
 import { measureStartupTime } from './startup.ts'
 import { assertToolsInstalled, type BenchToolName } from './tools.ts'
 import { measureUncachedDownloads } from './uncached-archives.ts'
@@ -60,6 +61,7 @@ const SECTIONS: Readonly<
   h1: { tools: ['unzip', 'openssl'], measure: measureH1HashTime },
   start: { tools: [], measure: measureStartupTime },
   seed: { tools: ['openssl'], measure: measureSeedImport },
+  chain: { tools: [], measure: measureSeedChain },
   memory: { tools: [], measure: measureMemory },
   stock: { tools: [], measure: measureLargeInventory },
   growth: { tools: [], measure: measureJobsAsCacheGrows },
