@@ -6,7 +6,7 @@ const REMEMBER_MS = 60_000
 
 interface HangState {
   /** When the first work that started since the last one ended becomes late. */
-  dueAt?: number
+  dueAt?: number | undefined
   /** When the last work ended, if it was late or failed. */
   endedBadlyAt?: number
 }
@@ -26,10 +26,13 @@ export class HangTracker {
   /** Call it once, when `work` starts. `limitMs` must not shrink while the key hangs, or the hang may never end. */
   watch(key: string, work: Promise<unknown>, limitMs: number): void {
     const dueAt = this.#now() + limitMs
-    this.#states.set(key, { dueAt, ...this.#states.get(key) })
+    const state = this.#states.get(key) ?? {}
+    state.dueAt ??= dueAt
+    this.#states.set(key, state)
     const end = (hasFailed: boolean): void => {
       const now = this.#now()
-      if (hasFailed || now >= dueAt) this.#states.set(key, { endedBadlyAt: now })
+      if (hasFailed || now >= dueAt) Object.assign(state, { dueAt: undefined, endedBadlyAt: now })
+      // This detaches the state of all running work, so an old stall cannot mark a key that has recovered.
       else this.#states.delete(key)
     }
     work.then(

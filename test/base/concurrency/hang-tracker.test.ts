@@ -45,6 +45,7 @@ test.each<[string, Step[]]>([
   ['a minute after late work', ['start a', LIMIT_MS, 'end a', 60_000]],
   ['if timely work follows late work', ['start a', LIMIT_MS, 'end a', 'start b', LIMIT_MS - 1, 'end b']],
   ['if timely work ends beside overdue work', ['start a', LIMIT_MS, 'start b', 'end b']],
+  ['if that overdue work ends later', ['start a', LIMIT_MS, 'start b', 'end b', 'fail a']],
   ['after a quick error', ['start a', 'fail a']],
   ['if the clock is set back after late work', ['start a', LIMIT_MS, 'end a', -3_600_000]],
 ])('a key does not hang %s', async (_, steps) => {
