@@ -12,9 +12,19 @@ export interface LfsPointer {
   readonly isDocumentation: boolean
 }
 
+/** Both patterns also end with the file, so that an unclosed block cannot take quadratic time. */
+const BLOCK_COMMENT = /^[ \t]*\/\*.*?(?:\*\/|(?!.))/gms
+const DESCRIPTION = /^[ \t]*description[ \t]*=[ \t]*(?:"[^\n]*|<<-?(\w+)\b.*?(?:^[ \t]*\1\b|(?!.)))/gms
+
+/** An interpolation can read a file. */
+function keepIfComputed(description: string): string {
+  return /\$\{[^}]{0,100}file/.test(description) ? description : ''
+}
+
 /** Removes comments and descriptions, which can mention a file without reading it. */
 export function removeHclProse(file: string): string {
-  const withoutLines = file.replaceAll(/^[ \t]*(?:description\b|#|\/\/).*/gm, '')
+  const withoutBlocks = file.replaceAll(BLOCK_COMMENT, '').replaceAll(DESCRIPTION, keepIfComputed)
+  const withoutLines = withoutBlocks.replaceAll(/^[ \t]*(?:#|\/\/).*/gm, '')
   // A comment at the end of a line follows the last quote.
   return withoutLines.replaceAll(/[^"\n]+/g, (part: string, start: number) =>
     withoutLines[start + part.length] === '"' ? part : part.replace(/\s(?:#|\/\/).*/, ''),

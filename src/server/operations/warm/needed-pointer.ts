@@ -6,6 +6,8 @@ import type { CachedModuleHclFiles } from '../../mirror/modules/module-calls-rea
 
 const EXAMPLE_DIRECTORY = /(?<=^|\/)(?:examples|docs)\//
 const LOCAL_SOURCE = /\bsource"?\s*[=:]\s*"(\.\.?\/[^"]*)"/g
+/** A `fileset` of the module's directory whose pattern starts with a wildcard, and reaches into subdirectories. */
+const DEEP_FILESET = /\bfileset\([^,()]{0,30}path\.module[}/"]*,\s*"((?:\*\*|[*{][^"/]{0,100}\/)[^"]{0,100})"/g
 /** Marks a path segment with an interpolation, a format verb or a glob. */
 const COMPUTED = /[${}%*?[]/
 
@@ -49,7 +51,10 @@ async function readNamedPaths(
         if ((await tree.files.list(target)) === undefined) names.add(`/${target}`)
         else called.add(target)
       }
-      const words = listPathWords(text.replaceAll(LOCAL_SOURCE, ''))
+      // In JSON, the quotes of an expression are escaped.
+      const code = text.replaceAll(LOCAL_SOURCE, '').replaceAll('\\"', '"')
+      for (const [, pattern = ''] of code.matchAll(DEEP_FILESET)) names.add(toGlobName(pattern))
+      const words = listPathWords(code)
       for (const name of words.flatMap((word) => toNames(word, directory))) names.add(name)
     }
   }
@@ -61,6 +66,11 @@ function listPathWords(text: string): string[] {
   const strings = text.split('"').filter((each) => !each.includes('\n'))
   const words = text.split(/[\s"'=;,()]/).filter((each) => each.includes('/'))
   return [...strings, ...words]
+}
+
+/** Stands for every file with the pattern's extension, or for all files. */
+function toGlobName(pattern: string): string {
+  return `**/*${/\.\w+$/.exec(pattern)?.[0] ?? ''}`
 }
 
 /** What a word names, as in `listSpellings`. Only its first run of literal segments counts. */
@@ -85,5 +95,6 @@ function listSpellings(path: string): string[] {
     ...withParents(path.slice(path.search(EXAMPLE_DIRECTORY))),
     posix.basename(path),
     `**/*${posix.extname(path)}`,
+    '**/*',
   ]
 }

@@ -25,6 +25,10 @@ test.each([
   reads(`\${local.top}/../${ZIP}`),
   'locals { a = fileset(path.module, "examples/**") }',
   'locals { a = fileset(path.module, "**/*.zip") }',
+  ...['**', '*/*/*.zip', '{examples,docs}/**'].map((pattern) => `locals { a = fileset(path.module, "${pattern}") }`),
+  `locals {\n  description = file("\${path.module}/${ZIP}")\n}`,
+  `locals {\n  description = "\${file("${ZIP}")}"\n}`,
+  `/* About. */\nvariable "a" {\n  description = <<-END\n    About.\n  END\n}\n${inModule(ZIP)}`,
   'locals { a = join("/", [path.module, "examples", "full"]) }',
   'locals { a = format("%s/examples/full", path.module) }',
   `locals {\n  a = <<-END\n    unzip '\${path.module}/${ZIP}' # unpack\n  END\n}`,
@@ -38,6 +42,9 @@ test.each([
   '',
   `# See ${ZIP}\n// See ${ZIP}\nlocals {\n  a = "b" # as in ${ZIP}\n}`,
   `variable "a" {\n  description = "See ${ZIP}"\n}`,
+  '/*\n * See [the example](./examples/full).\n */',
+  'variable "a" {\n  description = <<-END\n    See examples/full for usage.\n  END\n}',
+  ...['*.zip', '*/*/*.json', 'files/**'].map((pattern) => `locals { a = fileset(path.module, "${pattern}") }`),
   'locals { a = "https://example.com/acme/examples/full" }',
   'locals { size = "full" }',
   inModule('code.zip'),
@@ -52,10 +59,14 @@ test('only the configuration of called directories can name a pointer', async ()
   const files = { 'modules/a/main.tf': inModule(`../../${ZIP}`), 'a.tftest.hcl': calls('./examples/full') }
   expect(await isNeeded(ZIP, files)).toBe(false)
   expect(await isNeeded(ZIP, { ...files, 'main.tf': calls('./modules/a') })).toBe(true)
-  expect(await isNeeded(ZIP, { 'main.tf.json': JSON.stringify({ locals: { a: `\${path.module}/${ZIP}` } }) })).toBe(
-    true,
-  )
 })
+
+test.each([`\${path.module}/${ZIP}`, `\${file("\${path.module}/${ZIP}")}`, `\${fileset(path.module, "examples/*/*")}`])(
+  'a pointer in an example is needed by %j in a JSON file',
+  async (a) => {
+    expect(await isNeeded(ZIP, { 'main.tf.json': JSON.stringify({ locals: { a } }) })).toBe(true)
+  },
+)
 
 test.each([
   ['docs/manual.pdf', '', '', false],
