@@ -22,6 +22,7 @@ export interface ExportIndex {
   readonly sha256: string
   /** Where the archive of each item is, by digest. */
   readonly archives: ReadonlyMap<string, FileRange>
+  /** The archive of an item can still be read after later entries. */
   entries(): AsyncIterable<ExportEntry>
   /** The whole file, with the headers and records of `entries` even if the file has changed since. */
   read(): AsyncIterable<Buffer>
@@ -47,11 +48,9 @@ interface Member extends TarHeader, FileRange {
 export async function indexExport(file: SeedFile, signal: AbortSignal): Promise<ExportIndex | undefined> {
   const members = await readMembers(file, signal)
   if (members === undefined) return undefined
-  const entries = () => readEntries(members, new SeedFileReader(file, signal))
+  const entries = () => readEntries(file, members, signal)
   for await (const _ of entries());
-  // The blobs after a release are its checksums, signatures and keys.
-  const followsItem = (index: number) => /^records\/.*(?<!\/release\.json)$/.test(members[index - 1]?.name ?? '')
-  const archives = members.filter((member, index) => isBlob(member) && followsItem(index))
+  const archives = members.filter((member, index) => isBlob(member) && isArchive(members, index))
   return {
     sha256: members.reduce((hash, { kept }) => hash.update(kept), createHash('sha256')).digest('hex'),
     archives: new Map(archives.map(({ name, start, size }) => [name.slice(-64), { start, size }])),
@@ -92,13 +91,20 @@ async function readMembers(file: SeedFile, signal: AbortSignal): Promise<Member[
   }
 }
 
-async function* readEntries(members: readonly Member[], opened: SeedFileReader): AsyncGenerator<ExportEntry> {
-  await using reader = opened
-  const contentOf = async function* (member: Member) {
-    yield* isBlob(member) ? reader.read(member) : [member.kept.subarray(member.length)]
+async function* readEntries(file: SeedFile, members: readonly Member[], signal: AbortSignal) {
+  await using shared = new SeedFileReader(file, signal)
+  async function* contentOf(member: Member, index: number): AsyncGenerator<Buffer> {
+    if (!isBlob(member)) return yield member.kept.subarray(member.length)
+    await using own = isArchive(members, index) ? new SeedFileReader(file, signal) : undefined
+    yield* (own ?? shared).read(member)
   }
-  for await (const entry of readExportEntries(members.map((member) => ({ ...member, content: contentOf(member) }))))
-    yield entry.kind === 'blob' ? { ...entry, isInPlace: true } : entry
+  const tar = members.map((member, index) => ({ ...member, content: contentOf(member, index) }))
+  for await (const entry of readExportEntries(tar)) yield entry.kind === 'blob' ? { ...entry, isInPlace: true } : entry
+}
+
+/** The blobs after a release are its checksums, signatures and keys. */
+function isArchive(members: readonly Member[], index: number): boolean {
+  return /^records\/.*(?<!\/release\.json)$/.test(members[index - 1]?.name ?? '')
 }
 
 function isBlob({ name }: TarHeader): boolean {

@@ -29,6 +29,9 @@ const INVENTORY_MS = 40_000
 /** How long an import waits for its time to be saved. After that, saving continues in the background. */
 const SAVE_MS = 10_000
 
+/** An item in place is a few small files, so its import mostly waits for the disk to flush them. */
+const IN_PLACE_CONCURRENCY = 8
+
 type ImportOptions = Parameters<AdminOperations['import']['importArchive']>[2]
 
 export function createExportImportOperations(
@@ -140,6 +143,7 @@ function createImporters(
     recordReleaseDate: (...date) => access.recordReleaseDate(...date),
     lacksReleaseDate: (id) => access.lacksReleaseDate(id),
     unpack: (archive) => inPlace ?? unpackExportArchive(archive),
+    concurrency: inPlace ? IN_PLACE_CONCURRENCY : 1,
   })
   const maxArchiveBytes = config.archives.maxArchiveSize
   return {

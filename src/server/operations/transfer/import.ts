@@ -1,4 +1,6 @@
 import type { ImportItemResult } from '../../../admin-api/transfer.ts'
+import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
+import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import { type ItemVersion, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
@@ -35,6 +37,8 @@ export interface CacheImporterParts {
    * @throws MirrorError `REQUEST_INVALID`, or any error from `archive`
    */
   readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<ExportEntry>
+  /** How many addresses are imported at once. More than one needs entries whose archives can be read at any time. */
+  readonly concurrency?: number
 }
 
 /** Longer than any valid address, version and platform. */
@@ -52,7 +56,7 @@ export class CacheImporter {
   }
 
   /**
-   * Imports the items one by one. After a failure, the items imported so far stay cached.
+   * Imports the items, those of one address in their order. After a failure, the items imported so far stay cached.
    * @throws MirrorError `REQUEST_INVALID` if `archive` is damaged, truncated or not an export, any error from
    *   `archive`, or the reason of `signal`
    */
@@ -62,34 +66,29 @@ export class CacheImporter {
     signal: AbortSignal,
     only?: (address: string, name?: string) => boolean,
   ): Promise<ImportItemResult[]> {
-    const imported: ImportItemResult[] = []
-    const { kinds, repositories, unpack } = this.#parts
+    const { kinds, repositories, unpack, concurrency = 1 } = this.#parts
     const readers = [
       ...Object.values(kinds).map((kind) => kind.createImportReader(view, signal)),
       createGitBundleImportReader(repositories),
     ]
-    for await (const item of parseExportEntries(unpack(archive), readers)) {
+    const results: Promise<ImportItemResult>[] = []
+    const serial = new KeyedMutex()
+    await forEachConcurrently(parseExportEntries(unpack(archive), readers), { concurrency, signal }, async (item) => {
       signal.throwIfAborted()
       this.#parts.onOmitted?.(item.omitted, only)
       const name = [item.address, item.version, item.platform].filter((word) => word !== undefined).join(' ')
       if (name.length > MAX_NAME_LENGTH)
         throw invalidExportError(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)
-      if (only?.(item.address, name) === false) {
-        await assertExportBlobIntact(item.archive)
-        continue
-      }
-      try {
-        imported.push(await this.#importItem(item, name))
-      } catch (error) {
-        // Anything else is an error of the archive's stream, or a bug.
-        if (!isMirrorError(error)) throw error
-        const failure = toJobItemFailure(error)
-        // `refresh --accept` needs the origin. The error of a repository has its own advice.
-        const advice = error.is('RELEASE_CHANGED') && item.version !== undefined ? ACCEPT_CHANGE : ''
-        imported.push({ item: name, ...failure, reason: `${failure.reason}${advice}` })
-      }
-    }
-    return imported
+      if (only?.(item.address, name) === false) return await assertExportBlobIntact(item.archive)
+      // Git can need much memory for one bundle.
+      const queue = item.version === undefined ? 'repositories' : item.address.toLowerCase()
+      const result = serial.run(queue, () =>
+        this.#importItem(item, name).catch((error) => toFailure(item, name, error)),
+      )
+      results.push(result)
+      await result
+    })
+    return await Promise.all(results)
   }
 
   async #importItem(item: ParsedExportItem, name: string): Promise<ImportItemResult> {
@@ -108,4 +107,13 @@ export class CacheImporter {
     const warning = id && (await this.#parts.lacksReleaseDate?.(id)) ? { reason: UNDATED } : {}
     return { item: name, ...warning, ...result }
   }
+}
+
+/** @throws an error that is not a MirrorError, which comes from the archive's stream or is a bug */
+function toFailure({ version }: ParsedExportItem, name: string, error: unknown): ImportItemResult {
+  if (!isMirrorError(error)) throw error
+  const failure = toJobItemFailure(error)
+  // `refresh --accept` needs the origin. The error of a repository has its own advice.
+  const advice = error.is('RELEASE_CHANGED') && version !== undefined ? ACCEPT_CHANGE : ''
+  return { item: name, ...failure, reason: `${failure.reason}${advice}` }
 }
