@@ -23,6 +23,11 @@ export class LostItemIndex {
     this.#epochs = epochs
   }
 
+  /** What `setGaps` got last. */
+  get gaps(): ItemVersion[] {
+    return [...this.#gapsByAddress.values()].flat()
+  }
+
   /** Replaces the items that a file of the seed omits, and that no file has. Each is lost while the cache lacks it. */
   setGaps(gaps: readonly ItemVersion[]): void {
     const before = this.#gapsByAddress

@@ -66,8 +66,9 @@ export class SeedImporter {
     if (!result.hasSucceeded)
       throw seedImportError(['cannot start, because the seed was not imported', ...problems].join('\n'))
     if (isPoll && isDeepStrictEqual(problems, stored.problems)) return
+    const newFiles = record.files.filter(({ sha256 }) => !stored.files.some((each) => each.sha256 === sha256)).length
     if (problems.length > 0) log.error({ problems }, LATER_FAILURE + (this.#isWatched ? ' or change of the file' : ''))
-    else log.info({ newFiles: record.files.length - stored.files.length }, 'the seed is imported')
+    else log.info({ newFiles }, 'the seed is imported')
   }
 
   /** Other operators check a file between copying it and SIGHUP. */
@@ -137,12 +138,13 @@ export class SeedImporter {
       results.push(result)
       problems.push(...describeRejections(result).map((text) => `${path}: ${text}`))
     }
+    const isWhole = problems.length === 0 && paths.every((path) => this.#stamps.get(path))
     // Before any item is dropped, so that no job selects an older version in between.
-    await this.#markLostItems(chain, signal)
+    await this.#markLostItems(chain, { isWhole, signal })
     await seedArchives?.scan()
     await seedArchives?.copyPinned()
     // A file that is still being copied may have the archives of the one that it replaces.
-    if (problems.length === 0 && paths.every((path) => this.#stamps.get(path))) {
+    if (isWhole) {
       const importAgain = async (again: ReadonlySet<string>) => {
         for (const path of paths)
           await importSeedFile(await openSeedFile(path, signal, this.#parts), { ...request, again }, this.#parts)
@@ -186,8 +188,8 @@ export class SeedImporter {
     return result
   }
 
-  async #markLostItems(chain: SeedChain, signal: AbortSignal): Promise<void> {
-    const lost = await markLostItems(chain, this.#parts, signal).catch((err) => this.#warnOfUnchecked(err, signal))
+  async #markLostItems(chain: SeedChain, pass: { isWhole: boolean; signal: AbortSignal }): Promise<void> {
+    const lost = await markLostItems(chain, pass, this.#parts).catch((err) => this.#warnOfUnchecked(err, pass.signal))
     if (lost === undefined || isDeepStrictEqual(lost, this.#lost)) return
     this.#lost = lost
     if (lost.length > 0) this.#parts.log.warn({ count: lost.length, items: lost.slice(0, 100) }, LOST)

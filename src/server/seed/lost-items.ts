@@ -1,14 +1,20 @@
 import { skipsSeedItem } from '../../config/unlisted-sources.ts'
 import { formatItemAddress, formatItemName, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { parseItemName } from '../cache/item-name.ts'
+import { SealedMirrorVersionIndex } from '../operations/transfer/available-versions.ts'
 import type { SeedChain } from './chain.ts'
 import type { SeedParts } from './parts.ts'
 
 /**
- * Tells the mirror which versions are missing from a chain of exports, and returns the names of those that it lacks.
+ * Tells the mirror which versions are missing from a chain of exports, and returns the names of those that fail jobs.
+ * Unless the chain `isWhole`, earlier gaps stay, because the file that omits them may only be changing or unreadable.
  * @throws the same errors as `SeedChain`; MirrorError `STORAGE_FAILED`
  */
-export async function markLostItems(chain: SeedChain, parts: SeedParts, signal: AbortSignal): Promise<string[]> {
+export async function markLostItems(
+  chain: SeedChain,
+  { isWhole, signal }: { isWhole: boolean; signal: AbortSignal },
+  parts: SeedParts,
+): Promise<string[]> {
   const { inventory, blobs, lostItems } = parts
   const gaps = await chain.findGaps(async (name) => {
     await inventory.whenComplete(signal)
@@ -16,10 +22,13 @@ export async function markLostItems(chain: SeedChain, parts: SeedParts, signal: 
     // An archive that was left in a removed file is about to be dropped.
     return cached ? (await blobs.stat(cached.digest)) !== undefined : toServedVersion(name, parts) === undefined
   })
-  const versions = gaps.flatMap((name) => toServedVersion(name, parts) ?? [])
+  const earlier = isWhole ? [] : (lostItems?.gaps ?? []).map(formatItemName)
+  const versions = [...new Set([...earlier, ...gaps])].flatMap((name) => toServedVersion(name, parts) ?? [])
   if (versions.length > 0) await inventory.whenComplete(signal)
   lostItems?.setGaps(versions)
-  return versions.map(formatItemName).filter((name) => !inventory.has(name))
+  const offered = new SealedMirrorVersionIndex([], parts.clientView())
+  const allowed = versions.filter((id) => !offered.isBanned(formatItemAddress(id), id.version))
+  return allowed.map(formatItemName).filter((name) => !inventory.has(name))
 }
 
 /** Undefined for a repository, whose clients fail by themselves, and for an item that the seed need not provide. */

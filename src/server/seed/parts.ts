@@ -5,6 +5,7 @@ import type { CacheInventory } from '../cache/inventory/inventory.ts'
 import type { ItemRemover } from '../cache/inventory/item-remover.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { LostItemIndex } from '../mirror/lost-items.ts'
+import type { CallerAccessView } from '../mirror/view.ts'
 import type { AuditLog } from '../operations/audit/audit-log.ts'
 import type { BlobStore } from '../store/blob-store.ts'
 import type { RecordStore } from '../store/record-store.ts'
@@ -24,6 +25,8 @@ export interface SeedParts {
   readonly lostItems: LostItemIndex | undefined
   readonly removal: ItemRemover
   readonly sources: { canFetch(host: string): boolean }
+  /** What clients see under the current global policy. */
+  readonly clientView: () => CallerAccessView | undefined
   readonly audit: AuditLog
   readonly metrics: Metrics
   readonly log: Log

@@ -6,9 +6,10 @@ import { createTlsHandshakeErrorLogger } from '../listener/handshake-log.ts'
 import { formatListenerUrl } from '../listener/listener.ts'
 import { registerLiveMetrics } from '../metrics/live-metrics.ts'
 import { SeedImporter } from '../seed/importer.ts'
+import type { SeedParts } from '../seed/parts.ts'
 import { createAdminOperations } from './admin-operations.ts'
 import { openAdminServer } from './admin-server.ts'
-import { assembleMirror } from './assemble-mirror.ts'
+import { type AssembledMirror, assembleMirror } from './assemble-mirror.ts'
 import { populateClientConfigDir } from './client-files.ts'
 import { assertFilesUsable } from './file-check.ts'
 import { openPublicServer } from './public-server.ts'
@@ -60,8 +61,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
 
   const identity = opened.use(await openIdentity(options))
   const watchCache = (): void => void Promise.all([mirror.loadInventory(), mirror.space.watch()])
-  const seedParts = { ...mirror, records: mirror.dataDirectory.records, imports: operations.import }
-  const seed = config.seed === undefined ? undefined : new SeedImporter(config.seed, seedParts)
+  const seed = createSeedImporter(mirror, operations.import)
   if (seed !== undefined) {
     watchCache()
     // No port is open yet, so no client or probe of any kind can take a half-seeded mirror for a ready one.
@@ -115,6 +115,13 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     hasJobs: operations.hasJobs,
     close: (graceMs) => (closing ??= close(graceMs)),
   }
+}
+
+function createSeedImporter(mirror: AssembledMirror, imports: SeedParts['imports']): SeedImporter | undefined {
+  const { config, dataDirectory, access } = mirror
+  if (config.seed === undefined) return undefined
+  const clientView = () => access.views.get(undefined)
+  return new SeedImporter(config.seed, { ...mirror, records: dataDirectory.records, imports, clientView })
 }
 
 function openIdentity({ config, log }: ServerOptions): Promise<ServerCertificateSource | undefined> {

@@ -1,6 +1,7 @@
-import { readFile, rm } from 'node:fs/promises'
+import { readFile, rename, rm } from 'node:fs/promises'
 import { gzipSync } from 'node:zlib'
 import { beforeAll, describe, expect, test } from 'vitest'
+import { freePort } from '../../fixtures/free-port.ts'
 import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
@@ -136,10 +137,36 @@ test('a file that was cut off counts as lost', async () => {
   expect(await observe(mirror)).toEqual(WITH_LOSS)
 })
 
+test('versions stay lost while the seed cannot be read', async () => {
+  const sidecar = await createSidecar({ '1.tar': first, '3.tar': third }, { seedInPlace: false })
+  await using mirror = await sidecar.start()
+  await rename(sidecar.pathOf(''), airGap.testbed.newPath())
+  await sidecar.reload(mirror)
+  expect(await observe(mirror)).toEqual(WITH_LOSS)
+})
+
+test('versions stay lost while the watcher waits for the file that omits them', async () => {
+  const config = { clientConfigDir: airGap.testbed.newPath(), listen: { port: await freePort(), tls: 'off' } }
+  const sidecar = await createSidecar({ '1.tar': first, '3.tar': third }, config)
+  await using mirror = await sidecar.start()
+  mirror.clearLog()
+  // An empty file counts as still being copied. The other file shows when the watcher has looked.
+  await sidecar.write({ '3.tar': '', '4.tar': gzipSync(first) })
+  await expect.poll(() => mirror.logText).toContain('imported a seed file')
+  expect(await observe(mirror)).toEqual(WITH_LOSS)
+})
+
+test('explain names a lost version', async () => {
+  await using mirror = await (await createSidecar({ '1.tar': first, '3.tar': third })).start()
+  const { stdout } = await runAdminCommand(mirror, 'explain', `${REGISTRY_HOST}/${NET}`, '--json')
+  expect(stdout).toContain('aws 1.1.0 is in an export that is missing from the seed')
+})
+
 test('a ban hides a lost version, so that jobs install the older one', async () => {
   const versions = Object.fromEntries([WIDGET, NET].map((item) => [`${REGISTRY_HOST}/${item}`, '!= 1.1.0']))
   await using mirror = await (await createSidecar({ '1.tar': first, '3.tar': third }, { policy: { versions } })).start()
   expect(await observe(mirror)).toEqual(WITHOUT)
+  expect(mirror.logText).not.toMatch(/1\.1\.0.*an export is missing/)
 })
 
 test('a minimum age does not hide a lost version, whose date is unknown', async () => {

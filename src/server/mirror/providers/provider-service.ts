@@ -175,20 +175,21 @@ export class ProviderService {
     id: ProviderReleaseId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ServedProviderRelease>> {
-    return await this.#ifVisible(view, id, context, () => this.#describeRelease(id, context))
+    const result = await this.#ifVisible(view, id, context, () => this.#describeRelease(id, context))
+    if (result.value.packages.length === 0) this.#parts.lostItems?.assertNotLost(toItemVersion(id))
+    return result
   }
 
   async #describeRelease(
     id: ProviderReleaseId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ServedProviderRelease>> {
-    const { providerStore, releases, hashes, sources, lostItems } = this.#parts
+    const { providerStore, releases, hashes, sources } = this.#parts
     const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
     const result = await releases.get(id, context, 'all')
     const { release, inferred, problems, fetchError } = result.value
     if (fetchError !== undefined) throw fetchError
     const { archives } = await providerStore.find(id)
-    if (archives.size === 0) lostItems?.assertNotLost(toItemVersion(id))
     const isSealed = sources.isSealed(id.address.hostname)
     const packages: ServedProviderPackage[] = []
     const originHashes = await this.#readHashesOfInferred(id, result.value)

@@ -5,12 +5,15 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
   dispatchByItemKind,
   formatItemAddress,
+  formatItemName,
   type ItemAddress,
+  type ItemVersion,
   parseItemAddress,
   parseItemVersionOrThrow,
 } from '../../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import type { LostItemIndex } from '../../mirror/lost-items.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
@@ -40,6 +43,7 @@ export interface ItemExplainerParts {
   readonly settingsOf?: (hostname: Hostname) => OriginSettings | undefined
   readonly kinds: OperationsByItemKind
   readonly sources: AllowedUpstreamSources
+  readonly lostItems?: LostItemIndex | undefined
   readonly defaultHost: Hostname
   readonly now: () => number
   /** How long a list is used without querying the origin. Milliseconds. */
@@ -83,7 +87,9 @@ export class ItemExplainer {
     const { summary, facts } = await this.#explainServed(item, version)
     const text = describeOriginSource(this.#parts.settingsOf?.(hostname))
     const source: ExplainFinding[] = text === undefined ? [] : [{ about: 'origin', verdict: 'ok', text }]
-    return { ...subject, summary: `${name} ${summary}.`, findings: [policy, ...source, ...facts] }
+    const lost = this.#parts.lostItems?.list(item).filter((each) => version === undefined || each.version === version)
+    const findings = [policy, ...source, ...facts, ...(lost ?? []).map(explainLostItem)]
+    return { ...subject, summary: `${name} ${summary}.`, findings }
   }
 
   async #explainServed(
@@ -109,6 +115,11 @@ export class ItemExplainer {
       : summarizeVersionAvailability({ list, ...explained }, isSealed)
     return { summary, facts: [...list.findings, ...explained.findings, ...general] }
   }
+}
+
+function explainLostItem(item: ItemVersion): ExplainFinding {
+  const text = `${formatItemName(item)} is in an export that is missing from the seed, so jobs that select it fail. Restore that file, or ban the version.`
+  return { about: 'archive', verdict: 'missing', text }
 }
 
 function explainVersions(cached: readonly Version[]): ExplainFinding {

@@ -9,7 +9,7 @@ import { formatModuleCalls, providerAndModuleHostBlock } from '../../../fixtures
 import { publishModuleFiles } from '../../../fixtures/origin/sample-modules.ts'
 import { CURRENT_PLATFORM, createWorkspace } from '../../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
-import { createSeededRandom } from '../../chaos/random.ts'
+import { createSeededRandom, type SeededRandom } from '../../chaos/random.ts'
 import { AirGapTestbed, formatProviderRequirement } from '../transfers/air-gap.ts'
 
 const { HEAVY, SEED } = process.env
@@ -96,57 +96,54 @@ async function init({ program }: Client, sidecar: TestMirror, text: string) {
   }
 }
 
+/** Returns the files, and each root's last `main.tf` with the week in which its dependency changed. */
+async function exportWeeks(set: string, roots: Record<string, Root>, random: SeededRandom) {
+  const latest = new Map<string, Root & { text: string; week: number }>()
+  const files: string[] = []
+  for (let week = 0; week < WEEKS; week++) {
+    const probability = week === WEEKS - 1 ? 0.15 : 0.5
+    for (const [name, root] of Object.entries(roots))
+      if (week === 0 || random.chance(probability)) latest.set(name, { ...root, text: await root.release(week), week })
+    airGap.testbed.expire(600_000)
+    const texts = Object.fromEntries(Array.from(latest, ([name, { text }]) => [`${name}/main.tf`, text]))
+    await airGap.pin(set, await airGap.write(texts), '--platform', CURRENT_PLATFORM)
+    const after = files.slice(-1).flatMap((file) => ['--after', file])
+    files.push(await airGap.export('--pins', set, '--strict', ...after))
+  }
+  return { files, latest }
+}
+
 test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(SEEDS)(
   'without any one export but the newest, a root installs what it would with the whole chain, or fails if it needs that file (SEED=%i)',
   async (seed) => {
     const random = createSeededRandom(seed)
-    const roots = Object.entries(await createRoots(`run${seed}`))
-    const latest = new Map<string, { text: string; week: number }>()
-    const files: string[] = []
-    for (let week = 0; week < WEEKS; week++) {
-      const isLast = week === WEEKS - 1
-      for (const [name, root] of roots)
-        if (week === 0 || random.chance(isLast ? 0.15 : 0.5)) latest.set(name, { text: await root.release(week), week })
-      airGap.testbed.expire(600_000)
-      const directory = await airGap.write(
-        Object.fromEntries([...latest].map(([name, { text }]) => [`${name}/main.tf`, text])),
-      )
-      await airGap.pin(`run${seed}`, directory, '--platform', CURRENT_PLATFORM)
-      files.push(
-        await airGap.export(
-          '--pins',
-          `run${seed}`,
-          '--strict',
-          ...files.slice(-1).flatMap((file) => ['--after', file]),
-        ),
-      )
-    }
+    const { files, latest } = await exportWeeks(`run${seed}`, await createRoots(`run${seed}`), random)
+    const clients = sampleClients()
 
     await using whole = await startSidecar(files)
     const expected = new Map<string, string>()
     for (const [name, { text, week }] of latest) {
-      const { installed, output } = await init(random.pick(sampleClients()), whole, text)
+      const { installed, output } = await init(random.pick(clients), whole, text)
       expect(installed, `${name}: ${output}`).toMatch(new RegExp(`^# ${week}$|/1\\.${week}\\.0/`))
       expected.set(name, installed)
     }
 
-    let failures = 0
+    const causes: string[] = []
     for (let lost = 0; lost < WEEKS - 1; lost++) {
       await using sidecar = await startSidecar(files.toSpliced(lost, 1))
-      for (const [name, { followsRef, showsCause }] of roots) {
-        const { text = '', week } = latest.get(name) ?? {}
-        const mayFail = week === lost && !followsRef
-        for (const client of mayFail ? sampleClients() : [random.pick(sampleClients())]) {
-          const { installed, output } = await init(client, sidecar, text)
-          const context = `${client.name}, ${name}, without week ${lost}: ${output}`
-          expect([expected.get(name), ...(mayFail ? [FAILED] : [])], context).toContain(installed)
-          if (installed !== FAILED || !showsCause) continue
-          expect(output, context).toContain('restore that file, or ban the version')
-          failures++
-        }
+      const jobs = [...latest].flatMap(([name, root]) => {
+        const mayFail = root.week === lost && !root.followsRef
+        const allowed = mayFail ? [expected.get(name), FAILED] : [expected.get(name)]
+        return (mayFail ? clients : [random.pick(clients)]).map((client) => ({ ...root, name, client, allowed }))
+      })
+      for (const { name, text, client, allowed, showsCause } of jobs) {
+        const { installed, output } = await init(client, sidecar, text)
+        expect(allowed, `${client.name}, ${name}, without week ${lost}: ${output}`).toContain(installed)
+        if (installed === FAILED && showsCause) causes.push(output)
       }
     }
-    if (SEED === undefined) expect(failures).toBeGreaterThan(0)
+    for (const output of causes) expect(output).toContain('restore that file, or ban the version')
+    if (SEED === undefined) expect(causes).not.toEqual([])
   },
   600_000,
 )
