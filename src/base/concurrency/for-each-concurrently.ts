@@ -1,7 +1,7 @@
 export interface ConcurrentLoopOptions {
   readonly concurrency: number
   /** Starts no further item once it aborts. */
-  readonly signal: AbortSignal
+  readonly signal?: AbortSignal
   /** Awaited before each item. */
   readonly before?: () => Promise<void>
 }
@@ -19,7 +19,7 @@ export async function forEachConcurrently<T>(
   const failures: unknown[] = []
   const worker = async (): Promise<void> => {
     while (failures.length === 0) {
-      signal.throwIfAborted()
+      signal?.throwIfAborted()
       const next = await source.next()
       if (next.done) return
       await before()
@@ -28,7 +28,7 @@ export async function forEachConcurrently<T>(
   }
   await Promise.all(Array.from({ length: concurrency }, () => worker().catch((error: unknown) => failures.push(error))))
   await source.return()
-  signal.throwIfAborted()
+  signal?.throwIfAborted()
   if (failures.length > 0) throw failures[0]
 }
 

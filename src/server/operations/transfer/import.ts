@@ -73,7 +73,8 @@ export class CacheImporter {
     ]
     const results: Promise<ImportItemResult>[] = []
     const serial = new KeyedMutex()
-    await forEachConcurrently(parseExportEntries(unpack(archive), readers), { concurrency, signal }, async (item) => {
+    // The loop gets no signal, because an abort must not hide that the archive was cut off.
+    await forEachConcurrently(parseExportEntries(unpack(archive), readers), { concurrency }, async (item) => {
       signal.throwIfAborted()
       this.#parts.onOmitted?.(item.omitted, only)
       const name = [item.address, item.version, item.platform].filter((word) => word !== undefined).join(' ')
