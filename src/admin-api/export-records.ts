@@ -41,21 +41,9 @@ export interface ExportedItemRecord {
 }
 
 /**
- * Reads the records of an export, which must come in their order.
- * @throws `invalid()` for a record that no mirror writes; the errors of `documents`
+ * Returns a reader for the records of one export, which must come in their order. Its result is undefined for the
+ * record of a release, and it throws `invalid()` for a record that no mirror writes.
  */
-export async function* readExportRecords(
-  documents: AsyncIterable<unknown>,
-  invalid: () => Error,
-): AsyncGenerator<ExportedItemRecord> {
-  const read = createExportRecordReader(invalid)
-  for await (const document of documents) {
-    const record = read(document)
-    if (record !== undefined) yield record
-  }
-}
-
-/** Like `readExportRecords`, for one record at a time. The result is undefined for the record of a release. */
 export function createExportRecordReader(invalid: () => Error): (document: unknown) => ExportedItemRecord | undefined {
   let lastRelease: ExportRecord | undefined
   return (document) => {

@@ -1,4 +1,4 @@
-import { type ExportedItemRecord, readExportRecords } from '../../admin-api/export-records.ts'
+import { createExportRecordReader, type ExportedItemRecord } from '../../admin-api/export-records.ts'
 import { damagedExportError, unpackExportArchive } from '../store/disk/export-archive.ts'
 import type { ExportEntry } from '../store/export-entry.ts'
 import type { IndexedSeedFile } from './export-index.ts'
@@ -69,9 +69,10 @@ export class SeedChain {
   }
 }
 
-function readItems(entries: AsyncIterable<ExportEntry>): AsyncIterable<ExportedItemRecord> {
-  const documents = async function* () {
-    for await (const entry of entries) if (entry.kind === 'record') yield entry.document
+async function* readItems(entries: AsyncIterable<ExportEntry>): AsyncGenerator<ExportedItemRecord> {
+  const read = createExportRecordReader(damagedExportError)
+  for await (const entry of entries) {
+    const record = entry.kind === 'record' ? read(entry.document) : undefined
+    if (record !== undefined) yield record
   }
-  return readExportRecords(documents(), damagedExportError)
 }
