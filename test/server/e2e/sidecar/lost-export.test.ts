@@ -14,7 +14,9 @@ import { AirGapTestbed, formatProviderRequirement } from '../transfers/air-gap.t
 
 const { HEAVY, SEED } = process.env
 const WEEKS = HEAVY ? 6 : 4
-const SEEDS = SEED ? [Number(SEED)] : HEAVY ? [1, 2, 3] : [1]
+/** With this seed, every range and ref last changes in a middle week, so a loss leaves an older state to install. */
+const SHORT_RUN_SEED = 279
+const SEEDS = SEED ? [Number(SEED)] : HEAVY ? [1, 2, 3] : [SHORT_RUN_SEED]
 const FAILED = 'failed'
 
 const airGap = new AirGapTestbed()
