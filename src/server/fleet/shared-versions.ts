@@ -41,8 +41,9 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
     this.#source = source
   }
 
-  get freshForMs(): number {
-    return this.#parts.store.timing.syncEvery
+  freshUntil(address: Address): number {
+    const listedAt = this.#names.get(this.#source.keyOf(address).join('/'))?.at ?? -Infinity
+    return listedAt + this.#parts.store.timing.syncEvery
   }
 
   async unlisted(
@@ -60,7 +61,7 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
       ).done
     const skipped = new Set<string | undefined>(listed.map(({ version }) => version))
     const findOthers = () => this.#names.get(name)?.names.filter(({ key }) => !skipped.has(key.at(-1))) ?? []
-    const isOld = (): boolean => performance.now() - (this.#names.get(name)?.at ?? -Infinity) > this.freshForMs
+    const isOld = (): boolean => performance.now() > this.freshUntil(address)
     const update = async (): Promise<void> => {
       if (isOld()) await list()
       await this.#readEntries(findOthers())
@@ -77,7 +78,8 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
     const { store, sources } = this.#parts
     const key = this.#source.keyOf(address)
     const recent = this.#lists.get(key.join('/'))
-    if (recent !== undefined && performance.now() - recent.at < this.freshForMs) return { entries: recent.entries }
+    if (recent !== undefined && performance.now() - recent.at < store.timing.syncEvery)
+      return { entries: recent.entries }
     const last = await this.#findLast(key)
     // A sealed replica's own cache is an arbitrary subset, from which a client would choose the wrong version.
     const isRequired = last === undefined && sources.isSealed(address.hostname)

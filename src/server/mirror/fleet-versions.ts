@@ -4,8 +4,8 @@ import type { RequestContext } from './request-context.ts'
 
 /** The versions that any replica of a fleet has cached, for lists. `server/fleet/shared-versions.ts` implements it. */
 export interface FleetVersionSource<Address, Entry> {
-  /** How long its results stay fresh. Milliseconds. */
-  readonly freshForMs: number
+  /** When `unlisted` will query the bucket again, as a `performance.now()` time. */
+  freshUntil(address: Address): number
   /** The cached versions that the origin's list lacks, because they are withdrawn or newer. Ignores bucket errors. */
   unlisted(address: Address, listed: readonly { version: Version }[], context: RequestContext): Promise<Entry[]>
   /**

@@ -6,7 +6,7 @@ import type { FleetVersionDateSync } from './visibility/version-date-store.ts'
 const noop = async (): Promise<undefined> => undefined
 
 const versions: FleetVersionSource<unknown, never> = {
-  freshForMs: Infinity,
+  freshUntil: () => Infinity,
   unlisted: async () => [],
   all: async () => ({ entries: [] }),
 }

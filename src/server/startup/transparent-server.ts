@@ -12,7 +12,9 @@ import type { TransparentConfig } from '../../config/transparent-schema.ts'
 import { isPublicGitHost } from '../../terraform/protocol/repository-address.ts'
 import type { PublicAppParts } from '../http/public-app.ts'
 import { createPublicRequestHandler, type PublicRequestHandlerParts } from '../http/public-request-handler.ts'
+import { createRequestFastPath } from '../http/request-fast-path.ts'
 import { findMaliciousRequestTargetError } from '../http/request-listener.ts'
+import { HotResponseCache } from '../http/responses/hot-response-cache.ts'
 import { createTransparentApp } from '../http/transparent-app.ts'
 import { createTlsHandshakeErrorLogger } from '../listener/handshake-log.ts'
 import { type HttpListener, openHttpListener } from '../listener/listener.ts'
@@ -43,8 +45,12 @@ export async function openTransparentServer(
   }
   await using opened = new AsyncDisposableStack()
   const identity = opened.use(await openIdentity(mirror, options))
-  const handle = createPublicRequestHandler(createTransparentApp({ ...appParts, hosts, gitHosts: () => config.git }), {
+  // The main listener's cache has responses that this listener must not serve.
+  const responseCache = new HotResponseCache(handlerParts.recorder)
+  const app = createTransparentApp({ ...appParts, responseCache, hosts, gitHosts: () => config.git })
+  const handle = createPublicRequestHandler(app, {
     ...handlerParts,
+    requestFastPath: createRequestFastPath(responseCache),
     findRejection: ({ url = '' }: IncomingMessage) => findMaliciousRequestTargetError(url),
   })
   const listener = await openHttpListener({

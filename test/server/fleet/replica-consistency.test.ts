@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
@@ -35,6 +35,22 @@ describe('state shared with a new replica', () => {
       .poll(async () => (await requestProviderVersions(replica, WIDGET_PROVIDER)).json().versions)
       .toHaveLength(2)
     expect(await downloadWidgetProvider(replica, '1.0.0')).toBe(digest)
+  })
+
+  test('a cached version list shows what another replica has cached after one sync interval', async () => {
+    await using fleet = await openFleet()
+    const intervalMs = 3_600_000
+    await publishWidgetProvider(fleet.origin, '1.0.0')
+    const replica = await fleet.start({ shared: { syncEvery: `${intervalMs}ms` } })
+    const versions = async () => (await requestProviderVersions(replica, WIDGET_PROVIDER)).json().versions
+    await versions()
+    await cacheWidgetInBucket(fleet, await fleet.start(), '2.0.0')
+    const realNow = performance.now.bind(performance)
+    using clock = vi.spyOn(performance, 'now')
+    clock.mockImplementation(() => realNow() + intervalMs / 2)
+    expect(await versions()).toHaveLength(1)
+    clock.mockImplementation(() => realNow() + intervalMs)
+    expect(await versions()).toHaveLength(2)
   })
 
   test('a new replica lists platforms whose metadata arrived after the version was frozen', async () => {

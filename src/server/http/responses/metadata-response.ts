@@ -1,4 +1,5 @@
 import type { Context } from 'hono'
+import { getPath } from 'hono/utils/url'
 import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import { getCacheControlHeader, getCallerAccessView } from '../requests/caller.ts'
 import { getRequestLogContext, type HonoNodeEnv } from '../requests/request-log-context.ts'
@@ -23,7 +24,7 @@ export function sendMetadataResponse(
   if (reason !== undefined) logContext.error = reason
   if (staleForMs !== undefined) logContext.staleForMs = staleForMs
   const rendered = new RenderedJsonResponse(result, getCacheControlHeader(context, 'document'), vary)
-  if (responseCache !== undefined && isCurrent !== undefined) {
+  if (responseCache !== undefined && isCurrent !== undefined && !isPathRewritten(context)) {
     const { route, fields } = logContext
     responseCache.store(getCallerAccessView(context), incoming, { rendered, isCurrent, outcome, hidden, route, fields })
   }
@@ -34,4 +35,9 @@ export function sendMetadataResponse(
   const encoding = compressed === undefined ? {} : { 'Content-Encoding': 'gzip' }
   const body = compressed ?? bytes
   return context.body(body, 200, { ...headers, ...encoding, 'Content-Length': String(body.length) })
+}
+
+/** True if the app added an origin to the path. That choice depends on more than the key of the response cache. */
+function isPathRewritten({ req }: Context<HonoNodeEnv>): boolean {
+  return req.path !== getPath(req.raw)
 }

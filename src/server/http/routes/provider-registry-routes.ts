@@ -14,6 +14,7 @@ import {
 } from '../requests/provider-request.ts'
 import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { isGoUserAgent } from '../requests/user-agent.ts'
+import type { HotResponseCache } from '../responses/hot-response-cache.ts'
 import { buildProviderDownloadLinks } from '../responses/links.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
 import { servePackageArchive } from './package-archive.ts'
@@ -23,8 +24,10 @@ import { servePackageArchive } from './package-archive.ts'
  * and the files that download metadata links to (archives, SHA256SUMS and signatures). `hashes` is our own addition,
  * for `terramirror lock`.
  */
-export function createProviderRegistryRoutes(parts: ProviderRouteParts & LinkParts): Hono<HonoNodeEnv> {
-  const { providers } = parts
+export function createProviderRegistryRoutes(
+  parts: ProviderRouteParts & LinkParts & { readonly responseCache: HotResponseCache },
+): Hono<HonoNodeEnv> {
+  const { providers, responseCache } = parts
   const routes = new Hono<HonoNodeEnv>()
 
   routes.get('/:hostname/:namespace/:type/versions', async (context) => {
@@ -34,10 +37,8 @@ export function createProviderRegistryRoutes(parts: ProviderRouteParts & LinkPar
       parseRequestedProvider(context),
       createClientRequestContext(context, parts),
     )
-    return sendMetadataResponse(context, {
-      ...result,
-      value: buildProviderVersionsResponse(result.value.versions, result.value.warnings),
-    })
+    const value = buildProviderVersionsResponse(result.value.versions, result.value.warnings)
+    return sendMetadataResponse(context, { ...result, value }, responseCache)
   })
 
   routes.get('/:hostname/:namespace/:type/:version', async (context) => {

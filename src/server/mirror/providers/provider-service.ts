@@ -123,8 +123,10 @@ export class ProviderService {
     address: ProviderAddress,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ProviderVersionListing>> {
+    const { providerStore, lists } = this.#parts
     return await listVisibleVersions(view, { kind: 'provider', address }, context, {
-      get: () => this.#parts.lists.describe(address, context),
+      get: async () =>
+        limitToEpoch(providerStore.epochs.of(formatProviderAddress(address)), await lists.describe(address, context)),
       getVersions: ({ versions }) => versions.map(({ version }) => version),
       filter: ({ versions, warnings }, visible, notices) => ({
         versions: versions.filter(({ version }) => visible.has(version)),

@@ -137,7 +137,7 @@ export class ProviderVersionLister {
     try {
       const result = await this.#lists.get(address, context)
       const value = join(await this.#fleet.unlisted(address, result.value.versions, context), result.value)
-      return addResponseCacheDeadline(performance.now() + this.#fleet.freshForMs, { ...result, value })
+      return addResponseCacheDeadline(this.#fleet.freshUntil(address), { ...result, value })
     } catch (error) {
       if (!isMirrorError(error)) throw error
       const { value, failure } = await withoutOrigin()

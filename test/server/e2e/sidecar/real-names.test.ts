@@ -140,6 +140,13 @@ describe.runIf(hasPrograms('git', 'curl', 'openssl'))('a sidecar with real names
     expect((await sidecar.get(`${OTHER}/v1/providers/acme/widget/versions`)).status).toBe(404)
   })
 
+  test("does not serve the main listener's cached responses", async () => {
+    const path = `/providers/${REGISTRY_HOST}/acme/widget/index.json`
+    for (let round = 0; round < 3; round++)
+      expect((await sidecar.request(path, { headers: { host: REGISTRY_HOST } })).status).toBe(200)
+    expect((await sidecar.get(REGISTRY_HOST + path)).status).toBe(421)
+  })
+
   test('redirects a module without a version to the newest allowed release', async () => {
     const { status, headers } = await sidecar.get(`${MODULES}/net/aws/download`)
     expect([status, headers.location]).toEqual([302, `https://${MODULES}/net/aws/1.10.0/download`])

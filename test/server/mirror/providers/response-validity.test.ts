@@ -30,6 +30,8 @@ const requests = {
     providers.listVersions(unrestrictedView, widgetProviderAddress, createTestContext()),
   'VERSION.json': ({ providers }: ProviderTestParts): Promise<ValueWithCacheOutcome<unknown>> =>
     providers.listPackages(unrestrictedView, widgetV1ReleaseId, createTestContext()),
+  versions: ({ providers }: ProviderTestParts): Promise<ValueWithCacheOutcome<unknown>> =>
+    providers.describeVersions(unrestrictedView, widgetProviderAddress, createTestContext()),
 }
 type Route = keyof typeof requests
 
@@ -76,9 +78,9 @@ async function getCacheable(
   return { ...result, isCurrent }
 }
 
-const both: Route[] = ['index.json', 'VERSION.json']
+const lists: Route[] = ['index.json', 'versions']
 
-describe.each(both)('a cached %s response', (route) => {
+describe.each<Route>([...lists, 'VERSION.json'])('a cached %s response', (route) => {
   it('a cached response stays valid until exactly the end of the freshness period', async () => {
     const parts = await withCachedMetadata()
     const cached = await getCacheable(parts, route)
@@ -219,9 +221,9 @@ describe('caching of VERSION.json', () => {
   })
 })
 
-it('a cached index.json is invalidated when a request for a new version refreshes the list', async () => {
+it.each(lists)('a cached %s is invalidated when a request for a new version refreshes the list', async (route) => {
   const parts = await withCachedMetadata()
-  const cached = await getCacheable(parts, 'index.json')
+  const cached = await getCacheable(parts, route)
   await parts.upstream.publish('1.1.0')
   parts.clock.advance(1)
   await parts.providerLists.getVersion(
@@ -229,12 +231,12 @@ it('a cached index.json is invalidated when a request for a new version refreshe
     createTestContext(),
   )
   expect(cached.isCurrent()).toBe(false)
-  expect((await requests['index.json'](parts)).value).toEqual(['1.0.0', '1.1.0'])
+  expect(JSON.stringify((await requests[route](parts)).value).match(/1\.\d\.0/g)).toEqual(['1.0.0', '1.1.0'])
 })
 
-it('a cached index.json is invalidated when the origin reports that the provider is gone', async () => {
+it.each(lists)('a cached %s is invalidated when the origin reports that the provider is gone', async (route) => {
   const parts = await withCachedArchive()
-  const cached = await getCacheable(parts, 'index.json')
+  const cached = await getCacheable(parts, route)
   parts.upstream.withdraw('1.0.0')
   parts.clock.advance(1)
   await captureRejection(
