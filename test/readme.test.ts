@@ -82,6 +82,15 @@ describe('the client configuration', () => {
   })
 })
 
+it('no shell block in the documentation has a comment, which zsh would pass as arguments', () => {
+  const commented = pages.flatMap((page) => {
+    const blocks = readFileSync(join(ROOT, page), 'utf8').match(/```(?:sh|console)\n.*?```/gs) ?? []
+    const lines = blocks.flatMap((block) => block.split('\n'))
+    return lines.filter((line) => /(?:^|\s)# /.test(line)).map((line) => `${page}: ${line}`)
+  })
+  expect(commented).toEqual([])
+})
+
 /** The anchors that GitHub generates for the headings of a page. */
 function anchorsIn(path: string): string[] {
   return [...readFileSync(path, 'utf8').matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>

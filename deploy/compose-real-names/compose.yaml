@@ -1,5 +1,5 @@
 # A runner with its own mirror, which serves the registries under their real names.
-# Copy this directory, and edit config.yaml in parent/ or seed/. See docs/sidecar.md.
+# Copy this directory, and edit config.yaml in parent/ or seed/. See docs/sidecar-recipes.md.
 #   SIDECAR=parent docker compose run --rm runner terraform init
 services:
   runner:

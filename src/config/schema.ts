@@ -243,7 +243,7 @@ export function createConfigSectionsSchema(directory: string) {
     prefetch: prefetchSectionSchema()
       .exactOptional()
       .describe(
-        'Fetches new versions of what clients use [before they are requested](cache.md#warming-and-prefetching). Off without this section.',
+        'Fetches new versions of what clients use [before they are requested](warming.md#prefetch-new-versions). Off without this section.',
       ),
     verification: optionalSectionSchema({
       signatures: signaturePolicySchema()

@@ -36,7 +36,7 @@ export function transparentSectionSchema(path: FilePathSchema) {
         .meta({
           kind: '`auto`, `off` or `{ certFile, keyFile }`',
           description:
-            '`auto` creates a second private CA, which can sign only for these hosts. `off` is for an ingress that terminates TLS and keeps `Host`. Replicas cannot use `auto`.',
+            '`auto` creates a second private CA, with name constraints for these hosts. `off` is for an ingress that terminates TLS and keeps `Host`. Replicas cannot use `auto`.',
         }),
     }).describe('The listener for these hosts.'),
   })

@@ -72,7 +72,7 @@ it('the deployment files use the version in package.json', () => {
   expect(terramirror.image).toBe(`terramirror:${version}`)
   expect(fleet.services.terramirror.image).toBe(terramirror.image)
   expect(sidecar.services.terramirror.image).toBe(terramirror.image)
-  expect(read('../docs/sidecar.md')).toContain(terramirror.image)
+  expect(read('../docs/sidecar-recipes.md')).toContain(terramirror.image)
   expect(parse(read('helm/terramirror/Chart.yaml'))).toMatchObject({ version, appVersion: version })
   for (const directory of ['base', 'overlays/ci-sidecar', 'sidecar/job']) {
     const kustomization = parse(

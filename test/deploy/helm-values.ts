@@ -22,7 +22,7 @@ export const parentJobValues = {
   mode: 'sidecar',
   sidecar: { ...job, parent: { caConfigMapName: 'terramirror-parent-ca' } },
   serviceAccount: { create: true, name: 'terraform-runner' },
-  config: { parent: { url: 'https://mirror.example.com/' } },
+  config: { parent: { url: 'https://mirror.example.com:8443/' } },
 }
 export const seedJobValues = {
   mode: 'sidecar',

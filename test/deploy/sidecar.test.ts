@@ -16,7 +16,8 @@ import { canSimulatePods, NEIGHBOR_IP, PARENT_MIRROR_HOST, POD_IP } from './simu
 
 const readGuide = (heading: string) => readDocsCodeBlocks('sidecar.md', 'yaml', heading).map((text) => parse(text))
 const [values, access, seedValues] = readGuide('With a')
-const [sidecarLines, actionsValues, podAdditions, runnerAdditions] = readGuide('GitLab Runner')
+const recipes = readDocsCodeBlocks('sidecar-recipes.md', 'yaml').map((text) => parse(text))
+const [sidecarLines, actionsValues, podAdditions, runnerAdditions] = recipes
 const [, openShift] = readGuide('Pod Security')
 const ORIGINS = { origins: [REGISTRY_HOST], git: { [REGISTRY_HOST]: { include: ['git/acme/**'] } } }
 const REPOSITORY = `https://${REGISTRY_HOST}/git/acme/leaf.git`
@@ -68,7 +69,7 @@ test.runIf(hasHelm)("the guide's additions for real names are what the chart add
 })
 
 test('the guide gives GitLab Runner the same variables and mounts as Actions Runner Controller', () => {
-  const [, patch = ''] = readDocsCodeBlocks('sidecar.md', 'toml').join().split("'''")
+  const [, patch = ''] = readDocsCodeBlocks('sidecar-recipes.md', 'toml').join().split("'''")
   const [{ env, volumeMounts }] = actionsValues.template.spec.containers
   expect(parse(patch)).toEqual({ containers: [{ name: 'build', env, volumeMounts }] })
 })

@@ -7,6 +7,7 @@ import { DEPLOY_DIRECTORY, type KubernetesResource } from './kubernetes.ts'
 import {
   IMAGE_UID,
   PARENT_MIRROR_HOST,
+  PARENT_MIRROR_PORT,
   type PodNetworkSettings,
   type SimulatedContainer,
   startSimulatedPod,
@@ -94,7 +95,7 @@ export class SimulatedOrchestrator {
     const directory = createVolume(newPath(), {
       'config.yaml': readDeployFile(`${project}/${source}/config.yaml`) + (stringify(settings) ?? ''),
       'ca.pem': parentCaPem,
-      token: issueToken(`https://${PARENT_MIRROR_HOST}/`, 'terraform-runner'),
+      token: issueToken(`https://${PARENT_MIRROR_HOST}:${PARENT_MIRROR_PORT}/`, 'terraform-runner'),
     })
     this.#addExport(join(directory, 'exports'))
     const volumes: Record<string, string> = { [`./${source}`]: directory }

@@ -14,17 +14,18 @@ import { BASE_ENV, PROGRAM_ENTRY_POINT, shellQuote } from '../programs.ts'
 export const POD_IP = '10.58.0.2'
 export const NEIGHBOR_IP = '10.58.0.1'
 export const PARENT_MIRROR_HOST = 'mirror.example.com'
+export const PARENT_MIRROR_PORT = 8443
 export const IMAGE_UID = 65532
 
 const ISOLATED_NETWORK_MODULE = new URL('../fixtures/isolated-network.ts', import.meta.url)
 
-/** A command that takes an address and a Unix socket, and forwards port 443. It prints a line when it is ready. */
+/** A command that forwards an address and a port to a Unix socket. It prints a line when it is ready. */
 const RELAY = [
   process.execPath,
   '--input-type=module',
   '-e',
   `import { forwardConnections } from ${JSON.stringify(ISOLATED_NETWORK_MODULE)}
-  await forwardConnections({ host: process.argv[1], port: 443 }, { path: process.argv[2] })
+  await forwardConnections({ host: process.argv[1], port: Number(process.argv[2]) }, { path: process.argv[3] })
   console.log()`,
 ]
 
@@ -44,7 +45,7 @@ table inet pod {
     type filter hook output priority 0
     oifname lo accept
     tcp sport { 8443, 8444 } accept
-    meta skuid ${IMAGE_UID} ip daddr ${NEIGHBOR_IP} tcp dport 443 counter name parent accept
+    meta skuid ${IMAGE_UID} ip daddr ${NEIGHBOR_IP} tcp dport ${PARENT_MIRROR_PORT} counter name parent accept
     meta skuid ${IMAGE_UID} counter name other
     meta skuid != 0 reject
   }
@@ -100,7 +101,7 @@ export async function startSimulatedPod(
     await once(child.stdout, 'data')
     return String(child.pid)
   }
-  const neighbor = await openNetwork(...RELAY, '0.0.0.0', parentSocket)
+  const neighbor = await openNetwork(...RELAY, '0.0.0.0', String(PARENT_MIRROR_PORT), parentSocket)
   const pod = await openNetwork('sh', '-c', 'echo; exec cat')
   const administer = (script: string) =>
     execFileSync('nsenter', ['-n', '-t', pod, 'sh', '-ec', script], { env: { ...BASE_ENV, NEIGHBOR_PID: neighbor } })
@@ -116,7 +117,7 @@ export async function startSimulatedPod(
       start('nsenter', '-n', '-t', pod, 'unshare', '-m', 'sh', '-ec', formatContainerScript(root, container, script)),
     /** Gives the runner one more server, at port 443 of a loopback address. */
     forward: (address: string, socket: string) =>
-      once(start('nsenter', '-n', '-t', pod, ...RELAY, address, socket).child.stdout, 'data'),
+      once(start('nsenter', '-n', '-t', pod, ...RELAY, address, '443', socket).child.stdout, 'data'),
     runInNeighbor: (...command: string[]) => start('nsenter', '-n', '-t', neighbor, ...command).ended,
     /** How many packets the sidecar has tried to send out of the pod. */
     packets: (to: 'parent' | 'other') =>

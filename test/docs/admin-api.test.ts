@@ -9,9 +9,11 @@ import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 
 const execute = promisify(execFile)
 const HOST = 'registry.terraform.io'
-const page = readFileSync(new URL('../../docs/admin-api.md', import.meta.url), 'utf8')
+const page = ['admin-api.md', 'warming.md']
+  .map((name) => readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8'))
+  .join('')
 const [setUp = '', ...examples] = [...page.matchAll(/^```sh\n(.*?)^```/gms)].map(([, text = '']) => text)
-const commands = examples.flatMap((text) => text.trim().split('\n'))
+const commands = examples.flatMap((text) => text.trim().split('\n')).filter((line) => !line.startsWith('terramirror '))
 
 let origin: TestOrigin
 let mirror: TestMirror
@@ -44,7 +46,7 @@ async function run(command: string): Promise<{ status: number; body: string }> {
   return { status: Number(status), body }
 }
 
-describe('the examples in docs/admin-api.md', () => {
+describe('the requests in docs/admin-api.md and docs/warming.md', () => {
   /** These commands may return 404, because the item is not cached or was already removed. */
   const MAY_BE_MISSING = /aws|terraform-aws-modules|DELETE .*random/
 

@@ -1,6 +1,6 @@
 # Put ca.pem and token into this directory. User 65532 must be able to read them.
 parent:
-  url: https://mirror.example.com/
+  url: https://mirror.example.com:8443/
   caFile: ./ca.pem
   tokenFile: ./token
 # List git hosts, and any other registries, as on the central mirror.

@@ -50,7 +50,7 @@ export function renderTrustSteps({ baseUrl, caFingerprint }: SetupInstructionOpt
     renderStep(['mirror', 'host'], 'Trust it on your machine', [
       renderRadioGroup(OPERATING_SYSTEM_RADIO_GROUP),
       SYSTEMS.map((system) => html`<div data-system="${system.value}">${renderCodeBlock(system)}</div>`),
-      html`<p class="note">This CA can sign only for the mirror’s own names. The manual covers <a href="${manual}">running containers, and Linux without root</a>.</p>`,
+      html`<p class="note">Name constraints limit this CA to the mirror’s own names, except in Java. The manual covers <a href="${manual}">running containers, and Linux without root</a>.</p>`,
     ]),
   ]
 }

@@ -45,7 +45,7 @@ export function defineHelmChartTests(): void {
 
   const readGuide = (heading: string) => readDocsCodeBlocks('sidecar.md', 'yaml', heading).map((text) => parse(text))
   const [guide] = readGuide('With a parent')
-  const [lines, actions] = readGuide('GitLab Runner')
+  const [lines, actions] = readDocsCodeBlocks('sidecar-recipes.md', 'yaml').map((text) => parse(text))
   const [restricted, openShift] = readGuide('Pod Security')
   const { runner } = restricted.sidecar
   const secureRunner = (spec: KubernetesResource) => ({

@@ -1,4 +1,4 @@
-# A Job whose sidecar fetches everything from a central mirror (Kubernetes 1.29 or newer). See docs/sidecar.md.
+# A Job whose sidecar fetches everything from a central mirror (Kubernetes 1.29 or newer). See docs/sidecar-recipes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ci

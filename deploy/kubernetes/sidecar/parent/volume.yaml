@@ -15,6 +15,6 @@ spec:
           projected:
             sources:
               # Must match the audience of an identity at the parent.
-              - serviceAccountToken: { audience: "https://mirror.example.com/", path: token }
+              - serviceAccountToken: { audience: "https://mirror.example.com:8443/", path: token }
               # If the parent has a public certificate, remove this line, and caFile in config.yaml.
               - configMap: { name: terramirror-parent-ca, items: [{ key: ca.pem, path: ca.pem }] }

@@ -16,7 +16,7 @@ const PUBLISHED = `
   adr/0013-jobs-are-journals adr/0014-an-admin-api-of-its-own adr/0015-an-import-is-another-way-to-ask
   adr/0016-who-asks-comes-first adr/0017-a-gateway-without-a-leader adr/0018-a-bucket-behind-the-folders
   adr/0019-git-refs-move-last adr/0020-memory-of-downloads adr/0021-a-launcher-starts-git programs
-  adr/0022-built-in-mirror-instances laptop origins other-tools`
+  adr/0022-built-in-mirror-instances laptop origins other-tools cache moving real-names sidecar sidecar-recipes upgrade`
   .trim()
   .split(/\s+/)
   .map((name) => `docs/${name}.md`)
@@ -30,4 +30,25 @@ test.each(PUBLISHED)('the published manual URL %s still leads to an existing pag
   if (section === undefined) return
   const { headings } = renderMarkdown(text, { isServed: () => true, topLevel: 1, idPrefix: '' })
   expect(headings.map(({ id }) => id)).toContain(section)
+})
+
+/** Released alerts link to these sections of `monitoring.md`. */
+const ALERTS = `
+  auditfails certificateexpires damagedblobs disknearlyfull down evictsallthetime jobsfail notready originfailing
+  originkeyexpires releasechanged reloadfailed servererrors staleanswers storagefull tokensrefused verificationrefused`
+
+/** A server cannot redirect a fragment, so a section that moves leaves an anchor beside a link to its new place. */
+const PUBLISHED_SECTIONS = {
+  'admin-api': ['warm'],
+  'air-gapped': ['what-warm-reads', 'what-is-not-covered', 'pin-sets'],
+  cache: ['warming-and-prefetching'],
+  'client-configuration': ['choose-a-setup'],
+  monitoring: Array.from(ALERTS.matchAll(/\w+/g), ([name]) => `terramirror${name}`),
+  sidecar: ['kustomize-and-compose', 'gitlab-runner-and-actions-runner-controller', 'atlantis'],
+}
+
+test.each(Object.entries(PUBLISHED_SECTIONS))('published links to sections of %s still work', async (page, ids) => {
+  const text = String(await manual.read(`docs/${page}.md`))
+  const { html } = renderMarkdown(text, { isServed: () => true, topLevel: 1, idPrefix: '' })
+  expect(ids.filter((id) => !html.includes(` id="${id}"`))).toEqual([])
 })

@@ -1,5 +1,5 @@
 parent:
-  url: https://mirror.example.com/
+  url: https://mirror.example.com:8443/
   caFile: /etc/terramirror-parent/ca.pem
   tokenFile: /etc/terramirror-parent/token
 # List git hosts, and any other registries, as on the central mirror.

@@ -1,4 +1,4 @@
-# The Job of ../../parent, with the registries served under their real names. See docs/sidecar.md.
+# The Job of ../../parent, with the registries served under their real names. See docs/sidecar-recipes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ci
