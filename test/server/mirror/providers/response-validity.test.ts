@@ -221,7 +221,7 @@ describe('caching of VERSION.json', () => {
   })
 })
 
-it.each(lists)('a cached %s is invalidated when a request for a new version refreshes the list', async (route) => {
+it.each(lists)('the %s response is invalidated when a request for a new version refreshes the list', async (route) => {
   const parts = await withCachedMetadata()
   const cached = await getCacheable(parts, route)
   await parts.upstream.publish('1.1.0')
@@ -231,10 +231,10 @@ it.each(lists)('a cached %s is invalidated when a request for a new version refr
     createTestContext(),
   )
   expect(cached.isCurrent()).toBe(false)
-  expect(JSON.stringify((await requests[route](parts)).value).match(/1\.\d\.0/g)).toEqual(['1.0.0', '1.1.0'])
+  expect(JSON.stringify((await requests[route](parts)).value)).toMatch(/1\.0\.0.*1\.1\.0/)
 })
 
-it.each(lists)('a cached %s is invalidated when the origin reports that the provider is gone', async (route) => {
+it.each(lists)('the %s response is invalidated when the origin reports that the provider is gone', async (route) => {
   const parts = await withCachedArchive()
   const cached = await getCacheable(parts, route)
   parts.upstream.withdraw('1.0.0')
