@@ -6,7 +6,7 @@ x-bucket-credentials: &bucket-credentials
 
 services:
   terramirror:
-    image: terramirror:1.1.0
+    image: terramirror:1.2.0
     build: ../..
     deploy: { replicas: 3 }
     restart: unless-stopped

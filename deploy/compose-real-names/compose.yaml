@@ -20,7 +20,7 @@ services:
       # Your Terraform code. It must not contain the directory with the token.
       - ./work:/work
   terramirror:
-    image: terramirror:1.1.0
+    image: terramirror:1.2.0
     # Must match transparent.hosts in config.yaml. Docker rejects extra_hosts on the runner, which joins this network.
     extra_hosts:
       - registry.terraform.io:127.0.0.1

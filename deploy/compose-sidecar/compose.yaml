@@ -16,7 +16,7 @@ services:
       # Your Terraform code. It must not contain the directory with the token.
       - ./work:/work
   terramirror:
-    image: terramirror:1.1.0
+    image: terramirror:1.2.0
     # Must exceed the 30 seconds that running downloads get to finish.
     stop_grace_period: 45s
     healthcheck:
