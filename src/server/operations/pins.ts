@@ -84,7 +84,7 @@ export class PinSetOperations {
   async get(name: string): Promise<DeepReadonly<PinSet>> {
     await this.#parts.fleet?.catchUp()
     const set = this.#parts.sets.get(name)
-    if (set === undefined) throw unknownSet(name)
+    if (set === undefined) throw this.#parts.sets.notFoundError(name)
     return await this.#describeSet(set)
   }
 
@@ -174,7 +174,7 @@ export class PinSetOperations {
     const { fleet, sets } = this.#parts
     await fleet?.catchUp()
     const before = sets.get(name)
-    if (!(await (fleet ?? sets).delete(name))) throw unknownSet(name)
+    if (!(await (fleet ?? sets).delete(name))) throw sets.notFoundError(name)
     audit?.note('unpinned', before?.items ?? [])
   }
 
@@ -306,9 +306,4 @@ function withHost(text: string, defaultHost: Hostname): string {
 function invalid(problems: readonly string[]): MirrorError<'REQUEST_INVALID'> {
   const shown = problems.slice(0, 100)
   return new MirrorError('REQUEST_INVALID', `cannot create this pin set: ${shown.join('; ')}`, { problems: shown })
-}
-
-function unknownSet(name: string): MirrorError<'ITEM_NOT_FOUND'> {
-  const item = name.slice(0, 100)
-  return new MirrorError('ITEM_NOT_FOUND', `there is no pin set ${JSON.stringify(item)}`, { item })
 }

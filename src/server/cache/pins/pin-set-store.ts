@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
+import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import { getCoveringPinKeys, toPinKey } from './pinned-item.ts'
@@ -66,6 +67,15 @@ export class PinSetStore {
 
   get(name: string): PinSetRecord | undefined {
     return this.#sets.get(name)
+  }
+
+  /** Says why `get` has no set of this name. */
+  notFoundError(name: string): MirrorError<'ITEM_NOT_FOUND'> {
+    const item = name.slice(0, 100)
+    const message = this.unreadable.has(name)
+      ? `the pin set ${JSON.stringify(item)} is damaged, so it protects nothing; create it again`
+      : `there is no pin set ${JSON.stringify(item)}`
+    return new MirrorError('ITEM_NOT_FOUND', message, { item })
   }
 
   /**

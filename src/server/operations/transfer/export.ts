@@ -1,6 +1,6 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
-import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { isMirrorError } from '../../../base/errors.ts'
 import { packTar } from '../../../base/files/tar.ts'
 import { pluralize } from '../../../base/plural.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
@@ -61,7 +61,7 @@ export interface CacheExporterParts extends ExportImpactParts, ExportContentPart
   readonly listPublished: ListInHouseItems
   readonly sources: { readonly providers: ProviderUpstreamByHost }
   readonly inventory: CacheInventory
-  readonly pins: Pick<PinSetStore, 'get' | 'setsOf' | 'isPinned' | 'refsOf'>
+  readonly pins: Pick<PinSetStore, 'get' | 'notFoundError' | 'setsOf' | 'isPinned' | 'refsOf'>
   /** Packs the entries into one file. */
   readonly pack: (entries: AsyncIterable<ExportEntry>) => AsyncIterable<Uint8Array>
   readonly hashes: Pick<PackageHashCache, 'get'>
@@ -211,9 +211,7 @@ export class CacheExporter {
     all: readonly (CachedItem | InHouseItem)[],
   ): Promise<SelectedItem[]> {
     const { pins } = this.#parts
-    if (set !== undefined && pins.get(set) === undefined) {
-      throw new MirrorError('ITEM_NOT_FOUND', `there is no pin set ${JSON.stringify(set)}`, { item: set })
-    }
+    if (set !== undefined && pins.get(set) === undefined) throw pins.notFoundError(set)
     const selected = await Array.fromAsync(withEventLoopYields(all), (item) => {
       const { name } = item
       const isChosen = matchesNamePrefix(name, prefix) && (!('cachedAt' in item) || item.cachedAt >= since)

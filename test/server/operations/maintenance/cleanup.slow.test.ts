@@ -189,6 +189,17 @@ describe.runIf(findGitHttpBackend())('purge --unpinned on a sealed mirror', () =
     expect((await requestAdmin(mirror, '/stats')).json).not.toHaveProperty('damagedPinSets')
   })
 
+  test('pin show and export --pins tell a damaged pin set from a missing one', async () => {
+    await using mirror = await startSealed()
+    await run(mirror, 'pin', 'set', 'infra', 'acme/alpha')
+    await writeFile(join(mirror.dataDir, 'state/records/pins/infra.json'), '{}')
+    await mirror.restart()
+    const damaged = { code: 1, stderr: expect.stringContaining('the pin set "infra" is damaged') }
+    expect(await runAdminCommand(mirror, 'pin', 'show', 'infra')).toMatchObject(damaged)
+    expect(await runAdminCommand(mirror, 'export', testbed.newPath(), '--pins', 'infra')).toMatchObject(damaged)
+    expect((await runAdminCommand(mirror, 'pin', 'show', 'other')).stderr).toContain('there is no pin set "other"')
+  })
+
   test('a cleanup warns if it removes items that were imported after a pin set was last warmed', async () => {
     await using mirror = await startSealed()
     const warnings = async () => (await purge(mirror, { dryRun: true })).json.warnings
