@@ -2,6 +2,7 @@ import { findGitHubOidcCredentials, findMirrorCredentials, type MirrorCredential
 import { findDefaultMirrorUrl } from '../../client/login/default-mirror.ts'
 import { LoginFile } from '../../client/login/stored-login.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
 import type { AdminServerAddress } from './server-address.ts'
 
 export interface AdminCliSignInOptions {
@@ -34,7 +35,11 @@ export async function findAdminCliSignInCredentials(
     const isRemote = !('socketPath' in address.target)
     return { credentials: isRemote ? findGitHubOidcCredentials(options.audience ?? address.name) : undefined, ca: [] }
   }
-  const login = await new LoginFile(mirror).read()
+  const file = new LoginFile(mirror)
+  const login = await file.read()
+  // Only a warning, because another token may still be found.
+  if (login === undefined && file.exists())
+    printNotice(`warning: your login in ${file.path} is damaged or cannot be read; run "terramirror login ${mirror}"`)
   const tokenFile = env.TERRAMIRROR_TOKEN_FILE || undefined
   return { credentials: findMirrorCredentials(mirror, { audience, tokenFile }, login), ca: login?.ca ?? [] }
 }

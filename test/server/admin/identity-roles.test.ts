@@ -1,9 +1,10 @@
 import { once } from 'node:events'
-import { readFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
+import { dirname, join } from 'node:path'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { LoginFile } from '../../../src/client/login/stored-login.ts'
 import { readAdminToken, requestAdmin } from '../../fixtures/admin-client.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { TEST_ISSUER_URL, TEST_JWT_AUDIENCE, TestJwtSigningKey } from '../access/issuer.ts'
@@ -147,6 +148,19 @@ test("a client's credentials go only to the admin API of its own mirror", async 
   )
   // A rejected token is renewed once.
   expect(audiences).toEqual([mirror.adminUrl, mirror.adminUrl])
+})
+
+test('an operator command warns of a damaged login, and still works with another token', async () => {
+  const { mirror, run } = await openMirror()
+  const TERRAMIRROR_CONFIG_DIR = await tempDirectoryWithFiles()
+  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', TERRAMIRROR_CONFIG_DIR)
+  const { path } = new LoginFile(new URL(mirror.url))
+  const stats = (env = {}) => run(['stats', '--mirror', mirror.url], { TERRAMIRROR_CONFIG_DIR, ...env })
+  expect(await stats()).toMatch(/^1 no token for/)
+  await mkdir(dirname(path), { recursive: true })
+  await writeFile(path, '{')
+  expect(await stats()).toMatch(/^1 .*login\.json is damaged.*terramirror login/)
+  expect(await stats({ TERRAMIRROR_TOKEN: key.jwt(ADA) })).toMatch(/^0 /)
 })
 
 test.for([
