@@ -559,6 +559,17 @@ test('a login is renewed on a machine whose clock is hours ahead', async () => {
   expect(await renew(login)).toBe(id_token)
 })
 
+test.each([
+  [true, 'ada@example.test'],
+  [undefined, 'ada@example.test'],
+  [false, 'ada'],
+  ['false', 'ada'],
+])('with email_verified: %j, login names the user %s', async (email_verified, user) => {
+  const id_token = await sign({ email: 'ada@example.test', email_verified, preferred_username: 'ada' })
+  quirks.token = () => ({ id_token })
+  expect(await signIn()).toMatchObject({ user })
+})
+
 test('a damaged login file gives an error that says to log in again', async () => {
   await writeFile((await signIn()).file, '{')
   await expect(findIdentity()).rejects.toThrow(/is damaged.*Run: terramirror login/s)

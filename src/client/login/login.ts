@@ -184,8 +184,10 @@ function explainRejection({ token }: StoredLoginToken, issuer: string): string {
 }
 
 function getUserName({ token }: StoredLoginToken): string {
-  const { email, preferred_username, sub } = readJwtClaims(token)
-  return String(email ?? preferred_username ?? sub)
+  const { email, email_verified, preferred_username, sub } = readJwtClaims(token)
+  // The mirror does not name anyone by an unverified address either. Some providers send the claim as a string.
+  const trustedEmail = String(email_verified) === 'false' ? undefined : email
+  return String(trustedEmail ?? preferred_username ?? sub)
 }
 
 async function fetchSettings(endpoint: MirrorEndpoint): Promise<OidcLoginSettings> {
