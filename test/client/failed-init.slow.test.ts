@@ -220,6 +220,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('the explanation of a failed ini
         says: /acme\/widget 1\.1\.0 for linux_\w+ matches no hash in \.terraform\.lock\.hcl\. .* run "terramirror lock/,
         code: 'CONFIGURATION_FILE_INVALID',
       },
+      {
+        name: 'foreign hash at a sealed mirror',
+        isSealed: true,
+        files: () => ({ ...providers({ widget: '1.0.0' }), ...lockFile('1.0.0', foreignHash) }),
+        says: /run "terramirror lock.* needs the other platform on this sealed mirror too/,
+        code: 'CONFIGURATION_FILE_INVALID',
+      },
     ]
 
     test.each(failureCases)(

@@ -242,7 +242,8 @@ async function checkPackage(
 ): Promise<void> {
   const name = formatAddressAndVersion({ ...id, kind: 'provider' })
   const platform = formatPlatform(id.platform)
-  if (sources.isSealed(id.address.hostname)) {
+  const isSealed = sources.isSealed(id.address.hostname)
+  if (isSealed) {
     const cached = (await providers.listPackages(view, id, context)).value.map((each) => formatPlatform(each.platform))
     const message = `${name} is not on this sealed mirror for ${platform}, only for ${cached.join(', ')}. ${ASK_FOR_IMPORT}`
     if (!cached.includes(platform))
@@ -252,6 +253,7 @@ async function checkPackage(
   const hashes = await providers.hashArchive((await providers.getArchive(view, id, { context })).value)
   if (hashes.some((hash) => locked.includes(hash))) return
   const reason = `${name} for ${platform} matches no hash in ${LOCK_FILE_NAME}`
-  const message = `${reason}. If that file was written on another platform, run "terramirror lock --platform ${platform}" and commit the result.`
+  const note = isSealed ? ' That command needs the other platform on this sealed mirror too.' : ''
+  const message = `${reason}. If that file was written on another platform, run "terramirror lock --platform ${platform}" and commit the result.${note}`
   throw new MirrorError('CONFIGURATION_FILE_INVALID', message, { file: LOCK_FILE_NAME, reason })
 }
