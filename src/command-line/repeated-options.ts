@@ -12,8 +12,13 @@ export function warnOfRepeatedOptions(command: Command): void {
   const given: { readonly name: string; readonly key: string; readonly value: unknown }[] = []
   for (const option of command.options) {
     const name = option.name()
+    const takesAssignments = option.flags.endsWith('=value>')
     // Defaults and environment variables do not emit this event.
-    command.on(`option:${name}`, (value) => given.push({ name, key: option.attributeName(), value }))
+    command.on(`option:${name}`, (value) => {
+      // Each `--set KEY` counts as an option of its own.
+      const suffix = takesAssignments ? ` ${value.split('=')[0]}` : ''
+      given.push({ name: name + suffix, key: option.attributeName() + suffix, value })
+    })
   }
   command.hook('preAction', () => {
     for (const [key, uses] of Map.groupBy(given.splice(0), (use) => ALIASES[use.key] ?? use.key)) {

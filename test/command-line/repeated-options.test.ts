@@ -32,6 +32,12 @@ test.each([
   expect(await parse(line)).toMatchObject({ stderr, options })
 })
 
+test.each(['--set', '--env'])('%s warns if a key is repeated, without the values', async (flag) => {
+  expect((await parse(`warm ${flag} a=x=1 ${flag} b=2 ${flag}=a=x=3`)).stderr).toBe(
+    `terramirror: warning: ${flag} a takes one value, but was repeated with different values; only the last one is used\n`,
+  )
+})
+
 test('an option and its alias count as one option', async () => {
   expect((await parse('client-config --door both --protocol host')).stderr).toContain('--door and --protocol are')
 })
@@ -40,7 +46,7 @@ test.each([
   'export a.tar --pins a --pins=a',
   'export a.tar --since 14d --since 14d',
   'export a.tar -q --quiet -qq --layout mirror',
-  'warm --platform a --platform b --for tofu --for terraform --set a=1 --set a=2',
+  'warm --platform a --platform b --for tofu --for terraform --set a=1 --set b=2 --set a=1 --env a=2',
   'gateway --watch-namespace a --watch-namespace b',
   'install --version-file a --version-file b',
   'client-config --door host --protocol host',
