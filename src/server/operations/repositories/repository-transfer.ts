@@ -120,7 +120,7 @@ export async function importRepository(
   if (first === undefined) {
     const reason =
       `${ahead.slice(0, MAX_NAMED).join(', ')}${ahead.length > MAX_NAMED ? ' and others' : ''} did not move, because the mirror has a newer state than this export. ` +
-      'To go back to that export, purge the repository and import it again'
+      'No action is needed, unless you want to go back to that export. In that case, purge the repository and import it again'
     return { outcome: isChanged ? 'done' : 'held', ...(ahead.length > 0 && { reason }) }
   }
   const { tag, cached = 'another commit', offered = '' } = first

@@ -173,7 +173,7 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
     const recent = await exportRepository('carried')
     expect(await run('export', testbed.newPath(), '--since', since)).toContain('exported 1 item,')
     expect([await importFile(sealed, recent), await importFile(sealed, old)]).toEqual(['done', 'held'])
-    expect((await runAdminCommand(sealed, 'import', old)).stdout).toContain('trunk did not move')
+    expect((await runAdminCommand(sealed, 'import', old)).stdout).toMatch(/trunk did not move.*No action is needed/)
     expect(await testbed.clone(sealed, 'carried')).toBe('# two')
 
     await corruptGitPack(sealed, 'carried')
