@@ -17,6 +17,7 @@ import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 const report = createDoctorFindingFactory('seed')
+const MAX_NAMED = 5
 const RETRY = 'Correct that. If the mirror does not retry by itself, send SIGHUP or restart it.'
 
 /**
@@ -41,11 +42,12 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
     if (findings.length === 0) notes.push(report.skipped(`could not look for omitted items: ${getErrorMessage(error)}`))
     return []
   })
-  const [gap, ...more] = gaps.filter((name) => !skipsSeedItem(config, name.replace(/ .*/, '')))
-  if (gap !== undefined)
+  const lost = gaps.filter((name) => !skipsSeedItem(config, name.replace(/ .*/, '')))
+  const more = lost.length > MAX_NAMED ? ` and ${lost.length - MAX_NAMED} more` : ''
+  if (lost.length > 0)
     notes.push(
       report.warning(
-        `an export from --after omits ${gap}${more.length > 0 ? ` and ${more.length} more` : ''}, which no file of the seed has`,
+        `an export from --after omits ${lost.slice(0, MAX_NAMED).join(', ')}${more}, which no file of the seed has`,
         'Add the earlier exports, or replace all with a full export.',
       ),
     )

@@ -156,6 +156,12 @@ test('versions stay lost while the watcher waits for the file that omits them', 
   expect(await observe(mirror)).toEqual(WITH_LOSS)
 })
 
+test('doctor names several lost items', async () => {
+  const findings = await (await createSidecar({ '1.tar': first, '3.tar': third })).doctor()
+  for (const item of [`${NET} 1.1.0`, `${WIDGET} 1.1.0 ${LINUX}`, `${WIDGET} 1.0.0 ${MAC}`])
+    expect(findings).toContain(item)
+})
+
 test('explain names a lost version', async () => {
   await using mirror = await (await createSidecar({ '1.tar': first, '3.tar': third })).start()
   const { stdout } = await runAdminCommand(mirror, 'explain', `${REGISTRY_HOST}/${NET}`, '--json')
