@@ -25,6 +25,8 @@ const REQUEST_HEADERS =
   /^(?:accept|content-(?:type|length|encoding)|user-agent|range|if-.+|git-protocol|x-terraform-version|terramirror-(?:revalidate|probe))$/
 const RESPONSE_HEADERS = /^(?:content-.+|accept-ranges|etag|retry-after|x-terraform-get|terramirror-cache)$/
 const DOWNLOAD_METADATA = /^v1\/providers\/(?:[^/]+\/){4}download\/[^/]+\/[^/]+$/
+/** Terragrunt's content store leaves `depth` in the URL. Hosts reject that, and Terragrunt then runs a plain clone. */
+const GIT_URL_WITH_DEPTH = /^git\/.*[?&]depth=/
 
 /** A plain HTTP server on loopback that passes requests to a mirror. The caller disposes of it. */
 export interface LoopbackForwarder extends Disposable {
@@ -98,6 +100,8 @@ export function isSameSecret(text: unknown, secret: string): boolean {
 
 async function forward(exchange: Exchange, parts: ForwardParts): Promise<void> {
   const { mirror, fallback, traffic, forwarder } = parts
+  if (GIT_URL_WITH_DEPTH.test(exchange.path))
+    return sendError(exchange.outgoing, 404, 'git does not support "depth" in the URL of a repository')
   if (isFromClient(exchange)) traffic.recordRequest(exchange.path)
   const bypass = findGitBypass(exchange.path, mirror)
   if (bypass !== undefined) return redirectToGitHost(exchange, traffic, bypass.reason)

@@ -338,6 +338,14 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       },
     )
 
+    test('fetches a source with depth without contacting its host', async () => {
+      const cwd = await laptop.project({ 'a/terragrunt.hcl': unit(`git::${BASE}/open.git?ref=main&depth=1`) })
+      const env = await createEnv('')
+      const run = await world.compare(laptop, INIT, { cwd, env, observe: () => readSources(cwd) })
+      expect(run).toMatchObject({ code: 0, observed: ['# open'], directConnections: 0 })
+      expect(run.summary).not.toMatch(/Bypassed|Rejected/)
+    })
+
     test('beside a sidecar, fetches what only a pull request has from a host that is not mirrored', async () => {
       const other = await world.stage.publish('unmirrored')
       const units: Record<string, string> = {}
