@@ -132,6 +132,8 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
     test.runIf(hasPrograms('terragrunt'))(
       "installs through the mirror behind Terragrunt's provider cache",
       async () => {
+        // Fills the mirror, so that the counts do not depend on earlier tests.
+        await laptop.exec([name, 'init'], { cwd: await laptop.project({ 'main.tf': MAIN }) })
         const cwd = await laptop.project({ 'main.tf': MAIN, 'terragrunt.hcl': '' })
         const env = {
           TG_PROVIDER_CACHE: '1',
