@@ -425,7 +425,7 @@ describe('the stored discovery document', () => {
 const vectors = sharedData('vectors/responses/discovery.json')
 const hasVectors = hasSharedData('vectors')
 
-test.skipIf(!hasVectors)('real discovery documents resolve to the same provider URL as in Terraform', async () => {
+test.skipIf(!hasVectors)('real discovery documents resolve to a provider URL that ends with a slash', async () => {
   const cases: { host: string; body: Record<string, unknown> | null }[] = JSON.parse(readFileSync(vectors, 'utf8'))
   const documents = cases.flatMap(({ host, body }) => (body === null ? [] : [{ host, body }]))
   expect(documents.length).toBeGreaterThan(10)
