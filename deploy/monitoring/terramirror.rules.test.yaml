@@ -36,6 +36,10 @@ tests:
           values: "1300000x200",
         }
       - {
+          series: 'terramirror_certificate_expiry_timestamp_seconds{instance="m", certificate="transparent"}',
+          values: "1300000x200",
+        }
+      - {
           series: 'terramirror_certificate_expiry_timestamp_seconds{instance="m", certificate="authority"}',
           values: "5300000x200",
         }
@@ -102,6 +106,10 @@ tests:
           values: "1200000x200",
         }
       - {
+          series: 'terramirror_certificate_expiry_timestamp_seconds{instance="m", certificate="transparent"}',
+          values: "1200000x200",
+        }
+      - {
           series: 'terramirror_certificate_expiry_timestamp_seconds{instance="m", certificate="authority"}',
           values: "5100000x200",
         }
@@ -125,6 +133,7 @@ tests:
           - { labels: '{alertname="TerramirrorReleaseChanged"}', value: 1 }
           - { labels: '{alertname="TerramirrorDamagedBlobs"}', value: 1 }
           - { labels: '{alertname="TerramirrorCertificateExpires", certificate="server"}', value: 1 }
+          - { labels: '{alertname="TerramirrorCertificateExpires", certificate="transparent"}', value: 1 }
           - { labels: '{alertname="TerramirrorCertificateExpires", certificate="authority"}', value: 1 }
           - { labels: '{alertname="TerramirrorOriginKeyExpires", origin="a"}', value: 1 }
           - { labels: '{alertname="TerramirrorJobsFail", kind="warm"}', value: 1 }

@@ -106,7 +106,7 @@ groups:
 
       - alert: TerramirrorCertificateExpires
         expr: |
-          terramirror_certificate_expiry_timestamp_seconds{certificate="server"} - time() < 14 * 86400
+          terramirror_certificate_expiry_timestamp_seconds{certificate=~"server|transparent"} - time() < 14 * 86400
             or terramirror_certificate_expiry_timestamp_seconds{certificate="authority"} - time() < 60 * 86400
         for: 1h
         labels: { severity: warning }

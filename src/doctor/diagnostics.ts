@@ -35,7 +35,7 @@ import { diagnoseSecretFilePermissions } from './secret-files.ts'
 import { diagnoseSeedImport } from './seed.ts'
 import { diagnoseServedCertificate } from './served-certificate.ts'
 import { diagnoseDiskSpace } from './space.ts'
-import { diagnoseTransparentHosts } from './transparent.ts'
+import { diagnoseTransparentCertificate, diagnoseTransparentHosts } from './transparent.ts'
 
 const CHECK_TIMEOUT_MS = 30_000
 
@@ -153,6 +153,7 @@ async function diagnoseMirror(options: DiagnosticsOptions): Promise<readonly Doc
     { name: 'lock', run: async () => [diagnoseDataDirLock(lock, context)] },
     { name: 'listener', run: (signal) => diagnosePublicListener(context, signal) },
     { name: 'real names', run: (signal) => diagnoseTransparentHosts(context, signal) },
+    { name: 'real names', run: () => diagnoseTransparentCertificate(context) },
     { name: 'admin API', run: (signal) => diagnoseAdminListener(context, signal) },
     { name: 'certificate', run: () => diagnoseConfiguredCertificate(context) },
     { name: 'served certificate', run: (signal) => diagnoseServedCertificate(context, signal) },

@@ -46,7 +46,7 @@ export async function diagnoseCertificateChain(
     ...(await checkNames(leaf, requirements, report)),
     ...checkKeyUsage(leaf, report),
     ...path.flatMap((certificate) => checkStrength(certificate, requirements.roots, report)),
-    ...path.flatMap((certificate) => checkValidity(certificate, requirements, report)),
+    ...path.flatMap((certificate) => diagnoseCertificateValidity(certificate, requirements, report)),
     ...(await checkNameConstraints(leaf, path.slice(1), report)),
     ...checkTrustAnchor(end, requirements, report),
   ]
@@ -110,9 +110,10 @@ function checkStrength(
   return findings
 }
 
-function checkValidity(
+/** Reports a certificate that is not valid now, or expires soon. */
+export function diagnoseCertificateValidity(
   certificate: X509Certificate,
-  { now, timeRemedy }: CertificateChainRequirements,
+  { now, timeRemedy }: Pick<CertificateChainRequirements, 'now' | 'timeRemedy'>,
   report: DoctorFindingFactory,
 ): DoctorFinding[] {
   const { validFromDate: from, validToDate: to } = certificate

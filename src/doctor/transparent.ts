@@ -1,9 +1,11 @@
 import { lookup } from 'node:dns/promises'
 import { networkInterfaces } from 'node:os'
 import { awaitUnlessAborted } from '../base/concurrency/await-unless-aborted.ts'
+import { readCertificates } from '../base/net/ca-certificates.ts'
 import { isWildcardBindAddress } from '../base/tls/certificate-names.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
+import { diagnoseCertificateValidity } from './go-certificate.ts'
 import { diagnosePortAvailable } from './public-listener.ts'
 
 const CHECK = 'real names'
@@ -33,6 +35,16 @@ export async function diagnoseTransparentHosts(context: DoctorContext, signal: A
     return report.warning(`${host} resolves to ${others.join(', ')}, where this mirror does not listen`, remedy)
   }
   return [...port, ...(await Promise.all(hosts.map(check)))]
+}
+
+/** Checks the dates in the operator's certificate file. It only warns, because scripts rely on doctor's exit code. */
+export async function diagnoseTransparentCertificate({ config, now }: DoctorContext): Promise<DoctorFinding[]> {
+  const tls = config.transparent?.listen.tls
+  if (typeof tls !== 'object') return []
+  const report = createDoctorFindingFactory(CHECK)
+  const chain = await readCertificates(tls.certFile)
+  const findings = chain.flatMap((certificate) => diagnoseCertificateValidity(certificate, { now: now() }, report))
+  return findings.map((finding) => ({ ...finding, verdict: 'warning', text: `${tls.certFile}: ${finding.text}` }))
 }
 
 /** The addresses that `0.0.0.0` or `::` stands for. */

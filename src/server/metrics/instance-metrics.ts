@@ -33,7 +33,7 @@ export class InstanceMetrics {
     })
     this.#certificate = new Gauge({
       name: 'terramirror_certificate_expiry_timestamp_seconds',
-      help: 'When a certificate expires, in seconds since 1970. The label is "server" for the TLS certificate of the mirror, or "authority" for its private CA.',
+      help: 'When a certificate expires, in seconds since 1970. The label is "server" for the TLS certificate of the mirror, "authority" for its private CA, or "transparent" for the TLS certificate of transparent.hosts.',
       labelNames: ['certificate'],
       registers,
     })
@@ -55,7 +55,7 @@ export class InstanceMetrics {
   }
 
   /** Sets the expiry of a certificate. In a PEM chain, the first one counts. */
-  setCertificateExpiry(certificate: 'server' | 'authority', pem: string): void {
+  setCertificateExpiry(certificate: 'server' | 'authority' | 'transparent', pem: string): void {
     this.#certificate.set({ certificate }, new X509Certificate(pem).validToDate.getTime() / 1_000)
   }
 }

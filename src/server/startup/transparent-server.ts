@@ -37,7 +37,7 @@ export async function openTransparentServer(
   mirror: AssembledMirror,
   options: TransparentServerOptions,
 ): Promise<HttpListener> {
-  const { config, log } = mirror
+  const { config, metrics, log } = mirror
   const { hosts, listen, appParts, handlerParts, maxConnections } = options
   for (const host of hosts.filter((each) => Object.hasOwn(config.git, each) || isPublicGitHost(each))) {
     const effect = "a job that clones its own branch there gets the mirror's older copy, and pushes and the API fail"
@@ -45,6 +45,8 @@ export async function openTransparentServer(
   }
   await using opened = new AsyncDisposableStack()
   const identity = opened.use(await openIdentity(mirror, options))
+  if (identity !== undefined)
+    metrics.onRead(() => metrics.instance.setCertificateExpiry('transparent', identity.certificatePem()))
   // The main listener's cache has responses that this listener must not serve.
   const responseCache = new HotResponseCache(handlerParts.recorder)
   const app = createTransparentApp({ ...appParts, responseCache, hosts, gitHosts: () => config.git })

@@ -300,6 +300,21 @@ describe.runIf(hasPrograms('git', 'curl', 'openssl'))('a sidecar with real names
     expect(await readdir(join(own.directory, 'client'))).not.toContain('ca.pem')
   })
 
+  test("has a metric for the expiry of the operator's certificate, which follows a renewal", async () => {
+    const authority = await createTestCa()
+    const tls = { certFile: testbed.newPath(), keyFile: testbed.newPath() }
+    const installUntil = async (seconds: number) => {
+      const { cert, key } = await authority.issue(HOSTS, { notBefore: new Date(0), notAfter: new Date(seconds * 1000) })
+      await Promise.all([writeFile(tls.certFile, cert), writeFile(tls.keyFile, key)])
+    }
+    await installUntil(1_600_000_000)
+    const own = await startForTest({}, { tls })
+    const readSeries = async () => (await own.metrics()).match(/\{certificate=.*/g)
+    expect(await readSeries()).toEqual(['{certificate="transparent"} 1600000000'])
+    await installUntil(2_500_000_000)
+    await expect.poll(readSeries, { timeout: 30_000 }).toEqual(['{certificate="transparent"} 2500000000'])
+  })
+
   test('sends https links behind an ingress, and rejects a host that is not listed', async () => {
     const plain = await startForTest({}, { hosts: [REGISTRY_HOST], tls: 'off' })
     expect((await plain.get(DISCOVERY)).json()['modules.v1']).toMatch(`https://${REGISTRY_HOST}/v1/modules/`)
