@@ -227,6 +227,11 @@ export function isResponseFromAdminPort({ fields }: MirrorError<'UPSTREAM_STATUS
   return fields.detail === 'UNAUTHORIZED' || fields.upstreamBaseUrl === '/admin/api/v1/'
 }
 
+/** The mirror's own denials have an error code. */
+export function isDenialFromProxy({ fields }: MirrorError<'UPSTREAM_STATUS'>): boolean {
+  return [401, 403].includes(fields.upstreamStatus) && fields.detail === undefined
+}
+
 function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string | undefined): string {
   if (error.is('UPSTREAM_TLS')) {
     const forget = ca
@@ -241,6 +246,10 @@ function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string
   if (upstreamStatus === 404) return 'the server does not support this command. Check the URL, or upgrade the mirror'
   if (upstreamStatus >= 300 && upstreamStatus < 400) {
     return `${error.message}, a redirect. Check whether the mirror has moved, or is behind a proxy with its own sign-in page`
+  }
+  if (isDenialFromProxy(error)) {
+    const sent = source === undefined ? 'No token was sent' : `The token came from ${source}`
+    return `${error.message}, but that response is not from the mirror. If a reverse proxy there has its own sign-in, ask its operator to exempt clients from it. ${sent}`
   }
   if (upstreamStatus !== 401) return error.message
   if (source === LOGIN_CREDENTIALS_SOURCE)

@@ -1,5 +1,8 @@
 import { X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
@@ -106,6 +109,17 @@ test('login explains the mistake when it is given the admin port', async () => {
   const options = { caFile: working.TERRAMIRROR_CA_FILE } as Parameters<typeof logIn>[1]
   vi.stubEnv('TERRAMIRROR_CONFIG_DIR', laptop)
   await expect(logIn(new URL(mirror.adminUrl), options)).rejects.toThrow("the mirror's admin port")
+  vi.unstubAllEnvs()
+})
+
+test.each([401, 403])("doctor and login attribute a reverse proxy's %i to its sign-in", async (status) => {
+  await using proxy = createServer((_request, response) => response.writeHead(status).end('<html>'))
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  const url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/`
+  const cause = expect.stringContaining('If a reverse proxy there has its own sign-in')
+  expect((await doctor({ TERRAMIRROR_URL: url, TERRAMIRROR_TOKEN: TOKEN })).warningsAndProblems).toEqual([cause])
+  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', laptop)
+  await expect(logIn(new URL(url), {} as Parameters<typeof logIn>[1])).rejects.toMatchObject({ message: cause })
   vi.unstubAllEnvs()
 })
 

@@ -8,7 +8,12 @@ import {
   OIDC_NO_IDENTITY_MESSAGES,
   OidcLoginSettings,
 } from '../../terraform/protocol/login.ts'
-import { assertSecureTokenTransport, isResponseFromAdminPort, sendFirstMirrorRequest } from '../connect-to-mirror.ts'
+import {
+  assertSecureTokenTransport,
+  isDenialFromProxy,
+  isResponseFromAdminPort,
+  sendFirstMirrorRequest,
+} from '../connect-to-mirror.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { loadUserSpecifiedCa, type MirrorCaCliOptions } from '../mirror-trust.ts'
@@ -194,6 +199,7 @@ async function fetchSettings(endpoint: MirrorEndpoint): Promise<OidcLoginSetting
   using connection = new MirrorConnection(endpoint)
   const body = await connection.fetch(OIDC_LOGIN_SETTINGS_PATH).catch((error: unknown) => {
     if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || isResponseFromAdminPort(error)) throw error
+    if (isDenialFromProxy(error)) throw error
     // An older mirror requires credentials for a path that it does not know.
     if ([401, 404].includes(error.fields.upstreamStatus)) return ''
     throw error

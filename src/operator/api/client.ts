@@ -273,17 +273,18 @@ export class AdminClient {
   #toError(status: number, body: unknown): CommandError {
     const { address, token } = this.#parts
     const { success, data } = AdminApiErrorBody.transform(addMissingErrorFields).safeParse(body)
+    if (!success) return explainResponseNotFromAdminApi(address, status, body)
     if (status === 401) {
-      const which = data?.expired_at === undefined ? '' : `, which expired at ${data.expired_at}`
+      const which = data.expired_at === undefined ? '' : `, which expired at ${data.expired_at}`
       // The mirror explains a JWT itself. Its advice on other tokens is for callers without this command.
-      const reason = data?.subcode === 'JWT_REJECTED' ? `\n${data.error} (request ${data.request_id})` : ''
+      const reason = data.subcode === 'JWT_REJECTED' ? `\n${data.error} (request ${data.request_id})` : ''
       return new CommandError(`${this.name} does not accept the token${which}; it came from ${token.source}${reason}`)
     }
     // The port for clients allows only GET and HEAD.
-    const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
-    return success && !isElsewhere
-      ? errorFromAdminApiResponse(address, status, data)
-      : explainResponseNotFromAdminApi(address, status, body)
+    const isElsewhere = ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
+    return isElsewhere
+      ? explainResponseNotFromAdminApi(address, status, body)
+      : errorFromAdminApiResponse(address, status, data)
   }
 
   /** A successful response that does not match its schema, usually from another version. */

@@ -66,6 +66,9 @@ const RAISE_LIMIT =
 
 const TIME_LIMITS = 'Traefik: respondingTimeouts.readTimeout; nginx: proxy_read_timeout'
 
+/** oauth2-proxy sends 401 to a request for JSON. Other requests get its sign-in page with 403, or a redirect. */
+const SIGN_IN_STATUSES = [302, 401, 403]
+
 /** A response began, but did not arrive whole. */
 export function incompleteResponseError(mirror: string, cause?: unknown): AdminApiUnreachableError {
   const advice = "check the mirror's log and that of any reverse proxy, and run the command again"
@@ -132,6 +135,10 @@ export function explainResponseNotFromAdminApi(
   status: number,
   body: unknown,
 ): CommandError {
+  if (SIGN_IN_STATUSES.includes(status)) {
+    const advice = `If a reverse proxy there has its own sign-in, exempt ${ADMIN_API_RELATIVE_PATH} from it (oauth2-proxy: --skip-auth-route). Otherwise check the URL, the token and the proxy's log`
+    return new CommandError(`the response from ${name} (status ${status}) is not from the mirror. ${advice}`)
+  }
   if (status === 413) {
     return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)
   }

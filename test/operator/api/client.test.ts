@@ -223,6 +223,18 @@ describe('a reverse proxy', () => {
   })
 
   test.each([
+    [401, 'application/json', '{}'],
+    [403, 'text/html', '<html>'],
+    [302, 'text/html', '<a>Found</a>'],
+  ])("oauth2-proxy's status %i is attributed to its sign-in, not to the token", async (status, type, body) => {
+    await using proxy = await listen(
+      createServer((_request, response) => response.writeHead(status, { 'content-type': type }).end(body)),
+    )
+    const { code, stderr } = await run(['--server', `http://localhost:${proxy.port}/`, '--token', STUB_ADMIN_TOKEN])
+    expect([code, stderr]).toEqual([1, expect.stringContaining('has its own sign-in, exempt admin/api/v1/')])
+  })
+
+  test.each([
     ['without a length', '', '{"items":['],
     ['before its body', '', ''],
     ['short of its length', 'Content-Length: 99\r\n', '{"items":['],
