@@ -21,10 +21,14 @@ import {
 } from './console-page.ts'
 
 const MAX_TARGET_LENGTH = 600
-const COMMANDS = `terramirror wanted > wanted.txt                       # at this mirror
-terramirror warm --from-file wanted.txt --pin wanted  # at a mirror that can reach the origins
-terramirror export wanted.tar --pins wanted           # there too
-terramirror import wanted.tar                         # at this mirror`
+const TRANSFER_STEPS = [
+  { caption: '1. At this mirror', code: 'terramirror wanted > wanted.txt' },
+  {
+    caption: '2. At a mirror that can reach the origins',
+    code: 'terramirror warm --from-file wanted.txt --pin wanted\nterramirror export wanted.tar --pins wanted',
+  },
+  { caption: '3. At this mirror', code: 'terramirror import wanted.tar' },
+]
 
 /** What callers needed and the mirror does not have. */
 export async function renderWantedListPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
@@ -43,7 +47,8 @@ export async function renderWantedListPage(context: ConsolePageContext): Promise
       { title: 'Last', style: 'short', cell: ({ lastRequestedAt }) => formatDayAndTime(lastRequestedAt, now) },
       hasWriteRole(context) && { title: 'Action', style: 'short', cell: ({ line }) => dismissButton(context, line) },
     ])}${renderPager(url, formatCountWithNoun(items.length, 'item'), page)}
-${renderCodeBlock({ caption: 'Bring these items into an air-gapped network', code: COMMANDS })}`
+<p>To bring these items into an air-gapped network, run these commands:</p>
+${TRANSFER_STEPS.map(renderCodeBlock)}`
   })
   const lead = 'What callers needed and this mirror does not have. An entry disappears when its item arrives.'
   return { title: 'Wanted', tab: 'Wanted', main: html`${renderPageHeading('Wanted', lead)}${list}` }
