@@ -1,6 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto'
 import type { BenchEnvironment, NginxBaseline } from './bench-environment.ts'
-import type { BenchMirror } from './bench-mirror.ts'
 import { runWrkLoadTest } from './load.ts'
 import { type MonitoredProcess, SERVER_CPU } from './monitored-process.ts'
 import { BenchmarkRounds } from './rounds.ts'
@@ -13,6 +12,7 @@ import {
   rowWithMinRatio,
   rowWithoutTarget,
 } from './row.ts'
+import { BENCH_REGISTRY_HOST } from './static-registry-files.ts'
 
 const SECONDS = 2
 export const METADATA_BENCH_PLATFORMS = [
@@ -25,7 +25,8 @@ const INDEX = 'bench/documents/index.json'
 
 const METHOD = `\`wrk -t1 -c64\` runs on one core and the server on the other, for ${SECONDS} s each time. The provider has ${METADATA_BENCH_PLATFORMS.length} platforms and 400
 versions. nginx serves the same bytes as the mirror, either from files with \`open_file_cache\` ("static") or from its \`proxy_cache\`.
-In the "logged" rows, both servers write a line to a file for each request. Requests use plain HTTP, unless a row says TLS.`
+In the "logged" rows, both servers write a line to a file for each request. Requests use plain HTTP, unless a row says TLS.
+The "registry" rows use the provider registry protocol, and the others the network mirror protocol. The mirror builds \`download\` for each request.`
 
 const TOKEN_METHOD = `\`VERSION.json\` over TLS, measured like the other metadata. Requests with credentials always go through Node's HTTP server. The
 requests without a token carry a cookie, so that they take the same path.`
@@ -45,6 +46,7 @@ export async function measureMetadataThroughput(testbed: BenchEnvironment): Prom
     ...(await measurePlain(testbed, peer)),
     ...(await measureTls(testbed, peer)),
     ...(await measureLogged(testbed, peer)),
+    ...(await measureRegistry(testbed, peer)),
   ]
   return { title: 'Metadata', method: METHOD, rows }
 }
@@ -82,7 +84,7 @@ async function measurePlain(testbed: BenchEnvironment, peer: NginxBaseline): Pro
   await using mirror = await testbed.startMirror({ tls: false, cpu: SERVER_CPU })
   const rows: BenchReportRow[] = []
   for (const [what, path] of Object.entries({ '`VERSION.json`': VERSION, '`index.json`': INDEX })) {
-    const bytes = await copyDocument(testbed, mirror, path)
+    const bytes = await copyDocument(testbed, mirror.at(path))
     const { rate, cpu } = await compareThroughput(testbed.rounds, {
       mirror: { url: mirror.at(path), service: mirror.service },
       compressed: { url: mirror.at(path), service: mirror.service, headers: { 'Accept-Encoding': 'gzip' } },
@@ -136,6 +138,32 @@ async function measureLogged(testbed: BenchEnvironment, peer: NginxBaseline): Pr
   ]
 }
 
+async function measureRegistry(testbed: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
+  await using plain = await testbed.startMirror({ tls: false })
+  await using mirror = await testbed.startMirror({ tls: true, cpu: SERVER_CPU })
+  const rows: BenchReportRow[] = []
+  for (const [name, end] of Object.entries({ versions: 'versions', download: '1.0.0/download/linux/amd64' })) {
+    const path = `v1/providers/${BENCH_REGISTRY_HOST}/bench/documents/${end}`
+    const bytes = await copyDocument(testbed, plain.url + path)
+    const url = mirror.url + path
+    const { rate, cpu } = await compareThroughput(testbed.rounds, {
+      mirror: { url, service: mirror.service },
+      compressed: { url, service: mirror.service, headers: { 'Accept-Encoding': 'gzip' } },
+      static: atPeer(peer, peer.ports.filesTls, url),
+    })
+    const what = `registry, \`${name}\` over TLS`
+    rows.push(
+      rowWithoutTarget(
+        `${what} (${bytes} bytes), compared with nginx static`,
+        formatRatio(rate.ratio('mirror', 'static')),
+      ),
+      rowWithoutTarget(`${what}, with gzip`, formatMeasurement(rate.spread('compressed'), 'requests/s')),
+      rowWithoutTarget(`${what}, with gzip, CPU time per request`, formatMeasurement(cpu.spread('compressed'), 'µs')),
+    )
+  }
+  return rows
+}
+
 function atPeer({ service }: NginxBaseline, port: number, mirrorUrl: string): Candidate {
   const url = new URL(mirrorUrl)
   url.port = String(port)
@@ -170,8 +198,7 @@ async function compareThroughput<Name extends string>(
 }
 
 /** Copies the mirror's response to the peer, and returns its size in bytes. */
-async function copyDocument(testbed: BenchEnvironment, mirror: BenchMirror, path: string): Promise<number> {
-  const url = mirror.at(path)
+async function copyDocument(testbed: BenchEnvironment, url: string): Promise<number> {
   const response = await fetch(url)
   if (response.status !== 200) throw new Error(`${url}: ${response.status} ${await response.text()}`)
   const bytes = new Uint8Array(await response.arrayBuffer())

@@ -75,10 +75,13 @@ a little slower than Terragrunt's provider cache. In return, it writes the same 
     introduction: `### The server
 
 The peer is nginx, with the same files and TLS in the same run. Clients send no token. The mirror verifies an archive before it sends it, so a first
-download takes longer.
+download takes longer. \`host\` blocks, \`exec\` and sidecars use the registry protocol. Its download metadata is built for each request, which a client
+sends once for each provider.
 `,
     rows: [
-      ['throughput of metadata, compared with nginx', 'Metadata', '`VERSION.json` over TLS'],
+      ['network mirror protocol: throughput of metadata, compared with nginx', 'Metadata', '`VERSION.json` over TLS'],
+      ['registry protocol: throughput of version lists, compared with nginx', 'Metadata', 'registry, `versions`'],
+      ['registry protocol: throughput of download metadata, compared with nginx', 'Metadata', 'registry, `download`'],
       ['throughput of cached archives, compared with nginx', 'Cached archives', '8 clients, compared with nginx'],
       [
         'time of a first download at 50 MB/s, compared with a direct download',
