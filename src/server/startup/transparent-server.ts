@@ -14,6 +14,7 @@ import type { PublicAppParts } from '../http/public-app.ts'
 import { createPublicRequestHandler, type PublicRequestHandlerParts } from '../http/public-request-handler.ts'
 import { createRequestFastPath } from '../http/request-fast-path.ts'
 import { findMaliciousRequestTargetError } from '../http/request-listener.ts'
+import type { RequestLogAndMetricsRecorder } from '../http/requests/request-recorder.ts'
 import { HotResponseCache } from '../http/responses/hot-response-cache.ts'
 import { createTransparentApp } from '../http/transparent-app.ts'
 import { createTlsHandshakeErrorLogger } from '../listener/handshake-log.ts'
@@ -25,7 +26,9 @@ const DROPPED_HEADERS = ['authorization', 'cookie', 'x-forwarded-host']
 
 interface TransparentServerOptions extends TransparentConfig {
   readonly appParts: PublicAppParts
-  readonly handlerParts: Pick<PublicRequestHandlerParts, 'authenticator' | 'proxies' | 'recorder' | 'maxRequests'>
+  readonly handlerParts: Pick<PublicRequestHandlerParts, 'authenticator' | 'proxies' | 'maxRequests'> & {
+    readonly recorder: RequestLogAndMetricsRecorder
+  }
   readonly maxConnections: number
 }
 
