@@ -1,4 +1,5 @@
-# A runner with its own mirror. Copy this directory, and edit config.yaml in parent/ or seed/. See docs/sidecar-recipes.md.
+# A runner with its own mirror. Copy this directory, and edit config.yaml in parent/ or seed/.
+# See docs/sidecar-recipes.md.
 #   SIDECAR=parent docker compose run --rm runner terraform init
 services:
   runner:
