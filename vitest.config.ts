@@ -36,7 +36,6 @@ const LARGE = [
   'test/server/access/team-isolation.slow.test.ts',
   'test/server/chaos/**/*.test.ts',
   'test/server/e2e/clients/big-provider.test.ts',
-  'test/server/e2e/clients/parity-with-origin.test.ts',
   'test/server/e2e/modules/large-modules.test.ts',
   'test/server/e2e/modules/parity-with-origin.test.ts',
   'test/server/e2e/origin-faults/origin-faults.test.ts',

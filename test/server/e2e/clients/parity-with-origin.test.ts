@@ -18,9 +18,9 @@ const PLATFORMS = [
 ]
 /**
  * From 4 s on, two sequential origin requests exceed the deadline of one response. At 5 s, OpenTofu has only half a
- * second to spare, which requires an idle machine.
+ * second to spare, which is too little while other tests run.
  */
-const SLOW_MS = CLIENT_UNDER_TEST?.product === 'OpenTofu' && process.env.HEAVY === undefined ? 4_200 : 5_000
+const SLOW_MS = CLIENT_UNDER_TEST?.product === 'OpenTofu' ? 4_200 : 5_000
 const PROVIDERS = { one: '>= 1', two: '>= 1', three: '>= 1' }
 
 /** Runs `init`, and returns the exit code, the installed providers and their checksums in the lock file. */
