@@ -76,7 +76,7 @@ a little slower than Terragrunt's provider cache. In return, it writes the same 
 
 The peer is nginx, with the same files and TLS in the same run. Clients send no token. The mirror verifies an archive before it sends it, so a first
 download takes longer. \`host\` blocks, \`exec\` and sidecars use the registry protocol. Its download metadata is built for each request, which a client
-sends once for each provider.
+sends once for each provider. The first ratio is noisy: separate runs range from 0.5 to 1.2.
 `,
     rows: [
       ['network mirror protocol: throughput of metadata, compared with nginx', 'Metadata', '`VERSION.json` over TLS'],
