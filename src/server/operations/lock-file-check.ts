@@ -9,9 +9,10 @@ interface RequestFiles {
 
 /** Lock files begin with a comment, so without their line breaks they are valid and lock nothing. */
 export function isFlattenedLockFile(text: string): boolean {
-  const content = text.trim()
-  const isOneCommentLine = /^(?:#|\/\/)/.test(content) && !content.includes('\n')
-  return isOneCommentLine && content.includes('provider "')
+  const lines = text.trim().split(/\n\s*/)
+  // Among several lines, only the clients' header tells a whole file from a provider that was commented out.
+  const start = lines.length === 1 ? /^(?:#|\/\/)/ : /^# This file is maintained automatically/
+  return lines.every((line) => start.test(line) && line.includes('provider "'))
 }
 
 /**

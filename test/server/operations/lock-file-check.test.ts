@@ -14,18 +14,26 @@ test.each([
   `${HEADER.replaceAll('\n', '\r ')}${BLOCK}\n`,
   `${HEADER.replaceAll('\n', '')}${BLOCK}`,
   `// Locked. ${BLOCK}`,
+  `${FLATTENED}\n${FLATTENED}\n`,
+  `${FLATTENED}\r\n\r\n${FLATTENED.replace('terraform init', 'tofu init')}`,
 ])('rejects %j wherever a request has a lock file', (text) => {
   expect(() => checkSentLockFiles({ lockFiles: [HEADER, text] })).toThrow('lock file 2 has lost its line breaks')
   const configuration = { 'live/.terraform.lock.hcl': text }
   expect(() => checkSentLockFiles({ lockFiles: [], configuration })).toThrow('"live/.terraform.lock.hcl" has lost')
 })
 
-test.each(['', HEADER, '# No providers.\n', BLOCK, `/* Locked. */ ${BLOCK}`, `${HEADER}# ${BLOCK}\n`])(
-  'accepts the lock file %j, and a comment in any other file',
-  (text) => {
-    expect(() => checkSentLockFiles({ lockFiles: [text], configuration: { 'main.tf': FLATTENED } })).not.toThrow()
-  },
-)
+test.each([
+  '',
+  HEADER,
+  '# No providers.\n',
+  BLOCK,
+  `/* Locked. */ ${BLOCK}`,
+  `${HEADER}# ${BLOCK}\n`,
+  `# ${BLOCK}\n# ${BLOCK}`,
+  `${FLATTENED}\n${BLOCK}`,
+])('accepts the lock file %j, and a comment in any other file', (text) => {
+  expect(() => checkSentLockFiles({ lockFiles: [text], configuration: { 'main.tf': FLATTENED } })).not.toThrow()
+})
 
 test('rejects the name of a lock file in place of its contents', () => {
   expect(() => checkSentLockFiles({ lockFiles: ['live/.terraform.lock.hcl'] })).toThrow("send the file's contents")
