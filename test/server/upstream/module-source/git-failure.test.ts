@@ -1,6 +1,11 @@
 import { expect, test } from 'vitest'
 import { GitFailed } from '../../../../src/server/upstream/git/git-command.ts'
-import { summarizeGitStderr, translateGitError } from '../../../../src/server/upstream/git/git-failure.ts'
+import {
+  findGitRateLimitStatus,
+  isGitAccessDenied,
+  summarizeGitStderr,
+  translateGitError,
+} from '../../../../src/server/upstream/git/git-failure.ts'
 
 const REASON = 'server certificate verification failed'
 const STDERR = `fatal: unable to access 'https://git.test/a/b/?secret': ${REASON}. CAfile: /tmp/work/ca.pem CRLfile: none`
@@ -29,4 +34,29 @@ test.each([
   ['remote: Sign in at https://git.test/sso?secret first', 'remote: Sign in first'],
 ])('errors quote "%s" without its URL or a placeholder', (stderr, line) => {
   expect(summarizeGitStderr(stderr)).toBe(line)
+})
+
+const BANNER = `remote: \nremote: ${'='.repeat(72)}\nremote: \n`
+
+test.each([
+  ['GitHub', 'ERROR: Repository not found.\n'],
+  [
+    'GitLab',
+    `${BANNER}remote: ERROR: The project you were looking for could not be found or you don't have permission to view it.\n\n${BANNER}`,
+  ],
+  ['Gitea', 'error:\nerror: Cannot find repository: acme/NAME\nerror:\n'],
+  [
+    'Azure DevOps',
+    'remote: TF401019: The Git repository with name or identifier NAME does not exist or you do not have permissions for the operation you are attempting.\n',
+  ],
+  ['Gerrit', 'fatal: Project not found: acme/NAME\n'],
+  ['a plain server', "fatal: '/srv/NAME.git' does not appear to be a git repository\n"],
+])('a repository that is missing at %s over ssh is not found, whatever its name', (_, stderr) => {
+  for (const name of ['net', 'acm-certificate', 'vpn-connection', 'self-signed', 'page-403', 'API Rate Limit']) {
+    const failure = new GitFailed(stderr.replace('NAME', name) + NO_REMOTE)
+    const error = translateGitError(failure, new URL('ssh://git@git.test/acme/net.git'), undefined)
+    expect(error, name).toMatchObject({ code: 'UPSTREAM_STATUS', fields: { upstreamStatus: 404 } })
+    expect(isGitAccessDenied(failure), name).toBe(false)
+    expect(findGitRateLimitStatus(failure), name).toBeUndefined()
+  }
 })
