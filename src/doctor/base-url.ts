@@ -25,13 +25,7 @@ export async function diagnoseResponsesAtBaseUrl(
 ): Promise<readonly DoctorFinding[]> {
   const report = createDoctorFindingFactory('base URL')
   const { clientUrl: baseUrl, given, routes } = inputs
-  if (baseUrl === undefined) {
-    return [
-      report.skipped(
-        'the address for clients is not known, or the mirror is not running; give --base-url, or set publicUrl',
-      ),
-    ]
-  }
+  if (baseUrl === undefined) return [report.skipped(explainMissingUrl(context))]
   const { findings, isMirror } = await runDoctorMirrorProbe(baseUrl, 'base URL', context, signal)
   if (!isMirror) return findings
   const mode = (await probeMirrorAuthRequirement(baseUrl, signal)) ?? 'none'
@@ -56,6 +50,12 @@ export function findClientFacingUrl({ config, baseUrl, isRunning }: DoctorContex
   const isLocal = ['127.0.0.1', '::1', '0.0.0.0', '::', 'localhost'].includes(listen.host)
   if (!isRunning || listen.tls === 'off' || listen.port === 0 || !isLocal || 'certFile' in listen.tls) return undefined
   return new URL(`https://localhost:${listen.port}/`)
+}
+
+function explainMissingUrl({ config, isRunning }: DoctorContext): string {
+  if (config.clientConfigDir !== undefined) return 'none is needed, because clients connect over loopback'
+  const orStopped = isRunning ? '' : ', or the mirror is not running'
+  return `the address for clients is not known${orStopped}; give --base-url, or set publicUrl`
 }
 
 async function checkProviders(probe: ProbeOptions, context: DoctorContext): Promise<readonly DoctorFinding[]> {

@@ -178,3 +178,13 @@ test('doctor reports a base URL that begins with http://', async () => {
   const findings = await examineBehind({ caPem: origin.caPem }, mirror.url)
   expect(findings.linesStartingWith('problem base URL')).toMatch(/is plain http, which clients reject.*https address/)
 })
+
+test.each([
+  ['a running mirror', [], 'the address for clients is not known; give --base-url'],
+  ['a stopped mirror', ['dataDir=unused'], 'the mirror is not running'],
+  ['a sidecar', ['clientConfigDir=clients'], 'clients connect over loopback'],
+])('doctor says why it has no base URL to check for %s', async (_, set, reason) => {
+  const file = join(mirror.directory, 'config.yaml')
+  const findings = await runDiagnostics({ file, set, cwd: mirror.directory, env: {}, isOffline: true, providers: [] })
+  expect(new DoctorReport(findings).linesStartingWith('skipped base URL')).toContain(reason)
+})
