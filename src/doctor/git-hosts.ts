@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { awaitUnlessAborted } from '../base/concurrency/await-unless-aborted.ts'
-import { getErrorMessage } from '../base/errors.ts'
-import { isGitAccessDenied } from '../server/upstream/git/git-failure.ts'
+import { getErrorMessage, isMirrorError } from '../base/errors.ts'
+import { isGitUnauthorized } from '../server/upstream/git/git-failure.ts'
 import { listGitAuthHeaders } from '../server/upstream/git/git-login.ts'
 import type { GitCommandRunner } from '../server/upstream/git/git-session.ts'
 import { findRepositories } from '../server/upstream/repository/bare-repository-store.ts'
@@ -39,25 +39,29 @@ async function checkHost(host: string, context: DoctorContext, signal: AbortSign
   const list = (git: GitCommandRunner) =>
     listOriginRefs(git, address, { base, mayFollowRename: () => true }).catch((error: unknown) => {
       // Some hosts return 403 for a repository that does not exist, even to a valid token.
-      if (isGitAccessDenied(error) && !(isMadeUp && /error: 403/.test(getErrorMessage(error)))) denials++
+      const isForbidden = !isMadeUp && /error: 403/.test(getErrorMessage(error))
+      if (isGitUnauthorized(error) || isForbidden) denials++
       throw error
     })
   let failure: string | undefined
+  let isUnreachable = false
   try {
     await using upstreams = await openDoctorUpstreams(context)
     const source = guessGitSourceForRepository(address, base)
     await awaitUnlessAborted(upstreams.getGitFetcher(host).connect(source, signal, list), signal)
   } catch (error) {
     failure = signal.aborted ? 'the host did not respond in time' : getErrorMessage(error)
+    isUnreachable = isMirrorError(error) && error.is('UPSTREAM_UNREACHABLE', 'UPSTREAM_REFUSED', 'UPSTREAM_TIMEOUT')
   }
   // Git tries each form of the login and then none, so a public repository is listed even with a rejected token.
   if (logins > 0 && denials >= logins) {
     const text = `it rejects the mirror's credentials${isMadeUp ? '' : ` for ${address.path}`}`
     return report.warning(text, `Replace them in hosts.${server}. Until then, private repositories are not updated.`)
   }
-  if (isMadeUp) return skipped
+  const advice = `Check git.${host} and hosts.${server}.`
+  if (isMadeUp) return isUnreachable ? report.warning(`the mirror cannot reach it: ${failure}`, advice) : skipped
   if (failure === undefined) return report.ok(`the mirror can read ${address.path}`)
-  return report.warning(`the mirror cannot read ${address.path}: ${failure}`, `Check git.${host} and hosts.${server}.`)
+  return report.warning(`the mirror cannot read ${address.path}: ${failure}`, advice)
 }
 
 /** One that `include` names, or else a cached one, or a made-up one: hosts check a token before the name. */

@@ -587,6 +587,7 @@ describe.runIf(hasPrograms('git'))("doctor's check of git hosts", () => {
     ['an expired token', 'private', 'expired', undefined, REJECTED],
     ['an expired token and a public repository', 'public', 'expired', 401, REJECTED],
     ['an expired token and only a pattern', '*', 'expired', 401, REJECTED],
+    ['a token without permission', 'private', 'valid', 403, REJECTED],
     ['a valid token and only a pattern', '*', 'valid', undefined, /^skipped/],
     ['a host that returns 403 for unknown repositories', '*', 'valid', 403, /^skipped/],
     ['a host that is down', 'private', 'valid', 503, /^warning .* cannot read git\/acme\/private: .*503/],
@@ -602,6 +603,13 @@ describe.runIf(hasPrograms('git'))("doctor's check of git hosts", () => {
     await using fixture = await create('*', 'valid')
     await fixture.write(`data/git/${HOST}/git/acme/private.git/HEAD`, '')
     expect((await fixture.runDoctor()).linesStartingWith('ok git host')).toContain('git/acme/private')
+  })
+
+  test.each(['private', '*'])('does not blame the token if the host of acme/%s is unreachable', async (name) => {
+    const git = { [HOST]: { include: [`git/acme/${name}`], address: `127.0.0.1:${await freePort()}` } }
+    // With the default retries, there are more failed attempts than forms of the login.
+    await using fixture = await create(name, 'valid', { git, upstream: {} })
+    expect((await fixture.runDoctor()).linesStartingWith('warning git host')).toContain('ECONNREFUSED')
   })
 
   test('only warns about a host that hangs', async () => {
