@@ -1,5 +1,6 @@
 import { freePort } from '../fixtures/free-port.ts'
 import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
+import { registryCliConfig } from '../fixtures/registry-client.ts'
 import { CURRENT_PLATFORM, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
 import { MODULE_FAILURE_SCENARIOS } from './module-failure-scenarios.ts'
 import {
@@ -52,6 +53,7 @@ export const FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>> = {
   'archive-torn': ({ brokenServers }) => ({ url: brokenServers.torn }),
 
   'provider-not-found': () => ({}),
+  'not-in-registry': ({ mirror }) => ({ cliConfig: registryCliConfig(mirror.url, EXAMPLE_REGISTRY_HOST) }),
   'origin-not-allowed': () => ({ source: 'elsewhere.example/acme/widget' }),
   'version-not-found': async (setup, source) => {
     await setup.origin.publish({ provider: source, version: '1.0.0' })
