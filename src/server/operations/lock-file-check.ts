@@ -10,9 +10,10 @@ interface RequestFiles {
 /** Lock files begin with a comment, so without their line breaks they are valid and lock nothing. */
 export function isFlattenedLockFile(text: string): boolean {
   const lines = text.trim().split(/\n\s*/)
+  const hasOnlyComments = lines.every((line) => /^(?:#|\/\/)/.test(line))
   // Among several lines, only the clients' header tells a whole file from a provider that was commented out.
-  const start = lines.length === 1 ? /^(?:#|\/\/)/ : /^# This file is maintained automatically/
-  return lines.every((line) => start.test(line) && line.includes('provider "'))
+  const wholeFiles = lines.length === 1 ? lines : lines.filter((line) => line.includes('is maintained automatically'))
+  return hasOnlyComments && wholeFiles.some((line) => line.includes('provider "'))
 }
 
 /**

@@ -14,6 +14,8 @@ test.each([
   `${HEADER.replaceAll('\n', '\r ')}${BLOCK}\n`,
   `${HEADER.replaceAll('\n', '')}${BLOCK}`,
   `// Locked. ${BLOCK}`,
+  `${HEADER}${FLATTENED}\n`,
+  `# a\n# Copyright Acme ${FLATTENED}\n# b\n# Copyright Acme ${FLATTENED}\n`,
   `${FLATTENED}\n${FLATTENED}\n`,
   `${FLATTENED}\r\n\r\n${FLATTENED.replace('terraform init', 'tofu init')}`,
 ])('rejects %j wherever a request has a lock file', (text) => {
