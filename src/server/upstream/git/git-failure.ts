@@ -16,12 +16,11 @@ export const GIT_DISK_FULL_PATTERN = /no space left on device|disk quota exceede
 /** Git got status 401, and had no password to send. Its own words are about a prompt, which nobody could see. */
 const NO_LOGIN = /could not read (?:user|pass)/i
 
-/** Over ssh there is no status, and each host has its own words. The last two are Gitea's and GitLab's. */
-const NOT_FOUND =
-  /not found|does not exist|does not appear to be a git|cannot find repository|looking for could not be found/i
+const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
 
-/** Gitea, Gerrit and Azure DevOps name a missing repository without quotes. */
-const UNQUOTED_NAMES = /(?<=Cannot find repository: |Project not found: ).*|(?<=or identifier ).*(?= does not exist)/g
+/** Gitea, Gerrit and Azure DevOps name a repository without quotes. */
+const UNQUOTED_NAMES =
+  /(?<=Cannot find repository: |not authorized to read |Project not found: ).*|(?<=or identifier ).*(?= does not exist)/g
 
 type Explain = (fields: { host: string; upstreamUrl: string }, gitMessage: string, stderr: string) => MirrorError
 

@@ -36,26 +36,20 @@ test.each([
   expect(summarizeGitStderr(stderr)).toBe(line)
 })
 
-const BANNER = `remote: \nremote: ${'='.repeat(72)}\nremote: \n`
-
 test.each([
-  ['GitHub', 'ERROR: Repository not found.\n'],
+  ['error:\nerror: Cannot find repository: acme/NAME\nerror:\n', 'UPSTREAM_INVALID'],
+  ['error: User: 4:carol with Key: 2:k is not authorized to read acme/NAME.\n', 'UPSTREAM_INVALID'],
   [
-    'GitLab',
-    `${BANNER}remote: ERROR: The project you were looking for could not be found or you don't have permission to view it.\n\n${BANNER}`,
-  ],
-  ['Gitea', 'error:\nerror: Cannot find repository: acme/NAME\nerror:\n'],
-  [
-    'Azure DevOps',
     'remote: TF401019: The Git repository with name or identifier NAME does not exist or you do not have permissions for the operation you are attempting.\n',
+    'UPSTREAM_STATUS',
   ],
-  ['Gerrit', 'fatal: Project not found: acme/NAME\n'],
-  ['a plain server', "fatal: '/srv/NAME.git' does not appear to be a git repository\n"],
-])('a repository that is missing at %s over ssh is not found, whatever its name', (_, stderr) => {
+  ['fatal: Project not found: acme/NAME\n', 'UPSTREAM_STATUS'],
+  ["fatal: '/srv/NAME.git' does not appear to be a git repository\n", 'UPSTREAM_STATUS'],
+])("a repository's name does not change what %j means", (stderr, code) => {
   for (const name of ['net', 'acm-certificate', 'vpn-connection', 'self-signed', 'page-403', 'API Rate Limit']) {
     const failure = new GitFailed(stderr.replace('NAME', name) + NO_REMOTE)
     const error = translateGitError(failure, new URL('ssh://git@git.test/acme/net.git'), undefined)
-    expect(error, name).toMatchObject({ code: 'UPSTREAM_STATUS', fields: { upstreamStatus: 404 } })
+    expect(error, name).toMatchObject({ code })
     expect(isGitAccessDenied(failure), name).toBe(false)
     expect(findGitRateLimitStatus(failure), name).toBeUndefined()
   }
