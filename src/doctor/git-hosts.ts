@@ -15,6 +15,7 @@ import { openDoctorUpstreams } from './origins.ts'
 
 const LIMIT_MS = 15_000
 const MADE_UP_NAME = 'terramirror-doctor'
+const CONNECTION_ERRORS = ['UPSTREAM_UNREACHABLE', 'UPSTREAM_REFUSED', 'UPSTREAM_TIMEOUT', 'UPSTREAM_TLS'] as const
 
 /** Lists the refs of one repository at each git host, as the mirror does. A failure is only a warning. */
 export function createDoctorGitHostChecks(context: DoctorContext): DoctorCheck[] {
@@ -51,7 +52,7 @@ async function checkHost(host: string, context: DoctorContext, signal: AbortSign
     await awaitUnlessAborted(upstreams.getGitFetcher(host).connect(source, signal, list), signal)
   } catch (error) {
     failure = signal.aborted ? 'the host did not respond in time' : getErrorMessage(error)
-    isUnreachable = isMirrorError(error) && error.is('UPSTREAM_UNREACHABLE', 'UPSTREAM_REFUSED', 'UPSTREAM_TIMEOUT')
+    isUnreachable = signal.aborted || (isMirrorError(error) && error.is(...CONNECTION_ERRORS))
   }
   // Git tries each form of the login and then none, so a public repository is listed even with a rejected token.
   if (logins > 0 && denials >= logins) {

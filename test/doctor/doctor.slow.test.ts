@@ -612,9 +612,15 @@ describe.runIf(hasPrograms('git'))("doctor's check of git hosts", () => {
     expect((await fixture.runDoctor()).linesStartingWith('warning git host')).toContain('ECONNREFUSED')
   })
 
-  test('only warns about a host that hangs', async () => {
+  test.each(['private', '*'])('warns if the host of acme/%s has an untrusted certificate', async (name) => {
+    const git = { [HOST]: { include: [`git/acme/${name}`], address: origin.address, url: 'https://other.test/' } }
+    await using fixture = await create(name, 'valid', { git, hosts: { 'other.test': { token: 'planted-valid' } } })
+    expect((await fixture.runDoctor()).linesStartingWith('warning git host')).toContain('is not trusted')
+  })
+
+  test.each(['private', '*'])('only warns if the host of acme/%s hangs', async (name) => {
     origin.fault({ kind: 'git' }, { hang: true })
-    await using fixture = await create('private', 'valid')
+    await using fixture = await create(name, 'valid')
     expect((await fixture.runDoctor({ timeoutMs: 500 })).linesStartingWith('warning git host')).toContain('in time')
   })
 
