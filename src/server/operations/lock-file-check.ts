@@ -9,11 +9,15 @@ interface RequestFiles {
 
 /** Lock files begin with a comment, so without their line breaks they are valid and lock nothing. */
 export function isFlattenedLockFile(text: string): boolean {
-  const lines = text.trim().split(/\n\s*/)
-  const hasOnlyComments = lines.every((line) => /^(?:#|\/\/)/.test(line))
-  // Among several lines, only the clients' header tells a whole file from a provider that was commented out.
-  const wholeFiles = lines.length === 1 ? lines : lines.filter((line) => line.includes('is maintained automatically'))
-  return hasOnlyComments && wholeFiles.some((line) => line.includes('provider "'))
+  const isOneLine = !text.trim().includes('\n')
+  let hidesProviders = false
+  for (const [line] of text.matchAll(/\S[^\n]*/g)) {
+    if (!/^(?:#|\/\/)/.test(line)) return false
+    // Among several lines, only the clients' header tells a whole file from a provider that was commented out.
+    const isWholeFile = isOneLine || line.includes('is maintained automatically')
+    if (isWholeFile && line.includes('provider "')) hidesProviders = true
+  }
+  return hidesProviders
 }
 
 /**
