@@ -1,4 +1,4 @@
-import { mkdir, readdir, rm, stat, utimes } from 'node:fs/promises'
+import { mkdir, rm, stat, utimes } from 'node:fs/promises'
 import { dirname, join, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../../base/errors.ts'
@@ -6,7 +6,7 @@ import { fsyncDirectory } from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
 import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
-import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { type RepositoryAddress, tryParseRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { GitFetcher } from '../git/git-fetcher.ts'
 import type {
   CommitTree,
@@ -35,6 +35,7 @@ import {
   unpackGitBundle,
 } from './bundles.ts'
 import { openCommitTree } from './commit-tree.ts'
+import { findRepositories, isForeignDirectory } from './copy-directory.ts'
 import { matchesLastImport, recordLastImport } from './last-import.ts'
 import {
   createLocalGitRunner,
@@ -107,7 +108,8 @@ export class BareRepositoryStore implements GitRepositoryStore {
     const { directory } = this.#parts
     for (const path of await findRepositories(directory)) {
       const [host = '', ...segments] = path.split(sep)
-      const address = parseRepositoryAddress(host.replace('_', ':'), segments.join('/'))
+      const address = tryParseRepositoryAddress(host.replace('_', ':'), segments.join('/'))
+      if (address === undefined || this.#getDirectory(address) !== join(directory, path)) continue
       if (await this.has(address)) yield await this.#describe(address)
       else await rm(join(directory, path), { recursive: true, force: true })
     }
@@ -122,6 +124,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
 
   async delete(address: RepositoryAddress): Promise<void> {
     const copy = this.#getDirectory(address)
+    if (await isForeignDirectory(copy)) return
     // First, so that a crash leaves no copy that looks complete.
     await rm(join(copy, 'HEAD'), { force: true })
     this.#responses.invalidate(copy)
@@ -133,6 +136,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
     const copy = this.#getDirectory(address)
     if ((await readInodeNumber(join(copy, 'HEAD'))) === undefined) return false
     if (!this.#completed.has(copy)) {
+      if (await isForeignDirectory(copy)) return false
       // Not recursive, which would bring back a copy that was just deleted.
       for (const name of REQUIRED_DIRECTORIES) await mkdir(join(copy, name)).catch(() => undefined)
       this.#completed.set(copy, true)
@@ -332,6 +336,10 @@ export class BareRepositoryStore implements GitRepositoryStore {
     copy: string,
     options: RepositoryUpdateOptions,
   ): Promise<RepositoryUpdateResult> {
+    if (await isForeignDirectory(copy)) {
+      const message = `Cannot store the repository in ${copy}, which has files that the mirror did not write. Move that directory, or choose another dataDir.`
+      throw new MirrorError('STORAGE_FAILED', message, { operation: 'write' })
+    }
     const cloned = await cloneBareRepository(remote, copy, options)
     // Any directory on the way to the copy may be new.
     for (let path = copy; path.startsWith(this.#parts.directory); path = dirname(path))
@@ -382,12 +390,4 @@ export class BareRepositoryStore implements GitRepositoryStore {
   #getDirectory({ host, path }: RepositoryAddress): string {
     return join(this.#parts.directory, host.replace(':', '_'), `${path}.git`)
   }
-}
-
-/** The paths of all bare repositories below a directory. */
-export async function findRepositories(directory: string, below = ''): Promise<string[]> {
-  const entries = await readdir(join(directory, below), { withFileTypes: true }).catch(() => [])
-  const found = entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(below, name))
-  const nested = found.map((path) => (path.endsWith('.git') ? [path] : findRepositories(directory, path)))
-  return (await Promise.all(nested)).flat()
 }

@@ -3,20 +3,20 @@ import { readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join, relative, sep } from 'node:path'
 
 /** Nothing removes this file. It describes the copy too, so any change makes it invalid, even by an older release. */
-const FILE = 'last-import'
+export const LAST_IMPORT_FILE = 'last-import'
 const COMPARED_BY_CONTENT = new Set(['HEAD', 'config', 'packed-refs', 'refs'])
 
 /** Records that a copy has all refs of the bundles with this `refsDigest`. A failure only slows the next import. */
 export async function recordLastImport(copy: string, refsDigest: string): Promise<void> {
   await computeFingerprint(copy, refsDigest)
-    .then((fingerprint) => writeFile(join(copy, FILE), fingerprint))
+    .then((fingerprint) => writeFile(join(copy, LAST_IMPORT_FILE), fingerprint))
     .catch(() => undefined)
 }
 
 /** True if `recordLastImport` got this `refsDigest`, and the copy has the same refs and object files as then. */
 export async function matchesLastImport(copy: string, refsDigest: string): Promise<boolean> {
   const compare = async () =>
-    (await readFile(join(copy, FILE), 'utf8')) === (await computeFingerprint(copy, refsDigest))
+    (await readFile(join(copy, LAST_IMPORT_FILE), 'utf8')) === (await computeFingerprint(copy, refsDigest))
   return await compare().catch(() => false)
 }
 

@@ -2,14 +2,14 @@ import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fsyncDirectory, writeDurably } from '../../../base/files/replace-file.ts'
 
-const FILE = 'refs-seen-at'
+export const REFS_DATE_FILE = 'refs-seen-at'
 
 /**
  * When the origin was seen with the copy's refs, like `GitBundleInfo.seenAt`. Undefined if the refs came from a bundle
  * without that date, or from an older release.
  */
 export async function readRefsFetchTime(copy: string): Promise<number | undefined> {
-  return Number(await readFile(join(copy, FILE), 'utf8').catch(() => '')) || undefined
+  return Number(await readFile(join(copy, REFS_DATE_FILE), 'utf8').catch(() => '')) || undefined
 }
 
 /**
@@ -28,7 +28,7 @@ export async function isBundleOlderThanRepository(
 
 /** Keeps the date as it is, because the clock of an air-gapped server can be far from that of the exporting mirror. */
 export async function writeRefsFetchTime(copy: string, seenAt: number | undefined): Promise<void> {
-  const file = join(copy, FILE)
+  const file = join(copy, REFS_DATE_FILE)
   const forget = () => rm(file, { force: true }).then(() => fsyncDirectory(copy))
   const write = () => writeDurably(file, String(seenAt), { partial: `${file}.lock` })
   // A full disk must not fail an update that has succeeded.
