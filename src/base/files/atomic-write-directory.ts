@@ -6,7 +6,8 @@ import { ignoreUnsupportedChmod } from '../runtime/file-mode.ts'
 import { fsyncDirectory, writeDurably } from './replace-file.ts'
 import { getErrnoCode, getErrnoCodeOrUnknown } from './storage-error.ts'
 
-const TEMPORARY_SUFFIX = '.tmp'
+/** What `write` appends to the name of a file until that is complete. */
+const TEMPORARY_SUFFIX = /\.[0-9a-f]{12}\.tmp$/
 
 /** Readable by the owner only, or by everyone. */
 export type FileMode = 0o600 | 0o644
@@ -31,18 +32,19 @@ export class AtomicWriteDirectory {
   }
 
   /**
-   * Creates the directory if needed, sets its mode, and deletes temporary files left by a crash.
+   * Creates the directory if needed, and deletes temporary files left by a crash. Sets its mode, unless another program
+   * has files there. `ownNames` matches the names of our entries.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async prepare(): Promise<void> {
+  async prepare(ownNames: RegExp): Promise<void> {
     await this.#withStorageErrors(`prepare ${this.path}`, async () => {
       await mkdir(this.path, { recursive: true, mode: this.#mode })
       // A parent without read permission cannot be synced.
       await fsyncDirectory(dirname(this.path)).catch(() => undefined)
-      await chmod(this.path, this.#mode).catch(ignoreUnsupportedChmod)
-      for (const name of await readdir(this.path)) {
-        if (name.endsWith(TEMPORARY_SUFFIX)) await rm(this.file(name), { force: true })
-      }
+      const names = await readdir(this.path)
+      const own = names.filter((name) => ownNames.test(name.replace(TEMPORARY_SUFFIX, '')))
+      if (own.length === names.length) await chmod(this.path, this.#mode).catch(ignoreUnsupportedChmod)
+      for (const name of own) if (TEMPORARY_SUFFIX.test(name)) await rm(this.file(name), { force: true })
     })
   }
 
@@ -69,7 +71,7 @@ export class AtomicWriteDirectory {
    */
   async write(name: string, text: string, mode: FileMode): Promise<void> {
     const path = this.file(name)
-    const partial = `${path}.${randomBytes(6).toString('hex')}${TEMPORARY_SUFFIX}`
+    const partial = `${path}.${randomBytes(6).toString('hex')}.tmp`
     const isCurrent = (await this.read(name)) === text
     await this.#withStorageErrors(`write ${path}`, () =>
       isCurrent ? chmod(path, mode).catch(ignoreUnsupportedChmod) : writeDurably(path, text, { mode, partial }),

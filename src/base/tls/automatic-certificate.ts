@@ -1,8 +1,9 @@
 import tls from 'node:tls'
+import { MirrorError } from '../errors.ts'
 import type { AtomicWriteDirectory } from '../files/atomic-write-directory.ts'
 import type { Log } from '../log.ts'
 import { listSystemCas, parseCertificates } from '../net/ca-certificates.ts'
-import type { CertificateAuthority } from './certificate-authority.ts'
+import { type CertificateAuthority, isMirrorCa } from './certificate-authority.ts'
 import {
   type CertificateNameGroup,
   chooseCertificateByAddress,
@@ -40,6 +41,9 @@ const EARLIEST_TIME = new Date('2025-01-01')
 const CA_BUNDLE_FILE = 'ca-bundle.pem'
 const SERVER_CERTIFICATE_FILE = 'server.pem'
 const SERVER_KEY_FILE = 'server-key.pem'
+const PRIVATE_FILES = /^(?:ca|ca-key|ca-bundle|server|server-key)\.pem$/
+/** The CA for real names also has a copy under its hashed name. */
+const TRUST_FILES = /^(?:ca\.pem|ca-bundle\.pem|[0-9a-f]{8}\.0)$/
 
 /**
  * Server certificates from a private CA. The certificates and the CA are stored in a directory, and renewed before they
@@ -67,7 +71,7 @@ export class AutomaticCertificate implements AsyncDisposable {
    */
   static async open(options: AutomaticCertificateOptions): Promise<AutomaticCertificate> {
     const opened = new AutomaticCertificate(options)
-    await options.directory.prepare()
+    await options.directory.prepare(PRIVATE_FILES)
     const ca = await opened.#renew()
     const bundle = await options.directory.read(CA_BUNDLE_FILE)
     if (bundle?.includes(ca.certificate.toString()) === true) await opened.#copyForClients()
@@ -164,9 +168,9 @@ export class AutomaticCertificate implements AsyncDisposable {
   async #copyForClients(): Promise<void> {
     const { directory, trustDirectory, log } = this.#options
     try {
-      await trustDirectory.prepare()
+      await trustDirectory.prepare(TRUST_FILES)
       for (const name of [CA_CERTIFICATE_FILE, CA_BUNDLE_FILE])
-        await trustDirectory.write(name, (await directory.read(name)) ?? '', 0o644)
+        await writeTrustFile(trustDirectory, name, (await directory.read(name)) ?? '')
       this.#hasCopies = true
     } catch (error) {
       log.warn({ err: error }, `could not copy the CA files for clients; other users cannot read ${directory.path}`)
@@ -225,6 +229,15 @@ export class AutomaticCertificate implements AsyncDisposable {
 }
 
 /** For clients that take one file instead of their own roots (`SSL_CERT_FILE`): the system's roots and ours. */
+/** @throws MirrorError `STORAGE_FAILED` if another program has a file of that name; `STORAGE_FULL` */
+async function writeTrustFile(directory: AtomicWriteDirectory, name: string, pem: string): Promise<void> {
+  const existing = await directory.read(name)
+  const isReplaceable = !existing || existing === pem || parseCertificates(existing).some(isMirrorCa)
+  if (isReplaceable) return await directory.write(name, pem, 0o644)
+  const message = `${directory.file(name)} has no CA of a mirror, so it is not replaced; move it, and restart`
+  throw new MirrorError('STORAGE_FAILED', message, { operation: 'write' })
+}
+
 function createBundle(caPem: string): string {
   const system = listSystemCas()
   const roots = system.length > 0 ? system : tls.getCACertificates('bundled')

@@ -11,6 +11,8 @@ import {
   tlsPrivateKeyToPem,
 } from './x509-library.ts'
 
+const SUBJECT_PREFIX = 'CN=Terramirror private CA'
+
 const LIFETIME_MS = 3650 * DAY_MS
 
 /** A private certificate authority, ready to sign. */
@@ -43,7 +45,7 @@ export async function createCertificateAuthority(
   const certificate = await library.X509CertificateGenerator.createSelfSigned({
     ...parameters,
     // Each CA has a unique name, so that clients that trust both the old and the new CA can distinguish them.
-    name: earlier?.subjectName ?? `CN=Terramirror private CA ${parameters.serialNumber.slice(-8)}`,
+    name: earlier?.subjectName ?? `${SUBJECT_PREFIX} ${parameters.serialNumber.slice(-8)}`,
     keys,
     extensions: [
       new BasicConstraintsExtension(true, 0, true),
@@ -87,4 +89,9 @@ async function createNameConstraints({ domains, networks }: CaNameConstraints): 
   if (networks.length === 0)
     constraints.excludedSubtrees = toSubtrees(['0.0.0.0/0', '::/0'].map((iPAddress) => new GeneralName({ iPAddress })))
   return new Extension(NAME_CONSTRAINTS_OID, true, AsnConvert.serialize(constraints))
+}
+
+/** True for the private CA of any mirror. Only the name is compared, so this is no reason to trust it. */
+export function isMirrorCa({ subject }: X509Certificate): boolean {
+  return subject.startsWith(SUBJECT_PREFIX)
 }

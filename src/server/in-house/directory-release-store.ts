@@ -4,6 +4,7 @@ import { basename, dirname, join } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
 import { fsyncDirectory, writeDurably } from '../../base/files/replace-file.ts'
 import { fallbackIfFileMissing, getErrnoCode, withStorageErrors } from '../../base/files/storage-error.ts'
+import { isRandomUuid } from '../../base/random-uuid.ts'
 import { displayHostname } from '../../terraform/protocol/hostname.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -19,6 +20,8 @@ import type { InHouseModuleRelease, InHouseProviderRelease, InHouseReleaseStore 
 /** Allows `TYPE/1.2.0/dist/…`. */
 export const MAX_IN_HOUSE_PROVIDER_DIR_DEPTH = 2
 const STAGING = '.publishing'
+/** Starts the name of a staging directory. Those of older releases lack it. */
+const OWNER_PREFIX = /^[0-9a-f]{16}-/
 /** Another mirror may be publishing to the same directory, so its leftovers are deleted only at this age. */
 const ABANDONED_MS = 3_600_000
 
@@ -100,6 +103,7 @@ export class InHouseDirectoryReleaseStore implements InHouseReleaseStore {
     const staging = join(this.#parts.directory.root, STAGING)
     await this.#assertInside([STAGING])
     for (const name of await fallbackIfFileMissing(readdir(staging), [])) {
+      if (!isRandomUuid(name.replace(OWNER_PREFIX, ''))) continue
       const path = join(staging, name)
       const stats = await fallbackIfFileMissing(stat(path), undefined)
       if (stats === undefined || inUse.has(path)) continue

@@ -80,7 +80,7 @@ async function openIdentity(
 ): Promise<ServerCertificateSource | undefined> {
   const [dataDir, stateDir] = [join(config.dataDir, 'transparent'), join(config.stateDir, 'transparent')]
   const toPublic = (path: string) => new AtomicWriteDirectory(path, { mode: 0o755, content: 'the CA for clients is' })
-  if (listen.tls === 'auto') await toPublic(dataDir).prepare()
+  if (listen.tls === 'auto') await toPublic(dataDir).prepare(/^trust$/)
   const options = { tls: listen.tls, listenHost: listen.host, onlyNames: hosts, dataDir, stateDir, log }
   const identity = await openServerCertificateSource(options)
   const directories = [getTrustDirectory({ dataDir }), config.clientConfigDir ?? []].flat().map(toPublic)

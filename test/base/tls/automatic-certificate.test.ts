@@ -171,7 +171,7 @@ test('the mirror starts with a warning if it cannot copy the CA files for client
 
 test('a restart keeps the CA and the certificate, and deletes temporary files left by a crash', async () => {
   const first = await start()
-  await writeFile(join(stateDir, 'tls/ca.pem.0123.tmp'), 'half')
+  await writeFile(join(stateDir, 'tls/ca.pem.0123456789ab.tmp'), 'half')
   expect(await start()).toEqual(first)
   expect(await readdir(join(stateDir, 'tls'))).toEqual([
     'ca-bundle.pem',

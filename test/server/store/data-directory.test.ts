@@ -1,8 +1,10 @@
-import { chmod, mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises'
+import { randomUUID } from 'node:crypto'
+import { chmod, mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import { type DataDirectory, openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
+import { plantForeignFiles } from '../../fixtures/foreign-files.ts'
 import { createTempDirectory } from './temp-directory.ts'
 
 let temp: Awaited<ReturnType<typeof createTempDirectory>>
@@ -85,15 +87,30 @@ test.each([
   },
 )
 
-test('opening the data directory deletes leftover files in tmp, and nothing else', async () => {
+test('opening the data directory deletes the files and workspaces that any release left in tmp', async () => {
   await (await openIt())[Symbol.asyncDispose]()
-  await mkdir(join(dataDir, 'tmp', 'folder'))
-  await writeFile(join(dataDir, 'tmp', 'leftover'), 'x')
-  await chmod(join(dataDir, 'tmp', 'leftover'), 0o444)
-  await writeFile(join(dataDir, 'notes.txt'), 'of the operator')
+  await mkdir(join(dataDir, 'tmp', `work-${randomUUID()}`, 'copy'), { recursive: true })
+  await writeFile(join(dataDir, 'tmp', randomUUID()), 'x', { mode: 0o444 })
   await using _directory = await openIt()
-  expect(await readdir(join(dataDir, 'tmp'))).toEqual(['folder'])
-  expect(await readdir(dataDir)).toContain('notes.txt')
+  expect(await readdir(join(dataDir, 'tmp'))).toEqual([])
+})
+
+test.each(['lock', 'reserve', 'inventory.ndjson'])("a new data directory keeps another program's %s", async (name) => {
+  const foreign = await plantForeignFiles(dataDir, [name])
+  await expect(openIt()).rejects.toThrow(`would overwrite ${join(dataDir, name)}, which it did not write. Move`)
+  expect(await foreign.findHarmed()).toEqual([])
+  expect(await readdir(dataDir)).toEqual([name])
+})
+
+test('a data directory that has lost its format file opens with the files that a mirror left', async () => {
+  {
+    await using directory = await openIt()
+    await using journal = await directory.openJournal('inventory')
+    await journal.append({ format: 1 })
+  }
+  await rm(join(dataDir, 'format'))
+  await using _directory = await openIt()
+  expect(await readdir(dataDir)).toEqual(expect.arrayContaining(['format', 'reserve', 'inventory.ndjson']))
 })
 
 test('a file in place of the data directory causes a one-line CONFIGURATION error', async () => {

@@ -3,7 +3,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { pruneQuarantine } from '../../../src/server/store/disk/quarantine.ts'
+import { measureQuarantine, pruneQuarantine } from '../../../src/server/store/disk/quarantine.ts'
+import { plantForeignFiles } from '../../fixtures/foreign-files.ts'
 
 let directory: string
 beforeEach(async () => {
@@ -15,7 +16,10 @@ afterEach(() => rm(directory, { recursive: true, force: true }))
 async function fill(...sizes: number[]): Promise<void> {
   await mkdir(join(directory, 'records'))
   for (const [index, size] of sizes.entries()) {
-    await writeFile(join(directory, index % 2 === 0 ? String(index) : `records/${index}`), Buffer.alloc(size))
+    await writeFile(
+      join(directory, index % 2 === 0 ? String(index).repeat(64) : `records/${index}.json`),
+      Buffer.alloc(size),
+    )
     await delay(15)
   }
 }
@@ -24,7 +28,7 @@ async function left(): Promise<string[]> {
   const entries = await readdir(directory, { recursive: true, withFileTypes: true })
   return entries
     .filter((entry) => entry.isFile())
-    .map(({ name }) => name)
+    .map(({ name }) => name.charAt(0))
     .sort()
 }
 
@@ -47,4 +51,12 @@ it('pruning the quarantine always keeps the newest file, and tolerates a missing
   await pruneQuarantine(directory, { maxFiles: 10, maxBytes: 50 })
   expect(await left()).toEqual(['1'])
   await pruneQuarantine(join(directory, 'nowhere'))
+})
+
+it('the quarantine neither counts nor deletes the files of other programs', async () => {
+  const foreign = await plantForeignFiles(directory, ['invoice.pdf', 'mail/1.json', `mail/${'a'.repeat(64)}`])
+  await fill(10, 10)
+  expect(await measureQuarantine(directory)).toEqual({ files: 2, bytes: 20 })
+  await pruneQuarantine(directory, { maxFiles: 1 })
+  expect(await foreign.findHarmed()).toEqual([])
 })

@@ -1,14 +1,17 @@
 import { spawn } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { appendFile, chmod, mkdir, open, readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { pino } from 'pino'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import { openServerStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
+import { TempFile } from '../../../src/server/store/disk/temp-file.ts'
 import type { InstanceStateStore } from '../../../src/server/store/state-store.ts'
+import { plantForeignFiles } from '../../fixtures/foreign-files.ts'
 import { createTempDirectory } from './temp-directory.ts'
 
 let temp: Awaited<ReturnType<typeof createTempDirectory>>
@@ -51,11 +54,32 @@ test('a new state directory is private, and reopening it clears tmp but leaves o
   expect(await modeOf(stateDir)).toBe(0o700)
   await mkdir(join(stateDir, 'tls'), { mode: 0o711 })
   await writeFile(join(stateDir, 'tls', 'ca.pem'), 'pem', { mode: 0o644 })
-  await writeFile(join(stateDir, 'tmp', 'unfinished'), 'x')
+  await writeFile(join(stateDir, 'tmp', randomUUID()), 'x')
   await using _again = await openIt()
   expect(await readdir(join(stateDir, 'tmp'))).toEqual([])
   expect(await modeOf(join(stateDir, 'tls'))).toBe(0o711)
   expect(await modeOf(join(stateDir, 'tls', 'ca.pem'))).toBe(0o644)
+})
+
+test.each(['lock', 'reserve'])("a new state directory keeps another program's %s", async (name) => {
+  const foreign = await plantForeignFiles(stateDir, [name])
+  await expect(openIt()).rejects.toThrow(/did not write. Move that file, or choose another stateDir/)
+  expect(await foreign.findHarmed()).toEqual([])
+})
+
+test('a .gitignore that the operator wrote stays as it is', async () => {
+  const foreign = await plantForeignFiles(stateDir, ['.gitignore'])
+  await using _state = await openIt()
+  expect(await foreign.findHarmed()).toEqual([])
+})
+
+test('a state directory opens with a warning if its .gitignore cannot be written', async () => {
+  const lines: string[] = []
+  const full = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
+  using _failing = vi.spyOn(TempFile.prototype, 'write').mockRejectedValue(full)
+  await using _state = await openIt(pino({ level: 'warn' }, { write: (line: string) => lines.push(line) }))
+  expect(lines.join()).toContain('do not commit its keys and tokens')
+  expect(await readdir(stateDir)).not.toContain('.gitignore')
 })
 
 test('a state directory cannot be opened again until it is released', async () => {

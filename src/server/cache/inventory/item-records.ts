@@ -74,7 +74,7 @@ export interface ItemRecordStore {
 
 /** How verification checks the records of one kind. */
 export interface ItemRecordSchemas {
-  /** The schema of each record by its key, in which `*` stands for any name. */
+  /** The schema of each record by its key, in which `*` stands for any name, and `PLATFORM` or `VERSION` for one. */
   readonly schemas: Readonly<Record<string, z.ZodType>>
   /** The schemas of records that are computed from an archive and named after its digest, by their directory. */
   readonly derivedSchemas: Readonly<Record<string, z.ZodType>>

@@ -43,7 +43,7 @@ export class DerivedBlobCache implements EvictFirstBlobs {
 
   async load(): Promise<void> {
     const { records, now, log } = this.#parts
-    for (const original of await records.children([DIRECTORY])) {
+    for (const original of (await records.children([DIRECTORY])).filter(isSha256Hex)) {
       const record = derivedRecordSchema.safeParse(await records.get([DIRECTORY, original])).data
       if (record !== undefined) this.#known.set(original, { ...record, usedAt: now() })
       else {

@@ -18,7 +18,7 @@ import type { ModuleStore } from './module-store.ts'
 
 export class ModuleItemRecordStore implements ItemRecordStore, ItemRecordSchemas {
   readonly kind = 'module'
-  readonly schemas = { 'modules/*/*/*/*/*': ModuleRecord }
+  readonly schemas = { 'modules/*/*/*/*/VERSION': ModuleRecord }
   readonly derivedSchemas = {
     calls: cachedModuleCallsRecordSchema,
     'tofu-calls': cachedModuleCallsRecordSchema,

@@ -38,7 +38,7 @@ export class ProviderItemRecordStore implements ItemRecordStore, ItemRecordSchem
     'providers/*/*/*/trust': SignedOnlyTrustRecord,
     'providers/*/*/*/versions/*/release': ProviderReleaseRecord,
     'providers/*/*/*/versions/*/pin': ProviderVersionFrozenMarker,
-    'providers/*/*/*/versions/*/archives/*': ProviderArchiveRecord,
+    'providers/*/*/*/versions/*/archives/PLATFORM': ProviderArchiveRecord,
   }
   readonly derivedSchemas = { hashes: PackageHashRecord }
   readonly #providerStore: ProviderStore

@@ -64,8 +64,9 @@ export class ReleaseReplacer {
     for await (const key of keysBelow(records, ['replacements'], 4)) {
       const [, hostname = '', namespace = '', type = '', name = ''] = key
       const version = parseVersion(name)
+      if (version === undefined) continue
       const intent = intentSchema.safeParse(await records.get(key)).data
-      if (version === undefined || intent === undefined) continue
+      if (intent === undefined) continue
       const id = { address: parseProviderAddress({ hostname, namespace, type }), version }
       using locked = await providerStore.lock(id)
       const { release } = locked.cached

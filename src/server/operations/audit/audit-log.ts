@@ -1,6 +1,7 @@
 import { AuditLogLine } from '../../../admin-api/audit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { Log } from '../../../base/log.ts'
+import { isRandomUuid } from '../../../base/random-uuid.ts'
 import { redactUrlsInText } from '../../../base/redaction.ts'
 import type { PositionedEntry, SeekableJournal } from '../../store/journal.ts'
 import type { RecordStore } from '../../store/record-store.ts'
@@ -61,7 +62,7 @@ export class AuditLog {
     const { journal, records } = parts
     const audit = new AuditLog(parts)
     const started = new Map<string, AuditLogLine | undefined>()
-    for (const id of await records.children([RUNNING]))
+    for (const id of (await records.children([RUNNING])).filter(isRandomUuid))
       started.set(id, AuditLogLine.safeParse(await records.get([RUNNING, id])).data)
     for await (const line of journal.read()) {
       audit.#counts[classify(line)] += 1

@@ -1,8 +1,19 @@
 import type { z } from 'zod'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import { parseSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { tryParsePlatform } from '../../../terraform/protocol/platform.ts'
+import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { ItemRecordSchemas } from '../../cache/inventory/item-records.ts'
+import { isSha256Hex } from '../../store/digest.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
+
+/** The wildcards in patterns of keys. A file with another name is not ours, and must not be repaired or deleted. */
+const WILDCARDS: Readonly<Record<string, (name: string) => boolean>> = {
+  '*': () => true,
+  DIGEST: isSha256Hex,
+  PLATFORM: (name) => tryParsePlatform(name) !== undefined,
+  VERSION: (name) => parseModuleVersion(name) !== undefined,
+}
 
 export interface UnusableRecord {
   readonly key: RecordKey
@@ -28,9 +39,8 @@ export async function* findUnusableRecords(
     }
   }
   for (const [directory, schema] of itemRecords.flatMap(({ derivedSchemas }) => Object.entries(derivedSchemas))) {
-    for await (const key of listMatchingKeys(records, [], [directory, '*'])) {
-      const digest = parseSha256(key[1] ?? '')
-      if (digest === undefined || !isCached(digest)) yield { key, problem: 'needless' }
+    for await (const key of listMatchingKeys(records, [], [directory, 'DIGEST'])) {
+      if (!isCached(parseSha256OrThrow(key[1] ?? ''))) yield { key, problem: 'needless' }
       else if (!(await isReadable(key, schema))) yield { key, problem: 'unreadable' }
     }
   }
@@ -45,8 +55,8 @@ async function* listMatchingKeys(
     yield prefix
     return
   }
-  const names = await records.children(prefix)
-  for (const name of first === '*' ? names : names.filter((each) => each === first)) {
+  const matches = WILDCARDS[first] ?? ((name: string) => name === first)
+  for (const name of (await records.children(prefix)).filter(matches)) {
     yield* listMatchingKeys(records, [...prefix, name], rest)
   }
 }

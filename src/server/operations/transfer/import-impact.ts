@@ -5,7 +5,7 @@ import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { formatItemAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../../cache/item-name.ts'
-import { sha256Hex } from '../../store/digest.ts'
+import { isSha256Hex, sha256Hex } from '../../store/digest.ts'
 import { invalidExportError } from '../../store/export-entry.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import { getAddressFromItemName } from '../activity/name-query.ts'
@@ -135,7 +135,7 @@ export class ImportImpactReporter {
 
   async #compareAll(available: SealedMirrorVersionIndex, limit: AbortSignal): Promise<ExportImpactReport[]> {
     const { records, wanted } = this.#parts
-    for (const name of await records.children([REVIEWS])) {
+    for (const name of (await records.children([REVIEWS])).filter(isSha256Hex)) {
       const stored = Review.safeParse(await records.get([REVIEWS, name])).data
       if (stored?.before !== undefined) await this.#open(stored.address)
     }

@@ -1,4 +1,4 @@
-import { readdir, readFile, rm, stat, statfs } from 'node:fs/promises'
+import { readFile, rm, statfs } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import { DataDirectoryLock } from '../../../base/files/data-directory-lock.ts'
@@ -15,9 +15,12 @@ import { DiskJournalStore } from './disk-journals.ts'
 import { DiskRecordStore } from './disk-record-store.ts'
 import { DATA_DIRECTORY_PERMISSIONS, DurableDirectoryTree } from './durable-directories.ts'
 import { KeyvFileAdapter } from './keyv-file-adapter.ts'
+import { removeLeftovers } from './leftovers.ts'
+import { assertNoNameConflicts } from './name-conflicts.ts'
+import { measureQuarantine } from './quarantine.ts'
 import { createStorageRoot, explainStorageRootError } from './root-directory.ts'
 import { StartupDiskReserve } from './start-reserve.ts'
-import { DiskTempWorkspaceFactory, isTempWorkspaceName } from './workspaces.ts'
+import { DiskTempWorkspaceFactory } from './workspaces.ts'
 
 /** The format that this version reads and writes. */
 export const DATA_FORMAT_VERSION = 1
@@ -74,8 +77,8 @@ export interface DataDirectory extends AsyncDisposable {
  *     NAME.ndjson journals that may be lost
  *     trust/      copies of the certificates that clients must trust, readable by everyone
  *
- * @throws MirrorError `CONFIGURATION` if it cannot be written, is in use, or has another format; `STORAGE_FULL`,
- * `STORAGE_FAILED`
+ * @throws MirrorError `CONFIGURATION` if it cannot be written, is in use, has another format, or has another program's
+ * file under one of these names; `STORAGE_FULL`, `STORAGE_FAILED`
  */
 export async function openDataDirectory(options: DataDirectoryOptions): Promise<DataDirectory> {
   const dataDir = resolve(options.dataDir)
@@ -86,6 +89,7 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
   try {
     await createStorageRoot(root)
     const isNew = (await readFormat(dataDir)) === undefined
+    if (isNew) await assertNoNameConflicts(root, ['lock', 'reserve', 'inventory.ndjson'])
     await directories.ensure(directories.tmp)
     const lock = await reserve.use(() =>
       DataDirectoryLock.acquire({ directory: dataDir, key: 'dataDir', log, onLost: options.onLost }),
@@ -94,7 +98,8 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
       if (isNew) await writeFileDurably(directories, join(dataDir, 'format'), `${DATA_FORMAT_VERSION}\n`)
       for (const name of ['blobs/sha256', 'records', 'metadata', 'quarantine'])
         await directories.ensure(join(dataDir, name))
-      await removeLeftovers(directories.tmp, log)
+      const files = await removeLeftovers(directories.tmp)
+      if (files > 0) log.info({ files }, 'deleted unfinished files of an earlier run')
     } catch (error) {
       await lock[Symbol.asyncDispose]()
       throw error
@@ -108,7 +113,8 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
       workspaces: new DiskTempWorkspaceFactory(directories.tmp),
       openJournal: (name) => journals.open(name),
       freeBytes: () => withStorageErrors('read', dataDir, () => freeBytes(dataDir)),
-      measureQuarantine: () => withStorageErrors('read', directories.quarantine, () => measure(directories.quarantine)),
+      measureQuarantine: () =>
+        withStorageErrors('read', directories.quarantine, () => measureQuarantine(directories.quarantine)),
       deleteQuarantined(digest) {
         const path = join(directories.quarantine, digest)
         return withStorageErrors('delete', path, async () => (await fallbackIfFileMissing(rm(path), false)) !== false)
@@ -148,28 +154,7 @@ async function readFormat(dataDir: string): Promise<number | undefined> {
   throw new MirrorError('CONFIGURATION', message, { key: 'dataDir' })
 }
 
-/** Deletes unfinished files and workspaces in `tmp`, and nothing else. */
-async function removeLeftovers(tmp: string, log: Log): Promise<void> {
-  const entries = await readdir(tmp, { withFileTypes: true })
-  const leftovers = entries.filter(
-    (entry) => entry.isFile() || (entry.isDirectory() && isTempWorkspaceName(entry.name)),
-  )
-  for (const entry of leftovers) await rm(join(tmp, entry.name), { recursive: true, force: true })
-  if (leftovers.length > 0) log.info({ files: leftovers.length }, 'deleted unfinished files of an earlier run')
-}
-
 async function freeBytes(dataDir: string): Promise<number> {
   const { bavail, bsize } = await statfs(dataDir)
   return bavail * bsize
-}
-
-async function measure(directory: string): Promise<{ files: number; bytes: number }> {
-  const sum = { files: 0, bytes: 0 }
-  for (const entry of await fallbackIfFileMissing(readdir(directory, { withFileTypes: true, recursive: true }), [])) {
-    if (!entry.isFile()) continue
-    const stats = await fallbackIfFileMissing(stat(join(entry.parentPath, entry.name)), undefined)
-    sum.files += 1
-    sum.bytes += stats?.size ?? 0
-  }
-  return sum
 }

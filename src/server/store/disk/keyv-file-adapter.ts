@@ -14,6 +14,8 @@ import { fallbackIfFileMissing, getErrnoCode } from '../../../base/files/storage
 import type { MetadataStorageAdapter } from '../keyv-metadata-cache.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
 
+const ENTRY_FILE = /^([0-9a-f]{2})[/\\]\1[0-9a-f]{62}\.json$/
+
 const Entry = z.object({ key: z.string(), value: z.any(), expires: z.number().optional() })
 type Entry = z.infer<typeof Entry>
 
@@ -70,8 +72,8 @@ export class KeyvFileAdapter extends EventEmitter implements MetadataStorageAdap
   }
 
   async clear(): Promise<void> {
-    for (const shard of await fallbackIfFileMissing(readdir(this.#root), [])) {
-      await rm(join(this.#root, shard), { recursive: true, force: true })
+    for (const file of await fallbackIfFileMissing(readdir(this.#root, { recursive: true }), [])) {
+      if (ENTRY_FILE.test(file)) await rm(join(this.#root, file), { force: true })
     }
   }
 

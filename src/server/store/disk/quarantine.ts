@@ -1,28 +1,53 @@
 import { readdir, rm, stat } from 'node:fs/promises'
-import { join } from 'node:path'
+import { join, relative, sep } from 'node:path'
+import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
+import { isSha256Hex } from '../digest.ts'
+import { parseRecordFilePath } from './record-path.ts'
 
 /** Limits of the quarantine. More damaged files would not help to find the cause, but fill the disk. */
 const MAX_FILES = 100
 const MAX_BYTES = 1_000_000_000
+
+interface QuarantinedFile {
+  readonly path: string
+  readonly size: number
+  readonly quarantinedAt: number
+}
 
 /** Deletes the oldest files beyond the limits, but never the newest one. Ignores files that cannot be deleted. */
 export async function pruneQuarantine(
   directory: string,
   { maxFiles = MAX_FILES, maxBytes = MAX_BYTES }: { maxFiles?: number; maxBytes?: number } = {},
 ): Promise<void> {
-  const entries = await readdir(directory, { recursive: true, withFileTypes: true }).catch(() => [])
-  const files: { path: string; size: number; at: number }[] = []
-  for (const entry of entries) {
-    if (!entry.isFile()) continue
-    const path = join(entry.parentPath, entry.name)
-    const stats = await stat(path).catch(() => undefined)
-    // The rename into the quarantine sets this time; the modification time is older.
-    if (stats !== undefined) files.push({ path, size: stats.size, at: stats.ctimeMs })
-  }
-  files.sort((a, b) => b.at - a.at)
+  const files = await listQuarantine(directory).catch(() => [])
+  files.sort((a, b) => b.quarantinedAt - a.quarantinedAt)
   let bytes = 0
   for (const [index, { path, size }] of files.entries()) {
     bytes += size
     if (index > 0 && (index >= maxFiles || bytes > maxBytes)) await rm(path, { force: true }).catch(() => undefined)
   }
+}
+
+/** The number and size of the damaged blobs and records. Throws plain system errors. */
+export async function measureQuarantine(directory: string): Promise<{ files: number; bytes: number }> {
+  const files = await listQuarantine(directory)
+  return { files: files.length, bytes: files.reduce((sum, { size }) => sum + size, 0) }
+}
+
+/** Leaves out the files of other programs. */
+async function listQuarantine(directory: string): Promise<QuarantinedFile[]> {
+  const files: QuarantinedFile[] = []
+  for (const entry of await fallbackIfFileMissing(readdir(directory, { recursive: true, withFileTypes: true }), [])) {
+    const path = join(entry.parentPath, entry.name)
+    if (!entry.isFile() || !isBlobOrRecord(relative(directory, path))) continue
+    const stats = await fallbackIfFileMissing(stat(path), undefined)
+    // The rename into the quarantine sets this time; the modification time is older.
+    if (stats !== undefined) files.push({ path, size: stats.size, quarantinedAt: stats.ctimeMs })
+  }
+  return files
+}
+
+function isBlobOrRecord(path: string): boolean {
+  const [first, ...rest] = path.split(sep)
+  return first === 'records' ? parseRecordFilePath(rest.join(sep)) !== undefined : isSha256Hex(path)
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { getErrnoCode } from '../../../base/files/storage-error.ts'
 
 /** Enough for the lock, a renewed certificate and some lines in journals. */
-const RESERVE_BYTES = 256 * 1024
+export const RESERVE_BYTES = 256 * 1024
 
 /**
  * Reserves disk space for the next start, in the file `reserve`. Without it, a process could not lock its directory on

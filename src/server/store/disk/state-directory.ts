@@ -1,6 +1,8 @@
-import { chmod, readdir, rm, stat } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { chmod, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { DataDirectoryLock } from '../../../base/files/data-directory-lock.ts'
+import { findForeignFile } from '../../../base/files/foreign-files.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 import { ignoreUnsupportedChmod } from '../../../base/runtime/file-mode.ts'
@@ -8,8 +10,19 @@ import type { InstanceStateStore } from '../state-store.ts'
 import { DiskJournalStore } from './disk-journals.ts'
 import { DiskRecordStore } from './disk-record-store.ts'
 import { DurableDirectoryTree, OWNER_ONLY_MODES } from './durable-directories.ts'
+import { hideSecretsFromGit } from './gitignore.ts'
+import { removeLeftovers } from './leftovers.ts'
+import { assertNoNameConflicts } from './name-conflicts.ts'
+import { parseRecordFilePath } from './record-path.ts'
 import { createStorageRoot, explainStorageRootError } from './root-directory.ts'
 import { StartupDiskReserve } from './start-reserve.ts'
+
+/** The directories that only their owner may open, and how to recognize our files in each. */
+const PRIVATE_DIRECTORIES: Readonly<Record<string, (file: string) => boolean>> = {
+  records: (file) => parseRecordFilePath(file) !== undefined,
+  // A rotated journal has a further suffix.
+  journals: (file) => /^(?:audit|activity|usage|jobs-.+)\.ndjson\b/.test(file),
+}
 
 export interface ServerStateDirectoryOptions {
   /** Created if it does not exist, with its parents. Only one process may use it. */
@@ -25,15 +38,17 @@ export interface ServerStateDirectoryOptions {
  * Opens the directory for this instance's private state. Only its user gets access. Other contents, such as `tls/`,
  * are left alone:
  *
+ *     .gitignore  names the keys, tokens and `tmp`
  *     lock        the process that writes here, unless the directory is in a data directory with its own lock
  *     records/    JSON, durable
  *     journals/   NAME.ndjson, one entry per line, durable
- *     tmp/        unfinished files; emptied
+ *     tmp/        unfinished files
  *     quarantine/ damaged files
  *     reserve     space for the next start on a full disk, beside `lock`
  *
  * The caller disposes of it after all use, which closes every journal and releases the lock.
- * @throws MirrorError `CONFIGURATION` if it cannot be written or is in use; `STORAGE_FULL`, `STORAGE_FAILED`
+ * @throws MirrorError `CONFIGURATION` if it cannot be written, is in use, or has another program's `lock` or `reserve`;
+ * `STORAGE_FULL`, `STORAGE_FAILED`
  */
 export async function openServerStateDirectory(
   options: ServerStateDirectoryOptions,
@@ -46,6 +61,7 @@ export async function openServerStateDirectory(
   try {
     await createStorageRoot(root)
     const { log, lockDir = stateDir, onLost } = options
+    if (lockDir === stateDir && !existsSync(journalDirectory)) await assertNoNameConflicts(root, ['lock', 'reserve'])
     if (lockDir !== false) {
       const reserve = new StartupDiskReserve(lockDir)
       opened.defer(() => reserve.allocate())
@@ -54,16 +70,11 @@ export async function openServerStateDirectory(
       )
       opened.defer(() => withStorageErrors('release', stateDir, () => lock[Symbol.asyncDispose]()))
     }
-    let isPrivate = true
-    for (const directory of [directories.tmp, join(stateDir, 'records'), journalDirectory]) {
+    for (const directory of [directories.tmp, join(stateDir, 'records'), journalDirectory])
       await directories.ensure(directory)
-      if (!(await restrictToOwner(directory))) isPrivate = false
-    }
-    if (!isPrivate) {
-      const remedy = 'mount it with uid=, dir_mode=0700 and file_mode=0600, or put stateDir on another volume'
-      log.warn({ stateDir }, `chmod has no effect on this volume, so other users may read keys and tokens; ${remedy}`)
-    }
+    await restrictToOwner(directories, log)
     await removeLeftovers(directories.tmp)
+    await hideSecretsFromGit(directories, log)
   } catch (error) {
     throw await explainStorageRootError(root, error)
   }
@@ -79,18 +90,31 @@ export async function openServerStateDirectory(
   }
 }
 
-/** A copied directory may have other permissions. False if the volume does not let them be changed. */
-async function restrictToOwner(directory: string): Promise<boolean> {
+/** A copied directory may have other permissions. Warns if they cannot be corrected. */
+async function restrictToOwner({ root: stateDir }: DurableDirectoryTree, log: Log): Promise<void> {
   // Windows has no modes. A directory inherits the access rules of its parent.
-  if (process.platform === 'win32') return true
-  const isRestricted = async () => ((await stat(directory)).mode & 0o077) === 0
-  if (await isRestricted()) return true
-  await chmod(directory, OWNER_ONLY_MODES.directory).catch(ignoreUnsupportedChmod)
-  return await isRestricted()
+  if (process.platform === 'win32') return
+  let hasEffect = true
+  for (const [name, isOurs] of Object.entries(PRIVATE_DIRECTORIES)) {
+    const directory = join(stateDir, name)
+    if (await isRestricted(directory)) continue
+    const file = await findForeignFile(directory, isOurs)
+    if (file === undefined) {
+      await chmod(directory, OWNER_ONLY_MODES.directory).catch(ignoreUnsupportedChmod)
+      hasEffect &&= await isRestricted(directory)
+    } else {
+      const reason = 'it has a file that the mirror did not write, so its mode is unchanged'
+      log.warn(
+        { file },
+        `other users can open ${directory}; ${reason}; run chmod 700 on it, or choose another stateDir`,
+      )
+    }
+  }
+  if (hasEffect) return
+  const remedy = 'mount it with uid=, dir_mode=0700 and file_mode=0600, or put stateDir on another volume'
+  log.warn({ stateDir }, `chmod has no effect on this volume, so other users may read keys and tokens; ${remedy}`)
 }
 
-async function removeLeftovers(tmp: string): Promise<void> {
-  for (const entry of await readdir(tmp, { withFileTypes: true })) {
-    if (entry.isFile()) await rm(join(tmp, entry.name), { force: true })
-  }
+async function isRestricted(directory: string): Promise<boolean> {
+  return ((await stat(directory)).mode & 0o077) === 0
 }

@@ -2,12 +2,13 @@ import { randomUUID } from 'node:crypto'
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { toStorageError, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { isRandomUuid } from '../../../base/random-uuid.ts'
 
 const PREFIX = 'work-'
 
 /** True for the name of a directory that `DiskTempWorkspaceFactory` created. */
 export function isTempWorkspaceName(name: string): boolean {
-  return name.startsWith(PREFIX)
+  return name.startsWith(PREFIX) && isRandomUuid(name.slice(PREFIX.length))
 }
 
 /** Temporary directories in `tmp/` of the data directory. */

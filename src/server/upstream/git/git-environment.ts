@@ -75,6 +75,8 @@ export async function prepareGitFetchEnvironment(parts: GitEnvironmentParts): Pr
     ssh: join(directory, 'ssh_config'),
   }
   const hostCas = [...parts.credentials.values()].flatMap(({ ca }) => ca ?? [])
+  // The data directory may be in someone's repository, and a crash leaves these secrets until the next start.
+  await writeFile(join(directory, '.gitignore'), '*\n')
   await writeFile(files.ca, [...listDefaultRootCas(), ...parts.ca, ...hostCas].join('\n'), { mode: 0o600 })
   await writeFile(files.credentials, credentialLines(parts.credentials), { mode: 0o600 })
   await writeFile(files.ssh, await sshConfig(parts), { mode: 0o600 })
