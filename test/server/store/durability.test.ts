@@ -66,7 +66,7 @@ test('keys, published files and tombstones survive a power failure', async () =>
 test('a new directory for keys survives a power failure', async () => {
   const root = await tempDirectoryWithFiles()
   const disk = await watchSyncs(root)
-  await new AtomicWriteDirectory(join(root, 'tls'), { mode: 0o700, content: 'keys are' }).prepare()
+  await new AtomicWriteDirectory(join(root, 'tls'), { mode: 0o700, content: 'keys are' }).prepare(/^key$/)
   expect(disk.namesIn(root)).toEqual(['tls'])
 })
 

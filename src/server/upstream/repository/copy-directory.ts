@@ -17,7 +17,9 @@ const TEMPORARY_SUFFIX = /\.(?:lock|new)$/
  * @throws MirrorError `STORAGE_FAILED`
  */
 export async function isForeignDirectory(directory: string): Promise<boolean> {
-  const names = await withStorageErrors('list', directory, () => fallbackIfFileMissing(readdir(directory), []))
+  const names: string[] = await withStorageErrors('list', directory, () =>
+    fallbackIfFileMissing(readdir(directory), []),
+  )
   if (names.includes(REFS_DATE_FILE) || names.includes(LAST_IMPORT_FILE)) return false
   // Copies from older releases have neither file.
   return names.some((name) => !OWN_NAMES.has(name.replace(TEMPORARY_SUFFIX, '')))
