@@ -30,6 +30,8 @@ RUN apt-get update \
  && chmod 0755 /usr/local/bin/terramirror \
  && install --directory --owner=65532 --group=0 --mode=0775 /data
 COPY --from=build /src/packaging/files/image-config.yaml /etc/terramirror/config.yaml
+# Applies if a directory without a config.yaml is mounted at /etc/terramirror.
+COPY --from=build /src/packaging/files/image-config.yaml /etc/terramirror-defaults.yaml
 COPY --from=build /app /app
 
 ARG VERSION=0.0.0

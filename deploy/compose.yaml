@@ -22,8 +22,12 @@ services:
     volumes:
       # Do not delete this volume. It contains the cached archives and the CA that clients trust.
       - data:/data
-      # Your own configuration; keep `listen.host: 0.0.0.0` and `dataDir: /data` in it.
-      # - ./config.yaml:/etc/terramirror/config.yaml:ro
+      # Reads your own config.yaml if there is one beside this file; keep `listen.host: 0.0.0.0` and `dataDir: /data`.
+      # A directory, because a container does not notice when a mounted file is replaced.
+      # User 65532 must be able to read it.
+      - ./:/etc/terramirror:ro
+      # Keep tokens and keys outside deploy/, which is copied into the image.
+      # - /srv/terramirror-secrets:/etc/terramirror-secrets:ro
 volumes:
   data:
     name: terramirror

@@ -68,6 +68,7 @@ async function serve(options: ConfigCliOptions): Promise<void> {
     config,
     version,
     log,
+    listWatchedFiles: () => watcher.files,
     interrupt: stopped.signal,
     onFatal: (error) => {
       log.fatal({ err: error }, 'cannot continue')
@@ -121,12 +122,13 @@ function reloadOnChange(
   },
 ): void {
   const { options, config, file, watcher, stopped, log } = parts
+  const isPipe = file === undefined && watcher.path !== undefined
   const load = async (changed?: FileContents): Promise<Config> => {
-    if (file === undefined && changed === undefined) return config
+    if (isPipe && changed === undefined) return config
     // With its path given, a deleted file is an error instead of the defaults.
     const source = { ...options, ...(watcher.path && { config: watcher.path }) }
     const loaded = await watcher.track(
-      (read) => loadConfigFromOptions(source, { read, skipsFile: !watcher.path, onWarning: (text) => log.warn(text) }),
+      (read) => loadConfigFromOptions(source, { read, isForServer: true, onWarning: (text) => log.warn(text) }),
       changed,
     )
     // The running `parent` stays in use until a restart.
@@ -137,7 +139,8 @@ function reloadOnChange(
     if (!stopped.aborted) await (await started).reload(() => load(changed), cause)
   }
   process.on('SIGHUP', () => {
-    if (file !== undefined || config.seed !== undefined) void reload('signal')
+    const hasFile = watcher.path !== undefined && !isPipe
+    if (hasFile || config.seed !== undefined) void reload('signal')
     else log.warn('SIGHUP is ignored: the mirror has no configuration file to read again')
   })
   void started.then(() => watcher.watch(reload, () => nextPoll(stopped)))

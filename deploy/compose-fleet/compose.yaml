@@ -8,6 +8,8 @@ services:
   terramirror:
     image: terramirror:1.2.0
     build: ../..
+    # With --config, a missing file is an error, and the image's defaults do not apply.
+    command: [serve, --config, config.yaml]
     deploy: { replicas: 3 }
     restart: unless-stopped
     # Must exceed the time that running downloads and uploads get to finish.
@@ -25,7 +27,8 @@ services:
     volumes:
       # An anonymous volume, so that each replica gets its own.
       - /data
-      - ./config.yaml:/etc/terramirror/config.yaml:ro
+      # A directory, because a container does not notice when a mounted file is replaced.
+      - ./:/etc/terramirror:ro
 
   bucket:
     image: chrislusf/seaweedfs:4.18
@@ -63,7 +66,7 @@ services:
     ports:
       - "8443:8443"
     volumes:
-      - ./Caddyfile:/etc/caddy/Caddyfile:ro
+      - ./:/etc/caddy:ro
       # Do not delete this volume. It contains the CA that clients trust.
       - balancer:/data
 

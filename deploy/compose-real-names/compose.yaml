@@ -21,6 +21,8 @@ services:
       - ./work:/work
   terramirror:
     image: terramirror:1.2.0
+    # With --config, a missing file is an error, and the image's defaults do not apply.
+    command: [serve, --config, config.yaml]
     # Must match transparent.hosts in config.yaml. Docker rejects extra_hosts on the runner, which joins this network.
     extra_hosts:
       - registry.terraform.io:127.0.0.1

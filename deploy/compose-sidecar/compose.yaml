@@ -18,6 +18,8 @@ services:
       - ./work:/work
   terramirror:
     image: terramirror:1.2.0
+    # With --config, a missing file is an error, and the image's defaults do not apply.
+    command: [serve, --config, config.yaml]
     # Must exceed the 30 seconds that running downloads get to finish.
     stop_grace_period: 45s
     healthcheck:

@@ -1,3 +1,4 @@
-# The image's default configuration. If you mount your own /etc/terramirror/config.yaml, keep these two settings.
+# The image's default configuration. Keep these two settings in your own config.yaml, and mount its directory
+# at /etc/terramirror.
 listen: { host: "::" }
 dataDir: /data

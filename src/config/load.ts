@@ -9,6 +9,7 @@ import { isProxyUrl } from './address-schemas.ts'
 import { reportAuthWarnings } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findMirrorConfigFile, listDefaultMirrorConfigFiles } from './config-file.ts'
+import { readImageDefaults } from './image-defaults.ts'
 import { interpolatePlaceholders, listUnexpandedShellVariables } from './interpolation.ts'
 import { applySettingOverride, parseSettingOverride, type SettingOverride } from './overrides.ts'
 import { listSettingsOverriddenByParent, withParentFreshness } from './parent-settings.ts'
@@ -173,7 +174,12 @@ async function openDocument({
     return { document: parseConfigDocument(decoded.text, name), directory: dirname(path) }
   } catch (error) {
     if (error instanceof MirrorError) throw error
-    if (file === undefined && getErrnoCode(error) === 'ENOENT') return defaults
+    if (file === undefined && getErrnoCode(error) === 'ENOENT') {
+      const document = await readImageDefaults(cwd)
+      if (document === undefined) return defaults
+      onWarning?.(`there is no ${path}, so the image's defaults apply, which have no auth and no policy`)
+      return { document, directory: cwd }
+    }
     const message = `configuration file ${relative(cwd, path) || path} cannot be read (${getErrnoCodeOrUnknown(error)})`
     throw new MirrorError('CONFIGURATION', message, {}, error)
   }

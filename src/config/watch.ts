@@ -19,9 +19,15 @@ export function nextPoll(signal: AbortSignal, intervalMs = POLL_INTERVAL_MS): Pr
 
 /** Compares files with what the last load read, even if it failed, so a file that stays bad is tried only once. */
 export class ConfigWatcher {
-  /** The configuration file, which may be a pipe. */
+  /** The configuration file, once it has been read. It may be a pipe. */
   path: string | undefined
+  /** Where the configuration file is, or would be. */
+  #configPath = ''
   #loaded = new Map<string, Promise<Buffer>>()
+
+  get files(): string[] {
+    return [...this.#loaded.keys()]
+  }
 
   /**
    * Watches the files that `load` reads, instead of the previous ones. With `changed`, all other files keep their last
@@ -35,9 +41,11 @@ export class ConfigWatcher {
     this.#loaded = new Map()
     return await load(async (path, isConfig) => {
       const content = Promise.resolve((changed && (changed.get(path) ?? before.get(path))) ?? readFile(path))
-      if (isConfig) await content.then(() => (this.path = path)).catch(() => {})
-      if (!isConfig || path === this.path) this.#loaded.set(path, content)
-      return await content
+      this.#loaded.set(path, content)
+      if (isConfig) this.#configPath = path
+      const bytes = await content
+      if (isConfig) this.path = path
+      return bytes
     })
   }
 
@@ -57,10 +65,10 @@ export class ConfigWatcher {
       for (const [path, loaded] of this.#loaded) {
         const [old, bytes] = await Promise.all([loaded.catch(() => undefined), peek(path)])
         if (old?.equals(bytes)) continue
-        if (path === this.path ? String(bytes).trim() !== '' : !isUnfinishedFile(bytes)) changed.set(path, bytes)
+        if (path === this.#configPath ? String(bytes).trim() !== '' : !isUnfinishedFile(bytes)) changed.set(path, bytes)
       }
-      const config = changed.get(this.path ?? '')
-      if (config && seen.get(this.path ?? '')?.equals(config))
+      const config = changed.get(this.#configPath)
+      if (config && seen.get(this.#configPath)?.equals(config))
         await onChange(hasYamlEndMarker(String(config)) ? 'completeFile' : 'file')
       else if (changed.size > 0 && isDeepStrictEqual(changed, seen)) await onChange('mount', changed)
       seen = changed

@@ -1,10 +1,13 @@
 import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { isMirrorError } from '../base/errors.ts'
 import { findMirrorConfigFile } from '../config/config-file.ts'
 import { type LoadConfigOptions, loadConfig } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
+import { listNamedFiles } from '../server/startup/file-check.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
+import { diagnoseMountedFiles } from './mounts.ts'
 import { findOwnerIfUnreadable } from './other-user.ts'
 
 const FIX_ACCESS = 'Make that change, then set "strictAccess: true"; see docs/access.md.'
@@ -27,16 +30,24 @@ export async function loadConfigWithDoctorFindings(
     const fault = `${name} cannot be read by this user, so nothing can be examined`
     return { config: undefined, findings: [report.problem(fault, `Run as ${user}.`)] }
   }
+  const sources: string[] = []
+  const read = (path: string): Promise<Buffer> => {
+    sources.push(path)
+    return readFile(path)
+  }
   try {
     const warnings: string[] = []
-    const config = await loadConfig({ ...options, onWarning: (text) => warnings.push(text) })
+    const config = await loadConfig({ ...options, read, onWarning: (text) => warnings.push(text) })
     const warn = (text: string) => report.warning(text, config.accessWarnings?.includes(text) ? FIX_ACCESS : LEAVE_IT)
-    return { config, findings: [report.ok(found), ...warnings.map(warn)] }
+    const mounts = await diagnoseMountedFiles([...sources, ...(await listNamedFiles(config))])
+    return { config, findings: [report.ok(found), ...warnings.map(warn), ...mounts] }
   } catch (error) {
     if (!isMirrorError(error) || !error.is('CONFIGURATION')) throw error
     const { problems = [error.message] } = error.fields
     const remedy =
       "Correct it as docs/configuration.md says; the mirror does not start with it, and a running one keeps its previous configuration. If this is another program's file, name yours with --config."
-    return { config: undefined, findings: problems.map((line) => report.problem(line, remedy)) }
+    // The operator may have corrected the file already, on the host.
+    const mounts = await diagnoseMountedFiles(sources)
+    return { config: undefined, findings: [...problems.map((line) => report.problem(line, remedy)), ...mounts] }
   }
 }

@@ -10,7 +10,7 @@ type Files = Record<string, string | null>
 const CONFIG = 'upstream: { userAgent: "${file:a}-${file:b}" }'
 
 /** Mounts each step's files as the kubelet does, and polls once after each. Returns the reloads. */
-async function listReloads(steps: Files[]): Promise<string[]> {
+async function listReloads(steps: Files[], initial: Files = {}): Promise<string[]> {
   const cwd = resolve(await mkdtemp('volume'))
   const files: Files = { 'config.yaml': CONFIG, a: 'a1', b: 'b1', ca: 'ca1' }
   const mount = async (step: Files) => {
@@ -21,7 +21,7 @@ async function listReloads(steps: Files[]): Promise<string[]> {
     await rename(join(cwd, '..data_tmp'), join(cwd, '..data'))
     return true
   }
-  await mount({})
+  await mount(initial)
   for (const name of [...Object.keys(files), 'c']) await symlink(`..data/${name}`, join(cwd, name))
   const watcher = new ConfigWatcher()
   const load = async (changed?: FileContents) => {
@@ -70,4 +70,8 @@ test.each<[string, Files[], string[]]>([
   ],
 ])('%s', async (_name, steps, reloads) => {
   expect(await listReloads(steps)).toEqual(reloads)
+})
+
+test('a configuration file that appears after the start applies', async () => {
+  expect(await listReloads([{}, {}, { 'config.yaml': CONFIG }], { 'config.yaml': null })).toEqual(['file a1-b1'])
 })

@@ -126,7 +126,8 @@ describe.runIf(canBuild)('the container image, built from a clone with umask 077
   })
 
   test('lets every user read the application and its configuration', async () => {
-    const { stdout } = await run('find', ['app', 'etc/terramirror', '!', '-perm', '-a=rX'], { cwd: image.root })
+    const paths = ['app', 'etc/terramirror', 'etc/terramirror-defaults.yaml']
+    const { stdout } = await run('find', [...paths, '!', '-perm', '-a=rX'], { cwd: image.root })
     expect(stdout).toBe('')
   })
 

@@ -43,6 +43,7 @@ describe('the Dockerfile', () => {
   test('copies only the application and its configuration into the final image', () => {
     expect(lastStage.match(/^(COPY|ADD) .*/gm)).toEqual([
       'COPY --from=build /src/packaging/files/image-config.yaml /etc/terramirror/config.yaml',
+      'COPY --from=build /src/packaging/files/image-config.yaml /etc/terramirror-defaults.yaml',
       'COPY --from=build /app /app',
     ])
   })

@@ -62,6 +62,11 @@ export async function assertFilesUsable(config: Config, step: 'start' | 'reload'
     throw new MirrorError('CONFIGURATION', fatal.map((each) => each.message).join('\n'), { key: fatal[0].key })
 }
 
+/** Every path that a setting names, without the files of placeholders. */
+export async function listNamedFiles(config: Config): Promise<string[]> {
+  return (await Array.fromAsync(listFileSettings(config))).flatMap(([, files = []]) => files)
+}
+
 /** The CA and key files whose changes need a reload. Token files are read at each use. */
 export async function listWatchedFiles(config: Config): Promise<string[]> {
   return (await Array.fromAsync(listFileSettings(config))).flatMap(([path, files = []]) =>

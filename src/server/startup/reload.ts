@@ -10,6 +10,7 @@ import type { AdminServer } from './admin-server.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
 import { populateClientConfigDir } from './client-files.ts'
 import { assertFilesUsable } from './file-check.ts'
+import type { OutdatedFileWatcher } from './outdated-files.ts'
 import { auditChangedSettings } from './settings-audit.ts'
 
 /** Reloads the configuration, applies all of it or nothing, and logs the outcome. Never rejects. */
@@ -21,6 +22,7 @@ export type ConfigReloadResult = NonNullable<MirrorStatistics['reload']>
 export function createConfigReloader(
   mirror: AssembledMirror,
   admin: AdminServer | undefined,
+  outdatedFiles: OutdatedFileWatcher,
   onResult: (result: ConfigReloadResult, cause: ReloadCause) => void,
 ): ConfigReloader {
   const { config, metrics, now, log } = mirror
@@ -49,6 +51,7 @@ export function createConfigReloader(
           'could not reload the configuration; the previous one stays in use, so new bans and revocations are not in effect',
         )
       }
+      await outdatedFiles.repeatWarnings()
     })
 }
 

@@ -9,6 +9,8 @@ export interface ServerOptions {
   /** The version of the program. */
   readonly version: string
   readonly log: Log
+  /** The files whose changes reload `config`, including the configuration file. */
+  readonly listWatchedFiles?: () => readonly string[]
   /** Nobody has configured `programs`, so a version file cannot fail `warm --strict`. */
   readonly impliesPrograms?: boolean
   /** Milliseconds since 1970; tests bring their own clock. */

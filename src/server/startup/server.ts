@@ -12,6 +12,7 @@ import { openAdminServer } from './admin-server.ts'
 import { type AssembledMirror, assembleMirror } from './assemble-mirror.ts'
 import { populateClientConfigDir } from './client-files.ts'
 import { assertFilesUsable } from './file-check.ts'
+import { OutdatedFileWatcher } from './outdated-files.ts'
 import { openPublicServer } from './public-server.ts'
 import { type ConfigReloader, type ConfigReloadResult, createConfigReloader } from './reload.ts'
 import type { ServerOptions } from './server-options.ts'
@@ -87,6 +88,8 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   if (seed === undefined) watchCache()
   else void seed.watch()
   resumed.resolve(operations.resume())
+  const outdatedFiles = opened.use(new OutdatedFileWatcher(options))
+  void outdatedFiles.watch()
 
   const resources = opened.move()
   let closing: Promise<void> | undefined
@@ -108,7 +111,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     caFile: identity?.caFile,
     caPem: identity?.caPem?.(),
     adminUrl: admin?.url,
-    reload: createConfigReloader(mirror, admin, (result, cause) => {
+    reload: createConfigReloader(mirror, admin, outdatedFiles, (result, cause) => {
       lastReload = result
       seed?.onReload(cause)
     }),
