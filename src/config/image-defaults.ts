@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { readFile, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../base/errors.ts'
@@ -19,6 +20,7 @@ export async function readImageDefaults(directory: string): Promise<ConfigDocume
   const text = await fallbackIfFileMissing(readFile(IMAGE_DEFAULTS_FILE, 'utf8'), undefined)
   if (text === undefined) return undefined
   await assertNoLink(join(directory, 'config.yaml'))
+  assertNoConfigMap(directory)
   return parseConfigDocument(text, IMAGE_DEFAULTS_FILE)
 }
 
@@ -27,5 +29,12 @@ async function assertNoLink(path: string): Promise<void> {
   const target = await readlink(path).catch(() => undefined)
   if (target === undefined) return
   const message = `${path} is a link to ${target}, which does not exist in the container; mount the directory that has the file itself`
+  throw new MirrorError('CONFIGURATION', message, {})
+}
+
+/** Kubernetes adds `..data` to these volumes. They are mounted to configure the mirror, so a key is misnamed. */
+function assertNoConfigMap(directory: string): void {
+  if (!existsSync(join(directory, '..data'))) return
+  const message = `the ConfigMap or Secret that is mounted at ${directory} has no key config.yaml; add that key`
   throw new MirrorError('CONFIGURATION', message, {})
 }

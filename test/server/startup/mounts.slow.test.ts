@@ -155,6 +155,13 @@ describe.runIf(canUseMountNamespaces)("a directory that is mounted over the imag
     expect([status, stderr]).toEqual([1, expect.stringContaining('is a link to ../elsewhere/config.yaml')])
   })
 
+  test('a ConfigMap whose key is misnamed is an error, not a mirror without auth', async () => {
+    const host = await createHostDirectory({ 'settings.yaml': AUTH })
+    await mkdir(join(host, '..data'))
+    const { status, stderr } = await runInContainer(host, MOUNT_DIRECTORY, printConfig)
+    expect([status, stderr]).toEqual([1, expect.stringContaining('has no key config.yaml')])
+  })
+
   test("a config.yaml that is added later applies, and its loss does not bring the image's settings back", async () => {
     const host = await createHostDirectory({})
     const { child, output, requiresToken } = await startContainer(host, MOUNT_DIRECTORY)
