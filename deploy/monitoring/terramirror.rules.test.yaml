@@ -31,6 +31,7 @@ tests:
         }
       - { series: 'terramirror_release_changes_total{instance="m"}', values: "1x200" }
       - { series: 'terramirror_damaged_blobs_total{instance="m"}', values: "1x200" }
+      - { series: 'terramirror_damaged_pin_sets{instance="m"}', values: "0x200" }
       - {
           series: 'terramirror_certificate_expiry_timestamp_seconds{instance="m", certificate="server"}',
           values: "1300000x200",
@@ -101,6 +102,7 @@ tests:
         }
       - { series: 'terramirror_release_changes_total{instance="m"}', values: "0x170 1x30" }
       - { series: 'terramirror_damaged_blobs_total{instance="m"}', values: "0x170 1x30" }
+      - { series: 'terramirror_damaged_pin_sets{instance="m"}', values: "0x170 1x30" }
       - {
           series: 'terramirror_certificate_expiry_timestamp_seconds{instance="m", certificate="server"}',
           values: "1200000x200",
@@ -132,6 +134,7 @@ tests:
           - { labels: '{alertname="TerramirrorVerificationRefused", verdict="SIGNATURE_INVALID"}', value: 1 }
           - { labels: '{alertname="TerramirrorReleaseChanged"}', value: 1 }
           - { labels: '{alertname="TerramirrorDamagedBlobs"}', value: 1 }
+          - { labels: '{alertname="TerramirrorDamagedPinSet"}', value: 1 }
           - { labels: '{alertname="TerramirrorCertificateExpires", certificate="server"}', value: 1 }
           - { labels: '{alertname="TerramirrorCertificateExpires", certificate="transparent"}', value: 1 }
           - { labels: '{alertname="TerramirrorCertificateExpires", certificate="authority"}', value: 1 }

@@ -104,6 +104,16 @@ groups:
           description: "Cached files on {{ $labels.instance }} no longer match their checksums. They were quarantined, and no client received them. Check the disk."
           runbook: docs/monitoring.md#terramirrordamagedblobs
 
+      - alert: TerramirrorDamagedPinSet
+        expr: terramirror_damaged_pin_sets > 0
+        # A replica restores its sets from the bucket just after it starts.
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: Terramirror has a damaged pin set
+          description: "{{ $labels.instance }} evicts nothing until the set is replaced or deleted, so its cache will fill up."
+          runbook: docs/monitoring.md#terramirrordamagedpinset
+
       - alert: TerramirrorCertificateExpires
         expr: |
           terramirror_certificate_expiry_timestamp_seconds{certificate=~"server|transparent"} - time() < 14 * 86400

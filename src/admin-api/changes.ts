@@ -110,7 +110,10 @@ export const PinSet = z.object({
   bytes: adminApiByteCountSchema,
 })
 export type PinSet = z.infer<typeof PinSet>
-export const PinSetPage = createPaginatedSchema(PinSet)
+export const PinSetPage = createPaginatedSchema(PinSet).extend({
+  /** The names of all sets that cannot be read, if any. They are not among the items, and stop all eviction. */
+  damaged: z.array(z.string()).optional(),
+})
 
 /** `POST /verify`: starts a job that rehashes the cache. */
 export const VerifyCacheRequest = z.strictObject({

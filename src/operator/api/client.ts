@@ -64,6 +64,8 @@ export interface AdminListPage<Item> {
   readonly replica?: string | undefined
   /** Set if the page covers the bucket of a fleet. */
   readonly indexedAt?: string | undefined
+  /** Set if the list lacks pin sets that cannot be read. */
+  readonly damaged?: readonly string[] | undefined
   readonly items: readonly Item[]
   readonly next: string | null
 }

@@ -2,12 +2,14 @@ import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { z } from 'zod'
 import { PinSet, PinSetPage } from '../../admin-api/changes.ts'
+import { describeDamagedPinSet } from '../../admin-api/damaged-pin-set.ts'
 import { pluralize } from '../../base/plural.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { collectRepeatedOption, readTextFileOrStdin } from '../../command-line/text-files.ts'
+import type { AdminListPage } from '../api/client.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { printPaginatedList } from '../paginated-list.ts'
@@ -99,9 +101,18 @@ function defineList(command: Command): void {
       const client = await createAdminClient(command, options)
       const pages = client.pages({ path: ['pins'], query: { limit: 500 }, schema: PinSetPage })
       const { json } = options
-      await printPaginatedList(pages, { json, all: true, columns, empty: 'nothing is pinned' })
+      await printPaginatedList(warnOfDamagedSets(pages), { json, all: true, columns, empty: 'nothing is pinned' })
     },
   )
+}
+
+async function* warnOfDamagedSets(pages: AsyncIterable<AdminListPage<PinSet>>): AsyncIterable<AdminListPage<PinSet>> {
+  let damaged: readonly string[] = []
+  for await (const page of pages) {
+    damaged = page.damaged ?? []
+    yield page
+  }
+  for (const name of damaged) printNotice(`warning: ${describeDamagedPinSet(name)}`)
 }
 
 function defineDelete(command: Command): void {

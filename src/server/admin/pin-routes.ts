@@ -54,8 +54,9 @@ const unpin = defineAdminRoute({
 export function createPinRoutes({ pins }: Pick<AdminOperations, 'pins'>): OpenAPIHono<AdminHonoEnv> {
   const routes = createEmptyAdminRouter()
   routes.openapi(listPins, async (context) => {
+    const { damaged = [], ...page } = await pins.list(toPaginationOptions(context.req.valid('query')))
     return context.json(
-      toPaginatedResponse<PinSet>(await pins.list(toPaginationOptions(context.req.valid('query')))),
+      { ...toPaginatedResponse<PinSet>(page), ...(damaged.length > 0 && { damaged: [...damaged] }) },
       200,
     )
   })

@@ -106,12 +106,16 @@ export class BucketCleanup {
 
   /** Deletes blobs that no record needs, and evicts items until the bucket is within its limits. */
   async run(): Promise<void> {
-    const { store, usage, sharedPins, limits, log } = this.#parts
+    const { store, usage, pins, sharedPins, limits, log } = this.#parts
     if (limits === undefined) return void (await this.deleteBlobs())
     const { maxSize = Infinity, maxAge = Infinity } = limits
     const { index, sizes } = await this.deleteBlobs()
     await usage.startTracking()
     await sharedPins.readAll()
+    if (pins.damaged.length > 0) {
+      log.warn({ sets: pins.damaged }, 'evicted nothing from the bucket, which has no copy of these damaged pin sets')
+      return
+    }
     const now = store.bucket.now()
     let size = [...sizes.values()].reduce((sum, each) => sum + each, 0)
     const chosen = new Map<string, string | undefined>()

@@ -22,7 +22,7 @@ export interface FleetParts {
   readonly freshForMs: number
   readonly blobs: BlobStore
   readonly holds: BlobHoldTracker
-  readonly pins: { isPinned(item: string): boolean }
+  readonly pins: { isPinned(item: string): boolean; readonly damaged: readonly string[] }
   /** A replica keeps a pinned copy that was purged before the pin was known, and puts it back into the bucket. */
   readonly sharedPins: Pick<SharedPinStore, 'isStillPinned' | 'readAll'>
   /**

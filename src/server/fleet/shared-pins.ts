@@ -38,10 +38,15 @@ export class SharedPinStore implements ChangeFeedFollower {
     return set
   }
 
-  /** Deletes a set at all replicas. Returns false if it does not exist. */
+  /** Deletes a set at all replicas, even a damaged one. Returns false if it does not exist. */
   async delete(name: string): Promise<boolean> {
-    await this.changed(name).catch(skipInvalidBucketRecord)
-    if (this.#sets.get(name) === undefined) return false
+    let isDamagedInBucket = false
+    await this.changed(name).catch((error: unknown) => {
+      skipInvalidBucketRecord(error)
+      isDamagedInBucket = true
+    })
+    const isKnown = this.#sets.get(name) !== undefined || this.#sets.damaged.includes(name)
+    if (!isKnown && !isDamagedInBucket) return false
     await this.#replace(name, () => null)
     return true
   }

@@ -33,6 +33,7 @@ const DISK_GAUGES: readonly (readonly [keyof DiskGaugeValues, string, string])[]
 export class StorageMetrics implements CacheEvictionObserver, CacheVerificationObserver {
   /** Total size of all stored archives and verification files. */
   readonly cacheBytes: Gauge
+  readonly damagedPinSets: Gauge
   readonly #damaged: Counter
   readonly #evictedItems: Counter<'reason'>
   readonly #evictedBytes: Counter<'reason'>
@@ -55,6 +56,11 @@ export class StorageMetrics implements CacheEvictionObserver, CacheVerificationO
     this.#damaged = new Counter({
       name: 'terramirror_damaged_blobs_total',
       help: 'Stored files that were found damaged and moved to the quarantine.',
+      registers,
+    })
+    this.damagedPinSets = new Gauge({
+      name: 'terramirror_damaged_pin_sets',
+      help: 'Pin sets that cannot be read. Nothing is evicted until they are replaced or deleted.',
       registers,
     })
     this.#evictedItems = new Counter({

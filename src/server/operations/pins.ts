@@ -1,6 +1,7 @@
 import { setImmediate as yieldToOthers } from 'node:timers/promises'
 import type { PinRequest, PinSet } from '../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../admin-api/common.ts'
+import { describeDamagedPinSet } from '../../admin-api/damaged-pin-set.ts'
 import { findJobFailure } from '../../admin-api/job-failure.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { withEventLoopYields } from '../../base/concurrency/event-loop.ts'
@@ -64,20 +65,21 @@ export class PinSetOperations {
     this.#parts = parts
   }
 
-  /** Sets after the name `after`, sorted. `next` is the `after` of the next page. */
+  /** Sets after the name `after`, sorted. `next` is the `after` of the next page. Each page names all damaged sets. */
   async list({
     after,
     limit,
   }: {
     readonly after?: string
     readonly limit: number
-  }): Promise<{ items: DeepReadonly<PinSet>[]; next?: string }> {
+  }): Promise<{ items: DeepReadonly<PinSet>[]; next?: string; damaged: string[] }> {
     await this.#parts.fleet?.catchUp()
     const rest = this.#parts.sets.list().filter(({ name }) => after === undefined || name > after)
     const some = rest.slice(0, limit)
     const last = some.at(-1)
     const items = await this.#addCachedTotals(some)
-    return rest.length > some.length && last !== undefined ? { items, next: last.name } : { items }
+    const page = { items, damaged: this.#parts.sets.damaged }
+    return rest.length > some.length && last !== undefined ? { ...page, next: last.name } : page
   }
 
   /** @throws MirrorError `ITEM_NOT_FOUND` */
@@ -91,7 +93,7 @@ export class PinSetOperations {
   /**
    * Creates or replaces a set. An incomplete job marks the set as incomplete, and usually only adds to it. The mark is
    * set even if there is nothing to add, although that is an error.
-   * @throws MirrorError `REQUEST_INVALID` with every invalid name, and for an empty set;
+   * @throws MirrorError `REQUEST_INVALID` with every invalid name, for an empty set, and for adding to a damaged one;
    *   `CONFIGURATION_FILE_INVALID`, `ITEM_NOT_FOUND` for a job, `STORAGE_*`
    */
   async put(name: string, request: DeepReadonly<PinRequest>, audit?: AuditEffects): Promise<DeepReadonly<PinSet>> {
@@ -136,18 +138,28 @@ export class PinSetOperations {
         : ''
       throw invalid([`the lock files, items and jobs of this request name nothing to pin${effect}`])
     }
+    const replaces = results.every((result) => result.replaces)
+    if (!replaces) await this.#assertNotDamaged(name, incomplete)
     return await this.#change(name, audit, (before = { name, updatedAt: '', items: [] }) => {
       const earlier = before.refs ?? []
       if (requestedAt !== undefined && before.updatedAt > requestedAt) {
         const all = { items: [...before.items, ...items], refs: sortWarmedGitRefsOldestFirst([...earlier, ...refs]) }
         return { ...all, incomplete: incomplete ?? before.incomplete }
       }
-      if (results.every(({ replaces }) => replaces))
-        return { items, refs, ...(incomplete && { incomplete, dropped: listDropped(before, items, refs) }) }
+      if (replaces) return { items, refs, ...(incomplete && { incomplete, dropped: listDropped(before, items, refs) }) }
       // What failed may be just what the new commit of a branch needs, so the earlier commit stays.
       const merged = results.some(({ hasFailed }) => hasFailed) ? [...refs, ...earlier] : [...earlier, ...refs]
       return { items: [...before.items, ...items], refs: merged, incomplete }
     })
+  }
+
+  /** Adding to a damaged set would replace it, and so end the protection of all that it had. */
+  async #assertNotDamaged(name: string, incomplete?: string): Promise<void> {
+    const { fleet, sets } = this.#parts
+    if (sets.damaged.includes(name)) await fleet?.catchUp()
+    if (!sets.damaged.includes(name)) return
+    const cause = incomplete === undefined ? '' : `${incomplete}, so `
+    throw invalid([`${cause}this would only add to the set, but ${describeDamagedPinSet(name)}`])
   }
 
   /** Stops an export from treating an outdated set as complete. Returns false if there is no such set or no reason. */
@@ -160,9 +172,10 @@ export class PinSetOperations {
 
   /**
    * Changes only the items of a set, and creates the set if needed.
-   * @throws MirrorError `INVALID_ADDRESS`, `STORAGE_*`
+   * @throws MirrorError `INVALID_ADDRESS`, `REQUEST_INVALID` for a damaged set, `STORAGE_*`
    */
   async edit(name: string, change: (items: readonly string[]) => string[], audit?: AuditEffects): Promise<void> {
+    await this.#assertNotDamaged(name)
     await this.#change(name, audit, (before) => ({ ...before, items: change(before?.items ?? []), dropped: undefined }))
   }
 

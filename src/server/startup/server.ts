@@ -61,7 +61,8 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   await operations.recover()
 
   const identity = opened.use(await openIdentity(options))
-  const watchCache = (): void => void Promise.all([mirror.loadInventory(), mirror.space.watch()])
+  const watchCache = (): void =>
+    void Promise.all([mirror.loadInventory(), mirror.space.watch(), mirror.pins.watch(mirror.shutdown)])
   const seed = createSeedImporter(mirror, operations.import)
   if (seed !== undefined) {
     watchCache()

@@ -1,3 +1,4 @@
+import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { zipSync } from 'fflate'
 import { describe, expect, test } from 'vitest'
@@ -243,6 +244,23 @@ describe('bucket cleanup', () => {
       .toEqual(generatePatchVersions(2).map((version) => `${WIDGET_PROVIDER} ${version} ${LINUX_PLATFORM}`))
     await publishWidgetProvider(fleet.origin, '1.0.2')
     expect(await downloadWidgetProvider(user, '1.0.2')).toBe('502 CHECKSUM_MISMATCH')
+  })
+
+  test('evicts nothing until a damaged pin set that the bucket lacks is deleted', async () => {
+    await using testbed = await openFleetWithClock()
+    const { fleet, advance } = testbed
+    const replica = await fleet.start({ shared: { maxAge: '30d', syncEvery: '1h' } })
+    await cacheWidgetInBucket(fleet, replica, '1.0.0')
+    await verify(replica)
+    await mkdir(join(replica.dataDir, 'state/records/pins'))
+    await writeFile(join(replica.dataDir, 'state/records/pins/base.json'), '{')
+    await replica.restart()
+    await advance(100 * DAY, replica)
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toHaveLength(1)
+    await expectAdminSuccess(replica, 'DELETE /pins/base')
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toEqual([])
   })
 
   test('evicts items unused for maxAge, counting only from when usage tracking began', async () => {

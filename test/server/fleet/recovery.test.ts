@@ -1,3 +1,5 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { blobObjectName } from '../../../src/server/store/bucket/bucket-blobs.ts'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
@@ -69,6 +71,26 @@ test('a damaged pin set blocks a purge, and a replica with a copy restores the s
   await expectAdminSuccess(fresh, `DELETE ${PURGE}?forget=true`)
   expect((await expectAdminSuccess(holder, `DELETE ${PURGE}`)).pinned).toHaveLength(1)
   await expect.poll(async () => (await expectAdminSuccess(fresh, 'GET /pins')).items).toMatchObject([{ name: 'base' }])
+})
+
+test('a replica restores its damaged copy of a pin set from the bucket', async () => {
+  await using fleet = await openFleet()
+  const replica = await fleet.start()
+  await expectAdminSuccess(replica, 'PUT /pins/base', { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`] })
+  await expectAdminSuccess(replica, 'GET /pins')
+  await writeFile(join(replica.dataDir, 'state/records/pins/base.json'), '{')
+  await replica.restart()
+  const restored = { items: [expect.objectContaining({ name: 'base' })], next: null }
+  await expect.poll(() => expectAdminSuccess(replica, 'GET /pins')).toEqual(restored)
+})
+
+test('a pin set of which no replica has an intact copy can be deleted', async () => {
+  await using fleet = await openFleet()
+  const replica = await fleet.start()
+  await cacheWidgetInBucket(fleet, replica, '1.0.0')
+  await fleet.overwrite('pins/base.json', '{}')
+  await expectAdminSuccess(replica, 'DELETE /pins/base')
+  expect((await expectAdminSuccess(replica, `DELETE ${PURGE}`)).removed).toHaveLength(1)
 })
 
 test('a running replica fills an emptied bucket again', async () => {

@@ -1,8 +1,12 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
+import { PinSetName } from '../../../admin-api/changes.ts'
+import { describeDamagedPinSet } from '../../../admin-api/damaged-pin-set.ts'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordStore } from '../../store/record-store.ts'
+import type { PinSetQuarantine } from './pin-set-quarantine.ts'
 import { getCoveringPinKeys, toPinKey } from './pinned-item.ts'
 import {
   createPinSetRecord,
@@ -12,6 +16,8 @@ import {
   sortWarmedGitRefsOldestFirst,
 } from './pinned-set.ts'
 
+const RECHECK_MS = 60_000
+
 const pinSetRecordSchema = PinSetRecord.omit({ name: true })
   .extend({ format: z.literal(1) })
   .transform(({ format: _, ...set }) => set)
@@ -19,6 +25,7 @@ const pinSetRecordSchema = PinSetRecord.omit({ name: true })
 export interface PinSetStoreParts {
   /** The records of this instance. Everything below `pins` belongs to this class. */
   readonly records: RecordStore
+  readonly quarantine?: PinSetQuarantine
   readonly now: () => number
   readonly log: Log
 }
@@ -28,10 +35,9 @@ export interface PinSetStoreParts {
  * release whose files must not change is called frozen, not pinned.)
  */
 export class PinSetStore {
-  /** The names of the sets whose records are damaged, until they are replaced or deleted. */
-  readonly unreadable = new Set<string>()
   readonly #parts: PinSetStoreParts
   readonly #sets = new Map<string, PinSetRecord>()
+  readonly #damaged = new Set<string>()
   /** The names of the sets by pinned item. */
   readonly #setsByItem = new Map<string, Set<string>>()
   readonly #serial = new KeyedMutex()
@@ -47,17 +53,38 @@ export class PinSetStore {
    */
   static async open(parts: PinSetStoreParts): Promise<PinSetStore> {
     const sets = new PinSetStore(parts)
-    for (const name of await parts.records.children(['pins'])) {
-      const record = await parts.records.get(['pins', name])
-      // A record that is not JSON is now in the quarantine. The next start must know of the set too.
-      if (record === undefined) await parts.records.put(['pins', name], { damaged: true }).catch(() => undefined)
-      const parsed = pinSetRecordSchema.safeParse(record)
-      if (parsed.success) sets.#addToIndex({ name, ...parsed.data })
-      else sets.unreadable.add(name)
-    }
-    for (const set of sets.unreadable)
-      parts.log.error({ set }, 'cannot read a pin set, so it protects nothing: create it again')
+    const recorded = await parts.records.children(['pins'])
+    for (const name of recorded) await sets.#load(name)
+    const lost = await parts.quarantine?.listLost(recorded).catch((err: unknown) => {
+      parts.log.warn({ err }, 'could not look for pin sets in the quarantine')
+    })
+    for (const name of lost ?? []) await sets.#load(name)
     return sets
+  }
+
+  /**
+   * The names of the sets whose contents are lost, sorted, until they are replaced or deleted. Such a set may include
+   * any item, so nothing may be evicted.
+   */
+  get damaged(): string[] {
+    return [...this.#damaged].sort()
+  }
+
+  /** Calls `recheck` regularly until the process stops. Never rejects. */
+  async watch(signal: AbortSignal): Promise<void> {
+    while (await sleep(RECHECK_MS, true, { signal, ref: false }).catch(() => false)) await this.recheck()
+  }
+
+  /**
+   * Rewrites each record that was damaged after it was loaded, and loads each damaged set whose record can be read
+   * again. Failures are logged.
+   */
+  async recheck(): Promise<void> {
+    for (const name of [...this.#sets.keys(), ...this.#damaged]) {
+      await this.#serial
+        .run(name, () => this.#recheck(name))
+        .catch((err: unknown) => this.#parts.log.error({ set: name, err }, 'could not restore the record of a pin set'))
+    }
   }
 
   /** All sets, sorted by name. */
@@ -72,8 +99,8 @@ export class PinSetStore {
   /** Says why `get` has no set of this name. */
   notFoundError(name: string): MirrorError<'ITEM_NOT_FOUND'> {
     const item = name.slice(0, 100)
-    const message = this.unreadable.has(name)
-      ? `the pin set ${JSON.stringify(item)} is damaged, so it protects nothing; create it again`
+    const message = this.#damaged.has(name)
+      ? describeDamagedPinSet(name)
       : `there is no pin set ${JSON.stringify(item)}`
     return new MirrorError('ITEM_NOT_FOUND', message, { item })
   }
@@ -101,7 +128,11 @@ export class PinSetStore {
    */
   async delete(name: string): Promise<boolean> {
     return await this.#serial.run(name, async () => {
-      if (!this.#sets.has(name) && !this.unreadable.has(name)) return false
+      if (!this.#sets.has(name) && !this.#damaged.has(name)) return false
+      // First, because the next start would take a quarantined copy without a record for a damaged set.
+      await this.#parts.quarantine?.delete(name).catch((err: unknown) => {
+        this.#parts.log.warn({ set: name, err }, 'could not delete a pin set from the quarantine')
+      })
       await this.#parts.records.delete(['pins', name])
       this.#removeFromIndex(name)
       return true
@@ -136,6 +167,45 @@ export class PinSetStore {
     return sortWarmedGitRefsOldestFirst(refs.filter((each) => each.repository === repository))
   }
 
+  async #load(name: string): Promise<void> {
+    const { records, log } = this.#parts
+    const { set, isMissing, err } = await this.#read(name)
+    if (set !== undefined) return this.#addToIndex(set)
+    const isDirectory = isMissing && (await records.children(['pins', name])).length > 0
+    if (isDirectory || !PinSetName.safeParse(name).success) {
+      log.warn({ name }, 'ignored a file among the pin sets, because it is not one')
+      return
+    }
+    this.#damaged.add(name)
+    log.error({ set: name, err }, describeDamagedPinSet(name))
+    // The quarantine drops its oldest files, so the set needs a record. On a full disk, the next start tries again.
+    if (isMissing) await records.put(['pins', name], { damaged: true }).catch(() => undefined)
+  }
+
+  async #recheck(name: string): Promise<void> {
+    const { log } = this.#parts
+    const { set: stored, err } = await this.#read(name)
+    const loaded = this.#sets.get(name)
+    if (stored === undefined && loaded !== undefined) {
+      await this.#write(loaded)
+      log.warn({ set: name, err }, 'restored the damaged or missing record of a pin set from memory')
+    } else if (stored !== undefined && this.#damaged.delete(name)) {
+      this.#addToIndex(stored)
+      log.info({ set: name }, 'can read a damaged pin set again')
+    }
+  }
+
+  /** A record that is not JSON moves to the quarantine, and is then missing. */
+  async #read(name: string): Promise<{ set?: PinSetRecord | undefined; isMissing?: boolean; err?: unknown }> {
+    try {
+      const record = await this.#parts.records.get(['pins', name])
+      const contents = pinSetRecordSchema.safeParse(record).data
+      return { set: contents && { name, ...contents }, isMissing: record === undefined }
+    } catch (err) {
+      return { err }
+    }
+  }
+
   async #write(set: PinSetRecord): Promise<PinSetRecord> {
     const { name, ...record } = set
     await this.#parts.records.put(['pins', name], { format: 1, ...record })
@@ -161,6 +231,6 @@ export class PinSetStore {
       if (names?.size === 0) this.#setsByItem.delete(item)
     }
     this.#sets.delete(name)
-    this.unreadable.delete(name)
+    this.#damaged.delete(name)
   }
 }

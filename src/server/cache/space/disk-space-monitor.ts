@@ -32,6 +32,8 @@ export interface DiskSpaceMonitorParts {
   readonly metadataCache: MetadataCache
   /** See `DiskSpaceLedgerParts.diskFree`. */
   readonly diskFree: () => Promise<number>
+  /** See `DiskSpaceLedgerParts.damagedPinSets`. */
+  readonly damagedPinSets: () => readonly string[]
   readonly shutdown: AbortSignal
   readonly log: Log
   /** Called after every change of the stored bytes. */

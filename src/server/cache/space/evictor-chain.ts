@@ -51,18 +51,30 @@ export class EvictorChain {
   others: NonArchiveEvictors | undefined
   spare: EvictFirstBlobs | undefined
   onlyCopies: LastEvictFunction | undefined
+  readonly #mayEvictItems: () => boolean
   #isTrimming = false
+
+  /** Spare blobs can be rebuilt, so they are evicted even while `mayEvictItems` returns false. */
+  constructor(mayEvictItems = () => true) {
+    this.#mayEvictItems = mayEvictItems
+  }
 
   /** Uses the first evictor that has something to evict. */
   readonly evict: EvictFunction = async (options) => {
     const { others, spare } = this
     const freed = spare && (await spare.evict())
     if (freed) return { freed, mayFreeMore: true, pinned: 0 }
+    if (!this.#mayEvictItems()) return { freed: 0, mayFreeMore: false, pinned: 0 }
     if (others === undefined) return await this.archives(options)
     const first = await others.first()
     if (first > 0) return { freed: first, mayFreeMore: true, pinned: 0 }
     const eviction = await this.archives(options)
     return eviction.freed > 0 || eviction.isLoading ? eviction : { ...eviction, freed: await others.last() }
+  }
+
+  readonly evictOnlyCopies: LastEvictFunction = async (options) => {
+    if (!this.#mayEvictItems()) return 0
+    return (await this.onlyCopies?.(options)) ?? 0
   }
 
   /** Evicts until usage has fallen from the high to the low water mark. Does nothing while an earlier call runs. */
@@ -77,7 +89,7 @@ export class EvictorChain {
         if (bytes <= 0) return
         freed = (await this.evict({ urgent: false, bytes })).freed
         if (freed === 0 && overLimit() > 0 && !this.others?.isBusy?.())
-          freed = (await this.onlyCopies?.({ bytes: overLimit(), mayWait: true })) ?? 0
+          freed = await this.evictOnlyCopies({ bytes: overLimit(), mayWait: true })
       }
     } finally {
       this.#isTrimming = false

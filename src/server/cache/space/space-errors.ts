@@ -1,4 +1,5 @@
 import prettyBytes from 'pretty-bytes'
+import { describeDamagedPinSet } from '../../../admin-api/damaged-pin-set.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { DiskSpaceLimits, DiskSpaceUsage } from './space-limits.ts'
 
@@ -7,6 +8,7 @@ export function cacheFullError(
   { maxSize, minFree }: DiskSpaceLimits,
   { used, reserved, free }: DiskSpaceUsage,
   pinned: number,
+  damagedPinSets: readonly string[],
 ): MirrorError<'STORAGE_FULL'> {
   const facts = [
     ...(maxSize === undefined
@@ -18,6 +20,11 @@ export function cacheFullError(
       ? []
       : [`archives.minFree is ${prettyBytes(minFree)}, and the disk has ${prettyBytes(free)} free`]),
   ]
+  if (damagedPinSets.length > 0) {
+    // The remedy comes first, because clients print only the start of the message.
+    const damage = damagedPinSets.map(describeDamagedPinSet).join('; ')
+    return storageFullError(`There is no space left: ${damage}. Limits: ${facts.join('; ')}.`)
+  }
   return storageFullError(
     `There is no space left: ${facts.join('; ')}. Nothing more can be evicted now: ${prettyBytes(pinned)} are pinned, and the rest is in use or consists of checksums and signatures. Delete pin sets, raise the limit, or use a larger disk.`,
   )

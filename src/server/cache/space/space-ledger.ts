@@ -31,6 +31,8 @@ export interface DiskSpaceLedgerParts {
    * @throws MirrorError `STORAGE_FAILED`
    */
   readonly diskFree: () => Promise<number>
+  /** While there are any, only spare blobs are evicted. */
+  readonly damagedPinSets?: () => readonly string[]
   /** Rejects all waiting requests. */
   readonly shutdown: AbortSignal
   /** Called with errors of background work. */
@@ -61,7 +63,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
   readonly limits: DiskSpaceLimits
   readonly #parts: DiskSpaceLedgerParts
   readonly #queue = new DiskSpaceRequestQueue()
-  readonly #evictors = new EvictorChain()
+  readonly #evictors = new EvictorChain(() => this.#damagedPinSets.length === 0)
   /** The part of `#usage.used` that git repositories take. */
   #repositoryBytes = 0
   #usage: DiskSpaceUsage = { used: 0, reserved: 0, unwritten: 0, free: Number.POSITIVE_INFINITY }
@@ -247,6 +249,10 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     this.reevaluate()
   }
 
+  get #damagedPinSets(): readonly string[] {
+    return this.#parts.damagedPinSets?.() ?? []
+  }
+
   async #refresh(): Promise<void> {
     if (this.limits.minFree === undefined) return
     const free = (this.#evictors.spare?.almostFree ?? 0) + (await this.#parts.diskFree())
@@ -306,7 +312,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
       this.#overLimit = head.reservation
       return this.#grant(head)
     }
-    const full = cacheFullError(this.limits, this.#usage, pinned)
+    const full = cacheFullError(this.limits, this.#usage, pinned, this.#damagedPinSets)
     const othersRun = this.#openCount > this.#queue.size
     if (mayFreeMore || othersRun) this.#mayFreeMoreAt = performance.now()
     if (await this.#evictOnlyCopies(head, mayFreeMore || othersRun)) return
@@ -324,7 +330,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     const mayWait = waitedMs < ONLY_COPY_WAIT_MS && !this.#hasTimedOut(head)
     if (mayWait && (mayFreeMore || waitedMs < NOTHING_EVICTABLE_TIMEOUT_MS)) return false
     const bytes = Math.max(1, getBytesOverLimit(getArchiveSpaceLimits(this.limits), this.#usage, 0))
-    return Boolean(await this.#evictors.onlyCopies?.({ bytes, mayWait }))
+    return Boolean(await this.#evictors.evictOnlyCopies({ bytes, mayWait }))
   }
 
   /**

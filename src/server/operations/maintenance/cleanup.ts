@@ -33,7 +33,7 @@ export interface UnpinnedItemCleanupParts {
   /** Takes a name as `ItemUsageTracker` has it. Returns zero if the item was never used. */
   readonly lastUseOf: (name: string) => number
   readonly activity: Pick<ActivityRecorder, 'read'>
-  readonly pins: Pick<PinSetStore, 'isPinned' | 'list' | 'unreadable'>
+  readonly pins: Pick<PinSetStore, 'isPinned' | 'list' | 'damaged'>
   /** Runs many purges, which may share their last steps. */
   readonly inBatch: (work: (purge: PurgeItem) => Promise<void>) => Promise<void>
   readonly repositories: Pick<RepositoryOperations, 'purge'>
@@ -115,9 +115,9 @@ export class UnpinnedItemCleanup {
   /** Exports carry no pins, so on a new sealed mirror everything is unpinned. */
   #assertSafeToRun({ prefix, unusedFor }: PurgeUnpinnedRequest, stored: readonly UnpinnedItemCleanupCandidate[]): void {
     const { pins } = this.#parts
-    const [unreadable] = pins.unreadable
-    if (unreadable !== undefined)
-      throw invalid(`the pin set ${unreadable} cannot be read, and may include any item; create it again, or delete it`)
+    const [damaged] = pins.damaged
+    if (damaged !== undefined)
+      throw invalid(`the pin set ${damaged} cannot be read, and may include any item; create it again, or delete it`)
     if (prefix !== '' || unusedFor !== undefined || stored.some(({ name }) => pins.isPinned(name))) return
     throw invalid(
       'no cached item is pinned, so this would remove everything; first pin what you need with "terramirror warm DIR --strict --pin NAME", or give a prefix or a time since the last use',

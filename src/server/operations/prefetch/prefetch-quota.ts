@@ -38,12 +38,12 @@ export class PrefetchDiskQuota {
    * would not be enough, evicts nothing and returns false.
    */
   async makeRoom(id: ItemVersion, bytes: number, wanted: { has(name: string): boolean }): Promise<boolean> {
-    const { prefetched, pins, usedWithinMs, now } = this.#parts
+    const { prefetched, usedWithinMs, now } = this.#parts
     const isSuperseded = ({ name }: CachedItem): boolean =>
       !wanted.has(name) && isNewerInSameSeries(id, parseItemName(name) ?? id)
     const outdated = prefetched
       .unused()
-      .filter((item) => !pins.isPinned(item.name) && (item.cachedAt < now() - usedWithinMs || isSuperseded(item)))
+      .filter((item) => !this.#mayBePinned(item) && (item.cachedAt < now() - usedWithinMs || isSuperseded(item)))
     if (outdated.reduce((sum, { size }) => sum + size, this.freeBytes) < bytes) return false
     for (const item of outdated) {
       if (this.freeBytes >= bytes) break
@@ -62,9 +62,14 @@ export class PrefetchDiskQuota {
     }
   }
 
+  #mayBePinned({ name }: CachedItem): boolean {
+    const { pins } = this.#parts
+    return pins.damaged.length > 0 || pins.isPinned(name)
+  }
+
   async #evict(item: CachedItem): Promise<void> {
-    const { pins, usage, removal, log } = this.#parts
-    if (pins.isPinned(item.name) || usage.of(item.name).hits > 0) return
+    const { usage, removal, log } = this.#parts
+    if (this.#mayBePinned(item) || usage.of(item.name).hits > 0) return
     log.info({ item: item.name, bytes: await removal.remove(item, 'purged') }, 'evicted an unused prefetched item')
   }
 }

@@ -90,7 +90,7 @@ function checkStorage(rejections: DeepReadonly<RejectedRequestSummary[]>): Conso
 }
 
 function toDamagedPinSetAlert(name: string): ConsoleAlert {
-  const text = 'Its items can be evicted or purged. Create the set again, or delete it with "terramirror pin delete".'
+  const text = 'Nothing is evicted until you create the set again, or delete it with "terramirror pin delete".'
   return { severity: 'bad', title: `The pin set ${name} is damaged`, text }
 }
 

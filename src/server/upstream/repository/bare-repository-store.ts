@@ -81,6 +81,8 @@ export interface BareRepositoryStoreParts {
   readonly mayFollowRename: (from: RepositoryAddress, to: RepositoryAddress) => boolean
   /** The commits that pin sets record. */
   readonly getPinnedCommits: (address: RepositoryAddress) => string[]
+  /** True while any other commit may be pinned too. */
+  readonly keepsAllCommits?: () => boolean
   /** True if a damaged copy stays, because there is nothing to clone it from. */
   readonly keepsDamaged: (host: string) => boolean
   readonly shutdown: AbortSignal
@@ -161,7 +163,8 @@ export class BareRepositoryStore implements GitRepositoryStore {
             url,
             'it no longer lists any ref, so it may be an error page; if the repository was emptied, purge it',
           )
-        const remote = { git, url, lost, refs: parseBranchesAndTags(listing), pinned: getPinnedCommits(address) }
+        const pins = { pinned: getPinnedCommits(address), keepsAllCommits: this.#parts.keepsAllCommits?.() }
+        const remote = { git, url, lost, refs: parseBranchesAndTags(listing), ...pins }
         const updated = { ...(await this.#cloneOrUpdate(address, remote, options)), isStale }
         await writeRefsFetchTime(copy, seenAt)
         if (wanted.length === 0) return updated

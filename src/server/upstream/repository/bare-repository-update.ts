@@ -27,6 +27,8 @@ export interface GitRemoteWithRefs {
   readonly lost: Set<string>
   /** Commits that clones must still have after the update. */
   readonly pinned: readonly string[]
+  /** Treats every commit of the copy as pinned. */
+  readonly keepsAllCommits?: boolean | undefined
 }
 
 /** Redirects were followed when the refs were listed. */
@@ -115,7 +117,8 @@ async function keepPinned(
   const after = new Map([...cached, ...written])
   for (const ref of removed) after.delete(ref)
   const tips = new Set(after.values())
-  const commits = remote.pinned.filter((commit) => !tips.has(commit))
+  const kept = remote.keepsAllCommits ? [...new Set([...remote.pinned, ...cached.values()])] : remote.pinned
+  const commits = kept.filter((commit) => !tips.has(commit))
   const { lost } = await restoreTags(
     remote,
     cwd,

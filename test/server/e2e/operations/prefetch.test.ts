@@ -224,6 +224,17 @@ describe('the prefetch quota (maxPercent of archives.maxSize)', () => {
     expect((await testbed.figures()).unusedBytes).toBeLessThan(630_000)
   })
 
+  test('the prefetch quota evicts nothing while a pin set is damaged', async () => {
+    await using testbed = await startPrefetchingMirror()
+    for (const version of ['1.1.0', '2.0.0']) await testbed.publish(version)
+    await testbed.cachedAfterCheck()
+    await mkdir(`${testbed.mirror.dataDir}/state/records/pins`)
+    await writeFile(`${testbed.mirror.dataDir}/state/records/pins/ci.json`, '{')
+    await testbed.mirror.reload(roomForOne())
+    await testbed.mirror.restart()
+    expect(await testbed.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0', '2.0.0'])
+  })
+
   test('an evicted version is prefetched again if its successor is withdrawn', async () => {
     await using testbed = await startPrefetchingMirror(roomForOne)
     await testbed.publish('1.1.0')
