@@ -1,5 +1,4 @@
 import { realpath } from 'node:fs/promises'
-import { resolve } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
@@ -9,7 +8,6 @@ import { CacheInventory } from '../cache/inventory/inventory.ts'
 import type { ItemRecordStore } from '../cache/inventory/item-records.ts'
 import { ItemRemover } from '../cache/inventory/item-remover.ts'
 import { ItemUsageTracker } from '../cache/inventory/item-usage-tracker.ts'
-import { PinSetQuarantine } from '../cache/pins/pin-set-quarantine.ts'
 import { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { DerivedBlobCache } from '../cache/space/derived-blob-cache.ts'
 import { DiskSpaceMonitor } from '../cache/space/disk-space-monitor.ts'
@@ -28,8 +26,6 @@ import { SeedBlobStore } from '../seed/blob-store.ts'
 import { BlobHoldTracker } from '../store/blob-holds.ts'
 import type { BlobStore } from '../store/blob-store.ts'
 import { type DataDirectory, findEnclosingDataDirectory, openDataDirectory } from '../store/disk/data-directory.ts'
-import { DiskRecordStore } from '../store/disk/disk-record-store.ts'
-import { DurableDirectoryTree } from '../store/disk/durable-directories.ts'
 import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../store/disk/file-systems.ts'
 import { openServerStateDirectory } from '../store/disk/state-directory.ts'
 import { EvictionSafeBlobStore } from '../store/eviction-safe-blob-store.ts'
@@ -60,7 +56,8 @@ export async function openServerDiskStorage(parts: StorageParts, opened: AsyncDi
   for (const problem of await Promise.all([dataDir, stateDir].map(findCrossDeviceProblem))) {
     if (problem !== undefined) log.warn(`${problem}. ${CROSS_DEVICE_REMEDY}`)
   }
-  const pins = await openPinSets(parts, state)
+  const pins = await PinSetStore.open({ records: state.records, now, log })
+  metrics.onRead(() => metrics.storage.damagedPinSets.set(pins.damaged.length))
   const space = createSpace(parts, dataDirectory, pins)
   const checked = new VerifyingBlobStore(space.blobs, {
     recheckAfterMs: () => config.archives.recheckAfter,
@@ -168,15 +165,6 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     removal,
     evictor,
   }
-}
-
-async function openPinSets({ config, metrics, now, log }: StorageParts, state: InstanceStateStore) {
-  // The quarantine has the same layout as the state directory.
-  const quarantined = new DiskRecordStore(new DurableDirectoryTree(resolve(config.stateDir, 'quarantine')), log)
-  const quarantine = new PinSetQuarantine(quarantined, state)
-  const pins = await PinSetStore.open({ records: state.records, quarantine, now, log })
-  metrics.onRead(() => metrics.storage.damagedPinSets.set(pins.damaged.length))
-  return pins
 }
 
 /**

@@ -12,9 +12,10 @@ export type RecordKey = readonly string[]
 export interface RecordStore {
   /**
    * Undefined if the record is missing. A record that is not JSON is logged, quarantined, and counts as missing.
+   * With `keepsDamaged`, it stays in place instead, so that `children` still names it.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  get(key: RecordKey): Promise<unknown>
+  get(key: RecordKey, options?: { readonly keepsDamaged?: boolean }): Promise<unknown>
   /**
    * Writes or replaces a document atomically and durably. After a crash, either the old or the new document is
    * complete.

@@ -6,7 +6,6 @@ import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import type { PinSetQuarantine } from './pin-set-quarantine.ts'
 import { getCoveringPinKeys, toPinKey } from './pinned-item.ts'
 import {
   createPinSetRecord,
@@ -25,7 +24,6 @@ const pinSetRecordSchema = PinSetRecord.omit({ name: true })
 export interface PinSetStoreParts {
   /** The records of this instance. Everything below `pins` belongs to this class. */
   readonly records: RecordStore
-  readonly quarantine?: PinSetQuarantine
   readonly now: () => number
   readonly log: Log
 }
@@ -53,12 +51,7 @@ export class PinSetStore {
    */
   static async open(parts: PinSetStoreParts): Promise<PinSetStore> {
     const sets = new PinSetStore(parts)
-    const recorded = await parts.records.children(['pins'])
-    for (const name of recorded) await sets.#load(name)
-    const lost = await parts.quarantine?.listLost(recorded).catch((err: unknown) => {
-      parts.log.warn({ err }, 'could not look for pin sets in the quarantine')
-    })
-    for (const name of lost ?? []) await sets.#load(name)
+    for (const name of await parts.records.children(['pins'])) await sets.#load(name)
     return sets
   }
 
@@ -129,10 +122,6 @@ export class PinSetStore {
   async delete(name: string): Promise<boolean> {
     return await this.#serial.run(name, async () => {
       if (!this.#sets.has(name) && !this.#damaged.has(name)) return false
-      // First, because the next start would take a quarantined copy without a record for a damaged set.
-      await this.#parts.quarantine?.delete(name).catch((err: unknown) => {
-        this.#parts.log.warn({ set: name, err }, 'could not delete a pin set from the quarantine')
-      })
       await this.#parts.records.delete(['pins', name])
       this.#removeFromIndex(name)
       return true
@@ -169,17 +158,15 @@ export class PinSetStore {
 
   async #load(name: string): Promise<void> {
     const { records, log } = this.#parts
-    const { set, isMissing, err } = await this.#read(name)
+    const { set, err } = await this.#read(name)
     if (set !== undefined) return this.#addToIndex(set)
-    const isDirectory = isMissing && (await records.children(['pins', name])).length > 0
+    const isDirectory = (await records.children(['pins', name])).length > 0
     if (isDirectory || !PinSetName.safeParse(name).success) {
       log.warn({ name }, 'ignored a file among the pin sets, because it is not one')
       return
     }
     this.#damaged.add(name)
     log.error({ set: name, err }, describeDamagedPinSet(name))
-    // The quarantine drops its oldest files, so the set needs a record. On a full disk, the next start tries again.
-    if (isMissing) await records.put(['pins', name], { damaged: true }).catch(() => undefined)
   }
 
   async #recheck(name: string): Promise<void> {
@@ -195,12 +182,12 @@ export class PinSetStore {
     }
   }
 
-  /** A record that is not JSON moves to the quarantine, and is then missing. */
-  async #read(name: string): Promise<{ set?: PinSetRecord | undefined; isMissing?: boolean; err?: unknown }> {
+  /** A damaged record stays where it is, because the next start must know of its set too. */
+  async #read(name: string): Promise<{ set?: PinSetRecord | undefined; err?: unknown }> {
     try {
-      const record = await this.#parts.records.get(['pins', name])
+      const record = await this.#parts.records.get(['pins', name], { keepsDamaged: true })
       const contents = pinSetRecordSchema.safeParse(record).data
-      return { set: contents && { name, ...contents }, isMissing: record === undefined }
+      return { set: contents && { name, ...contents } }
     } catch (err) {
       return { err }
     }

@@ -32,12 +32,12 @@ export class DiskRecordStore implements RecordStore {
     this.#root = join(directories.root, 'records')
   }
 
-  async get(key: RecordKey): Promise<unknown> {
+  async get(key: RecordKey, { keepsDamaged = false } = {}): Promise<unknown> {
     const path = this.#path(key)
     const text = await this.#read(path)
     if (text === undefined) return undefined
     const parsed = parseJson(text)
-    if (parsed !== undefined) return parsed
+    if (parsed !== undefined || keepsDamaged) return parsed
     return this.#serial.run(path, () => this.#quarantineUnlessRepaired(path))
   }
 

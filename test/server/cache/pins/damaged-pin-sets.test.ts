@@ -38,6 +38,7 @@ const DAMAGE: [string, () => Promise<void>][] = [
   ['zeroed', () => writeFile(file, Buffer.alloc(100))],
   ['null', () => writeFile(file, 'null')],
   ['of the wrong shape', () => writeFile(file, '{"format":1,"updatedAt":"","items":"all"}')],
+  ['the marker of an older release', () => writeFile(file, '{"damaged":true}')],
   // Unlike a mode, this stops root too. The file is sparse.
   ['too large to read', () => truncate(file, 2 ** 31 + 1)],
 ]

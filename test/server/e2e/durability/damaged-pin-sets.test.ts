@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
-import { mkdir, rename, rm, truncate, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { truncate } from 'node:fs/promises'
+import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
@@ -23,7 +23,6 @@ afterAll(() => testbed[Symbol.asyncDispose]())
 
 const download = (mirror: TestMirror, name: string) => mirror.archive(`acme/${name}`, '1.0.0', 'linux_amd64')
 const recordFile = ({ dataDir }: TestMirror) => join(dataDir, 'state/records/pins/production.json')
-const quarantinedFile = ({ dataDir }: TestMirror) => join(dataDir, 'state/quarantine/records/pins/production.json')
 const listDamaged = async (mirror: TestMirror) => (await requestAdmin(mirror, '/pins')).json.damaged
 
 async function run(mirror: TestMirror, ...args: string[]): Promise<string> {
@@ -82,25 +81,6 @@ test('a warm that would only add to a damaged pin set does not replace it', asyn
   expect(await listDamaged(mirror)).toEqual(['production'])
   expect((await warm(`${ACME}/a@1.0.0`)).code).toBe(0)
   expect(await listDamaged(mirror)).toBeUndefined()
-})
-
-test('a pin set that an older release left in the quarantine is damaged, unless it was deleted', async () => {
-  await using mirror = await testbed.start()
-  await run(mirror, 'pin', 'set', 'production', `${ACME}/old`)
-  await mkdir(dirname(quarantinedFile(mirror)), { recursive: true })
-  await rename(recordFile(mirror), quarantinedFile(mirror))
-  await mirror.restart()
-  expect(await listDamaged(mirror)).toEqual(['production'])
-
-  await run(mirror, 'pin', 'delete', 'production')
-  await writeFile(quarantinedFile(mirror), '{')
-  await mirror.restart()
-  expect(await listDamaged(mirror)).toBeUndefined()
-
-  await run(mirror, 'pin', 'set', 'production', `${ACME}/old`)
-  await rm(recordFile(mirror))
-  await mirror.restart()
-  expect(await listDamaged(mirror)).toEqual(['production'])
 })
 
 describe.skipIf(findGitHttpBackend() === undefined)('git repositories', () => {
