@@ -4,7 +4,7 @@ import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/st
 import { LAST_IMPORT_FILE } from './last-import.ts'
 import { REFS_DATE_FILE } from './refs-date.ts'
 
-/** What git and the mirror put at the top of a copy. Other repositories have more, such as `hooks` and `description`. */
+/** What git and the mirror put at the top of a copy. Other repositories have more, such as `hooks`. */
 const OWN_NAMES = new Set([
   ...['HEAD', 'FETCH_HEAD', 'config', 'info', 'objects', 'packed-refs', 'refs', 'shallow'],
   ...[LAST_IMPORT_FILE, REFS_DATE_FILE],
