@@ -61,7 +61,7 @@ export type AuditLogLine = z.infer<typeof AuditLogLine>
 export const AuditCoverage = z.object({
   /** The time of its first entry. Null if it is empty. */
   since: adminApiTimestampSchema.nullable(),
-  /** True if the log is long enough that earlier entries may have been dropped. */
+  /** True if entries may be missing, because the log was rotated or has reached its size limit. */
   mayHaveDropped: z.boolean(),
   /** True if lines were skipped because they cannot be read. */
   hasDamagedLines: z.boolean(),
@@ -87,9 +87,10 @@ export function truncateAuditVersions({ versions = [], versionCount = 0 }: Audit
  */
 export function listAuditLogCaveats(coverage: AuditCoverage, formatTime: (time: string) => string): string[] {
   const { since, mayHaveDropped, hasDamagedLines, hasUnsearchedVersions, replica } = coverage
-  const dropped = mayHaveDropped ? '; some entries may have been dropped to limit its size' : ''
+  const extent = since === null ? 'is empty' : `reaches back to ${formatTime(since)}`
+  const dropped = mayHaveDropped ? '; entries may be missing, because it was rotated or reached its size limit' : ''
   return [
-    since === null ? 'the audit log is empty' : `the audit log reaches back to ${formatTime(since)}${dropped}`,
+    `the audit log ${extent}${dropped}`,
     hasDamagedLines && 'damaged lines were skipped; check journals/audit.ndjson in the state directory',
     hasUnsearchedVersions &&
       'the entries of a large or interrupted operation name only some of its versions, so it may have included this target',

@@ -45,7 +45,7 @@ export async function searchAuditLog(
   return { items, next, coverage }
 }
 
-/** Reads only as far as the page needs. Undefined if a trim has moved the cursor's entry. */
+/** Reads only as far as the page needs. Undefined if a trim or log rotation has moved the cursor's entry. */
 async function resumeSearch(
   { audit, position, coverage }: Bookmark,
   { after, limit, ...filters }: Search,
@@ -97,7 +97,8 @@ async function searchWholeLog(
     ])
   }
   const caveats = { ...(hasUnsearchedVersions && { hasUnsearchedVersions }), ...(replica && { replica }) }
-  return { found, coverage: { since, mayHaveDropped: audit.mayHaveDropped, hasDamagedLines, ...caveats } }
+  const mayHaveDropped = await audit.mayHaveDropped()
+  return { found, coverage: { since, mayHaveDropped, hasDamagedLines, ...caveats } }
 }
 
 /** Newest first. */

@@ -30,7 +30,7 @@ export interface Journal extends AsyncDisposable {
 /** An entry and its place in a journal. */
 export interface PositionedEntry {
   readonly entry: unknown
-  /** Opaque. After `replace` or `retain`, it may stand for another entry. */
+  /** Opaque. After `replace`, `retain` or log rotation, it may stand for another entry. */
   readonly position: number
 }
 

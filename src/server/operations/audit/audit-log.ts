@@ -5,6 +5,7 @@ import { isRandomUuid } from '../../../base/random-uuid.ts'
 import { redactUrlsInText } from '../../../base/redaction.ts'
 import type { PositionedEntry, SeekableJournal } from '../../store/journal.ts'
 import type { RecordStore } from '../../store/record-store.ts'
+import { FirstAuditLine } from './first-audit-line.ts'
 
 /** One line, without its time. */
 export type AuditEntry = Omit<AuditLogLine, 'at'>
@@ -18,7 +19,7 @@ interface RunningOperation {
 
 export interface AuditLogParts {
   readonly journal: SeekableJournal
-  /** Everything below `audit` belongs to the log. */
+  /** `first-audit-line` and everything below `audit` belong to the log. */
   readonly records: RecordStore
   readonly now: () => number
   readonly log: Log
@@ -44,14 +45,17 @@ const RUNNING = 'audit'
 /** Records who changed what, when, and with which result, in the state store. The oldest lines are dropped. */
 export class AuditLog {
   readonly #parts: AuditLogParts
+  readonly #firstLine: FirstAuditLine
+  /** After log rotation, these are too high until the next trim. */
   readonly #counts = { change: 0, denial: 0, export: 0, exportPart: 0 }
   readonly #running = new Map<string, RunningOperation>()
   /** Serializes writes, so that a trim starts from exact counts. */
   #lastWrite: Promise<unknown> = Promise.resolve()
   #unauthorized = { notedAt: Number.NEGATIVE_INFINITY, attempts: 0 }
 
-  private constructor(parts: AuditLogParts) {
+  private constructor(parts: AuditLogParts, firstLine: FirstAuditLine) {
     this.#parts = parts
+    this.#firstLine = firstLine
   }
 
   /**
@@ -60,7 +64,7 @@ export class AuditLog {
    */
   static async open(parts: AuditLogParts): Promise<AuditLog> {
     const { journal, records } = parts
-    const audit = new AuditLog(parts)
+    const audit = new AuditLog(parts, await FirstAuditLine.open(parts))
     const started = new Map<string, AuditLogLine | undefined>()
     for (const id of (await records.children([RUNNING])).filter(isRandomUuid))
       started.set(id, AuditLogLine.safeParse(await records.get([RUNNING, id])).data)
@@ -74,8 +78,13 @@ export class AuditLog {
     return audit
   }
 
-  get mayHaveDropped(): boolean {
-    return (['change', 'denial', 'export'] as const).some((name) => this.#counts[name] >= KEPT_LINES[name])
+  /**
+   * True if a trim or log rotation may have removed lines.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async mayHaveDropped(): Promise<boolean> {
+    const isAtLimit = (['change', 'denial', 'export'] as const).some((name) => this.#counts[name] >= KEPT_LINES[name])
+    return isAtLimit || (await this.#firstLine.isMissing())
   }
 
   /**
@@ -153,15 +162,19 @@ export class AuditLog {
       for (const line of lines) onLine?.(line)
       await Promise.all(lines.map((line) => journal.append(line)))
       for (const line of lines) this.#counts[classify(line)] += 1
+      await this.#firstLine.remember(lines[0])
     })
     this.#lastWrite = done.catch(() => undefined)
     return done
   }
 
   async #trim(name: LineClass): Promise<void> {
-    let excess = this.#counts[name] - KEPT_LINES[name]
-    await this.#parts.journal.retain((line) => classify(line) !== name || excess-- <= 0)
-    this.#counts[name] = KEPT_LINES[name]
+    const { journal } = this.#parts
+    let count = 0
+    for await (const line of journal.read()) if (classify(line) === name) count += 1
+    let excess = count - KEPT_LINES[name]
+    if (excess > 0) await journal.retain((line) => classify(line) !== name || excess-- <= 0)
+    this.#counts[name] = Math.min(count, KEPT_LINES[name])
   }
 }
 

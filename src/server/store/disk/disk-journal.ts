@@ -1,12 +1,11 @@
-import { type FileHandle, open } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import type { FileHandle } from 'node:fs/promises'
 import { MirrorError } from '../../../base/errors.ts'
-import { fsyncDirectory } from '../../../base/files/replace-file.ts'
-import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { withStorageErrors } from '../../../base/files/storage-error.ts'
 import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import type { JournalDurability, PositionedEntry, SeekableJournal } from '../journal.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
+import { isFileAtPath, openJournalFileToRead, openJournalFileToWrite } from './journal-file.ts'
 import { CHUNK_BYTES, findEnd, readLines, readLinesBackward } from './journal-lines.ts'
 import { TempFile } from './temp-file.ts'
 
@@ -32,14 +31,16 @@ export interface DiskJournalOptions {
 
 /**
  * A journal in a text file, with one JSON value per line. An incomplete last line, left by a crash or a full disk, is
- * truncated before the next write.
+ * truncated before the next write. If another program rotates the file, the journal continues in the file at its path.
  */
 export class DiskJournal implements SeekableJournal {
   readonly #directories: DurableDirectoryTree
   readonly #path: string
   readonly #log: Log
-  /** Length of all complete lines, in bytes. */
+  /** Length of all complete lines when the file was last used, in bytes. */
   #size: number
+  /** True if a failed write may have left lines after `#size`. */
+  #hasFailedWrite = false
   #handle: FileHandle | undefined
   /** Entries for the next write; undefined if none is queued. */
   #batch: PendingEntry[] | undefined
@@ -59,7 +60,10 @@ export class DiskJournal implements SeekableJournal {
    * @throws MirrorError `STORAGE_FAILED`
    */
   static async open(options: DiskJournalOptions): Promise<DiskJournal> {
-    const size = await withStorageErrors('read', options.path, () => fallbackIfFileMissing(findEnd(options.path), 0))
+    const size = await withStorageErrors('read', options.path, async () => {
+      await using handle = await openJournalFileToRead(options.path)
+      return handle === undefined ? 0 : await findEnd(handle)
+    })
     return new DiskJournal(options, size)
   }
 
@@ -102,9 +106,7 @@ export class DiskJournal implements SeekableJournal {
     if (this.#closed) return
     await this.#run(async () => {
       this.#closed = true
-      // An error does no harm here: everything durable is synced already.
-      await this.#handle?.close().catch(() => undefined)
-      this.#handle = undefined
+      await this.#closeFile()
     })
   }
 
@@ -116,11 +118,23 @@ export class DiskJournal implements SeekableJournal {
   }
 
   /** Only within `#run`. */
-  async #openSnapshot(): Promise<Snapshot> {
-    const handle = await withStorageErrors('read', this.#path, () =>
-      fallbackIfFileMissing(open(this.#path, 'r'), undefined),
-    )
-    return { handle, size: this.#size }
+  #openSnapshot(): Promise<Snapshot> {
+    return withStorageErrors('read', this.#path, async () => {
+      const handle = await openJournalFileToRead(this.#path)
+      if (handle === undefined) return { handle, size: 0 }
+      try {
+        return { handle, size: await this.#findValidSize(handle, (await handle.stat()).size) }
+      } catch (error) {
+        await handle.close()
+        throw error
+      }
+    })
+  }
+
+  /** The length of the lines that count, in a file that another program may have changed. */
+  async #findValidSize(handle: FileHandle, fileSize: number): Promise<number> {
+    const endsWithFailedWrite = this.#hasFailedWrite && fileSize > this.#size
+    return fileSize === this.#size || endsWithFailedWrite ? this.#size : await findEnd(handle)
   }
 
   /** Closes the snapshot. */
@@ -168,52 +182,54 @@ export class DiskJournal implements SeekableJournal {
   }
 
   async #write(batch: readonly PendingEntry[]): Promise<void> {
-    const handle = await this.#open()
     const [first, second] = batch
     // The request of a job can have 32 MB, so a single line is not copied.
     const bytes =
       first !== undefined && second === undefined ? first.line : Buffer.concat(batch.map(({ line }) => line))
+    const isDurable = batch.some(({ durability }) => durability === 'durable')
+    const handle = await this.#open()
+    await this.#writeBytes(handle, bytes, isDurable)
+    // A file that was renamed during the write may have been compressed without these lines. Having them in both files
+    // is better than having them in neither.
+    const wasRotated = !(await isFileAtPath(handle, this.#path).catch(() => true))
+    if (wasRotated) await this.#writeBytes(await this.#open(), bytes, isDurable)
+  }
+
+  async #writeBytes(handle: FileHandle, bytes: Buffer, isDurable: boolean): Promise<void> {
     try {
       for (let done = 0; done < bytes.length; ) {
         const { bytesWritten } = await handle.write(bytes, done, bytes.length - done, this.#size + done)
         done += bytesWritten
       }
-      if (batch.some(({ durability }) => durability === 'durable')) await handle.datasync()
+      if (isDurable) await handle.datasync()
       this.#size += bytes.length
     } catch (error) {
+      this.#hasFailedWrite = true
+      await this.#closeFile()
       // If this fails, the next write tries again.
-      await handle.close().catch(() => undefined)
-      this.#handle = undefined
       await this.#open().catch(() => undefined)
       throw error
     }
   }
 
-  /** Opens the file, and cuts it off after its last complete line. */
+  /** Opens the file that is at the path now, and cuts it off after its last complete line. */
   async #open(): Promise<FileHandle> {
     if (this.#closed) {
       throw new MirrorError('STORAGE_FAILED', `Cannot write ${this.#path}: it is closed.`, { operation: 'write' })
     }
-    if (this.#handle !== undefined) return this.#handle
-    const handle = (await fallbackIfFileMissing(open(this.#path, 'r+'), undefined)) ?? (await this.#create())
-    try {
-      await handle.truncate(this.#size)
-    } catch (error) {
-      await handle.close()
-      throw error
-    }
-    this.#handle = handle
-    return handle
+    if (this.#handle !== undefined && !(await isFileAtPath(this.#handle, this.#path))) await this.#closeFile()
+    this.#handle ??= await openJournalFileToWrite(this.#directories, this.#path)
+    const { size } = await this.#handle.stat()
+    this.#size = await this.#findValidSize(this.#handle, size)
+    if (size > this.#size) await this.#handle.truncate(this.#size)
+    this.#hasFailedWrite = false
+    return this.#handle
   }
 
-  async #create(): Promise<FileHandle> {
-    const directory = dirname(this.#path)
-    const handle = await this.#directories.within(directory, () =>
-      open(this.#path, 'wx+', this.#directories.modes.file),
-    )
-    this.#size = 0
-    await fsyncDirectory(directory)
-    return handle
+  async #closeFile(): Promise<void> {
+    // An error does no harm here: everything durable is synced already.
+    await this.#handle?.close().catch(() => undefined)
+    this.#handle = undefined
   }
 
   async #replace(entries: Iterable<unknown> | AsyncIterable<unknown>): Promise<void> {
@@ -222,9 +238,9 @@ export class DiskJournal implements SeekableJournal {
     for await (const chunk of toChunks(entries)) await temp.write(chunk)
     const size = temp.size
     await temp.publish(this.#path, this.#directories.modes.file)
-    await this.#handle?.close().catch(() => undefined)
-    this.#handle = undefined
+    await this.#closeFile()
     this.#size = size
+    this.#hasFailedWrite = false
   }
 }
 

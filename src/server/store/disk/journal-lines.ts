@@ -1,4 +1,4 @@
-import { type FileHandle, open } from 'node:fs/promises'
+import type { FileHandle } from 'node:fs/promises'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
 
 const LINE_FEED = 0x0a
@@ -12,8 +12,7 @@ export interface Line {
 }
 
 /** The offset after the last complete line. */
-export async function findEnd(path: string): Promise<number> {
-  await using handle = await open(path, 'r')
+export async function findEnd(handle: FileHandle): Promise<number> {
   const { size } = await handle.stat()
   const chunk = Buffer.allocUnsafe(CHUNK_BYTES)
   for (let end = size; end > 0; ) {
@@ -57,7 +56,9 @@ export async function* readLinesBackward(handle: FileHandle, path: string, size:
     position -= length
     const buffer = Buffer.allocUnsafe(length)
     const { bytesRead } = await withStorageErrors('read', path, () => handle.read(buffer, 0, length, position))
-    let chunk = buffer.subarray(0, bytesRead)
+    // Log rotation has emptied the file.
+    if (bytesRead < length) return
+    let chunk = buffer
     for (let index = chunk.lastIndexOf(LINE_FEED); index !== -1; index = chunk.lastIndexOf(LINE_FEED)) {
       if (end !== undefined) yield { text: decode([chunk.subarray(index + 1), ...rest]), end }
       rest = []
