@@ -187,22 +187,24 @@ export class DiskJournal implements SeekableJournal {
     const bytes =
       first !== undefined && second === undefined ? first.line : Buffer.concat(batch.map(({ line }) => line))
     const isDurable = batch.some(({ durability }) => durability === 'durable')
-    const handle = await this.#open()
-    await this.#writeBytes(handle, bytes, isDurable)
+    const { wasRotated } = await this.#writeBytes(bytes, isDurable)
     // A file that was renamed during the write may have been compressed without these lines. Having them in both files
     // is better than having them in neither.
-    const wasRotated = !(await isFileAtPath(handle, this.#path).catch(() => true))
-    if (wasRotated) await this.#writeBytes(await this.#open(), bytes, isDurable)
+    if (wasRotated) await this.#writeBytes(bytes, isDurable)
   }
 
-  async #writeBytes(handle: FileHandle, bytes: Buffer, isDurable: boolean): Promise<void> {
+  async #writeBytes(bytes: Buffer, isDurable: boolean): Promise<{ readonly wasRotated: boolean }> {
+    const handle = await this.#open()
     try {
       for (let done = 0; done < bytes.length; ) {
         const { bytesWritten } = await handle.write(bytes, done, bytes.length - done, this.#size + done)
         done += bytesWritten
       }
+      // Checked before the slow sync, because a later rotation takes the lines along.
+      const wasRotated = !(await isFileAtPath(handle, this.#path))
       if (isDurable) await handle.datasync()
       this.#size += bytes.length
+      return { wasRotated }
     } catch (error) {
       this.#hasFailedWrite = true
       await this.#closeFile()
