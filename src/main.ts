@@ -5,6 +5,7 @@ import { MirrorError } from './base/errors.ts'
 import type { Log } from './base/log.ts'
 import { keepOwnCodeFilesOpen } from './base/runtime/own-code-files.ts'
 import { PROJECT_ROOT_URL } from './base/runtime/project-root.ts'
+import { listenForHangup } from './base/runtime/service-signals.ts'
 import { CommandError } from './command-line/command-error.ts'
 import { type ConfigCliOptions, loadConfigFromOptions } from './command-line/config-options.ts'
 import { printCommandFailure } from './command-line/report-failure.ts'
@@ -109,7 +110,7 @@ function listenForSignals(log: Log, stopping: PromiseWithResolvers<number>): voi
   process.on('SIGINT', onSignal)
 }
 
-/** Reloads the configuration on SIGHUP and when its files change, from the start of the server until it stops. */
+/** Reloads the configuration on SIGHUP and when its files change. During the start, a reload waits for the server. */
 function reloadOnChange(
   started: Promise<RunningServer>,
   parts: {
@@ -138,7 +139,7 @@ function reloadOnChange(
   const reload = async (cause: ReloadCause, changed?: FileContents): Promise<void> => {
     if (!stopped.aborted) await (await started).reload(() => load(changed), cause)
   }
-  process.on('SIGHUP', () => {
+  listenForHangup(() => {
     const hasFile = watcher.path !== undefined && !isPipe
     if (hasFile || config.seed !== undefined) void reload('signal')
     else log.warn('SIGHUP is ignored: the mirror has no configuration file to read again')

@@ -4,10 +4,11 @@ import nodeModule from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { listInheritedDescriptors } from './base/runtime/inheritance.ts'
+import { disableDebuggerSignal, holdHangup, ignoreSignal } from './base/runtime/service-signals.ts'
 
 /**
- * The entry point. It only prepares Node.js: its version, the size of its thread pool, and the compile cache. Without
- * the cache, the program only starts a little slower.
+ * The entry point. It only prepares Node.js: its signals, its version, the size of its thread pool, and the compile
+ * cache. Without the cache, the program only starts a little slower.
  */
 
 const MIN_NODE_VERSION = 24
@@ -16,8 +17,13 @@ const MIN_NODE_VERSION = 24
  * use half of the pool. The size is read when the first thread starts, so it is set before anything else is loaded.
  */
 const THREADS = '32'
+const [, , COMMAND = 'serve', SUBCOMMAND] = process.argv
 /** These commands pass the environment and the descriptors on to another program, so nothing is added to them. */
-const IS_WRAPPER = process.argv[2]?.startsWith('exec') ?? false
+const IS_WRAPPER = COMMAND.startsWith('exec')
+/** Options without a command are those of `serve`. */
+const IS_MIRROR = COMMAND === 'serve' || COMMAND.startsWith('-')
+const IS_BUILT_IN_MIRROR = COMMAND === 'local' && SUBCOMMAND === 'serve'
+const IS_SERVER = IS_MIRROR || IS_BUILT_IN_MIRROR || COMMAND === 'gateway'
 
 /**
  * This user's compile cache, unless NODE_COMPILE_CACHE is set. Anyone who can write there can make us run their code,
@@ -47,12 +53,12 @@ async function start(): Promise<void> {
     const directory = findCacheDirectory()
     if (directory !== undefined) nodeModule.enableCompileCache(directory)
   }
-  if (process.argv[2] === 'healthcheck') {
+  if (COMMAND === 'healthcheck') {
     const { parseHealthcheckOptions, runHealthcheck } = await import('./healthcheck.ts')
     const options = parseHealthcheckOptions(process.argv.slice(3))
     if (options !== undefined) return await runHealthcheck(options)
   }
-  await (process.argv[2] === 'exec-client' ? import('./client/exec/exec-client.ts') : import('./main.ts'))
+  await (COMMAND === 'exec-client' ? import('./client/exec/exec-client.ts') : import('./main.ts'))
 }
 
 /** @returns false if there is no other Node.js */
@@ -61,6 +67,10 @@ async function restart(): Promise<boolean> {
   const { restartWithBundledNode, SERVER_NODE_ENVIRONMENT } = await import('./base/runtime/bundled-node.ts')
   return restartWithBundledNode(IS_WRAPPER ? {} : SERVER_NODE_ENVIRONMENT)
 }
+
+if (IS_MIRROR) holdHangup()
+if (IS_SERVER) ignoreSignal('SIGUSR2')
+await disableDebuggerSignal()
 
 if (Number.parseInt(process.versions.node, 10) >= MIN_NODE_VERSION) await start()
 else if (!(await restart())) {

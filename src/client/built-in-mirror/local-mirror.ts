@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MirrorError } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
+import { NO_DEBUGGER_FLAG } from '../../base/runtime/service-signals.ts'
 import { createCacheDirectory, toCacheDirectoryError } from '../cache-directory.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
@@ -187,7 +188,8 @@ async function start(instance: BuiltInMirrorInstancePaths, { id, env }: BuiltInM
     inherited.includes(index + 3) ? output.fd : ('ignore' as const),
   )
   const before = await readBuiltInMirrorState(instance)
-  const args = ['--max-semi-space-size=2', program, 'local', 'serve', ...(name === undefined ? [] : [name])]
+  const flags = ['--max-semi-space-size=2', NO_DEBUGGER_FLAG]
+  const args = [...flags, program, 'local', 'serve', ...(name === undefined ? [] : [name])]
   const child = spawn(process.execPath, args, {
     cwd: findClientCacheDirectory(),
     env: { ...env, TERRAMIRROR_SETTINGS_ID: id },

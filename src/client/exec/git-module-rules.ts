@@ -1,6 +1,7 @@
 import { chmod, mkdir, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { NO_DEBUGGER_FLAG } from '../../base/runtime/service-signals.ts'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import {
   INSTALLED_MODULE_CHECKOUT_GLOBS,
@@ -53,7 +54,7 @@ export async function writeGitRemoteHelperRules(
   if (!isGitProtocolAllowed(HELPER_NAME, readUserConfiguration(env), env)) return {}
   const { gitHelperFile, gitStoreDirectory, gitSettingsFile } = session
   const gitStoreFile = join(gitStoreDirectory, 'routes')
-  const program = [process.execPath, fileURLToPath(HELPER), gitSettingsFile].map(shellQuote).join(' ')
+  const program = [process.execPath, NO_DEBUGGER_FLAG, fileURLToPath(HELPER), gitSettingsFile].map(shellQuote).join(' ')
   const rules = [
     formatGitSetting('remote.origin.vcs', HELPER_NAME),
     // Git starts a helper as `git remote-NAME`, so an alias works whatever the PATH is.

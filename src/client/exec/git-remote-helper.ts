@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { readFileSync, statSync } from 'node:fs'
 import { tryOrUndefined } from '../../base/errors.ts'
+import { NO_DEBUGGER_FLAG } from '../../base/runtime/service-signals.ts'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import {
   appendGitConfigParameters,
@@ -110,7 +111,8 @@ function connectToHost(): string[] {
   if (protocol === 'file' && !tryOrUndefined(() => statSync(path).isFile()))
     return [check, ...begin, `exec /bin/sh -c "$service "${shellQuote(shellQuote(path))}`]
   // For git:// and bundles, git has no program that could take over the connection, so a fetch reads a copy.
-  const push = [process.execPath, '-e', PUSH_TO_DAEMON, '--', field('hostandport'), path].map(shellQuote).join(' ')
+  const node = [process.execPath, NO_DEBUGGER_FLAG]
+  const push = [...node, '-e', PUSH_TO_DAEMON, '--', field('hostandport'), path].map(shellQuote).join(' ')
   return [
     `copy=$(mktemp -d "$GIT_DIR/copy-XXXXXX") || exit; trap 'rm -rf "$copy"' EXIT`,
     `(unset GIT_DIR GIT_WORK_TREE; git clone --quiet --mirror -- ${shellQuote(url)} "$copy") </dev/null || exit`,

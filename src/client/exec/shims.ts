@@ -5,6 +5,7 @@ import { delimiter, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { ENV_PRESERVING_EXEC_SCRIPT } from '../../base/runtime/env-preserving-exec.ts'
+import { NO_DEBUGGER_FLAG } from '../../base/runtime/service-signals.ts'
 import { shellQuote as quote } from '../../base/runtime/shell-quote.ts'
 import { TERRAFORM_CLIS } from '../../terraform/protocol/client-configuration.ts'
 import { TERRAGRUNT_STORE_GLOB } from '../../terraform/protocol/git-rules.ts'
@@ -161,7 +162,7 @@ function defineSuspendRules(session: ExecSession, env: NodeJS.ProcessEnv): strin
 /** Only the shim routes a download. Hooks and aliases keep the other shims and the rules for module directories. */
 function formatGitShim(session: ExecSession, env: NodeJS.ProcessEnv): string[] {
   const { gitSettingsFile, gitShims } = session
-  const command = [process.execPath, fileURLToPath(ROUTE_GIT), gitSettingsFile].map(quote).join(' ')
+  const command = [process.execPath, NO_DEBUGGER_FLAG, fileURLToPath(ROUTE_GIT), gitSettingsFile].map(quote).join(' ')
   return [
     ...removeFromPath(gitShims),
     ...defineSuspendRules(session, env),

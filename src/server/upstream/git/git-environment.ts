@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { MirrorError } from '../../../base/errors.ts'
 import { listDefaultRootCas } from '../../../base/net/ca-certificates.ts'
+import { NO_DEBUGGER_FLAG } from '../../../base/runtime/service-signals.ts'
 import { shellQuote } from '../../../base/runtime/shell-quote.ts'
 import type { GitEnvironment } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
@@ -185,7 +186,7 @@ async function sshConfig({ directory, credentials }: GitEnvironmentParts): Promi
     '  PreferredAuthentications publickey',
     '  ServerAliveInterval 15',
     '  ServerAliveCountMax 4',
-    `  ProxyCommand ${escapePercent(shellQuote(process.execPath))} ${escapePercent(shellQuote(connect))} %h %p`,
+    `  ProxyCommand ${escapePercent(shellQuote(process.execPath))} ${NO_DEBUGGER_FLAG} ${escapePercent(shellQuote(connect))} %h %p`,
     '',
   ].join('\n')
 }

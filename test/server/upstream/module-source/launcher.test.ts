@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { afterEach, describe, expect, test, vi } from 'vitest'
@@ -63,6 +64,15 @@ describe.runIf(hasPrograms('git'))('the git launcher process', () => {
     vi.advanceTimersByTime(LIMITS.idleMs)
     await expectToEnd(pids)
     await expectToWork(launcher)
+  })
+
+  test('survives the signals of log rotation, and starts without a debugger', async () => {
+    const { launcher, git, pids } = await setUp()
+    expect(readFileSync(`/proc/${pids.launcher}/cmdline`, 'utf8')).toContain('--disable-sigusr1')
+    for (const signal of ['SIGHUP', 'SIGUSR1', 'SIGUSR2']) process.kill(pids.launcher, signal)
+    await expectToWork(launcher)
+    git.kill()
+    expect(await git.exit).toMatchObject({ signal: 'SIGKILL' })
   })
 
   test('leaves no git process behind if it is killed, and is replaced', async () => {

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { constants, getPriority, setPriority } from 'node:os'
 import type { Readable } from 'node:stream'
+import { ignoreSignal } from '../../../../base/runtime/service-signals.ts'
 import { killProcessGroup } from './kill-group.ts'
 import type { GitCwdAndEnv, GitLauncherEnvelope, GitLauncherEvent, GitLauncherRequest } from './messages.ts'
 
@@ -71,6 +72,9 @@ try {
 } catch {
   // A filter of system calls may forbid it. Git then competes with the server on equal terms.
 }
+// A signal for the whole service arrives here too. The command line takes care of SIGUSR1.
+ignoreSignal('SIGHUP')
+ignoreSignal('SIGUSR2')
 process.on('message', handleRequest)
 // The event `disconnect` never comes if the server dies while a socket is on its way to it.
 setInterval(() => process.connected || process.exit(), WATCH_MS)

@@ -2,6 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process'
 import type { Socket } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { MirrorError } from '../../../../base/errors.ts'
+import { NO_DEBUGGER_FLAG } from '../../../../base/runtime/service-signals.ts'
 import { killProcessGroup } from './kill-group.ts'
 import type {
   GitCwdAndEnv,
@@ -171,7 +172,7 @@ function forkLauncher(): ChildProcess {
     return fork(fileURLToPath(PROGRAM), {
       // Debuggers and agents are meant for the server.
       env: { ...process.env, NODE_OPTIONS: '' },
-      execArgv: ['--max-semi-space-size=1', '--no-warnings'],
+      execArgv: ['--max-semi-space-size=1', '--no-warnings', NO_DEBUGGER_FLAG],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
       serialization: 'advanced',
       // Ctrl-C must not reach it: the server finishes running responses before it stops.
