@@ -3,7 +3,7 @@ import { mkdir, readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
-import { writeAtomically } from '../base/files/replace-file.ts'
+import { writeUserFileAtomically } from '../base/files/replace-user-file.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../base/files/tar.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { CommandError } from '../command-line/command-error.ts'
@@ -96,7 +96,7 @@ export async function unpackProviderMirrorDirectory(path: string, bytes: AsyncIt
       )
     }
     await mkdir(dirname(target), { recursive: true })
-    await writeAtomically(target, isMetadata ? await mergeMetadata(target, content) : content)
+    await writeUserFileAtomically(target, isMetadata ? await mergeMetadata(target, content) : content)
   }
 }
 
@@ -105,5 +105,5 @@ async function mergeMetadata(target: string, content: AsyncIterable<Uint8Array>)
   const before = parseJsonObject(await readFile(target, 'utf8').catch(() => '{}')) ?? {}
   // Both kinds of file have one key, `versions` or `archives`, whose value is an object.
   const merged = Object.entries(added).map(([key, value]) => [key, { ...Object(before[key]), ...Object(value) }])
-  return `${JSON.stringify(Object.fromEntries(merged), null, 2)}\n`
+  return `${JSON.stringify({ ...before, ...Object.fromEntries(merged) }, null, 2)}\n`
 }

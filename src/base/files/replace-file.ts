@@ -33,6 +33,8 @@ export async function writeAtomically(
   { mode, partial = `${path}.partial` }: { mode?: number; partial?: string } = {},
 ): Promise<void> {
   try {
+    // Writing to a link of that name would change another file.
+    await rm(partial, { force: true })
     await writeFile(partial, content, { mode, flush: true })
     if (mode !== undefined) await chmod(partial, mode).catch(ignoreUnsupportedChmod)
     await renameWithWindowsRetries(partial, path)

@@ -4,7 +4,7 @@ import { createReadStream, existsSync } from 'node:fs'
 import { readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join, relative, resolve, sep } from 'node:path'
 import { promisify } from 'node:util'
-import { writeAtomically } from '../../base/files/replace-file.ts'
+import { writeUserFileAtomically } from '../../base/files/replace-user-file.ts'
 import {
   hasLfsRule,
   isGitLfsSmudgeEnabled,
@@ -146,5 +146,5 @@ async function replacePointer({ directory, path, digest }: Pointer, download: st
     if (hash.digest('hex') !== digest) throw new Error(`${path} does not match its pointer`)
   }
   const file = join(directory, path)
-  await writeAtomically(file, verified(), { mode: (await stat(file)).mode })
+  await writeUserFileAtomically(file, verified(), { mode: (await stat(file)).mode })
 }

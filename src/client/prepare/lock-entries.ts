@@ -1,7 +1,7 @@
 import { readFile, rm } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { isMirrorError } from '../../base/errors.ts'
-import { writeAtomically } from '../../base/files/replace-file.ts'
+import { writeUserFileAtomically } from '../../base/files/replace-user-file.ts'
 import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { parseLockFile } from '../../terraform/hcl/lock-file.ts'
 import { detectLockFileClient, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
@@ -78,7 +78,7 @@ export async function writePendingLockEntries(
   )
   // Another `init` or a checkout may have changed it during the downloads.
   if ((await readLockFileSnapshot(path)).text !== text) throw new Error('the lock file has changed meanwhile')
-  await (text === undefined ? writeAtomically(path, written) : rewriteLockFile(path, written))
+  await (text === undefined ? writeUserFileAtomically(path, written) : rewriteLockFile(path, written))
 
   return async (hasSucceeded) => {
     const { text: now, entries: found } = await readLockFileSnapshot(path)

@@ -1,7 +1,7 @@
 import { createWriteStream } from 'node:fs'
 import { realpath, stat } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
-import { writeAtomically } from '../../base/files/replace-file.ts'
+import { writeUserFileAtomically } from '../../base/files/replace-user-file.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 
 /**
@@ -22,7 +22,7 @@ export async function openOutputFileOrStdout(name: string): Promise<ExportOutput
   if (stats?.isDirectory()) throw new CommandError(`${name} is a directory: name a file`)
   const isFile = stats === undefined || stats.isFile()
   return withErrorMessage(name, (bytes) =>
-    isFile ? writeAtomically(path, bytes) : pipeline(bytes, createWriteStream(path)),
+    isFile ? writeUserFileAtomically(path, bytes) : pipeline(bytes, createWriteStream(path)),
   )
 }
 
