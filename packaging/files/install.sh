@@ -62,6 +62,24 @@ choose_directory() {
   echo "${HOME-}/.local/bin"
 }
 
+# remove_old DIRECTORY MINUTES. It spares a symbolic link.
+remove_old() { find "$1" -maxdepth 0 -type d -mmin "+$2" -exec rm -rf {} \; 2>/dev/null || true; }
+
+# A name such as work.backup looks like ours, so the contents must match too.
+remove_abandoned_work() {
+  for each in "$releases"/work.??????; do
+    if [ -f "$each/probe" ]; then remove_old "$each" 120; fi
+  done
+}
+
+# A release stays for two days after it was replaced, because commands may still be running from it.
+remove_replaced_releases() {
+  for each in "$releases"/????????????????; do
+    case ${each##*/} in *[!0-9a-f]*) continue ;; esac
+    if [ -f "$each/fingerprint" ] || [ -f "$each/lib/dist/terramirror.js" ]; then remove_old "$each" 2880; fi
+  done
+}
+
 # The work directory is not in /tmp, which may forbid programs. From here, a rename puts the files in place.
 open_work_directory() {
   directory=${directory:-$(choose_directory)}
@@ -77,7 +95,7 @@ open_work_directory() {
   fi
   trap 'rm -rf "$work"' EXIT
   trap 'exit 130' HUP INT TERM
-  find "$releases" -mindepth 1 -maxdepth 1 -name 'work.??????' -mmin +120 -exec rm -rf {} \; 2>/dev/null || true
+  remove_abandoned_work
   echo '#!/bin/sh' 2>/dev/null >"$work/probe" || fail "cannot write to $releases; is the disk full?"
   chmod 755 "$work/probe"
   "$work/probe" 2>/dev/null || fail "programs cannot run in $directory, which may be mounted noexec; name another directory: sh -s DIRECTORY"
@@ -234,12 +252,12 @@ activate_release() {
   mv -f "$work/default-mirror" "$work/given-ca.pem" "$releases/$release/"
   other=$(readlink "$directory/terramirror") || true
   case $other in '' | .terramirror/*) ;; *) say "replacing the link to $other; upgrades of that copy will no longer change this command" ;; esac
+  if [ -z "$other" ] && [ -e "$directory/terramirror" ]; then say "replacing the file $directory/terramirror"; fi
   ln -s ".terramirror/$release/terramirror" "$work/terramirror"
   mv -f "$work/terramirror" "$directory/terramirror"
-  # A release stays for two days after it was replaced, because commands may still be running from it.
   case $previous in "$releases"/*) touch -c "$previous" ;; esac
   touch -c "$releases/$release"
-  find "$releases" -mindepth 1 -maxdepth 1 -name '????????????????' ! -name '*[!0-9a-f]*' -mtime +1 -exec rm -rf {} \; 2>/dev/null || true
+  remove_replaced_releases
 }
 
 report() {
