@@ -1,9 +1,10 @@
 import { existsSync } from 'node:fs'
-import { mkdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
 import { DataDirectoryLock } from '../../base/files/data-directory-lock.ts'
 import { createDirectoryLockHolder, type LockHolder, parseLockHolder } from '../../base/files/lock-holder.ts'
+import { writeAtomically } from '../../base/files/replace-file.ts'
 import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { silentLog } from '../../base/log.ts'
 import { DATA_DIRECTORY_PERMISSIONS } from '../../server/store/disk/durable-directories.ts'
@@ -33,12 +34,14 @@ export async function mergeBuiltInMirrorCaches(instance: BuiltInMirrorInstancePa
   await using mergeLock = await lockDirectory(join(locks, 'merge'), AbortSignal.timeout(MERGE_WAIT_MS)).catch(
     () => undefined,
   )
-  for (const other of await listBuiltInMirrorInstances()) {
+  for (const other of listBuiltInMirrorInstances()) {
     if (other.home === instance.home) continue
     const isRemovable = mergeLock !== undefined && other.name !== undefined && !(await isAboutToStart(other))
     await using otherLock = isRemovable ? await tryLockDirectory(other.lock) : undefined
     const isMerged = await mergeBuiltInMirrorDataDirectory(other.data, instance.data)
-    if (isMerged && otherLock !== undefined) await rm(other.home, { recursive: true, force: true, maxRetries: 2 })
+    if (!isMerged || otherLock === undefined) continue
+    // The data goes first, so that what a killed process leaves is still recognized as an instance.
+    for (const path of [other.data, other.home]) await rm(path, { recursive: true, force: true, maxRetries: 2 })
   }
   return true
 }
@@ -59,7 +62,7 @@ async function lockData({ home, data }: BuiltInMirrorInstancePaths): Promise<Asy
   const read = (path: string): Promise<string> => fallbackIfFileMissing(readFile(path, 'utf8'), '')
   await mkdir(data, { recursive: true, mode: DATA_DIRECTORY_PERMISSIONS })
   if (formatOwner(parseLockHolder(await read(file))) === (await read(ownerFile))) await rm(file, { force: true })
-  await writeFile(ownerFile, formatOwner(await createDirectoryLockHolder('', data)))
+  await writeAtomically(ownerFile, formatOwner(await createDirectoryLockHolder('', data)))
   try {
     return await DataDirectoryLock.acquire({ directory: data, key: 'dataDir', log: silentLog() })
   } catch (error) {

@@ -1,13 +1,16 @@
-import { existsSync } from 'node:fs'
-import { readdir, readFile } from 'node:fs/promises'
+import { randomBytes } from 'node:crypto'
+import { existsSync, readdirSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { findClientCacheDirectory, findUserConfigDirectory } from '../user-directories.ts'
 
 /** The exit code of a background process that found its data directory in use (`EX_TEMPFAIL`). */
 export const EXIT_DATA_DIRECTORY_IN_USE = 75
+
+const EXTRA_INSTANCE_NAME = /^[\da-f]{8}$/
 
 /** The state file of a background process, readable only by its user. The process exits when the file is gone. */
 const localMirrorStateSchema = z.object({
@@ -43,21 +46,23 @@ export function getBuiltInMirrorInstancePaths(name?: string) {
   }
 }
 
-/**
- * All instances, running or not, with the main one first.
- * @throws plain system errors
- */
-export async function listBuiltInMirrorInstances(): Promise<
-  [BuiltInMirrorInstancePaths, ...BuiltInMirrorInstancePaths[]]
-> {
-  const entries = await fallbackIfFileMissing(
-    readdir(join(findClientCacheDirectory(), 'extra'), { withFileTypes: true }),
-    [],
-  )
-  return [
-    getBuiltInMirrorInstancePaths(),
-    ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => getBuiltInMirrorInstancePaths(name)),
-  ]
+/** The paths for a new extra instance. Its directory does not exist yet. */
+export function chooseExtraBuiltInMirrorInstance(): BuiltInMirrorInstancePaths {
+  return getBuiltInMirrorInstancePaths(randomBytes(4).toString('hex'))
+}
+
+/** All instances, running or not, with the main one first. */
+export function listBuiltInMirrorInstances(): [BuiltInMirrorInstancePaths, ...BuiltInMirrorInstancePaths[]] {
+  const entries = tryOrUndefined(() => readdirSync(join(findClientCacheDirectory(), 'extra'), { withFileTypes: true }))
+  const extra = (entries ?? [])
+    .filter((entry) => entry.isDirectory() && EXTRA_INSTANCE_NAME.test(entry.name))
+    .map(({ name }) => getBuiltInMirrorInstancePaths(name))
+  return [getBuiltInMirrorInstancePaths(), ...extra.filter(hasInstanceFiles)]
+}
+
+/** The name alone proves little, because a date or a short commit ID looks the same. */
+function hasInstanceFiles({ log, lock, data }: BuiltInMirrorInstancePaths): boolean {
+  return [log, lock, join(data, 'format')].some((path) => existsSync(path))
 }
 
 /** The process may have ended since it wrote the state file. */

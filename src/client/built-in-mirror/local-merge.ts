@@ -1,10 +1,11 @@
 import { randomUUID } from 'node:crypto'
 import { constants, existsSync } from 'node:fs'
-import { cp, link, mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
+import { cp, link, mkdir, readdir, readFile, rename, rm, rmdir, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
+import { isRandomUuid } from '../../base/random-uuid.ts'
 import { DATA_FORMAT_VERSION } from '../../server/store/disk/data-directory.ts'
 import { GROUP_READABLE_MODES, OWNER_ONLY_MODES } from '../../server/store/disk/durable-directories.ts'
 
@@ -44,7 +45,7 @@ export async function mergeBuiltInMirrorDataDirectory(from: string, to: string):
   await addFile(merge, join('state', 'signing-key.asc'))
   // Records come first, because a running mirror writes them after their blobs.
   for (const name of ['records', 'blobs', 'metadata', 'git']) await addDirectory(merge, name)
-  await rm(merge.work, { recursive: true })
+  await removeWorkFiles(merge)
   return true
 }
 
@@ -57,6 +58,14 @@ export async function copyBuiltInMirrorDataWithPins(from: string, to: string): P
     cp(join(from, 'state', 'records'), join(to, 'state', 'records'), { recursive: true }),
     undefined,
   )
+}
+
+/** Also removes those of an interrupted merge. The directory stays if it has anything else. */
+async function removeWorkFiles({ work }: Merge): Promise<void> {
+  for (const name of await readdir(work)) {
+    if (isRandomUuid(name.replace(/\.old$/, ''))) await rm(join(work, name), { recursive: true })
+  }
+  await rmdir(work).catch(() => undefined)
 }
 
 async function addDirectory(merge: Merge, path: string): Promise<void> {

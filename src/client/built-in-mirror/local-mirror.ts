@@ -1,11 +1,10 @@
 import { spawn } from 'node:child_process'
-import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, readdirSync, rmSync } from 'node:fs'
+import { existsSync, rmSync } from 'node:fs'
 import { access, constants, mkdir, open, readdir, readFile, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { MirrorError } from '../../base/errors.ts'
+import { MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { NO_DEBUGGER_FLAG } from '../../base/runtime/service-signals.ts'
 import { createCacheDirectory, toCacheDirectoryError } from '../cache-directory.ts'
@@ -15,6 +14,7 @@ import { findClientCacheDirectory } from '../user-directories.ts'
 import {
   type BuiltInMirrorInstancePaths,
   type BuiltInMirrorProcessInfo,
+  chooseExtraBuiltInMirrorInstance,
   EXIT_DATA_DIRECTORY_IN_USE,
   getBuiltInMirrorInstancePaths,
   listBuiltInMirrorInstances,
@@ -43,16 +43,16 @@ export async function connectToBuiltInMirror(registryTokens?: NodeJS.ProcessEnv)
 function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<BuiltInMirrorProcessInfo> {
   return withCacheDirectory('did not start in time', async (signal) => {
     const settings = await readBuiltInMirrorSettings(registryTokens)
-    const running = await findRunning(await listBuiltInMirrorInstances(), settings)
+    const running = await findRunning(listBuiltInMirrorInstances(), settings)
     if (running !== undefined) return running
     const startLockPath = join(findClientCacheDirectory(), 'locks', `start-${settings.id.slice(0, 16)}`)
     try {
       await using _startLock = await lockDirectory(startLockPath, signal)
       for (;;) {
         const mirror =
-          (await findRunning(await listBuiltInMirrorInstances(), settings)) ??
+          (await findRunning(listBuiltInMirrorInstances(), settings)) ??
           (await startMainIfFree(settings, signal)) ??
-          (await start(getBuiltInMirrorInstancePaths(randomBytes(4).toString('hex')), settings, signal))
+          (await start(chooseExtraBuiltInMirrorInstance(), settings, signal))
         if (mirror !== undefined) return mirror
       }
     } finally {
@@ -77,7 +77,7 @@ export function ensureMainBuiltInMirror(): Promise<BuiltInMirrorProcessInfo> {
       await sleep(STOP_POLL_MS, undefined, { signal })
     }
     let mirror =
-      (await listBuiltInMirrorInstances()).length === 1
+      listBuiltInMirrorInstances().length === 1
         ? await findRunning([getBuiltInMirrorInstancePaths()], settings)
         : undefined
     while (mirror === undefined) {
@@ -93,7 +93,7 @@ export function ensureMainBuiltInMirror(): Promise<BuiltInMirrorProcessInfo> {
  * @throws MirrorError `CONFIGURATION`, `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
 export async function stopBuiltInMirror(): Promise<void> {
-  if (!existsSync(getBuiltInMirrorInstancePaths().data) && (await listBuiltInMirrorInstances()).length === 1) return
+  if (!existsSync(getBuiltInMirrorInstancePaths().data) && listBuiltInMirrorInstances().length === 1) return
   await withCacheDirectory('is still in use', async (signal) => {
     await using _control = await lockDirectory(findControlLock(), signal)
     await stopAll(signal)
@@ -152,18 +152,14 @@ async function stopAll(signal: AbortSignal): Promise<void> {
       await sleep(STOP_POLL_MS, undefined, { signal })
     }
   }
-  const [main, ...extra] = await listBuiltInMirrorInstances()
+  const [main, ...extra] = listBuiltInMirrorInstances()
   await Promise.all([...extra.map(stop), rm(main.state, { force: true })])
   await stop(main)
 }
 
 function signalExtraInstancesToStop(): void {
-  try {
-    for (const name of readdirSync(join(findClientCacheDirectory(), 'extra')))
-      rmSync(getBuiltInMirrorInstancePaths(name).state, { force: true })
-  } catch {
-    // There are none.
-  }
+  const [, ...extra] = listBuiltInMirrorInstances()
+  for (const { state } of extra) tryOrUndefined(() => rmSync(state, { force: true }))
 }
 
 async function startMainIfFree(

@@ -60,9 +60,9 @@ export async function serveBuiltInMirror(instance: BuiltInMirrorInstancePaths, v
   const log = createLog(config.log, process.stderr)
   const server = await startServer({ config, impliesPrograms, version, log, onFatal: stop })
   const isCurrent = async (): Promise<boolean> => (await readBuiltInMirrorState(instance))?.token === token
-  const isIdleTooLong = async (idleMs: number): Promise<boolean> => {
+  const isIdleTooLong = (idleMs: number): boolean => {
     if (idleMs >= idleLimitMs || idleMs < MULTI_INSTANCE_IDLE_MS) return idleMs >= idleLimitMs
-    return (await listBuiltInMirrorInstances()).some(({ state }) => state !== instance.state && existsSync(state))
+    return listBuiltInMirrorInstances().some(({ state }) => state !== instance.state && existsSync(state))
   }
   try {
     keepOwnCodeFilesOpen()
@@ -77,7 +77,7 @@ export async function serveBuiltInMirror(instance: BuiltInMirrorInstancePaths, v
     )
     const state: BuiltInMirrorProcessInfo = { pid: process.pid, url, adminUrl, token, ca, settings }
     await writeAtomically(instance.state, JSON.stringify(state), { mode: 0o600 })
-    for (let idleMs = 0; !stopping.signal.aborted && (await isCurrent()) && !(await isIdleTooLong(idleMs)); ) {
+    for (let idleMs = 0; !stopping.signal.aborted && (await isCurrent()) && !isIdleTooLong(idleMs); ) {
       await sleep(CHECK_MS)
       idleMs = hasHadClients() || server.hasJobs() ? 0 : idleMs + CHECK_MS
     }

@@ -21,7 +21,7 @@ export function defineBuiltInMirrorCommand(command: Command): void {
     .description('show whether it runs, and where its files are')
     .action(async () => {
       const [{ home: cache, log }, config] = [getBuiltInMirrorInstancePaths(), getBuiltInMirrorConfigPath()]
-      const running = (await Promise.all((await listBuiltInMirrorInstances()).map(describeProcess))).flat()
+      const running = (await Promise.all(listBuiltInMirrorInstances().map(describeProcess))).flat()
       const lines = [
         ...(running.length > 0 ? running : ['not running; it starts when it is needed']).map(
           (text) => `Status         ${text}`,

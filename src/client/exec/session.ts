@@ -1,12 +1,14 @@
+import { hash } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { appendFile, lstat, mkdtemp, readdir, readFile, rm, utimes, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { hostname, tmpdir } from 'node:os'
 import { delimiter, join, resolve } from 'node:path'
 import { z } from 'zod'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { type ConnectedMirror, fetchProfileAndFinishConnecting, MirrorConnection } from '../mirror-connection.ts'
+import { isProcessIdInUse } from '../process-liveness.ts'
 import { withoutGitConfigInclude } from './git-configuration.ts'
 import type { ExecInitRunSummary } from './traffic-recorder.ts'
 
@@ -18,6 +20,9 @@ export const SAVED_NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
 export const PROVIDER_LINK_MODES = ['link', 'copy'] as const
 
 const DIRECTORY_PREFIX = 'terramirror-session-'
+const DIRECTORY_NAME = /^terramirror-session-[\dA-Za-z]{6}$/
+/** `terramirror-exec-HOST-PID-RANDOM`, of an earlier release whose sessions had no lock. */
+const FORMER_DIRECTORY_NAME = /^terramirror-exec-([\da-f]{8})-(\d+)-[\dA-Za-z]{6}$/
 const SETTINGS_FILE = 'session.json'
 const HELPER_SUFFIX = '.gitconfig'
 const STORE_SUFFIX = '.store'
@@ -61,7 +66,8 @@ export class ExecSession {
    */
   static async create(settings: ExecSessionSettings, opened: AsyncDisposableStack): Promise<ExecSession> {
     for (const name of await readdir(tmpdir()).catch(() => [])) {
-      if (name.startsWith(DIRECTORY_PREFIX)) await removeIfAbandoned(join(tmpdir(), name)).catch(() => undefined)
+      const isCandidate = DIRECTORY_NAME.test(name) || isEndedFormerSession(name)
+      if (isCandidate) await removeIfAbandoned(join(tmpdir(), name)).catch(() => undefined)
     }
     const directory = opened.adopt(await mkdtemp(resolve(tmpdir(), DIRECTORY_PREFIX)), remove)
     opened.use(await lockDirectory(directory, AbortSignal.timeout(LOCK_LIMIT_MS)))
@@ -194,10 +200,16 @@ export class ExecSession {
   }
 }
 
+function isEndedFormerSession(name: string): boolean {
+  const [, host, pid] = FORMER_DIRECTORY_NAME.exec(name) ?? []
+  if (host === undefined) return false
+  return host === hash('sha256', hostname()).slice(0, 8) && !isProcessIdInUse(Number(pid))
+}
+
 /** Checks the lock, because containers can share the temporary directory without seeing each other's processes. */
 async function removeIfAbandoned(directory: string): Promise<void> {
-  const [{ uid }] = await Promise.all([lstat(directory), lstat(join(directory, SETTINGS_FILE))])
-  if (uid !== (process.geteuid?.() ?? uid)) return
+  const [found] = await Promise.all([lstat(directory), lstat(join(directory, SETTINGS_FILE))])
+  if (!found.isDirectory() || found.uid !== (process.geteuid?.() ?? found.uid)) return
   const lock = await tryLockDirectory(directory)
   await lock?.[Symbol.asyncDispose]()
   if (lock !== undefined) await remove(directory)

@@ -7,12 +7,12 @@ import { MirrorError } from '../../base/errors.ts'
 import { fallbackIfFileMissing, getErrnoCodeOrUnknown, withStorageErrors } from '../../base/files/storage-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
-import { parseSha256 } from '../../terraform/protocol/package-hash.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import { findClientCacheDirectory, findClientCacheSizeLimit, findHomeDirectory } from '../user-directories.ts'
 import { writeFileConcurrencySafe } from './shared-file.ts'
 import type { SignedProgramArchive } from './signed-release.ts'
 
+const ARCHIVE_NAME = /^[\da-f]{64}$/
 /** Programs may take this part of the cache. */
 const CACHE_FRACTION = 0.1
 /** Ten times the largest real archive. A mirror that is not trusted must not fill the disk. */
@@ -76,8 +76,9 @@ export class LocalProgramArchiveCache implements AsyncDisposable {
     let remaining = this.#maxBytes
     if (remaining === undefined) return await rm(this.#directory, { recursive: true, force: true })
     const entries = []
-    for (const name of (await fallbackIfFileMissing(readdir(this.#directory), [])).filter(parseSha256)) {
-      const file = join(this.#directory, name)
+    for (const found of await fallbackIfFileMissing(readdir(this.#directory, { withFileTypes: true }), [])) {
+      if (!found.isFile() || !ARCHIVE_NAME.test(found.name)) continue
+      const file = join(this.#directory, found.name)
       const { size, mtimeMs } = await fallbackIfFileMissing(stat(file), { size: 0, mtimeMs: 0 })
       entries.push({ file, size, mtimeMs })
     }

@@ -2,8 +2,9 @@ import { randomUUID } from 'node:crypto'
 import { readdir, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { writeAtomically } from '../../base/files/replace-file.ts'
+import { isRandomUuid } from '../../base/random-uuid.ts'
 
-const PARTIAL = /^\.terramirror-[\w-]{36}\.partial$/
+const PARTIAL = /^\.terramirror-(.+)\.partial$/
 /** Longer than a download may be idle. */
 const ABANDONED_MS = 3_600_000
 
@@ -18,8 +19,9 @@ export async function writeFileConcurrencySafe(
   mode: number,
 ): Promise<void> {
   const directory = dirname(path)
-  for (const name of (await readdir(directory)).filter((each) => PARTIAL.test(each))) {
-    await removeIfAbandoned(join(directory, name)).catch(() => undefined)
+  for (const name of await readdir(directory)) {
+    const [, id = ''] = PARTIAL.exec(name) ?? []
+    if (isRandomUuid(id)) await removeIfAbandoned(join(directory, name)).catch(() => undefined)
   }
   await writeAtomically(path, content, { mode, partial: join(directory, `.terramirror-${randomUUID()}.partial`) })
 }

@@ -18,11 +18,18 @@ import {
 } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
 import { fallbackIfFileMissing, getErrnoCode } from '../../base/files/storage-error.ts'
+import { isProcessIdInUse } from '../process-liveness.ts'
 import type { UnpackedProviderManifest } from './unpacked-provider-store.ts'
 
-const STAGING_PREFIX = 'terramirror-'
+/** `terramirror-PID-RANDOM` */
+const STAGING_NAME = /^terramirror-([1-9]\d*)-[\dA-Za-z]{6}$/
+/** A file of a provider in `HOST/NAMESPACE/TYPE/VERSION/OS_ARCH`, or of the root module that downloads LFS files. */
+const STAGED_FILE = /^(?:(?:[^/]+\/){4}[^/]+_[^/]+\/|\.terraform\/|main\.tf\.json$)/
 /** Earlier releases gave their read-only files this date. */
 const FORMER_TIME_MS = Date.UTC(2000, 0)
+
+/** Any other one stays even if it is empty, because the user may have created it. */
+const createdDataDirectories = new Set<string>()
 
 /** One directory in `.terraform/providers`. */
 export interface InstalledProvider {
@@ -94,8 +101,9 @@ export async function replaceProviderHardLinksWithCopies({ path }: InstalledProv
 
 /** Creates an empty filesystem mirror in `.terraform`, so that it is on the same file system as its destination. */
 export async function createProviderStagingDirectory(dataDirectory: string): Promise<string> {
-  await mkdir(dataDirectory, { recursive: true })
-  return await mkdtemp(join(dataDirectory, `${STAGING_PREFIX}${process.pid}-`))
+  const isNew = (await mkdir(dataDirectory, { recursive: true })) !== undefined
+  if (isNew) createdDataDirectories.add(dataDirectory)
+  return await mkdtemp(join(dataDirectory, `terramirror-${process.pid}-`))
 }
 
 /**
@@ -103,10 +111,7 @@ export async function createProviderStagingDirectory(dataDirectory: string): Pro
  * that `.terraform` is self-contained, and removes the rest. It also finishes the work of a killed process.
  */
 export async function finalizeStagedProviders(dataDirectory: string): Promise<void> {
-  const names = (await fallbackIfFileMissing(readdir(dataDirectory), [])).filter((name) => {
-    const pid = name.startsWith(STAGING_PREFIX) ? Number.parseInt(name.slice(STAGING_PREFIX.length), 10) : 0
-    return pid === process.pid || (pid > 0 && !isRunning(pid))
-  })
+  const names = await listFinalizableStagingDirectories(dataDirectory)
   if (names.length === 0) return
   for (const { path } of await listInstalledProviders(dataDirectory)) {
     const target = await readlink(path).catch(() => '')
@@ -121,14 +126,26 @@ export async function finalizeStagedProviders(dataDirectory: string): Promise<vo
     })
   }
   for (const name of names) await rm(join(dataDirectory, name), { recursive: true, force: true })
-  await rmdir(dataDirectory).catch(() => undefined)
+  if (createdDataDirectories.delete(dataDirectory)) await rmdir(dataDirectory).catch(() => undefined)
 }
 
-/** False only if no process has this ID. */
-function isRunning(pid: number): boolean {
-  try {
-    return process.kill(pid, 0)
-  } catch (error) {
-    return getErrnoCode(error) !== 'ESRCH'
+/** The names of those that this process or a killed one has created. */
+async function listFinalizableStagingDirectories(dataDirectory: string): Promise<string[]> {
+  const names: string[] = []
+  for (const entry of await fallbackIfFileMissing(readdir(dataDirectory, { withFileTypes: true }), [])) {
+    const [, pid] = STAGING_NAME.exec(entry.name) ?? []
+    if (pid === undefined || !entry.isDirectory()) continue
+    if (Number(pid) !== process.pid && isProcessIdInUse(Number(pid))) continue
+    if (await hasOnlyStagedFiles(join(dataDirectory, entry.name))) names.push(entry.name)
   }
+  return names
+}
+
+/** `TF_DATA_DIR` can be any directory, and a name such as `terramirror-2026-backup` looks like ours. */
+async function hasOnlyStagedFiles(directory: string): Promise<boolean> {
+  const entries = await readdir(directory, { recursive: true, withFileTypes: true }).catch(() => undefined)
+  if (entries === undefined) return false
+  return entries
+    .filter((entry) => !entry.isDirectory())
+    .every(({ parentPath, name }) => STAGED_FILE.test(relative(directory, join(parentPath, name)).replaceAll(sep, '/')))
 }

@@ -1,5 +1,5 @@
 import { createHash, randomUUID } from 'node:crypto'
-import { constants, createReadStream, type Stats } from 'node:fs'
+import { constants, createReadStream, existsSync, type Stats } from 'node:fs'
 import {
   chmod,
   chown,
@@ -22,10 +22,15 @@ import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
+import { isRandomUuid } from '../../base/random-uuid.ts'
 import { lockDirectory } from '../directory-lock.ts'
 
 /** Names that every file system stores as they are. Other providers are left to the client. */
 export const PORTABLE_FILE_NAME_PATTERN = /^(?:\w[\w.+@-]*\/)*[\w.][\w.+@-]*(?<!\.)$/
+
+const DIGEST_NAME = /^[\da-f]{64}$/
+const ROOT_LOCK_NAME = /^root-[\da-f]{64}$/
+const REMOVED_NAME = /^removed-(.+)$/
 
 /** Earlier releases made all files read-only. */
 const FORMER_MODES = new Map([
@@ -66,6 +71,7 @@ interface Source {
  *     providers/DIGEST/manifest.json  its modification time is the last use
  *     work/DIGEST/                    a download, with its lock
  *     work/root-HASH/                 the lock of a root module
+ *     work/removed-UUID               an entry that is being deleted, or a file that is being replaced
  */
 export class UnpackedProviderStore {
   readonly #cache: string
@@ -196,8 +202,11 @@ export class UnpackedProviderStore {
   async trim(limit: number): Promise<void> {
     await this.#removeAbandoned()
     const entries = []
-    for (const digest of await fallbackIfFileMissing(readdir(join(this.#cache, 'providers')), [])) {
-      const { files = [] } = (await this.#readManifest(digest)) ?? {}
+    for (const digest of await listDirectories(join(this.#cache, 'providers'), DIGEST_NAME)) {
+      const manifest = await this.#readManifest(digest)
+      // Other programs name directories by digests too.
+      if (manifest === undefined && !existsSync(join(this.#entry(digest), 'files'))) continue
+      const files = manifest?.files ?? []
       const used = await fallbackIfFileMissing(stat(join(this.#entry(digest), 'manifest.json')), { mtimeMs: 0 })
       entries.push({ digest, usedAt: used.mtimeMs, bytes: files.reduce((sum, { size }) => sum + size, 0) })
     }
@@ -213,14 +222,17 @@ export class UnpackedProviderStore {
   }
 
   async #removeAbandoned(): Promise<void> {
-    for (const name of await fallbackIfFileMissing(readdir(join(this.#cache, 'work')), [])) {
-      const work = join(this.#cache, 'work', name)
-      if (name.startsWith('removed-')) await rm(work, { recursive: true, force: true })
-      else if (name.startsWith('root-')) await rmdir(work).catch(() => undefined)
-      else if (await fallbackIfFileMissing(stat(join(work, 'unpacking')), undefined)) {
-        await using lock = await lockDirectory(work, AbortSignal.abort()).catch(() => undefined)
-        if (lock !== undefined) await rm(join(work, 'unpacking'), { recursive: true, force: true })
-      }
+    const work = join(this.#cache, 'work')
+    for (const name of await fallbackIfFileMissing(readdir(work), [])) {
+      const [, id = ''] = REMOVED_NAME.exec(name) ?? []
+      if (isRandomUuid(id)) await rm(join(work, name), { recursive: true, force: true })
+      else if (ROOT_LOCK_NAME.test(name)) await rmdir(join(work, name)).catch(() => undefined)
+    }
+    for (const digest of await listDirectories(work, DIGEST_NAME)) {
+      const download = join(work, digest, 'unpacking')
+      if (!existsSync(download)) continue
+      await using lock = await lockDirectory(dirname(download), AbortSignal.abort()).catch(() => undefined)
+      if (lock !== undefined) await rm(download, { recursive: true, force: true })
     }
   }
 
@@ -232,6 +244,12 @@ export class UnpackedProviderStore {
   #entry(digest: string): string {
     return join(this.#cache, 'providers', digest)
   }
+}
+
+/** The names of the matching subdirectories, without symbolic links. */
+async function listDirectories(parent: string, pattern: RegExp): Promise<string[]> {
+  const entries = await fallbackIfFileMissing(readdir(parent, { withFileTypes: true }), [])
+  return entries.filter((entry) => entry.isDirectory() && pattern.test(entry.name)).map(({ name }) => name)
 }
 
 /** Whether a file is this user's and has that mode. Windows has neither. */
