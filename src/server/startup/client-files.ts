@@ -1,7 +1,7 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
-import { writeAtomically } from '../../base/files/replace-file.ts'
+import { writeUserFileAtomically } from '../../base/files/replace-user-file.ts'
 import { getErrnoCodeOrUnknown } from '../../base/files/storage-error.ts'
 import { CA_CERTIFICATE_FILE } from '../../base/tls/stored-ca.ts'
 import type { Config } from '../../config/schema.ts'
@@ -18,7 +18,7 @@ export async function populateClientConfigDir(config: Config): Promise<void> {
   try {
     await mkdir(directory, { recursive: true })
     for (const [name, text] of Object.entries(formatFiles(config)))
-      await writeAtomically(join(directory, name), text, { mode: 0o644 })
+      await writeUserFileAtomically(join(directory, name), text, { mode: 0o644 })
   } catch (error) {
     const message = `clientConfigDir: cannot write to ${directory}: ${getErrnoCodeOrUnknown(error)}; use a directory that the mirror's user can write to`
     throw new MirrorError('CONFIGURATION', message, { key: 'clientConfigDir' }, error)

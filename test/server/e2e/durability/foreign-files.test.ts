@@ -98,7 +98,7 @@ describe.runIf(hasPrograms('git'))('in a directory that other programs use too',
   test('two starts of a sidecar harm no file in its seed or beside the files for its clients', async () => {
     await using project = await TempSourceDirectory.create()
     const directories = ['seed', 'client', 'data/transparent', 'data/transparent/trust', 'data/state/transparent/tls']
-    const foreign = await plantForeignFiles(project.path, withNames(directories))
+    const foreign = await plantForeignFiles(project.path, [...withNames(directories), 'client/gitconfig.partial'])
     const modes = await readModes(project.path, directories)
     await using parent = await testbed.start()
     await fill(parent)
