@@ -106,16 +106,7 @@ export async function authenticateRelease(
   const verified = await verifyAllChecksums(release, rules, now)
   const results = rejectContradictions(rejectUnsignedIfAnySigned(verified))
   const accepted = acceptedChecksums(results)
-  const packages: AuthenticatedPackage[] = []
-  const rejected: RejectedPlatform[] = []
-  let mayBeMixed: boolean = results.some(({ contradicted }) => contradicted)
-  for (const { published, checksums } of results) {
-    const result = checksums instanceof MirrorError ? checksums : authenticatePlatform(published, checksums)
-    if (!(result instanceof MirrorError)) packages.push(result)
-    else rejected.push({ platform: published.platform, error: result })
-    // A new error means that the download metadata and its SHA256SUMS disagree.
-    mayBeMixed ||= result instanceof MirrorError && (result !== checksums || result.is('SIGNATURE_INVALID'))
-  }
+  const { packages, rejected } = authenticatePlatforms(results)
   return {
     packages,
     rejected,
@@ -127,7 +118,7 @@ export async function authenticateRelease(
     isSignatureAbsent: release.checksums.some(
       ({ signature }) => isMirrorError(signature) && findAbsentStatus(signature),
     ),
-    mayBeMixed,
+    mayBeMixed: suggestsRepublishing(results, rejected),
     notes: [...accepted.flatMap(signerNotes), ...packages.flatMap(droppedHashNotes)],
   }
 }
@@ -208,6 +199,29 @@ function contradiction(
 /** Without duplicates. */
 function acceptedChecksums(results: readonly PlatformResult[]): AcceptedChecksums[] {
   return [...new Set(results.map(({ checksums }) => checksums))].filter(isAccepted)
+}
+
+function authenticatePlatforms(
+  results: readonly PlatformResult[],
+): Pick<AuthenticatedRelease, 'packages' | 'rejected'> {
+  const packages: AuthenticatedPackage[] = []
+  const rejected: RejectedPlatform[] = []
+  for (const { published, checksums } of results) {
+    const result = isAccepted(checksums) ? authenticatePlatform(published, checksums) : checksums
+    if (result instanceof MirrorError) rejected.push({ platform: published.platform, error: result })
+    else packages.push(result)
+  }
+  return { packages, rejected }
+}
+
+/** True if files of the release disagree with each other, as they do if some were fetched before a replacement. */
+function suggestsRepublishing(results: readonly PlatformResult[], rejected: readonly RejectedPlatform[]): boolean {
+  const disagreesWithItsChecksums = ({ error }: RejectedPlatform) => !results.some(({ checksums }) => checksums === error)
+  return (
+    results.some(({ contradicted }) => contradicted) ||
+    rejected.some(({ error }) => error.is('SIGNATURE_INVALID')) ||
+    rejected.some(disagreesWithItsChecksums)
+  )
 }
 
 /** The file's line in SHA256SUMS is authoritative, and the metadata's `shasum` must agree with it. */

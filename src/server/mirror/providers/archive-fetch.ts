@@ -48,6 +48,11 @@ export interface ProviderArchiveFetchRequest {
   readonly onOriginRequest: () => void
 }
 
+interface DownloadAttempt extends ProviderArchiveFetchRequest {
+  /** How the first attempt ended, if this is the second. */
+  readonly previous?: { readonly error?: unknown }
+}
+
 /**
  * Fetches an archive that is not cached: resolves what its origin published, then downloads, verifies and stores it.
  * The caller serves it, and ends `progress`. Readers learn of a final failure only then, so that their retry starts a
@@ -129,29 +134,58 @@ function createMetadataContext(
 async function tryDownload(
   id: PackageId,
   published: ReleasePackage,
-  fetch: ProviderArchiveFetchRequest & { previous?: { error?: unknown } },
+  fetch: DownloadAttempt,
   parts: ProviderArchiveFetchParts,
 ): Promise<{ record?: ProviderArchiveRecord | undefined; error?: unknown }> {
-  const { hops, progress, signal, rejections, previous } = fetch
-  const upstream = parts.upstreamFor(id.address.hostname)
-  const open = () => {
-    fetch.onOriginRequest()
-    return upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCachedError(formatPackageId(id)))
-  }
-  // Anyone can publish the digest of a private archive. Only a download shows that its bytes are public.
-  const mayReuse = async () =>
-    !parts.sources.isPublicOnly?.(id.address.hostname) || (await parts.fleet.wasFetched(id, published.digest, signal))
+  const { progress, signal, previous } = fetch
+  const open = () => openAtOrigin(id, published, fetch, parts)
+  const mayReuse = () => mayReuseStoredBlob(id, published, signal, parts)
   try {
     return { record: await verifyAndStoreArchive(id, published, { open, mayReuse, progress, signal }, parts) }
   } catch (error) {
     if (previous === undefined && !signal.aborted && mayBeOutdated(error, published)) return { error }
-    const isRepublished = parts.releases.getLastCheck(id).check?.changed?.adopted === false
-    if (isRepublished && isMirrorError(error) && error.is('CHECKSUM_MISMATCH'))
-      error.message += `. The origin has republished this version. If the change is legitimate, the mirror's operator can run "terramirror refresh ${formatReleaseId(id)} --accept"`
-    if (isMirrorError(error) && isFinal(error, previous?.error)) rejections.add(id, published.digest, error)
-    if (isVerificationError(error)) parts.observer.verificationEnded(error.code)
+    addRepublishAdvice(error, id, parts)
+    recordFailure(error, { id, published }, fetch, parts)
     throw error
   }
+}
+
+function openAtOrigin(
+  id: PackageId,
+  published: ReleasePackage,
+  { hops, signal, onOriginRequest }: ProviderArchiveFetchRequest,
+  { upstreamFor }: ProviderArchiveFetchParts,
+): ReturnType<ArchiveDownloadRequest['open']> {
+  onOriginRequest()
+  const upstream = upstreamFor(id.address.hostname)
+  return upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCachedError(formatPackageId(id)))
+}
+
+/** Anyone can publish the digest of a private archive. Only a download shows that its bytes are public. */
+async function mayReuseStoredBlob(
+  id: PackageId,
+  { digest }: ReleasePackage,
+  signal: AbortSignal,
+  { sources, fleet }: ProviderArchiveFetchParts,
+): Promise<boolean> {
+  return !sources.isPublicOnly?.(id.address.hostname) || (await fleet.wasFetched(id, digest, signal))
+}
+
+function addRepublishAdvice(error: unknown, id: PackageId, { releases }: ProviderArchiveFetchParts): void {
+  const isRepublished = releases.getLastCheck(id).check?.changed?.adopted === false
+  if (isRepublished && isMirrorError(error) && error.is('CHECKSUM_MISMATCH'))
+    error.message += `. The origin has republished this version. If the change is legitimate, the mirror's operator can run "terramirror refresh ${formatReleaseId(id)} --accept"`
+}
+
+/** Counts a failed verification, and rejects further downloads for a while if they would fail too. */
+function recordFailure(
+  error: unknown,
+  { id, published }: { id: PackageId; published: ReleasePackage },
+  { rejections, previous }: DownloadAttempt,
+  { observer }: ProviderArchiveFetchParts,
+): void {
+  if (isMirrorError(error) && isFinal(error, previous?.error)) rejections.add(id, published.digest, error)
+  if (isVerificationError(error)) observer.verificationEnded(error.code)
 }
 
 /** Freezes the version, and then records the archive. Undefined if the recorded release no longer has its digest. */

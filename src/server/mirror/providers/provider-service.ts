@@ -69,6 +69,16 @@ export interface ProviderChecksumsEntry {
   readonly hashes: readonly PackageHash[]
 }
 
+/** A platform whose metadata the origin has published. */
+interface KnownPlatform {
+  /** `OS_ARCH`. */
+  readonly name: string
+  readonly published: ReleasePackage
+  readonly isCached: boolean
+  /** The `h1:` hashes of its cached archive, once they are computed. */
+  readonly computed: readonly PackageHash[] | undefined
+}
+
 export interface ProviderServiceParts {
   readonly providerStore: ProviderStore
   readonly lists: ProviderVersionLister
@@ -186,35 +196,62 @@ export class ProviderService {
     id: ProviderReleaseId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<ServedProviderRelease>> {
-    const { providerStore, releases, hashes, sources } = this.#parts
+    const { providerStore, releases } = this.#parts
     const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
-    const result = await releases.get(id, context, 'all')
-    const { release, inferred, problems, fetchError } = result.value
-    if (fetchError !== undefined) throw fetchError
+    const { value: status, isCurrent, ...outcome } = await releases.get(id, context, 'all')
+    if (status.fetchError !== undefined) throw status.fetchError
+    const platforms = await this.#findComputedHashes(id, status)
+    const lacksHashes = this.#startMissingHashes(id, platforms)
+    const value = {
+      packages: this.#listServedPackages(id, platforms, status),
+      originHashes: await this.#collectOriginHashes(id, platforms, status),
+      leftOut: [...status.problems].filter(([name]) => !status.inferred.has(name)),
+      isComplete: status.release.complete,
+    }
+    return limitToEpoch(epoch, { ...outcome, value, ...(isCurrent && !lacksHashes && { isCurrent }) })
+  }
+
+  async #findComputedHashes(id: ProviderReleaseId, { release }: ReleaseWithPlatformStatus): Promise<KnownPlatform[]> {
+    const { providerStore, hashes } = this.#parts
     const { archives } = await providerStore.find(id)
-    const isSealed = sources.isSealed(id.address.hostname)
-    const packages: ServedProviderPackage[] = []
-    const originHashes = await this.#readHashesOfInferred(id, result.value)
-    let hasAllHashes = true
+    const platforms: KnownPlatform[] = []
     for (const [name, published] of Object.entries(release.platforms)) {
       const isCached = archives.has(name)
       const computed = isCached ? await hashes.find(published.digest) : undefined
-      originHashes.push(...listOriginHashes(published, computed))
-      if (isSealed && !isCached && !releases.isInBucket(id, name)) continue
-      if (isCached && computed === undefined && !findMirroredProgramByHost(id.address.hostname)) {
-        hasAllHashes = false
-        hashes.ensure(published.digest, published.statedHashes, `${formatReleaseId(id)} ${name}`)
-      }
-      const { digest, derived } = published
-      packages.push({ platform: parsePlatform(name), digest, derived, hashes: listHashes(published, computed) })
+      platforms.push({ name, published, isCached, computed })
     }
-    for (const [name, { digest }] of isSealed ? [] : inferred) {
-      packages.push({ platform: parsePlatform(name), digest, hashes: [toZhHash(digest)] })
-    }
-    const { isCurrent, ...rest } = result
-    const leftOut = [...problems].filter(([name]) => !inferred.has(name))
-    const value = { packages, originHashes, leftOut, isComplete: release.complete }
-    return limitToEpoch(epoch, { ...rest, value, ...(hasAllHashes && isCurrent ? { isCurrent } : {}) })
+    return platforms
+  }
+
+  /** Starts hashing the cached archives that have no `h1:` yet. Returns whether there are any. */
+  #startMissingHashes(id: ProviderReleaseId, platforms: readonly KnownPlatform[]): boolean {
+    if (findMirroredProgramByHost(id.address.hostname)) return false
+    const missing = platforms.filter(({ isCached, computed }) => isCached && computed === undefined)
+    for (const { name, published } of missing)
+      this.#parts.hashes.ensure(published.digest, published.statedHashes, `${formatReleaseId(id)} ${name}`)
+    return missing.length > 0
+  }
+
+  /** A sealed mirror lists only what it has. */
+  #listServedPackages(
+    id: ProviderReleaseId,
+    platforms: readonly KnownPlatform[],
+    { inferred }: ReleaseWithPlatformStatus,
+  ): ServedProviderPackage[] {
+    const { sources, releases } = this.#parts
+    if (!sources.isSealed(id.address.hostname))
+      return [...platforms.map(toServedPackage), ...Array.from(inferred, toInferredPackage)]
+    return platforms.filter(({ name, isCached }) => isCached || releases.isInBucket(id, name)).map(toServedPackage)
+  }
+
+  /** Also covers the platforms that a sealed mirror omits. */
+  async #collectOriginHashes(
+    id: ProviderReleaseId,
+    platforms: readonly KnownPlatform[],
+    status: ReleaseWithPlatformStatus,
+  ): Promise<PackageHash[]> {
+    const known = platforms.flatMap(({ published, computed }) => listOriginHashes(published, computed))
+    return [...(await this.#readHashesOfInferred(id, status)), ...known]
   }
 
   /** The metadata of these platforms has not arrived, but the `packages` field of any other platform covers them. */
@@ -432,6 +469,15 @@ export class ProviderService {
 
 function toItemVersion(id: ProviderReleaseId | PackageId): ItemVersion & { kind: 'provider' } {
   return { ...id, kind: 'provider' }
+}
+
+function toServedPackage({ name, published, computed }: KnownPlatform): ServedProviderPackage {
+  const { digest, derived } = published
+  return { platform: parsePlatform(name), digest, derived, hashes: listHashes(published, computed) }
+}
+
+function toInferredPackage([name, { digest }]: readonly [string, { digest: Sha256 }]): ServedProviderPackage {
+  return { platform: parsePlatform(name), digest, hashes: [toZhHash(digest)] }
 }
 
 /** Computed hashes if there are any, otherwise those that the origin states. */
