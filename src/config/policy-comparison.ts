@@ -25,12 +25,29 @@ export function isPolicySuperset(wide: PolicyRules | undefined, narrow: PolicyRu
   if (!wide?.enforce) return true
   const rules = narrow?.enforce ? narrow : UNRESTRICTED
   if (isDenyAllPolicy(rules)) return true
-  return TYPES.every((type) => coversSelection(wide[type], rules[type])) && coversVersions(wide, rules)
+  return Object.values(compareRules(wide, rules)).every(Boolean)
 }
 
 /** True if whatever matches one of `narrow` certainly matches one of `wide`. */
 export function isPatternListSuperset(wide: readonly string[], narrow: readonly string[]): boolean {
   return narrow.every((pattern) => wide.some((other) => isGlobSuperset(other, pattern)))
+}
+
+/** For each rule, whether that of `wide` allows all that `narrow` allows. */
+function compareRules(wide: PolicyRules, narrow: PolicyRules): Record<Exclude<keyof PolicyRules, 'enforce'>, boolean> {
+  const coversAges = waitsAtMostAsLong(wide, narrow)
+  return {
+    providers: coversSelection(wide.providers, narrow.providers),
+    modules: coversSelection(wide.modules, narrow.modules),
+    git: coversSelection(wide.git, narrow.git),
+    programs: coversSelection(wide.programs, narrow.programs),
+    versions: isSubset(wide.versions, narrow.versions),
+    minimumAge: coversAges,
+    minimumAgeFor: coversAges,
+    ageFromFirstSeen: !wide.ageFromFirstSeen || narrow.ageFromFirstSeen,
+    preReleases: wide.preReleases || !narrow.preReleases,
+    signers: isSubset(wide.signers, narrow.signers),
+  }
 }
 
 function coversSelection(wide: PolicyRules['git'], narrow: PolicyRules['git']): boolean {
@@ -39,14 +56,12 @@ function coversSelection(wide: PolicyRules['git'], narrow: PolicyRules['git']): 
   return wide.include === undefined || isPatternListSuperset(wide.include, narrow.include ?? ['**'])
 }
 
-function coversVersions(wide: PolicyRules, narrow: PolicyRules): boolean {
+function waitsAtMostAsLong(wide: PolicyRules, narrow: PolicyRules): boolean {
+  if (isDeepStrictEqual(wide.minimumAgeFor, narrow.minimumAgeFor)) return narrow.minimumAge >= wide.minimumAge
   const listAges = ({ minimumAge, minimumAgeFor }: PolicyRules) => [minimumAge, ...minimumAgeFor.map(({ age }) => age)]
-  const waitsAsLong = isDeepStrictEqual(wide.minimumAgeFor, narrow.minimumAgeFor)
-    ? narrow.minimumAge >= wide.minimumAge
-    : Math.min(...listAges(narrow)) >= Math.max(...listAges(wide))
-  const hasSameRules = (['versions', 'signers'] as const).every((key) =>
-    wide[key].every((rule) => narrow[key].some((other) => isDeepStrictEqual(rule, other))),
-  )
-  if (wide.ageFromFirstSeen && !narrow.ageFromFirstSeen) return false
-  return waitsAsLong && hasSameRules && (wide.preReleases || !narrow.preReleases)
+  return Math.min(...listAges(narrow)) >= Math.max(...listAges(wide))
+}
+
+function isSubset(some: readonly unknown[], all: readonly unknown[]): boolean {
+  return some.every((rule) => all.some((other) => isDeepStrictEqual(rule, other)))
 }

@@ -1,3 +1,4 @@
+import type { PolicyRules } from '../../config/policy-schema.ts'
 import { formatExactDuration } from '../../config/units.ts'
 import { getApplicablePolicies } from '../../server/access/policies.ts'
 import {
@@ -12,6 +13,8 @@ import { parseProviderAddressText } from '../../terraform/protocol/provider-addr
 import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
 import type { DoctorContext } from '../doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from '../finding.ts'
+
+type Kind = 'providers' | 'modules' | 'git' | 'programs'
 
 /** Reports what each policy allows its callers to see. */
 export function diagnosePolicyAccess(context: DoctorContext): DoctorFinding[] {
@@ -72,7 +75,7 @@ function summarize(name: string | undefined, context: DoctorContext): string {
   ].join('; ')
 }
 
-function describeKind(policies: readonly Policy[], kind: 'providers' | 'modules' | 'git' | 'programs'): string {
+function describeKind(policies: readonly Policy[], kind: Kind): string {
   const noun = kind === 'git' ? 'git repositories' : kind
   const selections = policies.map((policy): PolicyIncludeExcludePatterns<string> | undefined => policy[kind]).reverse()
   if (selections.includes(undefined)) return `no ${noun}`
@@ -82,14 +85,17 @@ function describeKind(policies: readonly Policy[], kind: 'providers' | 'modules'
 }
 
 function describeVersionRules({ versions, minimumAge, minimumAgeFor, preReleases, signers }: Policy): string[] {
-  return [
-    ...versions.map(({ pattern, constraint }) => `${pattern} only in versions ${formatVersionConstraint(constraint)}`),
-    ...signers.map(({ pattern, keys }) => `${pattern} only if signed by ${keys.join(' or ')}`),
-    ...(minimumAge > 0 ? [`no version younger than ${formatExactDuration(minimumAge)}`] : []),
-    ...minimumAgeFor.map(
+  const descriptions: Record<Exclude<keyof PolicyRules, Kind | 'enforce'>, string[]> = {
+    versions: versions.map(({ pattern, constraint }) => `${pattern} only in versions ${formatVersionConstraint(constraint)}`),
+    signers: signers.map(({ pattern, keys }) => `${pattern} only if signed by ${keys.join(' or ')}`),
+    minimumAge: minimumAge > 0 ? [`no version younger than ${formatExactDuration(minimumAge)}`] : [],
+    minimumAgeFor: minimumAgeFor.map(
       ({ pattern, version, age }) =>
         `${pattern}${version ? ` ${version}` : ''} ${age > 0 ? `after ${formatExactDuration(age)}` : 'at any age'}`,
     ),
-    ...(preReleases ? [] : ['no pre-releases']),
-  ]
+    // It changes only from when an age counts.
+    ageFromFirstSeen: [],
+    preReleases: preReleases ? [] : ['no pre-releases'],
+  }
+  return Object.values(descriptions).flat()
 }

@@ -38,7 +38,13 @@ import { isViolationEnforced, type PolicyViolation } from '../../policy/policy.t
 import { cachedRefLacksDirectory, type GitModuleCall, type RepositoryFileReader } from './lacks-directory.ts'
 
 /** Unlike the reason of a policy violation, these messages reveal no pattern and no key. */
-const CAUSES: Partial<Record<PolicyViolation['rule'], string>> = {
+const CAUSES: Record<PolicyViolation['rule'], string> = {
+  providers: BANNED_BY_POLICY,
+  modules: BANNED_BY_POLICY,
+  git: BANNED_BY_POLICY,
+  programs: BANNED_BY_POLICY,
+  versions: BANNED_BY_POLICY,
+  minimumAge: BANNED_BY_POLICY,
   preReleases: 'is a pre-release, and the policy of this mirror denies pre-releases',
   signers: 'is not signed by a key that the policy of this mirror accepts',
 }
@@ -225,7 +231,7 @@ async function findDenial(
 
 function denied({ item, violations }: Denial, name: string, nearest: string): MirrorError {
   const permanent = violations.find(({ until }) => until === undefined)
-  const cause = permanent && (CAUSES[permanent.rule] ?? BANNED_BY_POLICY)
+  const cause = permanent && CAUSES[permanent.rule]
   const message = cause
     ? `${name} ${cause}. The mirror offers ${nearest}. Use an allowed version, or ask the mirror's operator.`
     : `${formatTooNewNotice(item, Math.max(...violations.map(({ until = 0 }) => until)))} Until then, the mirror offers ${nearest}.`

@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import type { PolicyRules } from '../../../config/policy-schema.ts'
 import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatVersionConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { RedactedAccessRules } from '../../operations/access-rules/access-rules.ts'
@@ -116,29 +117,33 @@ ${content}`
 }
 
 function ruleList(policy: Policy, holders: string): HtmlMarkup {
-  const rules: Record<string, HtmlContent> = {
-    'Applies to': holders,
-    Mode: !policy.enforce && renderStatusBadge('warning', 'Not enforced: it only reports what it would hide'),
-    Providers: describeSelection(policy.providers),
-    Modules: describeSelection(policy.modules),
-    'Git repositories': describeSelection(policy.git),
-    Programs: describeSelection(policy.programs),
-    Versions: lines(
-      policy.versions.map(
-        ({ pattern, constraint }) => html`${code(pattern)}: <code>${formatVersionConstraint(constraint)}</code>`,
-      ),
-    ),
-    'Minimum age': policy.minimumAge > 0 && formatWait(policy.minimumAge),
-    'Age exceptions': lines(
-      policy.minimumAgeFor.map(
-        ({ pattern, version, age }) => html`${code(pattern)}${version && ` ${version}`}: ${formatWait(age)}`,
-      ),
-    ),
-    'Versions without a date': policy.ageFromFirstSeen && 'Age from when the mirror first saw them',
-    'Pre-releases': !policy.preReleases && 'Denied',
-    Signers: lines(policy.signers.map(({ pattern, keys }) => html`${code(pattern)}: <code>${keys.join(', ')}</code>`)),
+  const rules: Record<keyof PolicyRules, [label: string, HtmlContent]> = {
+    enforce: ['Mode', !policy.enforce && renderStatusBadge('warning', 'Not enforced: it only reports what it would hide')],
+    providers: ['Providers', describeSelection(policy.providers)],
+    modules: ['Modules', describeSelection(policy.modules)],
+    git: ['Git repositories', describeSelection(policy.git)],
+    programs: ['Programs', describeSelection(policy.programs)],
+    versions: ['Versions', lines(policy.versions.map(describeVersions))],
+    minimumAge: ['Minimum age', policy.minimumAge > 0 && formatWait(policy.minimumAge)],
+    minimumAgeFor: ['Age exceptions', lines(policy.minimumAgeFor.map(describeAgeException))],
+    ageFromFirstSeen: ['Versions without a date', policy.ageFromFirstSeen && 'Age from when the mirror first saw them'],
+    preReleases: ['Pre-releases', !policy.preReleases && 'Denied'],
+    signers: ['Signers', lines(policy.signers.map(describeSigners))],
   }
-  return html`<dl class="rules">${Object.entries(rules).map(([name, rule]) => rule && html`<dt>${name}</dt><dd>${rule}</dd>`)}</dl>`
+  const rows = [['Applies to', holders], ...Object.values(rules)]
+  return html`<dl class="rules">${rows.map(([label, rule]) => rule && html`<dt>${label}</dt><dd>${rule}</dd>`)}</dl>`
+}
+
+function describeVersions({ pattern, constraint }: Policy['versions'][number]): HtmlMarkup {
+  return html`${code(pattern)}: <code>${formatVersionConstraint(constraint)}</code>`
+}
+
+function describeAgeException({ pattern, version, age }: Policy['minimumAgeFor'][number]): HtmlMarkup {
+  return html`${code(pattern)}${version && ` ${version}`}: ${formatWait(age)}`
+}
+
+function describeSigners({ pattern, keys }: Policy['signers'][number]): HtmlMarkup {
+  return html`${code(pattern)}: <code>${keys.join(', ')}</code>`
 }
 
 function describeSelection(selection: Policy['git']): HtmlContent {
