@@ -5,15 +5,13 @@ import { mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
-import manifest from '../package.json' with { type: 'json' }
 import type { PublicSigningKey } from '../src/terraform/protocol/unverified-release.ts'
 import { parseSha256Sums } from '../src/terraform/verify/sha256sums.ts'
 import { verifyOpenPgpSignature } from '../src/terraform/verify/signature.ts'
 import { computeFileSha256 } from './archive.ts'
 import { getLockedNpmPackage } from './lock-file.ts'
-import { type CpuArchitecture, getNodePackagePath } from './node-runtime.ts'
+import { type CpuArchitecture, getNodePackagePath, writeNodeRuntime } from './node-runtime.ts'
 import { PACKAGE_ARCHITECTURES } from './package.ts'
-import { RELEASE_OUTPUT_DIRECTORY } from './release.ts'
 
 /** Where the Node.js project publishes. The URLs end with a slash. */
 export interface NodeReleaseSource {
@@ -43,12 +41,12 @@ const OFFICIAL: NodeReleaseSource = {
 const DOWNLOAD_TIMEOUT_MS = 300_000
 
 /**
- * Checks that the Node.js in an offline package is the official build of the version in the lock file. The signed
+ * Checks, without running it, that a binary is the official build of the version in the lock file. The signed
  * checksums cover only archives, so this downloads the official archive and compares the two binaries.
  * @throws Error if they differ, or if anything cannot be downloaded or verified
  */
-export async function verifyPackagedNode(
-  file: string,
+export async function verifyNodeBinary(
+  binary: string,
   architecture: CpuArchitecture,
   source: NodeReleaseSource,
 ): Promise<void> {
@@ -62,8 +60,8 @@ export async function verifyPackagedNode(
   await writeFile(official, (await download(release + name)).body ?? '')
   if ((await computeFileSha256(official)) !== checksums.find(name))
     throw new Error(`${release}${name} does not match the signed checksums`)
-  if ((await hashMember(file, '*/node/bin/node')) !== (await hashMember(official, '*/bin/node')))
-    throw new Error(`the Node.js in ${file} differs from ${release}${name}; do not publish this package`)
+  if ((await computeFileSha256(binary)) !== (await hashMember(official, '*/bin/node')))
+    throw new Error(`node-linux-${architecture} differs from ${release}${name}; do not run or publish it`)
 }
 
 async function downloadSigned(url: string, { keysUrl, fingerprints }: NodeReleaseSource): Promise<Uint8Array> {
@@ -97,12 +95,18 @@ async function hashMember(archive: string, pattern: string): Promise<string> {
   return hash.digest('hex')
 }
 
-/** `npm run release:verify`: checks the packages that `release:build` wrote. */
+/**
+ * Checks the binaries that the lock file pins, which are those of the offline packages. There is no npm script for
+ * this, because it would run on the binary under test.
+ */
 async function main(): Promise<void> {
+  if (process.execPath.includes(getNodePackagePath(process.arch as CpuArchitecture)))
+    throw new Error('the bundled Node.js cannot verify itself; run this file with an official Node.js')
   for (const architecture of PACKAGE_ARCHITECTURES) {
-    const name = `terramirror-${manifest.version}-linux-${architecture}.tar.gz`
-    await verifyPackagedNode(join(RELEASE_OUTPUT_DIRECTORY, name), architecture, OFFICIAL)
-    process.stdout.write(`${name} contains the official Node.js\n`)
+    await using runtime = await mkdtempDisposable(join(tmpdir(), 'terramirror-node-'))
+    await writeNodeRuntime(architecture, runtime.path)
+    await verifyNodeBinary(join(runtime.path, 'bin/node'), architecture, OFFICIAL)
+    process.stdout.write(`node-linux-${architecture} is the official Node.js\n`)
   }
 }
 

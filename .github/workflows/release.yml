@@ -11,7 +11,25 @@ defaults:
     shell: bash
 
 jobs:
+  # Every "npm run" uses the bundled Node.js, so this job has none, and the others wait for it.
+  # The lock file guarantees that they install the same binaries.
+  node:
+    name: compare the bundled Node.js with the official one
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: read
+    container:
+      image: node:24.22.3-bookworm
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: npm ci --ignore-scripts --no-fund --no-audit
+      - run: /usr/local/bin/node packaging/official-node.ts
+
   ci:
+    needs: node
     uses: ./.github/workflows/ci.yml
     permissions:
       contents: read
@@ -20,6 +38,7 @@ jobs:
 
   # The dependencies run only in jobs that cannot publish.
   build:
+    needs: node
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
@@ -37,7 +56,6 @@ jobs:
           cache-binary: false
       - run: npm ci --no-fund --no-audit
       - run: npm run release:build -- "$GITHUB_REF_NAME"
-      - run: npm run release:verify
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: release

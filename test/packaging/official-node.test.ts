@@ -1,14 +1,16 @@
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdir, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { PROJECT_ROOT } from '../../packaging/bundle.ts'
 import { getLockedNpmPackage } from '../../packaging/lock-file.ts'
 import { getNodePackagePath } from '../../packaging/node-runtime.ts'
-import { verifyPackagedNode } from '../../packaging/official-node.ts'
+import { verifyNodeBinary } from '../../packaging/official-node.ts'
 import { createOriginSigningKey, type OriginSigningKey } from '../fixtures/origin/origin-key.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
 import { createUncheckedSigner, generateBackdatedKey, SECONDS_PER_DAY } from '../terraform/verify/signature-case.ts'
@@ -35,7 +37,7 @@ async function createRelease(binary: string, { key = releaser, listedAs = NAME }
   return { [ARCHIVE]: archive, [SUMS]: sums, [SIGNATURE]: await key.sign(sums), [KEY]: key.asciiArmor }
 }
 
-/** Verifies a package with this binary against a server with these files. */
+/** Verifies this binary against a server with these files. */
 async function verify(
   binary: string,
   files: Record<string, Buffer | string | undefined>,
@@ -47,16 +49,16 @@ async function verify(
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
   await using directory = await createTempDirectory()
-  const file = join(directory.path, 'package.tar.gz')
-  await writeFile(file, await pack('terramirror/node/bin/node', binary))
-  await verifyPackagedNode(file, 'arm64', { releasesUrl: url, keysUrl: url, fingerprints: [fingerprint] })
+  const file = join(directory.path, 'node')
+  await writeFile(file, binary)
+  await verifyNodeBinary(file, 'arm64', { releasesUrl: url, keysUrl: url, fingerprints: [fingerprint] })
 }
 
 const official = await createRelease('official')
 const forged = await createRelease('changed', { key: untrustedKey })
 const unlisted = await createRelease('changed', { listedAs: 'node-v1.0.0-linux-arm64' })
 
-test('a package with the official Node.js is accepted', async () => {
+test('the official Node.js is accepted', async () => {
   await expect(verify('official', official)).resolves.toBeUndefined()
 })
 
@@ -80,6 +82,22 @@ test.each([
   ['a replaced key', forged, 'is not a release key'],
   ['no signature', { ...forged, [SIGNATURE]: undefined }, 'HTTP 404'],
   ['the checksums of another version', unlisted, 'does not match the signed checksums'],
-])('a package with a changed Node.js is rejected if the Node.js download site has %s', async (_, files, reason) => {
+])('a changed Node.js is rejected if the Node.js download site has %s', async (_, files, reason) => {
   await expect(verify('changed', files)).rejects.toThrow(reason)
+})
+
+test.runIf(process.platform === 'linux')('the bundled Node.js refuses to verify itself', () => {
+  const script = join(PROJECT_ROOT, 'packaging/official-node.ts')
+  const { status, stderr } = spawnSync(join(PROJECT_ROOT, 'node_modules/.bin/node'), [script], { encoding: 'utf8' })
+  expect([status, stderr]).toEqual([1, expect.stringContaining('cannot verify itself')])
+})
+
+test('the release workflow runs nothing on the bundled Node.js before it is verified', async () => {
+  const { jobs } = parse(await readFile(join(PROJECT_ROOT, '.github/workflows/release.yml'), 'utf8'))
+  const waitsForNode = (name: string): boolean => name === 'node' || [jobs[name].needs ?? []].flat().some(waitsForNode)
+  expect(Object.keys(jobs).filter((name) => !waitsForNode(name))).toEqual([])
+  expect(jobs.node.steps.flatMap(({ run }: { run?: string }) => run ?? [])).toEqual([
+    expect.stringMatching(/^npm ci --ignore-scripts /),
+    '/usr/local/bin/node packaging/official-node.ts',
+  ])
 })
