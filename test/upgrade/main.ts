@@ -85,17 +85,21 @@ async function check(script: UpgradeTestScript, commit: string, builds: BuildsTo
       lines: [`It needs ${missing}. See "Prerequisites" in CONTRIBUTING.md.`],
     }
 
-  const [before, after] = await runScriptWithBothBuilds(script, builds)
+  const { before, after } = await runScriptWithBothBuilds(script, builds)
   const corrections = KNOWN_BUG_FIXES.filter(({ release }) => resolveCommit(release) === commit)
   const explain = (text: string): KnownBugFix | undefined =>
     corrections.find(({ difference }) => difference.test(`${name}: ${text}`))
-  const differences = listBehaviorChanges(before, after)
+  const listForEachRun = (list: (run: ScriptRunResult) => string[]): string[] =>
+    [...after].flatMap(([upgraded, run]) =>
+      list(run).map((text) => (script.mixesVersions ? `after upgrading ${upgraded}: ${text}` : text)),
+    )
+  const differences = listForEachRun((run) => listBehaviorChanges(before, run))
   const isKnownBroken = brokenIn !== undefined && resolveCommit(brokenIn) === commit
   const problems = [
     ...(isKnownBroken ? [] : listUnexpectedResults(before, 'earlier')),
     ...differences.filter((text) => !explain(text)),
   ]
-  const unexpected = listUnexpectedResults(after, 'later')
+  const unexpected = listForEachRun((run) => listUnexpectedResults(run, 'later'))
   if (problems.length > 0) return { result: 'FAILED', lines: [...problems, ...unexpected] }
   const reasons = new Set(differences.map((text) => `Corrected: ${explain(text)?.reason}`))
   return {

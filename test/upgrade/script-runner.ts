@@ -46,11 +46,23 @@ interface SharedSetup {
   readonly builds: BuildsToCompare
 }
 
-/** Runs a script with each build. Both runs have the same origins and the same path, and share nothing else. */
+/** The builds that one run uses. */
+interface Programs {
+  readonly commands: string
+  readonly mirror: string
+}
+
+export interface ScriptRuns {
+  readonly before: ScriptRunResult
+  /** The runs to compare with it, by what was upgraded. */
+  readonly after: ReadonlyMap<string, ScriptRunResult>
+}
+
+/** Runs a script with each build. All runs have the same origins and the same path, and share nothing else. */
 export async function runScriptWithBothBuilds(
   script: UpgradeTestScript,
   builds: BuildsToCompare,
-): Promise<[ScriptRunResult, ScriptRunResult]> {
+): Promise<ScriptRuns> {
   await using stage = await GitTestbed.open()
   await using site = await startReleaseSite()
   for (const version of ['1.0.0', '1.1.0']) await stage.origin.publish({ provider: 'acme/widget', version })
@@ -58,17 +70,23 @@ export async function runScriptWithBothBuilds(
   await stage.publish('net')
   await site.publish('terraform', '1.9.8')
   const setup = { stage, site, builds }
-  return [await runScript(script, builds.previous, setup), await runScript(script, builds.next, setup)]
+  const { previous, next } = builds
+  const before = await runScript(script, { commands: previous, mirror: previous }, setup)
+  const after = new Map([['everything', await runScript(script, { commands: next, mirror: next }, setup)]])
+  if (script.mixesVersions) {
+    after.set('only the commands', await runScript(script, { commands: next, mirror: previous }, setup))
+    after.set('only the mirror', await runScript(script, { commands: previous, mirror: next }, setup))
+  }
+  return { before, after }
 }
 
-async function runScript(script: UpgradeTestScript, program: string, setup: SharedSetup): Promise<ScriptRunResult> {
+async function runScript(script: UpgradeTestScript, programs: Programs, setup: SharedSetup): Promise<ScriptRunResult> {
   const { origin, directory } = setup.stage
   await using proxy = await startForwardProxy(origin.port)
   await using laptop = await TestLaptop.create()
   await allowDirectOriginAccess(laptop, origin, proxy)
-  await installTools(laptop, program, setup)
-  const server = script.keepsMirror ? setup.builds.previous : program
-  await using _mirror = script.mirror && (await startTeamMirror(laptop, server, script, setup))
+  await installTools(laptop, programs.commands, setup)
+  await using _mirror = script.mirror && (await startTeamMirror(laptop, programs.mirror, script, setup))
   const cwd = join(directory.path, 'src', 'my checkout')
   await rm(cwd, { recursive: true, force: true })
   await writeFileTree(cwd, script.files ?? {})

@@ -16,8 +16,8 @@ export interface UpgradeTestScript {
   readonly mirror?: Record<string, unknown>
   /** Files beside the configuration of the team's mirror. */
   readonly mirrorFiles?: FileContentsByPath
-  /** The team's mirror is not upgraded. */
-  readonly keepsMirror?: boolean
+  /** Also runs the later commands against the earlier mirror, and the reverse. */
+  readonly mixesVersions?: boolean
   /** The first release with the features that the script uses, if the oldest comparable release lacks them. */
   readonly since?: string
   /** A release that broke the script. In any other, an unexpected exit code means that the script tests nothing. */

@@ -35,6 +35,7 @@ export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
   {
     name: 'maintenance',
     mirror: {},
+    mixesVersions: true,
     files: ROOT_MODULE_FILES,
     steps: `
       admin warm . --dry-run --json
@@ -141,16 +142,31 @@ export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
       terramirror exec -- terraform init`,
   },
   {
-    name: 'older-mirror',
+    name: 'transfers',
     mirror: {},
-    keepsMirror: true,
+    mixesVersions: true,
     files: ROOT_MODULE_FILES,
     steps: `
-      admin warm . --strict --json
-      admin list --json
-      admin show ${NET_MODULE_ADDRESS} 1.0.0 --json
       terramirror exec -- terraform init
-      admin export - | terramirror import --local - --json`,
+      admin show ${NET_MODULE_ADDRESS} 1.0.0 --json
+      admin export - | terramirror import --local - --json
+      admin export - | admin import - --json`,
+  },
+  {
+    name: 'reports',
+    since: '9136ed8',
+    mirror: { policy: { versions: { '*/acme/widget': '!= 1.1.0' } } },
+    mixesVersions: true,
+    files: { 'main.tf': REQUIRED_PROVIDER_HCL },
+    steps: `
+      terramirror exec -- terraform init
+      admin pin set infra ${WIDGET_PROVIDER_ADDRESS}
+      admin pin list --json
+      admin usage --json
+      admin policy --json
+      admin wanted --json
+      admin purge --unpinned --dry-run --json
+      admin audit --action pin --json`,
   },
   {
     name: 'http-api',

@@ -44,6 +44,7 @@ export const PUBLISHER_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
   {
     name: 'publish-provider',
     mirror: {},
+    mixesVersions: true,
     files: {
       ...PROVIDER,
       'main.tf': `terraform {\n  required_providers {\n    tool = { source = "${IN_HOUSE_PROVIDER}" }\n  }\n}\n`,
