@@ -26,17 +26,10 @@ import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
 import { BareRepositoryCleaner } from './bare-repository-cleaner.ts'
 import { cloneBareRepository, type GitRemoteWithRefs, updateBareRepository } from './bare-repository-update.ts'
-import {
-  assertGitBundleIntact,
-  createGitBundle,
-  mergeBundleAndLocalRefs,
-  planGitBundle,
-  translateGitBundleErrors,
-  unpackGitBundle,
-} from './bundles.ts'
+import { importGitBundle, repeatGitBundleImport } from './bundle-import.ts'
+import { createGitBundle, planGitBundle, translateGitBundleErrors, unpackGitBundle } from './bundles.ts'
 import { openCommitTree } from './commit-tree.ts'
 import { findRepositories, isForeignDirectory } from './copy-directory.ts'
-import { matchesLastImport, recordLastImport } from './last-import.ts'
 import {
   createLocalGitRunner,
   findExistingGitObjects,
@@ -47,14 +40,13 @@ import {
 } from './local-git.ts'
 import { fetchOffBranchCommits, type OffBranchFetchOptions } from './off-branch-commits.ts'
 import { guessGitSourceForRepository, listOriginRefs, rethrow404AsModuleNotFound } from './origin-refs.ts'
-import { areGitPacksIntact } from './pack-check.ts'
 import {
   mapRefsToObjectIds,
   parseBranchesAndTags,
   parseNonBranchNonTagRefs,
   parseRefsOfCommitsFetchedById,
 } from './refs.ts'
-import { isBundleOlderThanRepository, writeRefsFetchTime } from './refs-date.ts'
+import { writeRefsFetchTime } from './refs-date.ts'
 import {
   isBareRepositoryIntact,
   markRepositoryForReclone,
@@ -196,42 +188,19 @@ export class BareRepositoryStore implements GitRepositoryStore {
     return await translateGitBundleErrors(workspace, 'import', async () => {
       const unpacked = await unpackGitBundle(createLocalGitRunner(workspace.path, options.signal), bundle)
       const copy = this.#getDirectory(address)
-      const isOlder = await isBundleOlderThanRepository(bundle.seenAt, copy)
-      // This is the only way to repair a copy of a sealed mirror.
-      const isIntact = await this.isIntact(address, options)
-      const merged = isIntact ? await mergeBundleAndLocalRefs(unpacked, copy, { ...bundle, isOlder }) : undefined
-      // A root module may refer to any commit that clients could get so far.
-      const served = merged ? mapRefsToObjectIds(merged.stored, 'commit').values() : []
-      const remote = { ...unpacked, pinned: [...this.#parts.getPinnedCommits(address), ...served] }
-      const updated = merged
-        ? { ...(await this.#cloneOrUpdate(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
-        : await this.#clone(remote, copy, options)
-      const hasBundledRefs =
-        isOlder === undefined
-          ? merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined)
-          : !isOlder
-      if (merged === undefined || hasBundledRefs) await writeRefsFetchTime(copy, bundle.seenAt)
-      const wanted = { wanted: [...remote.fetchedById.values()], listed: remote.fetchedById, allowsUnlisted: false }
-      const result =
-        wanted.wanted.length === 0 ? updated : await this.#addOffBranchCommits(updated, remote, copy, wanted)
-      // The same refs with a later date would move what this import has left, and a moved release tag must fail again.
-      const keptOwnRefs =
-        merged !== undefined && (isOlder || merged.ahead.length > 0 || merged.refs.head !== bundle.head)
-      const isRepeatable = !keptOwnRefs && updated.moved.every(({ offered }) => offered === undefined)
-      if (isRepeatable && bundle.refsDigest !== undefined) await recordLastImport(copy, bundle.refsDigest)
-      return result
+      return await importGitBundle(bundle, unpacked, {
+        copy,
+        isIntact: () => this.isIntact(address, options),
+        listPinnedCommits: () => this.#parts.getPinnedCommits(address),
+        clone: (remote) => this.#clone(remote, copy, options),
+        update: (remote) => this.#cloneOrUpdate(address, remote, options),
+        addOffBranchCommits: (updated, remote, wanted) => this.#addOffBranchCommits(updated, remote, copy, wanted),
+      })
     }).finally(() => this.#responses.invalidate(this.#getDirectory(address)))
   }
 
-  async repeatImport(address: RepositoryAddress, bundle: IncomingGitBundle, signal: AbortSignal): Promise<boolean> {
-    const { refsDigest, seenAt, isInPlace } = bundle
-    const copy = this.#getDirectory(address)
-    if (refsDigest === undefined || !(await matchesLastImport(copy, refsDigest))) return false
-    if (!(await areGitPacksIntact(copy, { signal }))) return false
-    if (!isInPlace) await bundle.receive((bytes) => assertGitBundleIntact(bundle, bytes))
-    const isOlder = await isBundleOlderThanRepository(seenAt, copy)
-    if (seenAt !== undefined && !isOlder) await writeRefsFetchTime(copy, seenAt)
-    return true
+  repeatImport(address: RepositoryAddress, bundle: IncomingGitBundle, signal: AbortSignal): Promise<boolean> {
+    return repeatGitBundleImport(bundle, this.#getDirectory(address), signal)
   }
 
   async export(

@@ -18,29 +18,15 @@ import type {
 } from '../git-repository-store.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
 import type { GitRemoteWithRefs } from './bare-repository-update.ts'
-import {
-  formatRefUpdates,
-  gitCommandSucceeds,
-  readBranchesAndTags,
-  readDefaultBranch,
-  runGitShowRef,
-} from './local-git.ts'
+import { formatRefUpdates, readBranchesAndTags, readDefaultBranch, runGitShowRef } from './local-git.ts'
 import { computePinnedExportRefs } from './pinned-refs.ts'
-import {
-  GIT_BUNDLE_REF_ARGS,
-  type GitBranchesAndTags,
-  getReleaseTags,
-  mapRefsToObjectIds,
-  parseBranchesAndTags,
-  parseRefsOfCommitsFetchedById,
-  withoutConflictingRefs,
-} from './refs.ts'
-import { isBundleOlderThanRepository, readRefsFetchTime } from './refs-date.ts'
+import { GIT_BUNDLE_REF_ARGS, mapRefsToObjectIds, parseBranchesAndTags, parseRefsOfCommitsFetchedById } from './refs.ts'
+import { readRefsFetchTime } from './refs-date.ts'
 import { planTagsForUnreachableCommits } from './retention-tags.ts'
 
 const FILE = 'repository.bundle'
 
-interface UnpackedBundle extends Omit<GitRemoteWithRefs, 'pinned'> {
+export interface UnpackedBundle extends Omit<GitRemoteWithRefs, 'pinned'> {
   /** Its commits that are on no branch or tag, by their refs. */
   readonly fetchedById: ReadonlyMap<string, string>
 }
@@ -142,51 +128,6 @@ export async function assertGitBundleIntact(
   if (actual === expected) return
   const message = `its git bundle is damaged: the SHA-256 is ${actual} instead of ${expected}`
   throw new MirrorError('CHECKSUM_MISMATCH', message, { filename: FILE, expected, actual })
-}
-
-/**
- * The bundle's refs, merged with the refs that exist only in the copy or are newer there. If `isOlder` is unknown, the
- * copy's ref counts as newer if it descends from the bundle's, which is wrong for rollbacks and rebases.
- * @throws GitFailed
- */
-export async function mergeBundleAndLocalRefs(
-  { git, refs: offered }: UnpackedBundle,
-  cwd: string,
-  { isOlder, refDates = {} }: { readonly isOlder: boolean | undefined } & Pick<GitBundleInfo, 'refDates'>,
-): Promise<{ refs: GitBranchesAndTags; ahead: string[]; stored: GitBranchesAndTags }> {
-  const stored = await readBranchesAndTags(git, cwd)
-  const cached = isOlder ? stored : withoutConflictingRefs(stored, offered)
-  const bundled = isOlder ? withoutConflictingRefs(offered, stored) : offered
-  const ahead: string[] = []
-  const isOlderRef = async (ref: string) =>
-    ref in refDates ? await isBundleOlderThanRepository(refDates[ref], cwd) : isOlder
-  const isAhead = async (ref: string, own: string, other: string): Promise<boolean> =>
-    own !== other &&
-    ((await isOlderRef(ref)) ??
-      (await gitCommandSucceeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd }))))
-  const merge = async <T>(
-    prefix: string,
-    own: Iterable<[string, T]>,
-    others: ReadonlyMap<string, T>,
-    commitOf: (ref: T) => string,
-  ) => {
-    const merged = new Map(others)
-    for (const [name, ref] of own) {
-      const other = others.get(name)
-      const stays = other === undefined || (await isAhead(prefix + name, commitOf(ref), commitOf(other)))
-      if (stays) merged.set(name, ref)
-      if (stays && other !== undefined) ahead.push(name)
-    }
-    return merged
-  }
-  const releases = getReleaseTags(cached)
-  const movingTags = [...cached.tags].filter(([tag]) => !releases.has(tag))
-  const refs = {
-    head: (await isOlderRef('HEAD')) ? await readDefaultBranch(git, cwd) : bundled.head,
-    branches: await merge('refs/heads/', cached.branches, bundled.branches, (commit) => commit),
-    tags: await merge('refs/tags/', movingTags, bundled.tags, ({ commit }) => commit),
-  }
-  return { refs, ahead, stored }
 }
 
 /** Turns errors of git and of the disk into `MirrorError`. */
