@@ -59,10 +59,7 @@ export interface ScriptRuns {
 }
 
 /** Runs a script with each build. All runs have the same origins and the same path, and share nothing else. */
-export async function runScriptWithBothBuilds(
-  script: UpgradeTestScript,
-  builds: BuildsToCompare,
-): Promise<ScriptRuns> {
+export async function runScriptWithBothBuilds(script: UpgradeTestScript, builds: BuildsToCompare): Promise<ScriptRuns> {
   await using stage = await GitTestbed.open()
   await using site = await startReleaseSite()
   for (const version of ['1.0.0', '1.1.0']) await stage.origin.publish({ provider: 'acme/widget', version })

@@ -86,7 +86,9 @@ function describeKind(policies: readonly Policy[], kind: Kind): string {
 
 function describeVersionRules({ versions, minimumAge, minimumAgeFor, preReleases, signers }: Policy): string[] {
   const descriptions: Record<Exclude<keyof PolicyRules, Kind | 'enforce'>, string[]> = {
-    versions: versions.map(({ pattern, constraint }) => `${pattern} only in versions ${formatVersionConstraint(constraint)}`),
+    versions: versions.map(
+      ({ pattern, constraint }) => `${pattern} only in versions ${formatVersionConstraint(constraint)}`,
+    ),
     signers: signers.map(({ pattern, keys }) => `${pattern} only if signed by ${keys.join(' or ')}`),
     minimumAge: minimumAge > 0 ? [`no version younger than ${formatExactDuration(minimumAge)}`] : [],
     minimumAgeFor: minimumAgeFor.map(

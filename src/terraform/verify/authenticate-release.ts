@@ -216,7 +216,8 @@ function authenticatePlatforms(
 
 /** True if files of the release disagree with each other, as they do if some were fetched before a replacement. */
 function suggestsRepublishing(results: readonly PlatformResult[], rejected: readonly RejectedPlatform[]): boolean {
-  const disagreesWithItsChecksums = ({ error }: RejectedPlatform) => !results.some(({ checksums }) => checksums === error)
+  const disagreesWithItsChecksums = ({ error }: RejectedPlatform) =>
+    !results.some(({ checksums }) => checksums === error)
   return (
     results.some(({ contradicted }) => contradicted) ||
     rejected.some(({ error }) => error.is('SIGNATURE_INVALID')) ||

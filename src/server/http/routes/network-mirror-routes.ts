@@ -17,7 +17,13 @@ import type { HotResponseCache } from '../responses/hot-response-cache.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
 import { prefetchNewestReleaseIfSlow } from './newest-release-prefetch.ts'
 import { servePackageArchive, serveUncompressedArchive } from './package-archive.ts'
-import { ensureH1, linkPackages, listExtraHashesForOpenTofu, sendEmptyIfNotFound, sendVersionJson } from './version-json.ts'
+import {
+  ensureH1,
+  linkPackages,
+  listExtraHashesForOpenTofu,
+  sendEmptyIfNotFound,
+  sendVersionJson,
+} from './version-json.ts'
 
 /** The provider network mirror protocol, below its base path: `index.json`, `VERSION.json` and the archives. */
 export function createNetworkMirrorRoutes(

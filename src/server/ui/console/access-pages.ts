@@ -118,7 +118,10 @@ ${content}`
 
 function ruleList(policy: Policy, holders: string): HtmlMarkup {
   const rules: Record<keyof PolicyRules, [label: string, HtmlContent]> = {
-    enforce: ['Mode', !policy.enforce && renderStatusBadge('warning', 'Not enforced: it only reports what it would hide')],
+    enforce: [
+      'Mode',
+      !policy.enforce && renderStatusBadge('warning', 'Not enforced: it only reports what it would hide'),
+    ],
     providers: ['Providers', describeSelection(policy.providers)],
     modules: ['Modules', describeSelection(policy.modules)],
     git: ['Git repositories', describeSelection(policy.git)],
