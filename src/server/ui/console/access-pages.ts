@@ -1,5 +1,4 @@
 import { html } from 'hono/html'
-import type { PolicyRules } from '../../../config/policy-schema.ts'
 import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatVersionConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { RedactedAccessRules } from '../../operations/access-rules/access-rules.ts'
@@ -117,7 +116,7 @@ ${content}`
 }
 
 function ruleList(policy: Policy, holders: string): HtmlMarkup {
-  const rules: Record<keyof PolicyRules, [label: string, HtmlContent]> = {
+  const rules: Record<Exclude<keyof Policy, 'name'>, [label: string, HtmlContent]> = {
     enforce: [
       'Mode',
       !policy.enforce && renderStatusBadge('warning', 'Not enforced: it only reports what it would hide'),
