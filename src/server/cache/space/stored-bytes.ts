@@ -25,6 +25,8 @@ export class StoredBytesCounter {
   readonly #serial = new KeyedMutex()
   /** Shards that changed since their count. They are recounted, because ZFS reports a new file's blocks late. */
   readonly #dirtyShards = new Set<string>()
+  /** Shards in which this process has begun a change. They may no longer be as empty as `measure` found the store. */
+  readonly #touchedShards = new Set<string>()
   #next = 0
   /** The disk usage as an earlier process measured it, with all changes since; undefined if unknown. */
   #estimate: number | undefined
@@ -61,9 +63,11 @@ export class StoredBytesCounter {
    * @throws MirrorError `STORAGE_FAILED`
    */
   async measure(signal: AbortSignal): Promise<void> {
+    const wasEmpty = await this.#isStoreEmpty()
     for (const shard of SHARDS) {
       if (signal.aborted) return
-      await this.#count(shard)
+      if (wasEmpty && !this.#touchedShards.has(shard)) this.#set(shard, ZERO)
+      else await this.#count(shard)
     }
   }
 
@@ -84,6 +88,7 @@ export class StoredBytesCounter {
    */
   change<T>(digest: string, action: () => Promise<T>, beforeUpdate: () => void = () => undefined): Promise<T> {
     const shard = digest.slice(0, 2)
+    this.#touchedShards.add(shard)
     return this.#serial.run(shard, async () => {
       const before = await this.#blobs.stat(digest)
       try {
@@ -109,6 +114,17 @@ export class StoredBytesCounter {
     } else if (before?.fingerprint !== after?.fingerprint) {
       this.#dirtyShards.add(shard)
       this.#set(shard, plus(minus(counted, sumOf(before)), sumOf(after)))
+    }
+  }
+
+  /** Saves a new mirror from looking for 256 directories that do not exist. */
+  async #isStoreEmpty(): Promise<boolean> {
+    try {
+      for await (const _blob of this.#blobs.list()) return false
+      return true
+    } catch {
+      // The cause may lie outside the shards, such as an unreadable `lost+found`. Otherwise the count reports it.
+      return false
     }
   }
 

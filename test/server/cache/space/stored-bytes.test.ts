@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { rm } from 'node:fs/promises'
+import { mkdir, rm, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterEach, beforeEach, expect, it } from 'vitest'
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
 import { SpaceTrackingBlobStore } from '../../../../src/server/cache/space/space-tracking-blob-store.ts'
 import { DiskBlobStore } from '../../../../src/server/store/disk/disk-blob-store.ts'
@@ -66,6 +66,33 @@ it('a blob that is stored while disk usage is being measured is counted exactly 
   }
   await measuring
   expect(store.stored.sum.diskBytes).toBe(measureWithFind())
+})
+
+it('an empty store is measured with one listing', async () => {
+  const list = vi.spyOn(disk, 'list')
+  const store = createStore()
+  await store.stored.measure(signal)
+  expect(store.stored.diskBytes).toBe(0)
+  expect(list).toHaveBeenCalledOnce()
+})
+
+it('a blob that is stored just after the store was found empty is counted', async () => {
+  const store = createStore()
+  vi.spyOn(disk, 'list').mockImplementationOnce(async function* () {
+    yield* []
+    await storeBlob(store, randomBytes(20_000))
+  })
+  await store.stored.measure(signal)
+  expect(store.stored.sum).toMatchObject({ blobs: 1, diskBytes: measureWithFind() })
+})
+
+it('an unreadable entry beside the shards does not prevent the measurement', async () => {
+  const shards = join(directory.path, 'blobs', 'sha256')
+  await mkdir(shards, { recursive: true })
+  await symlink('loop', join(shards, 'loop'))
+  const store = createStore()
+  await store.stored.measure(signal)
+  expect(store.stored.diskBytes).toBe(0)
 })
 
 it('a failed blob commit does not change the tracked disk usage', async () => {
