@@ -511,7 +511,9 @@ test('the token of terraform login is the fallback, and once expired blocks only
   }
   expect(await identify(url.host, await sign())).toBe('staff')
   expect(await identify(url.hostname, await sign())).toBeUndefined()
+  using stderr = vi.spyOn(process.stderr, 'write').mockReturnValue(true)
   expect(await identify(url.host, await sign(issuedAgo(2)))).toBeUndefined()
+  expect(stderr).toHaveBeenCalledWith(expect.stringMatching(/the JWT has expired.*Trying without it/))
   strictAccess = true
   await configure({})
   await expect(identify(url.host, await sign(issuedAgo(2)))).rejects.toThrow('strictAccess')

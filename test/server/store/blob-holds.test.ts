@@ -23,19 +23,19 @@ beforeEach(async () => {
 const exists = async () => (await blobs.stat(digest)) !== undefined
 
 test.each([
-  { purpose: 'reading', despiteReaders: false, retryPolicy: true },
-  { purpose: 'reading', despiteReaders: true, retryPolicy: false },
-  { purpose: 'recording', despiteReaders: false, retryPolicy: true },
-  { purpose: 'recording', despiteReaders: true, retryPolicy: true },
+  { purpose: 'reading', despiteReaders: false, isKept: true },
+  { purpose: 'reading', despiteReaders: true, isKept: false },
+  { purpose: 'recording', despiteReaders: false, isKept: true },
+  { purpose: 'recording', despiteReaders: true, isKept: true },
 ] as const)(
   'deleting a blob waits for its writers, and for its readers unless despiteReaders is set: %o',
-  async ({ purpose, despiteReaders, retryPolicy }) => {
+  async ({ purpose, despiteReaders, isKept }) => {
     await blobs.put(bytes)
     const [first, second] = [await holds.hold(digest, purpose), await holds.hold(digest, purpose)]
-    expect(await holds.deleteIfUnused(digest, { despiteReaders })).toBe(retryPolicy ? 0 : bytes.length)
+    expect(await holds.deleteIfUnused(digest, { despiteReaders })).toBe(isKept ? 0 : bytes.length)
     await first[Symbol.asyncDispose]()
     await first[Symbol.asyncDispose]()
-    expect(await exists()).toBe(retryPolicy)
+    expect(await exists()).toBe(isKept)
     await second[Symbol.asyncDispose]()
     expect(await exists()).toBe(false)
   },

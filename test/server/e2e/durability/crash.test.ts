@@ -1,4 +1,4 @@
-import { createHash, randomInt } from 'node:crypto'
+import { createHash } from 'node:crypto'
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -72,7 +72,7 @@ async function assertDataDirIntact({ dataDir }: SpawnedMirror, label: string): P
 test('kill -9 at six random points of a write leaves no corrupt or partial files, and responses stay correct', {
   timeout: 180_000,
 }, async () => {
-  const seed = randomInt(2 ** 31)
+  const seed = Number(process.env.TEST_SEED ?? 1)
   console.info(`seed of the moments: ${seed}`)
   const random = createRandom(seed)
   await using mirror = await spawnMirror({ origin })

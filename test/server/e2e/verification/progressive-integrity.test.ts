@@ -66,7 +66,7 @@ async function download(path: string, ms: number): Promise<StreamingDownloadResu
 }
 
 test('with progressive delivery and random origin faults, no client completes a download with wrong bytes', async () => {
-  const seed = Number(process.env.SEED ?? Math.floor(Math.random() * 2 ** 32))
+  const seed = Number(process.env.SEED ?? process.env.TEST_SEED ?? 1)
   console.info(`SEED=${seed}`)
   const random = createRandom(seed)
   const archives: PublishedPackage[] = []

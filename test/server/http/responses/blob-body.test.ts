@@ -135,10 +135,9 @@ describe('streaming a blob as a response body', () => {
       response.destroy()
     }
     for (let round = 0; round < 3; round++) {
-      const staying = contents.map((_, i) => download(server.port, `/${i}`))
-      const disconnecting = contents.map(disconnectEarly)
-      expect((await Promise.all(staying)).map(sha256)).toEqual(contents.map(sha256))
-      await Promise.all(disconnecting)
+      const staying = Promise.all(contents.map((_, i) => download(server.port, `/${i}`)))
+      const [received] = await Promise.all([staying, ...contents.map(disconnectEarly)])
+      expect(received.map(sha256)).toEqual(contents.map(sha256))
     }
     await expect.poll(() => server.written.length).toBe(36)
     // A client's disconnect is not an error.
@@ -286,7 +285,8 @@ describe('more concurrent downloads than pooled buffers', () => {
       read: (...call) => whenReadable().then(() => blob.read(...call)),
     }
     await using server = await serve([blob, arriving])
-    const followers = Array.from({ length: MANY }, () => download(server.port, '/1').then(sha256))
+    // If the test fails before it awaits these downloads, their errors must not become unhandled rejections.
+    const followers = Array.from({ length: MANY }, () => download(server.port, '/1').then(sha256, String))
     await expect.poll(() => waiting).toBe(MANY)
     expect(sha256(await download(server.port, '/0'))).toBe(blob.digest)
     origin.resolve()

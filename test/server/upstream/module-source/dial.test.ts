@@ -34,14 +34,18 @@ async function dial(proxyUrl: string, options: Partial<TcpDialerOptions> = {}, u
   return await connect(url)
 }
 
+/** Reads as `pipe` does. A greeting in the same packet as a SOCKS reply is a `data` event, which `for await` misses. */
 async function expectEcho(socket: Socket): Promise<void> {
-  socket.write('world')
   let text = ''
-  for await (const bytes of socket) {
+  socket.on('data', (bytes) => {
     text += String(bytes)
-    if (text.length >= 'hello world'.length) break
+  })
+  socket.resume().write('world')
+  try {
+    await expect.poll(() => text).toBe('hello world')
+  } finally {
+    socket.destroy()
   }
-  expect(text).toBe('hello world')
 }
 
 const startTestProxy = (options: { tls?: boolean } = {}): Promise<TestForwardProxy> =>
@@ -63,6 +67,19 @@ describe('the TCP dialer for git', () => {
     await expectEcho(await dial(`socks5://user:p%40ss@localhost:${proxy.port}`))
     await expectEcho(await dial(`socks5h://localhost:${proxy.port}`))
     expect(proxy.requests).toEqual(['user:p@ss@git.example.test:2222', 'git.example.test:2222'])
+  })
+
+  it('loses no greeting that shares a packet with the reply of a socks5 proxy', async () => {
+    await using proxy = createServer(async (socket) => {
+      socket.on('error', () => undefined)
+      await once(socket, 'data')
+      socket.write(Buffer.from([5, 0]))
+      await once(socket, 'data')
+      socket.write(Buffer.from([5, 0, 0, 1, 127, 0, 0, 1, 0, 0, ...Buffer.from('hello ')]))
+      socket.pipe(socket)
+    })
+    await once(proxy.listen(0, '127.0.0.1'), 'listening')
+    await expectEcho(await dial(`socks5://127.0.0.1:${(proxy.address() as AddressInfo).port}`))
   })
 
   it('trusts an https proxy only if its certificate has its name and comes from a known CA', async () => {
