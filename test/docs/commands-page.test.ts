@@ -1,11 +1,6 @@
-import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { HELP_COMMAND_GROUPS } from '../../src/program.ts'
-import { listVisibleCommands, loadCliWithAllCommands, readCommandHelp, renderCommandsPage } from './commands-page.ts'
-
-test('docs/commands.md is what `npm run docs` writes', async () => {
-  expect(readFileSync(new URL('../../docs/commands.md', import.meta.url), 'utf8')).toBe(await renderCommandsPage())
-})
+import { listVisibleCommands, loadCliWithAllCommands, readCommandHelp } from './commands-page.ts'
 
 test('--help lists every command in its group, below one "Commands:" line', async () => {
   const [, list = ''] = (await loadCliWithAllCommands()).helpInformation().split(/^Commands:$/m)

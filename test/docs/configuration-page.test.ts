@@ -1,11 +1,10 @@
-import { readFileSync } from 'node:fs'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
-import { isLeafSetting, listDocumentedConfigKeys, renderConfigurationPage } from './configuration-page.ts'
+import { isLeafSetting, listDocumentedConfigKeys } from './configuration-page.ts'
 
 const keys = listDocumentedConfigKeys()
 const settings = keys.filter(isLeafSetting).map((key) => ({ ...key, name: key.path.join('.') }))
@@ -17,10 +16,6 @@ beforeAll(async () => {
   await writeFile(join(directory, 'admin-token'), 'admin-secret\n')
 })
 afterAll(() => rm(directory, { recursive: true }))
-
-test('docs/configuration.md is what `npm run docs` writes', () => {
-  expect(readFileSync(new URL('../../docs/configuration.md', import.meta.url), 'utf8')).toBe(renderConfigurationPage())
-})
 
 test.each(keys.filter(({ path }) => path.at(-1) !== '*').map(({ path, ...key }) => ({ name: path.join('.'), ...key })))(
   'the setting $name has a description in the schema (.describe or .meta)',

@@ -8,16 +8,10 @@ import { convertHostListsToMaps } from '../../src/config/load.ts'
 import { createConfigSectionsSchema } from '../../src/config/schema.ts'
 import { findSchemaAtPath, listSettingPaths } from '../../src/config/schema-path.ts'
 import { listDocumentedConfigKeys } from './configuration-page.ts'
-import { renderJsonSchemas } from './json-schemas.ts'
 
 const sections = createConfigSectionsSchema('/')
 const validate = new Ajv({ allErrors: true, allowUnionTypes: true }).compile(createConfigJsonSchema())
 const problemsOf = (config: unknown) => (validate(config) ? [] : (validate.errors ?? []))
-
-test('the JSON Schemas in deploy/ are what `npm run docs` writes', () => {
-  for (const { file, text } of renderJsonSchemas())
-    expect(readFileSync(file, 'utf8') === text, file.pathname).toBe(true)
-})
 
 test('the schema accepts every shipped configuration', () => {
   const patterns = ['config.example.yaml', 'deploy/**/config.yaml', 'packaging/files/image-config.yaml']

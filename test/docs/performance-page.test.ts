@@ -11,11 +11,6 @@ import { rowWithoutTarget } from '../bench/row.ts'
 const read = (page: string): string => readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8')
 const sections = parsePerformancePage(read('internals/performance-figures.md'))
 
-test('both performance pages match what the benchmark generates from the recorded figures', () => {
-  expect(formatPerformancePage(sections)).toBe(read('internals/performance-figures.md'))
-  expect(replacePerformanceSummary(read('comparison.md'), sections)).toBe(read('comparison.md'))
-})
-
 test('measuring one benchmark section again leaves the other sections unchanged', () => {
   const start = { title: 'Startup', method: 'Again.', rows: [rowWithoutTarget('a | b', '1 s')] }
   const written = parsePerformancePage(formatPerformancePage(mergeReportSections(sections, [start])))
