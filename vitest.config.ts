@@ -1,23 +1,17 @@
 import { globSync } from 'node:fs'
-import { sep } from 'node:path'
+import { matchesGlob, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 import { CLIENT_PROGRAM, type Client, findClients } from './test/clients.ts'
+import { PassedFilesReporter } from './test/passed-files.ts'
 import { IS_CI } from './test/prerequisites.ts'
 import { FailuresReporter, summaryReporter } from './test/reporter.ts'
+import { SLOW_TESTS } from './test/slow-tier.ts'
 
 // Processes and threads that tests start need not compile the same files again.
 process.env.NODE_COMPILE_CACHE ??= fileURLToPath(new URL('node_modules/.cache/compiled', import.meta.url))
-
-const SLOW_DIRECTORIES = [
-  '*/e2e',
-  'server/{chaos,conformance,fleet,interleavings,monitoring,upgrade}',
-  'terraform/{client-behavior,registry-data}',
-  '{bench,deploy,docs,fixtures,packaging}',
-]
-const SLOW = [...SLOW_DIRECTORIES.map((name) => `test/${name}/**/*.test.ts`), 'test/**/*.slow.test.ts']
 
 /** Files that use larger inputs or more cases in `npm run test:large`, through `HEAVY` or `sampleClients`. */
 const LARGE = [
@@ -68,10 +62,11 @@ const PACKAGING = new Map([
 ])
 /** Reaches the Internet. Its name does not end in `.test.ts`, so that no other mode can run it. */
 const LIVE = ['test/live/public-sites.live.ts']
-const FILES_BY_MODE = new Map([['slow', SLOW], ['large', LARGE], ['live', LIVE], ...PACKAGING])
+const FILES_BY_MODE = new Map([['slow', SLOW_TESTS], ['large', LARGE], ['live', LIVE], ...PACKAGING])
 
+const flags = parseArgs({ options: { mode: { type: 'string' }, project: { type: 'string' } }, strict: false }).values
 /** The npm scripts pass `--mode`, because shells differ in how they set a variable. */
-const mode = String(parseArgs({ options: { mode: { type: 'string' } }, strict: false }).values.mode ?? 'all')
+const mode = String(flags.mode ?? 'all')
 if (PACKAGING.has(mode)) process.env.PACKAGING = '1'
 if (mode === 'large') process.env.HEAVY = '1'
 /** `quick` for `npm test`, `slow` for `npm run test:slow`. Otherwise both tiers run. */
@@ -111,6 +106,14 @@ const VERSION_TESTS = [
   'test/server/e2e/provider-registry/terraform-commands.test.ts',
 ]
 
+/** These files wait for deadlines in real time, and miss them on a busy machine. They run after all other files. */
+const DEADLINE_TESTS = [
+  'test/server/e2e/clients/parity-with-origin.test.ts',
+  'test/server/e2e/origins/deadlines.test.ts',
+  'test/server/e2e/origins/long-expired.test.ts',
+  'test/server/e2e/origins/rate-limits.test.ts',
+]
+
 /** So that no worker is left alone with a long file at the end. */
 class LongFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
@@ -123,7 +126,7 @@ class LongFirst extends BaseSequencer {
 const projectOptions = {
   exclude: [
     ...(process.env.PACKAGING === undefined ? ['test/packaging/**/*.long.test.ts'] : []),
-    ...(tier === 'quick' ? SLOW : []),
+    ...(tier === 'quick' ? SLOW_TESTS : []),
   ],
   setupFiles: ['test/property-seed.ts', 'test/working-directory.ts', 'test/without-public-roots.ts'],
   // By default, a `$name` in a title is cut off after 40 characters.
@@ -137,11 +140,17 @@ const projectOptions = {
 }
 
 const include = FILES_BY_MODE.get(mode) ?? ['test/**/*.test.ts']
+const passedFiles = mode === 'large' ? new PassedFilesReporter('build/large-passed') : undefined
 
 export default defineConfig({
   test: {
     // A CI log gets a line for each file, to show progress. Elsewhere only failures are printed.
-    reporters: [summaryReporter(`build/test-durations/${tier}.tsv`), IS_CI ? 'default' : new FailuresReporter()],
+    reporters: [
+      summaryReporter(`build/test-durations/${tier}.tsv`),
+      IS_CI ? 'default' : new FailuresReporter(),
+      ...(passedFiles === undefined ? [] : [passedFiles]),
+    ],
+    passWithNoTests: passedFiles?.isResuming ?? false,
     silent: 'passed-only',
     slowTestThreshold: 10_000,
     sequence: { sequencer: LongFirst },
@@ -149,7 +158,7 @@ export default defineConfig({
     maxWorkers: tier === 'slow' ? 4 : 3,
     coverage: { include: ['src/**/*.ts'], reporter: ['text-summary', 'html'], reportOnFailure: true },
     globalSetup: ['test/environment.ts', 'test/built-programs.ts'],
-    projects: [{ test: { ...projectOptions, name: 'all', include } }, ...findOtherClients().map(clientProject)],
+    projects: [...createProjects('all', include), ...findOtherClients().flatMap(createClientProjects)],
   },
 })
 
@@ -160,11 +169,29 @@ function findOtherClients(): Client[] {
   return tier === 'slow' ? others.filter(({ product }) => product === 'OpenTofu') : others
 }
 
-function clientProject({ name, product, program }: Client): TestProjectInlineConfiguration {
+function createClientProjects({ name, product, program }: Client): TestProjectInlineConfiguration[] {
   const env = { [CLIENT_PROGRAM]: program }
   const repeated = findFiles(product === 'OpenTofu' ? CLIENT_TESTS : VERSION_TESTS)
   const selected = new Set(mode === 'large' && product === 'Terraform' ? repeated : findFiles(include))
-  return { test: { ...projectOptions, name, include: repeated.filter((file) => selected.has(file)), env } }
+  const files = repeated.filter((file) => selected.has(file))
+  return createProjects(name, files, env)
+}
+
+/** One project for most of these files, and a later one for the tests of deadlines among them. */
+function createProjects(name: string, patterns: string[], env = {}): TestProjectInlineConfiguration[] {
+  // `--project all FILE` has to find every file.
+  const deadlineTests = flags.project === 'all' ? [] : findFiles(DEADLINE_TESTS)
+  const apart = deadlineTests.filter((file) => patterns.some((pattern) => matchesGlob(file, pattern)))
+  // OpenTofu has only half a second to spare, so the other clients do not even run beside the first client.
+  const groupOrder = name === 'all' ? 1 : 2
+  const projects = [
+    { name, include: patterns, exclude: apart },
+    { name: `${name} (deadlines)`, include: apart, exclude: [], sequence: { groupOrder } },
+  ]
+  return projects.map((project) => {
+    const exclude = [...projectOptions.exclude, ...project.exclude, ...(passedFiles?.listPassed(project.name) ?? [])]
+    return { test: { ...projectOptions, ...project, exclude, env } }
+  })
 }
 
 /** @throws Error if a pattern matches nothing, so that a renamed file cannot silently drop out of a list */

@@ -3,7 +3,6 @@ import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import {
-  CLIENT_UNDER_TEST,
   CURRENT_PLATFORM,
   createWorkspace,
   formatHostBlock,
@@ -16,11 +15,8 @@ const PLATFORMS = [
   ...['amd64', 'arm64', '386', 'arm'].flatMap((arch) => [`linux_${arch}`, `freebsd_${arch}`, `windows_${arch}`]),
   ...['darwin_amd64', 'darwin_arm64'],
 ]
-/**
- * From 4 s on, two sequential origin requests exceed the deadline of one response. At 5 s, OpenTofu has only half a
- * second to spare, which is too little while other tests run.
- */
-const SLOW_MS = CLIENT_UNDER_TEST?.product === 'OpenTofu' ? 4_200 : 5_000
+/** Two sequential origin requests exceed the deadline of one response, and OpenTofu has half a second to spare. */
+const SLOW_MS = 5_000
 const PROVIDERS = { one: '>= 1', two: '>= 1', three: '>= 1' }
 
 /** Runs `init`, and returns the exit code, the installed providers and their checksums in the lock file. */
