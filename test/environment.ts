@@ -14,7 +14,7 @@ declare module 'vitest' {
 
 /** The only variables that reach the tests: their own options, Vitest's, and those that only affect speed. */
 const INHERITED = [
-  /^(CI|HEAVY|SEED|TEST_SEED|BIG_PROVIDER_DIR|SHARED_DATA|TERRAMIRROR_TEST_\w+)$/,
+  /^(CI|HEAVY|SEED|TEST_SEED|BIG_PROVIDER_DIR|TERRAMIRROR_TEST_\w+)$/,
   /^(VITEST\w*|TEST|NODE_ENV)$/,
   /^(NODE_COMPILE_CACHE|MALLOC_\w+_|GLIBC_TUNABLES)$/,
   // Programs do not start without these on some systems.

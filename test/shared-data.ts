@@ -9,9 +9,9 @@ export function sharedData(path: string): URL {
   return new URL(path, ROOT)
 }
 
-/** {@link requires} for a part of that data. With `SHARED_DATA=optional`, missing data only skips tests in CI too. */
+/** {@link requires} for a part of that data. A clone without any of the data only skips tests, in CI too. */
 export function hasSharedData(path: string): boolean {
-  const check = process.env.SHARED_DATA === 'optional' ? prefers : requires
+  const check = existsSync(ROOT) ? requires : prefers
   return check(`../shared/${path}`, existsSync(sharedData(path)))
 }
 

@@ -39,8 +39,6 @@ jobs:
         with:
           micromamba-version: 2.9.0-0
       - run: main/.ci/run ${{ matrix.stage }}
-        env:
-          SHARED_DATA: optional
 
   shared:
     name: registry data, cluster and compatibility checks (need SHARED_REPOSITORY)
