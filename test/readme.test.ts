@@ -145,8 +145,11 @@ describe('references in the documentation', () => {
     }
   })
 
-  it('every path named in architecture.md and CONTRIBUTING.md exists', () => {
-    const text = ['docs/internals/architecture.md', 'CONTRIBUTING.md']
+  it('every path named in the pages for contributors exists', () => {
+    const text = [
+      'CONTRIBUTING.md',
+      ...['architecture', 'testing', 'releasing'].map((name) => `docs/internals/${name}.md`),
+    ]
       .map((page) => readFileSync(join(ROOT, page), 'utf8'))
       .join()
     const sources = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })

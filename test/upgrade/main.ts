@@ -82,7 +82,7 @@ async function check(script: UpgradeTestScript, commit: string, builds: BuildsTo
   if (missing)
     return {
       result: IS_CI ? 'FAILED' : 'skipped',
-      lines: [`It needs ${missing}. See "Prerequisites" in CONTRIBUTING.md.`],
+      lines: [`It needs ${missing}. See "Prerequisites" in docs/internals/testing.md.`],
     }
 
   const { before, after } = await runScriptWithBothBuilds(script, builds)

@@ -47,7 +47,7 @@ const RENAMED: Readonly<Record<string, string>> = {
   'docs/programs.md': 'docs/origins.md#programs',
   'docs/protocols.md': 'docs/internals/protocols.md',
   'docs/provider-registry-door.md': 'docs/internals/protocols.md',
-  'docs/releasing.md': 'CONTRIBUTING.md#releasing',
+  'docs/releasing.md': 'docs/internals/releasing.md',
   'docs/adr/': 'docs/internals/adr/README.md',
   'docs/adr/0003-own-version-order.md': 'docs/internals/adr/0003-versions-by-semver.md',
   'docs/adr/0010-hcl-by-tree-sitter.md': 'docs/internals/adr/0010-own-hcl-reader.md',
