@@ -1,3 +1,4 @@
+import { setTimeout } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
@@ -17,6 +18,8 @@ const PLATFORMS = [
 ]
 /** Two sequential origin requests exceed the deadline of one response, and OpenTofu has half a second to spare. */
 const SLOW_MS = 5_000
+/** Both mirrors run in this process. This keeps them from verifying their releases at the same moment. */
+const STAGGER_MS = 1_200
 const PROVIDERS = { one: '>= 1', two: '>= 1', three: '>= 1' }
 
 /** Runs `init`, and returns the exit code, the installed providers and their checksums in the lock file. */
@@ -60,23 +63,6 @@ const faultCases: [string, (origin: TestOrigin) => void][] = [
 ]
 
 describe.runIf(terraformAvailable())('init through the mirror, compared with a direct init', () => {
-  test(`installs the same newest or older version if each metadata response takes ${SLOW_MS} ms`, async () => {
-    await using origin = await startOrigin()
-    const versions = ['1.0.0', '1.1.0']
-    for (const version of versions) await origin.publish({ provider: 'acme/one', version, platforms: PLATFORMS })
-    origin.fault({ kind: METADATA_KINDS }, { delayMs: SLOW_MS })
-    const compare = async (version: string) => {
-      await using mirror = await startMirror({ origin })
-      const [direct, mirrored] = await Promise.all([
-        init(formatHostBlock(REGISTRY_HOST, origin.services()), origin.caPem, { one: version }),
-        init(networkMirrorConfig(mirror.baseUrl), mirror.caPem, { one: version }),
-      ])
-      expect(direct.result.code, direct.output).toBe(0)
-      expect(mirrored.result, mirrored.output).toEqual(direct.result)
-    }
-    await Promise.all(versions.map(compare))
-  })
-
   for (const [title, injectFault] of faultCases) {
     test(title, async () => {
       await using origin = await startOrigin()
@@ -90,4 +76,23 @@ describe.runIf(terraformAvailable())('init through the mirror, compared with a d
       expect(mirrored.result, mirrored.output).toEqual(direct.result)
     })
   }
+
+  // This test comes last, so that loading modules at their first use takes none of the time to spare.
+  test(`installs the same newest or older version if each metadata response takes ${SLOW_MS} ms`, async () => {
+    await using origin = await startOrigin()
+    const versions = ['1.0.0', '1.1.0']
+    for (const version of versions) await origin.publish({ provider: 'acme/one', version, platforms: PLATFORMS })
+    origin.fault({ kind: METADATA_KINDS }, { delayMs: SLOW_MS })
+    const compare = async (version: string, index: number) => {
+      await setTimeout(index * STAGGER_MS)
+      await using mirror = await startMirror({ origin })
+      const [direct, mirrored] = await Promise.all([
+        init(formatHostBlock(REGISTRY_HOST, origin.services()), origin.caPem, { one: version }),
+        init(networkMirrorConfig(mirror.baseUrl), mirror.caPem, { one: version }),
+      ])
+      expect(direct.result.code, direct.output).toBe(0)
+      expect(mirrored.result, mirrored.output).toEqual(direct.result)
+    }
+    await Promise.all(versions.map(compare))
+  })
 })
