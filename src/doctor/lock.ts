@@ -8,6 +8,7 @@ import {
   isLockHolderLocal,
   parseLockHolder,
 } from '../base/files/lock-holder.ts'
+import { findLockDirectory } from '../server/store/disk/lock-directory.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
@@ -18,14 +19,15 @@ export type DataDirLockState =
 
 /** Reads the lock of a data directory, without touching it. */
 export async function readDataDirLockState(dataDir: string): Promise<DataDirLockState> {
-  const file = join(dataDir, 'lock')
+  const directory = findLockDirectory(dataDir)
+  const file = join(directory, 'lock')
   const text = await readFile(file, 'utf8').catch(() => undefined)
   const stats = await stat(file).catch(() => undefined)
   if (text === undefined || stats === undefined) return { kind: 'free' }
   const holder = parseLockHolder(text)
   if (holder === undefined) return { kind: 'stale', holder: `an unknown process (${file} is damaged)` }
   const name = `process ${holder.pid} on ${holder.hostname}, since ${holder.since}`
-  const thisProcess = await createDirectoryLockHolder('', dataDir)
+  const thisProcess = await createDirectoryLockHolder('', directory)
   if (isLockHolderLocal(holder, thisProcess) && !isLockFromCopiedDirectory(holder, thisProcess))
     return { kind: (await isLockHolderAlive(holder, thisProcess)) ? 'running' : 'stale', holder: name }
   return { kind: Date.now() - stats.mtimeMs > DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS ? 'stale' : 'elsewhere', holder: name }

@@ -97,9 +97,13 @@ test('opening the data directory deletes the files and workspaces that any relea
 
 test.each(['lock', 'reserve', 'inventory.ndjson'])("a new data directory keeps another program's %s", async (name) => {
   const foreign = await plantForeignFiles(dataDir, [name])
-  await expect(openIt()).rejects.toThrow(`would overwrite ${join(dataDir, name)}, which it did not write. Move`)
+  for (let start = 0; start < 2; start++) {
+    await using directory = await openIt()
+    await using journal = await directory.openJournal('inventory')
+    await journal.replace([{ format: 1 }])
+    await expect(openIt()).rejects.toThrow('Only one process may write')
+  }
   expect(await foreign.findHarmed()).toEqual([])
-  expect(await readdir(dataDir)).toEqual([name])
 })
 
 test('a data directory that has lost its format file opens with the files that a mirror left', async () => {

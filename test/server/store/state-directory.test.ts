@@ -63,14 +63,23 @@ test('a new state directory is private, and reopening it clears tmp but leaves o
 
 test.each(['lock', 'reserve'])("a new state directory keeps another program's %s", async (name) => {
   const foreign = await plantForeignFiles(stateDir, [name])
-  await expect(openIt()).rejects.toThrow(/did not write. Move that file, or choose another stateDir/)
+  for (let start = 0; start < 2; start++) {
+    await using _state = await openIt()
+    await expect(openIt()).rejects.toThrow('Only one process may write')
+  }
   expect(await foreign.findHarmed()).toEqual([])
 })
 
-test('a .gitignore that the operator wrote stays as it is', async () => {
-  const foreign = await plantForeignFiles(stateDir, ['.gitignore'])
-  await using _state = await openIt()
-  expect(await foreign.findHarmed()).toEqual([])
+test.each([
+  ['node_modules\n', 1],
+  ['*\n', 0],
+])("an operator's .gitignore with %j stays as it is, with %i warnings", async (text, warnings) => {
+  await mkdir(stateDir, { recursive: true })
+  await writeFile(join(stateDir, '.gitignore'), text)
+  const lines: string[] = []
+  await using _state = await openIt(pino({ level: 'warn' }, { write: (line: string) => lines.push(line) }))
+  expect(await readFile(join(stateDir, '.gitignore'), 'utf8')).toBe(text)
+  expect(lines.filter((line) => line.includes('does not name'))).toHaveLength(warnings)
 })
 
 test('a state directory opens with a warning if its .gitignore cannot be written', async () => {
@@ -78,7 +87,7 @@ test('a state directory opens with a warning if its .gitignore cannot be written
   const full = Object.assign(new Error('no space left on device'), { code: 'ENOSPC' })
   using _failing = vi.spyOn(TempFile.prototype, 'write').mockRejectedValue(full)
   await using _state = await openIt(pino({ level: 'warn' }, { write: (line: string) => lines.push(line) }))
-  expect(lines.join()).toContain('do not commit its keys and tokens')
+  expect(lines.join()).toContain('do not commit the keys and tokens')
   expect(await readdir(stateDir)).not.toContain('.gitignore')
 })
 

@@ -16,7 +16,7 @@ import { DiskRecordStore } from './disk-record-store.ts'
 import { DATA_DIRECTORY_PERMISSIONS, DurableDirectoryTree } from './durable-directories.ts'
 import { KeyvFileAdapter } from './keyv-file-adapter.ts'
 import { removeLeftovers } from './leftovers.ts'
-import { assertNoNameConflicts } from './name-conflicts.ts'
+import { avoidNameConflicts, findLockDirectory } from './lock-directory.ts'
 import { measureQuarantine } from './quarantine.ts'
 import { createStorageRoot, explainStorageRootError } from './root-directory.ts'
 import { StartupDiskReserve } from './start-reserve.ts'
@@ -77,22 +77,23 @@ export interface DataDirectory extends AsyncDisposable {
  *     NAME.ndjson journals that may be lost
  *     trust/      copies of the certificates that clients must trust, readable by everyone
  *
- * @throws MirrorError `CONFIGURATION` if it cannot be written, is in use, has another format, or has another program's
- * file under one of these names; `STORAGE_FULL`, `STORAGE_FAILED`
+ * @throws MirrorError `CONFIGURATION` if it cannot be written, is in use, or has another format; `STORAGE_FULL`,
+ * `STORAGE_FAILED`
  */
 export async function openDataDirectory(options: DataDirectoryOptions): Promise<DataDirectory> {
   const dataDir = resolve(options.dataDir)
   const { log } = options
   const directories = new DurableDirectoryTree(dataDir)
   const root = { name: 'data directory', key: 'dataDir', path: dataDir, mode: DATA_DIRECTORY_PERMISSIONS } as const
-  const reserve = new StartupDiskReserve(dataDir, ['inventory.ndjson'])
   try {
     await createStorageRoot(root)
     const isNew = (await readFormat(dataDir)) === undefined
-    if (isNew) await assertNoNameConflicts(root, ['lock', 'reserve', 'inventory.ndjson'])
+    if (isNew) await avoidNameConflicts(directories)
+    const lockDir = findLockDirectory(dataDir)
+    const reserve = new StartupDiskReserve(lockDir, ['inventory.ndjson'])
     await directories.ensure(directories.tmp)
     const lock = await reserve.use(() =>
-      DataDirectoryLock.acquire({ directory: dataDir, key: 'dataDir', log, onLost: options.onLost }),
+      DataDirectoryLock.acquire({ directory: lockDir, key: 'dataDir', log, onLost: options.onLost }),
     )
     try {
       if (isNew) await writeFileDurably(directories, join(dataDir, 'format'), `${DATA_FORMAT_VERSION}\n`)
@@ -104,7 +105,7 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
       await lock[Symbol.asyncDispose]()
       throw error
     }
-    const journals = new DiskJournalStore(directories, dataDir, log)
+    const journals = new DiskJournalStore(directories, lockDir, log)
     return {
       dataDir,
       blobs: new DiskBlobStore(directories),

@@ -1,4 +1,4 @@
-import { lstat } from 'node:fs/promises'
+import { lstat, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
@@ -14,26 +14,33 @@ const SECRET_FILES = [
   ...['tls', 'transparent/tls'].flatMap((directory) => TLS_FILES.map((name) => `${directory}/${name}`)),
 ]
 
-const LINES = [
+const TEXT = [
   '# Keeps the keys and tokens of Terramirror out of git. The mirror never changes this file.',
-  // The star also covers the temporary file that a crash can leave.
-  ...SECRET_FILES.map((file) => `/${file}*`),
+  // A crash can leave the temporary file of any of them.
+  ...SECRET_FILES.flatMap((file) => [`/${file}`, `/${file}.*.tmp`]),
   '/tmp/',
-]
+  '',
+].join('\n')
 
 /**
- * Writes a `.gitignore` into the state directory, unless it has one. The file leaves out the records, because people
- * may commit their pin sets. Never rejects.
+ * Writes a `.gitignore` into the state directory, or warns if an existing one lacks a secret. Ours leaves out the
+ * records, because people may commit their pin sets. Never rejects.
  */
 export async function hideSecretsFromGit(directories: DurableDirectoryTree, log: Log): Promise<void> {
   const file = join(directories.root, '.gitignore')
   try {
-    const existing = await fallbackIfFileMissing(lstat(file), undefined)
-    if (existing === undefined) await writeFileDurably(directories, file, `${LINES.join('\n')}\n`)
+    const exists = (await fallbackIfFileMissing(lstat(file), undefined)) !== undefined
+    if (!exists) return await writeFileDurably(directories, file, TEXT)
+    const files = await listUnignoredSecrets(await readFile(file, 'utf8'))
+    if (files.length > 0)
+      log.warn({ files }, `${file} does not name all keys and tokens; add them to keep them out of git`)
   } catch (error) {
-    log.warn(
-      { err: error },
-      `could not write ${file}; if this is in a git repository, do not commit its keys and tokens`,
-    )
+    log.warn({ err: error }, `could not write or read ${file}; do not commit the keys and tokens beside it`)
   }
+}
+
+async function listUnignoredSecrets(gitignore: string): Promise<string[]> {
+  if (gitignore === TEXT) return []
+  const { default: ignore } = await import('ignore')
+  return ignore().add(gitignore).filter(SECRET_FILES)
 }

@@ -1,5 +1,5 @@
-import { readdir, rm, stat } from 'node:fs/promises'
-import { join, relative, sep } from 'node:path'
+import { lstat, readdir, rm } from 'node:fs/promises'
+import { join } from 'node:path'
 import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
 import { isSha256Hex } from '../digest.ts'
 import { parseRecordFilePath } from './record-path.ts'
@@ -34,20 +34,19 @@ export async function measureQuarantine(directory: string): Promise<{ files: num
   return { files: files.length, bytes: files.reduce((sum, { size }) => sum + size, 0) }
 }
 
-/** Leaves out the files of other programs. */
+/** Leaves out the files of other programs, and does not open their directories. */
 async function listQuarantine(directory: string): Promise<QuarantinedFile[]> {
+  const blobs = await fallbackIfFileMissing(readdir(directory), [])
+  const records = await fallbackIfFileMissing(readdir(join(directory, 'records'), { recursive: true }), [])
+  const paths = [
+    ...blobs.filter(isSha256Hex).map((name) => join(directory, name)),
+    ...records.filter((file) => parseRecordFilePath(file)).map((file) => join(directory, 'records', file)),
+  ]
   const files: QuarantinedFile[] = []
-  for (const entry of await fallbackIfFileMissing(readdir(directory, { recursive: true, withFileTypes: true }), [])) {
-    const path = join(entry.parentPath, entry.name)
-    if (!entry.isFile() || !isBlobOrRecord(relative(directory, path))) continue
-    const stats = await fallbackIfFileMissing(stat(path), undefined)
+  for (const path of paths) {
+    const stats = await fallbackIfFileMissing(lstat(path), undefined)
     // The rename into the quarantine sets this time; the modification time is older.
-    if (stats !== undefined) files.push({ path, size: stats.size, quarantinedAt: stats.ctimeMs })
+    if (stats?.isFile()) files.push({ path, size: stats.size, quarantinedAt: stats.ctimeMs })
   }
   return files
-}
-
-function isBlobOrRecord(path: string): boolean {
-  const [first, ...rest] = path.split(sep)
-  return first === 'records' ? parseRecordFilePath(rest.join(sep)) !== undefined : isSha256Hex(path)
 }

@@ -12,7 +12,7 @@ import { DiskRecordStore } from './disk-record-store.ts'
 import { DurableDirectoryTree, OWNER_ONLY_MODES } from './durable-directories.ts'
 import { hideSecretsFromGit } from './gitignore.ts'
 import { removeLeftovers } from './leftovers.ts'
-import { assertNoNameConflicts } from './name-conflicts.ts'
+import { avoidNameConflicts, findLockDirectory } from './lock-directory.ts'
 import { parseRecordFilePath } from './record-path.ts'
 import { createStorageRoot, explainStorageRootError } from './root-directory.ts'
 import { StartupDiskReserve } from './start-reserve.ts'
@@ -47,8 +47,7 @@ export interface ServerStateDirectoryOptions {
  *     reserve     space for the next start on a full disk, beside `lock`
  *
  * The caller disposes of it after all use, which closes every journal and releases the lock.
- * @throws MirrorError `CONFIGURATION` if it cannot be written, is in use, or has another program's `lock` or `reserve`;
- * `STORAGE_FULL`, `STORAGE_FAILED`
+ * @throws MirrorError `CONFIGURATION` if it cannot be written or is in use; `STORAGE_FULL`, `STORAGE_FAILED`
  */
 export async function openServerStateDirectory(
   options: ServerStateDirectoryOptions,
@@ -61,13 +60,12 @@ export async function openServerStateDirectory(
   try {
     await createStorageRoot(root)
     const { log, lockDir = stateDir, onLost } = options
-    if (lockDir === stateDir && !existsSync(journalDirectory)) await assertNoNameConflicts(root, ['lock', 'reserve'])
+    if (lockDir === stateDir && !existsSync(journalDirectory)) await avoidNameConflicts(directories)
     if (lockDir !== false) {
-      const reserve = new StartupDiskReserve(lockDir)
+      const directory = findLockDirectory(lockDir)
+      const reserve = new StartupDiskReserve(directory)
       opened.defer(() => reserve.allocate())
-      const lock = await reserve.use(() =>
-        DataDirectoryLock.acquire({ directory: lockDir, key: 'stateDir', log, onLost }),
-      )
+      const lock = await reserve.use(() => DataDirectoryLock.acquire({ directory, key: 'stateDir', log, onLost }))
       opened.defer(() => withStorageErrors('release', stateDir, () => lock[Symbol.asyncDispose]()))
     }
     for (const directory of [directories.tmp, join(stateDir, 'records'), journalDirectory])

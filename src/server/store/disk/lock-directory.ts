@@ -1,0 +1,45 @@
+import { existsSync } from 'node:fs'
+import { open, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { parseLockHolder } from '../../../base/files/lock-holder.ts'
+import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
+import type { DurableDirectoryTree } from './durable-directories.ts'
+import { RESERVE_BYTES } from './start-reserve.ts'
+
+const SUBDIRECTORY = '.terramirror-files'
+const HEAD_BYTES = 4096
+
+/** Whether a mirror wrote the file. These can outlast a failed first start, or the deletion of everything else. */
+const IS_OURS = {
+  lock: (head: string) => parseLockHolder(head) !== undefined,
+  reserve: (_head: string, size: number) => size === RESERVE_BYTES,
+  'inventory.ndjson': (head: string) => head.startsWith('{"format":'),
+}
+
+/** Where a data or state directory has its `lock`, `reserve` and `inventory.ndjson`. Usually that directory itself. */
+export function findLockDirectory(root: string): string {
+  const subdirectory = join(root, SUBDIRECTORY)
+  return existsSync(subdirectory) ? subdirectory : root
+}
+
+/**
+ * Makes `findLockDirectory` choose a subdirectory if another program has a file with one of those names. Only for a
+ * directory's first use: later on, unexpected content is damage, which the mirror repairs. Throws plain system errors.
+ */
+export async function avoidNameConflicts(directories: DurableDirectoryTree): Promise<void> {
+  for (const [name, isOurs] of Object.entries(IS_OURS)) {
+    const file = join(directories.root, name)
+    const stats = await fallbackIfFileMissing(stat(file), undefined)
+    if (stats === undefined) continue
+    const head = stats.isFile() ? await readHead(file).catch(() => '') : undefined
+    // A mirror that is starting at the same time has an empty lock for a moment.
+    const isForeign = head === undefined || (head !== '' && !isOurs(head, stats.size))
+    if (isForeign) return await directories.ensure(join(directories.root, SUBDIRECTORY))
+  }
+}
+
+async function readHead(file: string): Promise<string> {
+  await using handle = await open(file)
+  const { buffer, bytesRead } = await handle.read(Buffer.alloc(HEAD_BYTES))
+  return buffer.toString('utf8', 0, bytesRead)
+}
