@@ -24,7 +24,7 @@ export interface PrintListOptions<Item> {
  * @throws the same errors as `print`, or any error from `pages`
  */
 export async function printPaginatedList<Item>(
-  pages: AsyncIterable<AdminListPage<Item>>,
+  pages: AsyncIterable<AdminListPage<Item>> | Iterable<AdminListPage<Item>>,
   options: PrintListOptions<Item>,
 ): Promise<void> {
   const { json, all, hasCursor, columns, empty, extra, toJson = (item) => item } = options

@@ -9,7 +9,6 @@ import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { collectRepeatedOption, readTextFileOrStdin } from '../../command-line/text-files.ts'
-import type { AdminListPage } from '../api/client.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { printPaginatedList } from '../paginated-list.ts'
@@ -101,18 +100,13 @@ function defineList(command: Command): void {
       const client = await createAdminClient(command, options)
       const pages = client.pages({ path: ['pins'], query: { limit: 500 }, schema: PinSetPage })
       const { json } = options
-      await printPaginatedList(warnOfDamagedSets(pages), { json, all: true, columns, empty: 'nothing is pinned' })
+      const all = await Array.fromAsync(pages)
+      const damaged = all.at(-1)?.damaged ?? []
+      const empty = damaged.length === 0 ? 'nothing is pinned' : 'there is no intact pin set'
+      await printPaginatedList(all, { json, all: true, columns, empty })
+      for (const name of damaged) printNotice(`warning: ${describeDamagedPinSet(name)}`)
     },
   )
-}
-
-async function* warnOfDamagedSets(pages: AsyncIterable<AdminListPage<PinSet>>): AsyncIterable<AdminListPage<PinSet>> {
-  let damaged: readonly string[] = []
-  for await (const page of pages) {
-    damaged = page.damaged ?? []
-    yield page
-  }
-  for (const name of damaged) printNotice(`warning: ${describeDamagedPinSet(name)}`)
 }
 
 function defineDelete(command: Command): void {

@@ -13,6 +13,7 @@ import {
   nothingCachedError,
   resolveItemArgumentOrigin,
 } from '../cached-items.ts'
+import { warnIfPurgeIgnoresPinSets } from '../damaged-pin-sets.ts'
 import { formatItemArgument, type ItemArgument, parseItemArgument } from '../item-argument.ts'
 import { findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
 import { isUncachedInHouseItemError } from '../uncached-items.ts'
@@ -88,6 +89,7 @@ async function purge(command: Command, args: readonly string[], options: Options
   const item = parseItemArgument(args)
   if (!yes) assertCanPrompt()
   const client = await createAdminClient(command, options)
+  await warnIfPurgeIgnoresPinSets(client)
   const path = await choosePath(item, options, () => listMatchingCachedItems(client, item))
   const query = { forget: String(forget) }
   const result = await client
@@ -112,6 +114,7 @@ async function purgeRepository(command: Command, address: string, options: Optio
   const { forget, yes, json } = options
   if (!yes) assertCanPrompt()
   const client = await createAdminClient(command, options)
+  await warnIfPurgeIgnoresPinSets(client)
   if (!yes) {
     const size = prettyBytes((await findCachedRepository(client, address))?.size ?? 0)
     const also = forget ? ', and forget the commits of its release tags' : ''

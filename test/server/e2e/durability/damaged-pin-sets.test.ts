@@ -83,6 +83,14 @@ test('a warm that would only add to a damaged pin set does not replace it', asyn
   expect(await listDamaged(mirror)).toBeUndefined()
 })
 
+test('purge warns that it cannot keep the items of a damaged pin set', async () => {
+  await using mirror = await testbed.start()
+  await run(mirror, 'warm', `${ACME}/old@1.0.0`, '--platform', 'linux_amd64', '--pin', 'production')
+  await damageAndRestart(mirror)
+  const purged = await runAdminCommand(mirror, 'purge', `${ACME}/old`, '1.0.0', '--yes')
+  expect(purged).toMatchObject({ code: 0, stderr: expect.stringContaining('"production" is damaged, so this purge') })
+})
+
 describe.skipIf(findGitHttpBackend() === undefined)('git repositories', () => {
   test('no repository is evicted while a pin set is damaged', async () => {
     await using mirror = await testbed.start(SMALL_CACHE)
