@@ -22,7 +22,7 @@ services:
     volumes:
       # Do not delete this volume. It contains the cached archives and the CA that clients trust.
       - data:/data
-      # Reads your own config.yaml if there is one beside this file; keep `listen.host: 0.0.0.0` and `dataDir: /data`.
+      # Reads your own config.yaml if there is one beside this file; keep `listen.host: "::"` and `dataDir: /data`.
       # A directory, because a container does not notice when a mounted file is replaced.
       # User 65532 must be able to read it.
       - ./:/etc/terramirror:ro

@@ -1,9 +1,11 @@
 import { readFile, realpath, stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
 
-export const REPLACED_MOUNT_REMEDY = 'Restart the container, and mount the directory instead of the file.'
+export const REPLACED_MOUNT_REMEDY =
+  'New bans and revocations in it do not apply. Restart the container, mount a directory, and replace only the files in it.'
 
 /**
- * Describes each file that is mounted by itself and no longer has a name on the host. The mount keeps the old contents.
+ * Describes each file whose mount, or whose directory's mount, no longer has a name on the host, and so never changes.
  * Kubernetes can leave a `subPath` mount in this state although nothing has changed, so it is never an error.
  * Never rejects.
  */
@@ -12,6 +14,8 @@ export async function describeReplacedMounts(files: readonly string[]): Promise<
   for (const file of new Set(files)) {
     if (await isReplacedMount(file).catch(() => false))
       descriptions.push(`${file} may be outdated: it is mounted by itself, and the host has replaced or deleted it`)
+    else if (await isReplacedMount(dirname(file)).catch(() => false))
+      descriptions.push(`${file} may be outdated: the host has replaced or deleted its mounted directory`)
   }
   return descriptions
 }

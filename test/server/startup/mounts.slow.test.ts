@@ -174,6 +174,13 @@ describe.runIf(canUseMountNamespaces)("a directory that is mounted over the imag
     expect(await requiresToken()).toBe(true)
   })
 
+  test('the log warns if the host replaces the whole directory', async () => {
+    const host = await createHostDirectory({ 'config.yaml': AUTH })
+    const { output } = await startContainer(host, MOUNT_DIRECTORY)
+    await rm(host, { recursive: true })
+    await expect.poll(() => listOutdated(output())).toEqual(['config.yaml'])
+  })
+
   test('the log reports a replacement that the mirror may not read, which applies once it may', async () => {
     const host = await createHostDirectory({ 'config.yaml': 'log: { level: info }' })
     const { output, requiresToken } = await startContainer(host, MOUNT_DIRECTORY)
