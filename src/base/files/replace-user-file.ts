@@ -25,7 +25,7 @@ async function removeFormerPartial(path: string): Promise<void> {
   const partial = `${path}.partial`
   if (!(await lstat(partial)).isFile()) return
   const [left, finished] = await Promise.all([readStart(partial), readStart(path)])
-  if (left.equals(finished.subarray(0, left.length))) await rm(partial)
+  if (left.length > 0 && left.equals(finished.subarray(0, left.length))) await rm(partial)
 }
 
 function readStart(file: string): Promise<Buffer> {

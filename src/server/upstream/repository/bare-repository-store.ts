@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { mkdir, rm, stat, utimes } from 'node:fs/promises'
 import { dirname, join, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
@@ -105,7 +106,8 @@ export class BareRepositoryStore implements GitRepositoryStore {
       const address = tryParseRepositoryAddress(host.replace('_', ':'), segments.join('/'))
       if (address === undefined || this.#getDirectory(address) !== join(directory, path)) continue
       if (await this.has(address)) yield await this.#describe(address)
-      else await rm(join(directory, path), { recursive: true, force: true })
+      // Without objects, the directory takes no space, and nothing shows that it ever was a copy.
+      else if (existsSync(join(directory, path, 'objects'))) await this.delete(address)
     }
   }
 

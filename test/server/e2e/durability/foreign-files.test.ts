@@ -30,6 +30,7 @@ const NAMES = [
   `${randomUUID()}.csv`,
   'work-in-progress/notes.txt',
   'backup.git/notes.txt',
+  'example.org/u/docs.git/info/notes.txt',
 ]
 /** The directories of ours that a project may have had before. */
 const TAKEN_DIRECTORIES = [
@@ -162,6 +163,7 @@ describe.runIf(hasPrograms('git'))('in a directory that other programs use too',
     await (await start(project.path, { mode: 'sealed', transparent }))[Symbol.asyncDispose]()
     const state = join(mirror.dataDir, 'state')
     for (const left of [`tmp/${randomUUID()}`, 'admin-token.0123456789ab.tmp']) await writeFile(join(state, left), 'x')
+    await writeFile(join(state, 'link-keys.md'), 'x')
 
     project.run('git', 'init')
     project.run('git', 'add', '.')
@@ -171,6 +173,7 @@ describe.runIf(hasPrograms('git'))('in a directory that other programs use too',
     expect(tracked).toContain('data/state/records/pins/base.json')
     expect(tracked.filter((file) => !/^data\/state\/(?:records|journals)\//.test(file))).toEqual([
       'data/state/.gitignore',
+      'data/state/link-keys.md',
     ])
     for (const name of ['link-key', 'signing-key.asc', 'transparent/tls/ca-key.pem']) await stat(join(state, name))
 
