@@ -18,7 +18,7 @@ const HEARTBEAT_MS = 10_000
 /** A process on another machine counts as gone after this time without a heartbeat. */
 export const DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS = 45_000
 /** An incomplete lock file is still being written, or its writer was killed. */
-const INCOMPLETE_LOCK_TIMEOUT_MS = 2000
+export const INCOMPLETE_LOCK_TIMEOUT_MS = 2000
 /** A takeover needs milliseconds. After this time, its process was killed. */
 const TAKEOVER_MS = 5000
 const RETRY_DELAY_MS = 50

@@ -106,6 +106,13 @@ test.each(['lock', 'reserve', 'inventory.ndjson'])("a new data directory keeps a
   expect(await foreign.findHarmed()).toEqual([])
 })
 
+test("a new data directory keeps another program's empty lock, as flock leaves it", async () => {
+  await mkdir(dataDir, { recursive: true })
+  await writeFile(join(dataDir, 'lock'), '')
+  await (await openIt())[Symbol.asyncDispose]()
+  expect(await readFile(join(dataDir, 'lock'), 'utf8')).toBe('')
+})
+
 test('a data directory that has lost its format file opens with the files that a mirror left', async () => {
   {
     await using directory = await openIt()

@@ -62,7 +62,7 @@ test('a new state directory is private, and reopening it clears tmp but leaves o
 })
 
 test.each(['lock', 'reserve'])("a new state directory keeps another program's %s", async (name) => {
-  const foreign = await plantForeignFiles(stateDir, [name])
+  const foreign = await plantForeignFiles(stateDir, [name, 'journals/diary.txt'])
   for (let start = 0; start < 2; start++) {
     await using _state = await openIt()
     await expect(openIt()).rejects.toThrow('Only one process may write')
@@ -72,6 +72,7 @@ test.each(['lock', 'reserve'])("a new state directory keeps another program's %s
 
 test.each([
   ['node_modules\n', 1],
+  ['Admin-Token\nlink-key\n*.asc\n*.pem\n', 1],
   ['*\n', 0],
 ])("an operator's .gitignore with %j stays as it is, with %i warnings", async (text, warnings) => {
   await mkdir(stateDir, { recursive: true })

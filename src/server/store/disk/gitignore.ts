@@ -42,5 +42,5 @@ export async function hideSecretsFromGit(directories: DurableDirectoryTree, log:
 async function listUnignoredSecrets(gitignore: string): Promise<string[]> {
   if (gitignore === TEXT) return []
   const { default: ignore } = await import('ignore')
-  return ignore().add(gitignore).filter(SECRET_FILES)
+  return ignore({ ignorecase: false }).add(gitignore).filter(SECRET_FILES)
 }

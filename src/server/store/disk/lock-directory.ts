@@ -1,6 +1,8 @@
 import { existsSync } from 'node:fs'
 import { open, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
+import { INCOMPLETE_LOCK_TIMEOUT_MS } from '../../../base/files/data-directory-lock.ts'
 import { parseLockHolder } from '../../../base/files/lock-holder.ts'
 import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
@@ -28,14 +30,21 @@ export function findLockDirectory(root: string): string {
  */
 export async function avoidNameConflicts(directories: DurableDirectoryTree): Promise<void> {
   for (const [name, isOurs] of Object.entries(IS_OURS)) {
-    const file = join(directories.root, name)
-    const stats = await fallbackIfFileMissing(stat(file), undefined)
-    if (stats === undefined) continue
-    const head = stats.isFile() ? await readHead(file).catch(() => '') : undefined
-    // A mirror that is starting at the same time has an empty lock for a moment.
-    const isForeign = head === undefined || (head !== '' && !isOurs(head, stats.size))
-    if (isForeign) return await directories.ensure(join(directories.root, SUBDIRECTORY))
+    const found = await inspect(join(directories.root, name))
+    if (found === undefined || isOurs(found.head, found.size)) continue
+    return await directories.ensure(join(directories.root, SUBDIRECTORY))
   }
+}
+
+/** Undefined if the file is missing. `head` is empty if it cannot be read. */
+async function inspect(file: string): Promise<{ head: string; size: number } | undefined> {
+  const readStats = () => fallbackIfFileMissing(stat(file), undefined)
+  // A mirror that is starting at the same time has an empty lock for a moment.
+  if ((await readStats())?.size === 0) await delay(INCOMPLETE_LOCK_TIMEOUT_MS)
+  const stats = await readStats()
+  if (stats === undefined) return undefined
+  const head = stats.isFile() ? await readHead(file).catch(() => '') : ''
+  return { head, size: stats.size }
 }
 
 async function readHead(file: string): Promise<string> {

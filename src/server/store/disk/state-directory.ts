@@ -60,7 +60,9 @@ export async function openServerStateDirectory(
   try {
     await createStorageRoot(root)
     const { log, lockDir = stateDir, onLost } = options
-    if (lockDir === stateDir && !existsSync(journalDirectory)) await avoidNameConflicts(directories)
+    const subdirectories = [directories.tmp, join(stateDir, 'records'), journalDirectory]
+    const isNew = !subdirectories.every(existsSync)
+    if (isNew && lockDir === stateDir) await avoidNameConflicts(directories)
     if (lockDir !== false) {
       const directory = findLockDirectory(lockDir)
       const reserve = new StartupDiskReserve(directory)
@@ -68,8 +70,7 @@ export async function openServerStateDirectory(
       const lock = await reserve.use(() => DataDirectoryLock.acquire({ directory, key: 'stateDir', log, onLost }))
       opened.defer(() => withStorageErrors('release', stateDir, () => lock[Symbol.asyncDispose]()))
     }
-    for (const directory of [directories.tmp, join(stateDir, 'records'), journalDirectory])
-      await directories.ensure(directory)
+    for (const directory of subdirectories) await directories.ensure(directory)
     await restrictToOwner(directories, log)
     await removeLeftovers(directories.tmp)
     await hideSecretsFromGit(directories, log)
