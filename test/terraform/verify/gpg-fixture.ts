@@ -43,7 +43,9 @@ export async function createTempGpgKeyring(): Promise<TempGpgKeyring> {
     exportKey: (user) => run('20240101', ['--armor', '--export', user]).toString(),
     sign(data, users, args = []) {
       const signers = users.flatMap((user) => ['--local-user', user])
-      return run('20240601', [...args, '--detach-sign', ...signers], data)
+      // The exclamation mark stops the clock, so that the signature's time does not depend on how fast gpg runs.
+      const frozen = ['--faked-system-time', '20240601T120000!']
+      return run('20240601', [...frozen, ...args, '--detach-sign', ...signers], data)
     },
     async [Symbol.asyncDispose]() {
       execFileSync('gpgconf', ['--homedir', home, '--kill', 'all'], { stdio: 'ignore' })
