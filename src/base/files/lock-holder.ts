@@ -2,7 +2,7 @@ import { readFile, stat } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { z } from 'zod'
 import { parseJson } from '../json.ts'
-import { getErrnoCode } from './storage-error.ts'
+import { isProcessIdInUse } from '../runtime/process-liveness.ts'
 
 /** The content of a lock file: the process that has the lock. */
 const lockHolderSchema = z.object({
@@ -52,7 +52,7 @@ export function isLockHolderLocal(holder: LockHolder, thisProcess: LockHolder): 
 
 /** True if the holder still runs: a process has its pid and its start time. */
 export async function isLockHolderAlive(holder: LockHolder, thisProcess: LockHolder): Promise<boolean> {
-  if (!hasProcess(holder.pid)) return false
+  if (!isProcessIdInUse(holder.pid)) return false
   const found = await findProcess(holder.pid)
   // A zombie: killed, but its parent has not collected it yet.
   if (found !== undefined && 'ZX'.includes(found.state)) return false
@@ -69,14 +69,6 @@ export function isLockFromCopiedDirectory(holder: LockHolder, thisProcess: LockH
 async function getDirectoryId(directory: string): Promise<string> {
   const { dev, ino } = await stat(directory, { bigint: true })
   return `${dev}:${ino}`
-}
-
-function hasProcess(pid: number): boolean {
-  try {
-    return process.kill(pid, 0)
-  } catch (error) {
-    return getErrnoCode(error) !== 'ESRCH'
-  }
 }
 
 /** From `/proc/PID/stat` (proc_pid_stat(5), fields 3 and 22); undefined where there is none. */

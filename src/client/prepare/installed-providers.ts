@@ -18,7 +18,7 @@ import {
 } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
 import { fallbackIfFileMissing, getErrnoCode } from '../../base/files/storage-error.ts'
-import { isProcessIdInUse } from '../process-liveness.ts'
+import { isProcessIdInUse } from '../../base/runtime/process-liveness.ts'
 import type { UnpackedProviderManifest } from './unpacked-provider-store.ts'
 
 /** `terramirror-PID-RANDOM` */

@@ -1,4 +1,4 @@
-import { getErrnoCode } from '../base/files/storage-error.ts'
+import { getErrnoCode } from '../files/storage-error.ts'
 
 /** False only if no process has this ID. */
 export function isProcessIdInUse(pid: number): boolean {
