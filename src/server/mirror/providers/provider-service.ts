@@ -1,14 +1,9 @@
-import type { MirrorError } from '../../../base/errors.ts'
-import { type JsonObject, parseJsonObject } from '../../../base/json.ts'
-import { parseDeclaredHashes } from '../../../terraform/protocol/download-metadata.ts'
+import type { JsonObject } from '../../../base/json.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { LockFileHashes } from '../../../terraform/protocol/lock-file-hashes.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
-import { type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
-import { findMirroredProgramByHost } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { dropContradictingHashes } from '../../../terraform/verify/authenticate-release.ts'
 import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
 import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
 import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
@@ -33,33 +28,20 @@ import type { ParentUseReporter } from './parent-use.ts'
 import type { ProviderStore } from './provider-store.ts'
 import type { ProviderVersionLister, ProviderVersionListing } from './provider-version-lister.ts'
 import type { ProviderReleaseCache } from './release-cache.ts'
-import type { ReleaseWithPlatformStatus } from './release-platform-status.ts'
+import {
+  collectOriginHashes,
+  findComputedHashes,
+  listServedPackages,
+  type ServedProviderPackage,
+  type ServedProviderRelease,
+  startMissingHashes,
+} from './release-description.ts'
 import {
   getDigestsOfChecksumFiles,
   type ProviderArchiveRecord,
-  type ReleasePackage,
   type SumsAndSignatureBlobDigests,
 } from './release-record.ts'
 import type { ProviderVersionDescriptionCache } from './version-details.ts'
-
-/** One installable package of a version, as clients see it. */
-export interface ServedProviderPackage {
-  readonly platform: Platform
-  readonly digest: Sha256
-  /** Always `zh:` first; then `h1:` where it is known. */
-  readonly hashes: readonly PackageHash[]
-  /** Set until the origin has confirmed this platform. */
-  readonly derived?: true | undefined
-}
-
-export interface ServedProviderRelease {
-  readonly packages: readonly ServedProviderPackage[]
-  /** For every platform, cached or not: its `zh:`, and each `h1:` that the origin states and no archive contradicts. */
-  readonly originHashes: readonly PackageHash[]
-  /** Why other platforms are not in `packages`, by `OS_ARCH`. Empty after a restart, until the origin responds. */
-  readonly leftOut: readonly (readonly [string, MirrorError])[]
-  readonly isComplete: boolean
-}
 
 /** A file in the checksums of a release. */
 export interface ProviderChecksumsEntry {
@@ -67,16 +49,6 @@ export interface ProviderChecksumsEntry {
   readonly isPackage: boolean
   /** `zh:`, and then `h1:` if this mirror has computed it. */
   readonly hashes: readonly PackageHash[]
-}
-
-/** A platform whose metadata the origin has published. */
-interface KnownPlatform {
-  /** `OS_ARCH`. */
-  readonly name: string
-  readonly published: ReleasePackage
-  readonly isCached: boolean
-  /** The `h1:` hashes of its cached archive, once they are computed. */
-  readonly computed: readonly PackageHash[] | undefined
 }
 
 export interface ProviderServiceParts {
@@ -200,72 +172,15 @@ export class ProviderService {
     const epoch = providerStore.epochs.of(formatProviderAddress(id.address))
     const { value: status, isCurrent, ...outcome } = await releases.get(id, context, 'all')
     if (status.fetchError !== undefined) throw status.fetchError
-    const platforms = await this.#findComputedHashes(id, status)
-    const lacksHashes = this.#startMissingHashes(id, platforms)
+    const platforms = await findComputedHashes(id, status, this.#parts)
+    const lacksHashes = startMissingHashes(id, platforms, this.#parts)
     const value = {
-      packages: this.#listServedPackages(id, platforms, status),
-      originHashes: await this.#collectOriginHashes(id, platforms, status),
+      packages: listServedPackages(id, platforms, status, this.#parts),
+      originHashes: await collectOriginHashes(id, platforms, status, this.#parts),
       leftOut: [...status.problems].filter(([name]) => !status.inferred.has(name)),
       isComplete: status.release.complete,
     }
     return limitToEpoch(epoch, { ...outcome, value, ...(isCurrent && !lacksHashes && { isCurrent }) })
-  }
-
-  async #findComputedHashes(id: ProviderReleaseId, { release }: ReleaseWithPlatformStatus): Promise<KnownPlatform[]> {
-    const { providerStore, hashes } = this.#parts
-    const { archives } = await providerStore.find(id)
-    const platforms: KnownPlatform[] = []
-    for (const [name, published] of Object.entries(release.platforms)) {
-      const isCached = archives.has(name)
-      const computed = isCached ? await hashes.find(published.digest) : undefined
-      platforms.push({ name, published, isCached, computed })
-    }
-    return platforms
-  }
-
-  /** Starts hashing the cached archives that have no `h1:` yet. Returns whether there are any. */
-  #startMissingHashes(id: ProviderReleaseId, platforms: readonly KnownPlatform[]): boolean {
-    if (findMirroredProgramByHost(id.address.hostname)) return false
-    const missing = platforms.filter(({ isCached, computed }) => isCached && computed === undefined)
-    for (const { name, published } of missing)
-      this.#parts.hashes.ensure(published.digest, published.statedHashes, `${formatReleaseId(id)} ${name}`)
-    return missing.length > 0
-  }
-
-  /** A sealed mirror lists only what it has. */
-  #listServedPackages(
-    id: ProviderReleaseId,
-    platforms: readonly KnownPlatform[],
-    { inferred }: ReleaseWithPlatformStatus,
-  ): ServedProviderPackage[] {
-    const { sources, releases } = this.#parts
-    if (!sources.isSealed(id.address.hostname))
-      return [...platforms.map(toServedPackage), ...Array.from(inferred, toInferredPackage)]
-    return platforms.filter(({ name, isCached }) => isCached || releases.isInBucket(id, name)).map(toServedPackage)
-  }
-
-  /** Also covers the platforms that a sealed mirror omits. */
-  async #collectOriginHashes(
-    id: ProviderReleaseId,
-    platforms: readonly KnownPlatform[],
-    status: ReleaseWithPlatformStatus,
-  ): Promise<PackageHash[]> {
-    const known = platforms.flatMap(({ published, computed }) => listOriginHashes(published, computed))
-    return [...(await this.#readHashesOfInferred(id, status)), ...known]
-  }
-
-  /** The metadata of these platforms has not arrived, but the `packages` field of any other platform covers them. */
-  async #readHashesOfInferred(
-    id: ProviderReleaseId,
-    { release, inferred }: ReleaseWithPlatformStatus,
-  ): Promise<PackageHash[]> {
-    const field = inferred.size > 0 && Object.values(release.platforms)[0]?.packages
-    const bytes = field && (await this.#parts.releases.readVerificationFile(id, field))
-    const packages = bytes instanceof Uint8Array ? parseJsonObject(Buffer.from(bytes)) : undefined
-    return [...inferred].flatMap(([name, { digest }]) => [
-      toZhHash(digest),
-      ...dropContradictingHashes(digest, parseDeclaredHashes(packages, parsePlatform(name))),
-    ])
   }
 
   /**
@@ -469,24 +384,6 @@ export class ProviderService {
 
 function toItemVersion(id: ProviderReleaseId | PackageId): ItemVersion & { kind: 'provider' } {
   return { ...id, kind: 'provider' }
-}
-
-function toServedPackage({ name, published, computed }: KnownPlatform): ServedProviderPackage {
-  const { digest, derived } = published
-  return { platform: parsePlatform(name), digest, derived, hashes: listHashes(published, computed) }
-}
-
-function toInferredPackage([name, { digest }]: readonly [string, { digest: Sha256 }]): ServedProviderPackage {
-  return { platform: parsePlatform(name), digest, hashes: [toZhHash(digest)] }
-}
-
-/** Computed hashes if there are any, otherwise those that the origin states. */
-function listHashes({ digest, statedHashes }: ReleasePackage, computed: readonly PackageHash[] | undefined) {
-  return [toZhHash(digest), ...(computed ?? statedHashes.filter((hash) => hash.startsWith('h1:')))]
-}
-
-function listOriginHashes({ digest, statedHashes }: ReleasePackage, computed: readonly PackageHash[] = []) {
-  return [toZhHash(digest), ...statedHashes.filter((hash) => computed.length === 0 || computed.includes(hash))]
 }
 
 /** A result that is current at most until its epoch ends. */
