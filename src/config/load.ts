@@ -81,7 +81,8 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
   for (const { path, placeholder } of listUnexpandedShellVariables(settings, options.env))
     warn(path, `$NAME is not expanded; for an environment variable write ${placeholder}`)
   const written = wrapSingleValuesInLists(filled, sections)
-  const parsed = createConfigSchema(sections).safeParse(written)
+  // The schema is used once, so compiling it would cost more than it saves.
+  const parsed = createConfigSchema(sections).safeParse(written, { jitless: true })
   if (!parsed.success) {
     assertNoProblems(zodIssuesToConfigProblems(sections, parsed.error.issues), locate)
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})

@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { isMirrorError, type MirrorError } from '../errors.ts'
+import { maxEntries } from '../max-entries.ts'
 import { isFresh } from '../runtime/age.ts'
 import { awaitUnlessAborted } from './await-unless-aborted.ts'
 import { settledWithin } from './deadline.ts'
@@ -40,11 +41,7 @@ type GracePeriods = Map<number, Promise<boolean>>
 export class Revalidator<T> {
   readonly #now: () => number
   readonly #flights: SingleFlight<T, GracePeriods>
-  // Unlike `max`, `maxSize` allocates nothing in advance.
-  readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({
-    maxSize: 5_000,
-    sizeCalculation: () => 1,
-  })
+  readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>(maxEntries(5_000))
 
   constructor({ now, clientWork }: Pick<SingleFlightOptions<undefined>, 'clientWork'> & { now: () => number }) {
     this.#now = now

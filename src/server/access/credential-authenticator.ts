@@ -2,6 +2,7 @@ import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import { getErrorMessage, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
+import { maxEntries } from '../../base/max-entries.ts'
 import { getOidcTokenHolderName, type OidcTokenHolder } from '../../base/token-holder.ts'
 import type { AuthConfig, OidcIdentityConfig } from '../../config/auth-schema.ts'
 import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
@@ -57,7 +58,7 @@ export class CredentialAuthenticator implements CallerAuthenticator {
   /** Static tokens, by digest. Only digests are compared, so the timing of a lookup reveals nothing about any token. */
   readonly #tokens = new Map<string, Account>()
   /** Verified JWTs, by digest. */
-  readonly #jwts = new LRUCache<string, { caller: RequestCaller; validUntil: number }>({ max: MAX_CACHED_JWTS })
+  readonly #jwts = new LRUCache<string, { caller: RequestCaller; validUntil: number }>(maxEntries(MAX_CACHED_JWTS))
 
   constructor(parts: CredentialAuthenticatorParts) {
     const { auth, getPolicyView } = parts

@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
+import { maxEntries } from '../../base/max-entries.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../cache/item-name.ts'
 import { chooseOriginOrBucketError } from '../mirror/fleet-failure.ts'
@@ -24,7 +25,7 @@ export class FleetModuleFetcher implements FleetModuleSync {
     this.#parts = parts
     this.#sync = sync
     this.#compared = new LRUCache({
-      max: 5_000,
+      ...maxEntries(5_000),
       ttl: Math.ceil(Math.max(parts.freshForMs, parts.store.timing.syncEvery)),
     })
   }

@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import { isMirrorError } from '../../base/errors.ts'
+import { maxEntries } from '../../base/max-entries.ts'
 import { formatReleaseId, type ProviderReleaseId } from '../cache/item-name.ts'
 import { chooseOriginOrBucketError } from '../mirror/fleet-failure.ts'
 import type { FleetReleaseSync } from '../mirror/providers/provider-fleet.ts'
@@ -19,7 +20,7 @@ export class FleetReleaseLookup implements FleetReleaseSync {
   readonly #recent: LRUCache<string, true>
   readonly #invalidated = new LRUCache<string, true>({ max: 1_000 })
   /** Releases whose last read failed. */
-  readonly #unread = new LRUCache<string, true>({ max: 5_000 })
+  readonly #unread = new LRUCache<string, true>(maxEntries(5_000))
   /** How many exchanges run or wait, by release. */
   readonly #exchanges = new Map<string, number>()
 

@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { z } from 'zod'
 import { forEachConcurrently } from '../../base/concurrency/for-each-concurrently.ts'
+import { maxEntries } from '../../base/max-entries.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 
 const CONCURRENT_READS = 16
@@ -15,7 +16,7 @@ export class BucketGitBundleRemover {
   readonly #store: FleetStore
   readonly #shutdown: AbortSignal
   /** The bundle digest in each record, or an empty string. By record name and ETag. */
-  readonly #referencedDigests = new LRUCache<string, string>({ max: 20_000 })
+  readonly #referencedDigests = new LRUCache<string, string>(maxEntries(20_000))
 
   constructor(store: FleetStore, shutdown: AbortSignal) {
     this.#store = store

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
+import { maxEntries } from '../../base/max-entries.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
@@ -51,7 +52,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
   /** So that an older state of a record is never applied after a newer one. */
   readonly #serial = new KeyedMutex()
   readonly #purges = new FleetPurgeTracker()
-  readonly #stored = new LRUCache<string, readonly string[]>({ max: 5_000 })
+  readonly #stored = new LRUCache<string, readonly string[]>(maxEntries(5_000))
 
   constructor(parts: ReleaseBucketSyncParts) {
     this.#parts = parts

@@ -2,6 +2,7 @@ import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { maxEntries } from '../../base/max-entries.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { getRepositoryRecordKey } from '../mirror/repositories/frozen-tags.ts'
 import type { BucketObjectBody, BucketObjectStat } from '../store/bucket/bucket.ts'
@@ -37,7 +38,7 @@ export class SharedGitBundleStore {
   readonly #sharedTags: SharedGitTagStore
   readonly #remover: BucketGitBundleRemover
   /** By repository, the digest of the last bundle that had nothing new for the local copy. */
-  readonly #known = new LRUCache<string, string>({ max: 10_000 })
+  readonly #known = new LRUCache<string, string>(maxEntries(10_000))
   readonly #serial = new KeyedMutex()
   readonly #uploads = new ConcurrencyLimit(MAX_UPLOADS)
 

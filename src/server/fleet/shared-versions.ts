@@ -4,6 +4,7 @@ import type { z } from 'zod'
 import { forEachConcurrently } from '../../base/concurrency/for-each-concurrently.ts'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import type { MirrorError } from '../../base/errors.ts'
+import { maxEntries } from '../../base/max-entries.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { FleetVersionSource } from '../mirror/fleet-versions.ts'
 import type { RequestContext } from '../mirror/request-context.ts'
@@ -29,10 +30,10 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
 {
   readonly #parts: FleetParts
   readonly #source: BucketVersionRecordLayout<Address, Entry>
-  readonly #lists = new LRUCache<string, { at: number; entries: Entry[] }>({ max: 2_000 })
+  readonly #lists = new LRUCache<string, { at: number; entries: Entry[] }>(maxEntries(2_000))
   /** By name and ETag. */
-  readonly #entries = new LRUCache<string, { entry: Entry | undefined }>({ max: 10_000 })
-  readonly #names = new LRUCache<string, { at: number; names: ListedBucketRecord[] }>({ max: 2_000 })
+  readonly #entries = new LRUCache<string, { entry: Entry | undefined }>(maxEntries(10_000))
+  readonly #names = new LRUCache<string, { at: number; names: ListedBucketRecord[] }>(maxEntries(2_000))
   readonly #listings = new SingleFlight<void>()
   readonly #loads = new SingleFlight<Entry[]>()
 

@@ -1,4 +1,5 @@
 import { LRUCache } from 'lru-cache'
+import { maxEntries } from '../../base/max-entries.ts'
 
 /** The time between two changes of a provider or a module version. */
 export interface ItemCacheValidityEpoch {
@@ -15,7 +16,7 @@ const MAX_NAMES = 5_000
  */
 export class ItemCacheValidityEpochTracker {
   readonly #current = new LRUCache<string, { isCurrent: boolean }>({
-    max: MAX_NAMES,
+    ...maxEntries(MAX_NAMES),
     // No one could end an epoch that is no longer in this map.
     dispose: (epoch) => {
       epoch.isCurrent = false

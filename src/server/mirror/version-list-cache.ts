@@ -9,6 +9,7 @@ import {
   type NotFoundAtOriginCode,
 } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
+import { maxEntries } from '../../base/max-entries.ts'
 import { isFresh } from '../../base/runtime/age.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
@@ -99,7 +100,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
   /** A list may have thousands of entries: each stored object is parsed only once. */
   readonly #parsed = new WeakMap<object, List>()
   /** When each list was last refreshed because a version was missing. */
-  readonly #forcedAt = new LRUCache<string, number>({ max: 5_000 })
+  readonly #forcedAt = new LRUCache<string, number>(maxEntries(5_000))
 
   constructor(parts: VersionListCacheParts, fetcher: VersionListFetcher<Address, List>) {
     this.#parts = parts

@@ -1,5 +1,6 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
+import { maxEntries } from '../../../base/max-entries.ts'
 import type { OidcTokenHolder } from '../../../base/token-holder.ts'
 import type { LinkOrSessionOwner } from '../../access/caller-authenticator.ts'
 
@@ -28,7 +29,7 @@ export class SessionCookieSigner {
   readonly lifetimeMs: () => number
   readonly #keys: () => Keys
   readonly #now: () => number
-  readonly #ended = new LRUCache<string, true>({ max: 10_000 })
+  readonly #ended = new LRUCache<string, true>(maxEntries(10_000))
 
   constructor({ keys, lifetimeMs, now }: { keys: () => Keys; lifetimeMs: () => number; now: () => number }) {
     this.lifetimeMs = lifetimeMs

@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { BlockList, isIP } from 'node:net'
 import { LRUCache } from 'lru-cache'
+import { maxEntries } from '../../../base/max-entries.ts'
 
 /** More hops than any real chain has. */
 const MAX_HOPS = 20
@@ -19,7 +20,10 @@ export class TrustedProxies {
       if (bits === undefined) list.addAddress(address, getIpFamily(address))
       else list.addSubnet(address, Number(bits), getIpFamily(address))
     }
-    this.#trusted = new LRUCache({ max: 4_096, memoMethod: (address) => list.check(address, getIpFamily(address)) })
+    this.#trusted = new LRUCache({
+      ...maxEntries(4_096),
+      memoMethod: (address) => list.check(address, getIpFamily(address)),
+    })
   }
 
   /** Whether the operator trusts the peer of a connection. */

@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { Revalidator } from '../../../base/concurrency/revalidator.ts'
 import type { Log } from '../../../base/log.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
 import { type FreshnessSettingsLookup, withGraceForAge } from '../freshness.ts'
@@ -28,7 +29,7 @@ export interface ModuleRefCheckerParts {
 export class ModuleRefChecker {
   readonly #parts: ModuleRefCheckerParts
   readonly #revalidator: Revalidator<ModuleRecord>
-  readonly #confirmedAt = new LRUCache<string, number>({ max: 5_000 })
+  readonly #confirmedAt = new LRUCache<string, number>(maxEntries(5_000))
 
   constructor(parts: ModuleRefCheckerParts) {
     this.#parts = parts

@@ -1,4 +1,5 @@
 import { LRUCache } from 'lru-cache'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { findMirroredProgramByHost } from '../../../terraform/protocol/programs.ts'
 import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
 import type { CacheOutcome, RequestContext } from '../request-context.ts'
@@ -10,7 +11,7 @@ import type { CacheOutcome, RequestContext } from '../request-context.ts'
 export class ArchiveHitCounter {
   readonly #count: (outcome: 'hit' | 'miss') => void
   /** The archives whose latest fetch went to the origin. */
-  readonly #originFetches = new LRUCache<string, { isNextDownloadMiss: boolean }>({ max: 10_000 })
+  readonly #originFetches = new LRUCache<string, { isNextDownloadMiss: boolean }>(maxEntries(10_000))
 
   constructor(count: (outcome: 'hit' | 'miss') => void) {
     this.#count = count

@@ -3,6 +3,7 @@ import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { JsonObject, JsonValue } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
@@ -58,10 +59,10 @@ export class DownloadMetadataReader {
   readonly #parts: DownloadMetadataReaderParts
   /** The last attempt to replace the substitutes of each release. `waited` settles when its grace period is over. */
   readonly #completions = new LRUCache<string, { at: number; pauseMs: number; waited: Promise<unknown> }>({
-    max: 5_000,
+    ...maxEntries(5_000),
   })
   readonly #substitutes: SubstituteFiles
-  readonly #reported = new LRUCache<string, string>({ max: 5_000 })
+  readonly #reported = new LRUCache<string, string>(maxEntries(5_000))
 
   constructor(parts: DownloadMetadataReaderParts) {
     this.#parts = parts

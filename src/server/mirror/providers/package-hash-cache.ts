@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { Log } from '../../../base/log.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import type { PackageHash, Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
@@ -24,7 +25,7 @@ export class PackageHashCache {
   readonly #blobs: BlobStore
   readonly #hasher: ZipHasher
   readonly #log: Log
-  readonly #known = new LRUCache<string, Promise<PackageHashRecord | undefined>>({ max: 20_000 })
+  readonly #known = new LRUCache<string, Promise<PackageHashRecord | undefined>>(maxEntries(20_000))
   readonly #running = new Map<string, Promise<void>>()
   readonly #isOnDemand: boolean
   readonly #isInUse: ((digest: Sha256) => boolean) | undefined

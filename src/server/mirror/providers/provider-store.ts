@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import type { Log } from '../../../base/log.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
@@ -32,9 +33,9 @@ export class ProviderStore {
   readonly #store: RecordStore
   readonly #inventory: CacheInventory
   readonly #locks = new KeyedMutex()
-  readonly #versions = new LRUCache<string, Promise<ProviderVersionRecords>>({ max: MAX_PROVIDER_RECORDS_IN_MEMORY })
-  readonly #installable = new LRUCache<string, Promise<Set<Version>>>({ max: 5_000 })
-  readonly #trust = new LRUCache<string, Promise<SignedOnlyTrustRecord | undefined>>({ max: 5_000 })
+  readonly #versions = new LRUCache<string, Promise<ProviderVersionRecords>>(maxEntries(MAX_PROVIDER_RECORDS_IN_MEMORY))
+  readonly #installable = new LRUCache<string, Promise<Set<Version>>>(maxEntries(5_000))
+  readonly #trust = new LRUCache<string, Promise<SignedOnlyTrustRecord | undefined>>(maxEntries(5_000))
 
   /** Reports changes of items to `inventory`. */
   constructor(records: RecordStore, inventory: CacheInventory, log: Log) {

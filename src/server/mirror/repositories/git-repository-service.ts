@@ -4,6 +4,7 @@ import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { HangTracker } from '../../../base/concurrency/hang-tracker.ts'
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { MirrorError } from '../../../base/errors.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import {
@@ -42,7 +43,7 @@ export class GitRepositoryService {
   /** By host. Only updates count, because a first clone can take long at a healthy host. */
   readonly #hangs: HangTracker
   /** When a repository was last updated in vain for a commit that a client wanted. */
-  readonly #missed = new LRUCache<string, number>({ max: 10_000 })
+  readonly #missed = new LRUCache<string, number>(maxEntries(10_000))
   /** Repositories whose running update has taken longer than clients wait. */
   readonly #overdue = new Set<string>()
 

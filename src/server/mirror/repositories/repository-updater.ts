@@ -4,6 +4,7 @@ import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { SingleFlight, type SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type {
@@ -67,7 +68,7 @@ export class RepositoryUpdater {
   readonly #repackLimit = new ConcurrencyLimit(MAX_REPACKS)
   /** What clients want the next update of a repository to fetch. */
   readonly #wanted = new LRUCache<string, readonly string[]>({ max: 1_000 })
-  readonly #last = new LRUCache<string, LastRepositoryUpdate>({ max: 10_000 })
+  readonly #last = new LRUCache<string, LastRepositoryUpdate>(maxEntries(10_000))
   readonly #drained = new AbortController()
   readonly #stop: AbortSignal
 

@@ -3,6 +3,7 @@ import { createDeadline, settledWithin } from '../../../base/concurrency/deadlin
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
 import type { JsonObject } from '../../../base/json.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import {
   dispatchByItemKind,
@@ -73,7 +74,7 @@ export class VersionDateAndSignerLookup {
   readonly #parts: VersionDateAndSignerLookupParts
   readonly #flights = new SingleFlight<MirrorError | undefined>()
   /** A request that may have been blocked has no error. */
-  readonly #failures = new LRUCache<string, { at: number; error?: MirrorError }>({ max: 5_000 })
+  readonly #failures = new LRUCache<string, { at: number; error?: MirrorError }>(maxEntries(5_000))
   #blockedAt = 0
   /** The dates in each list. Jobs look up thousands of versions in the same list. */
   readonly #listedDates = new WeakMap<OriginVersionList['versions'], Map<Version, number | undefined>>()

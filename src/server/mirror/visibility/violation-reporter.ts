@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import type { Log } from '../../../base/log.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import type { PolicyObserver } from '../../cache/observer.ts'
 import { formatPolicyViolation, type PolicyViolation } from '../../policy/policy.ts'
@@ -10,8 +11,8 @@ const REPEAT_AFTER_MS = 3_600_000
 /** Reports the items that policies hide, or would hide, in the log and the metrics. */
 export class PolicyViolationReporter {
   readonly #parts: { readonly observer: PolicyObserver; readonly now: () => number; readonly log: Log }
-  readonly #loggedAt = new LRUCache<string, number>({ max: 10_000 })
-  readonly #requestedAt = new LRUCache<string, number>({ max: 10_000 })
+  readonly #loggedAt = new LRUCache<string, number>(maxEntries(10_000))
+  readonly #requestedAt = new LRUCache<string, number>(maxEntries(10_000))
 
   constructor(parts: { observer: PolicyObserver; now: () => number; log: Log }) {
     this.#parts = parts

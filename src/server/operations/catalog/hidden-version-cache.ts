@@ -1,4 +1,5 @@
 import { LRUCache } from 'lru-cache'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { createInternalRequestContext } from '../../mirror/request-context.ts'
@@ -62,7 +63,7 @@ export class HiddenVersionCache {
         validUntil = Math.min(validUntil, until)
       }
     }
-    const known = this.#known.get(filter) ?? new LRUCache<string, Evaluation>({ max: MAX_ADDRESSES })
+    const known = this.#known.get(filter) ?? new LRUCache<string, Evaluation>(maxEntries(MAX_ADDRESSES))
     this.#known.set(filter, known.set(group.address, { state: fingerprintItems(group), hidden, validUntil }))
     return hidden
   }

@@ -1,13 +1,14 @@
 import { LRUCache } from 'lru-cache'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import type { Log } from '../../../base/log.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import type { RecordKey, RecordStore } from '../record-store.ts'
 
 /** The newest generation of each bucket record that this replica has seen. Persisted in the state directory. */
 export class BucketRecordGenerationTracker {
   readonly #state: RecordStore
   readonly #log: Log
-  readonly #recent = new LRUCache<string, number>({ max: 10_000 })
+  readonly #recent = new LRUCache<string, number>(maxEntries(10_000))
   readonly #serial = new KeyedMutex()
 
   constructor(state: RecordStore, log: Log) {

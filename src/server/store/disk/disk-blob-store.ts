@@ -10,6 +10,7 @@ import {
   toStorageError,
   withStorageErrors,
 } from '../../../base/files/storage-error.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { STAT_BLOCK_BYTES } from '../../../base/runtime/disk-usage.ts'
 import type { BlobStat, BlobStore, IncomingBlob, OpenBlobHandle } from '../blob-store.ts'
 import { isSha256Hex, sha256Hex } from '../digest.ts'
@@ -35,7 +36,7 @@ export class DiskBlobStore implements BlobStore {
   readonly #directories: DurableDirectoryTree
   readonly #root: string
   /** Blobs whose names this process has synced. Saves a sync when many releases store the same keys. */
-  readonly #durable = new LRUCache<string, true>({ max: 10_000 })
+  readonly #durable = new LRUCache<string, true>(maxEntries(10_000))
 
   constructor(directories: DurableDirectoryTree) {
     this.#directories = directories

@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { fsyncDirectory } from '../../../base/files/replace-file.ts'
 import { getErrnoCode } from '../../../base/files/storage-error.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 
 /** Permissions for the directories and files of a store. */
 export interface PermissionModes {
@@ -29,7 +30,7 @@ export class DurableDirectoryTree {
   /** For damaged files. */
   readonly quarantine: string
   readonly modes: PermissionModes
-  readonly #known = new LRUCache<string, true>({ max: 10_000 })
+  readonly #known = new LRUCache<string, true>(maxEntries(10_000))
   readonly #pending = new Map<string, Promise<void>>()
 
   constructor(root: string, modes: PermissionModes = GROUP_READABLE_MODES) {

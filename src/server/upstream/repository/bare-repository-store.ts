@@ -5,6 +5,7 @@ import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../../base/errors.ts'
 import { fsyncDirectory } from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
+import { maxEntries } from '../../../base/max-entries.ts'
 import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { type RepositoryAddress, tryParseRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
@@ -91,9 +92,9 @@ export class BareRepositoryStore implements GitRepositoryStore {
   readonly #cleaner = new BareRepositoryCleaner()
   readonly #damageChecker = new RepositoryDamageChecker()
   /** Commits that an origin did not have, so that not every update requests them again. */
-  readonly #lost = new LRUCache<string, Set<string>>({ max: 10_000, ttl: 60 * 60_000 })
+  readonly #lost = new LRUCache<string, Set<string>>({ ...maxEntries(10_000), ttl: 60 * 60_000 })
   /** Copies whose required directories were recently ensured. */
-  readonly #completed = new LRUCache<string, true>({ max: 10_000, ttl: 60_000 })
+  readonly #completed = new LRUCache<string, true>({ ...maxEntries(10_000), ttl: 60_000 })
 
   constructor(parts: BareRepositoryStoreParts) {
     this.#parts = parts

@@ -1,6 +1,7 @@
 import { rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { LRUCache } from 'lru-cache'
+import { maxEntries } from '../../../base/max-entries.ts'
 import type { RepositoryIntegrityCheckOptions } from '../git-repository-store.ts'
 import { createLocalGitRunner, gitCommandSucceeds } from './local-git.ts'
 import { areGitPacksIntact } from './pack-check.ts'
@@ -11,7 +12,7 @@ const CHECK_INTERVAL_MS = 60 * 60_000
 /** Limits how often bare repositories are checked for damage. */
 export class RepositoryDamageChecker {
   /** When the packs of a copy were last checked, by the clock of this process. */
-  readonly #checked = new LRUCache<string, number>({ max: 10_000 })
+  readonly #checked = new LRUCache<string, number>(maxEntries(10_000))
   /** Checks of copies that git reported as damaged. Clients can trigger them, so a pass is cached for a minute. */
   readonly #suspected = new LRUCache<string, Promise<boolean>>({ max: 1_000, ttl: 60_000 })
 
