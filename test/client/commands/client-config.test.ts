@@ -1,46 +1,7 @@
-import { Command, CommanderError } from 'commander'
-import { afterEach, describe, expect, test, vi } from 'vitest'
-import { addClientConfigCommand } from '../../../src/client/commands/client-config.ts'
-import { CommandError } from '../../../src/command-line/command-error.ts'
-import { runCommand } from '../../fixtures/run-command.ts'
+import { describe, expect, test } from 'vitest'
+import { type CommandResult, runCommand } from '../../fixtures/run-command.ts'
 
-afterEach(() => {
-  vi.restoreAllMocks()
-})
-
-interface Run {
-  /** As the process would exit. */
-  readonly code: number
-  readonly stdout: string
-  readonly stderr: string
-}
-
-/** Runs the command in this process. */
-async function run(...args: string[]): Promise<Run> {
-  let stdout = ''
-  let stderr = ''
-  const take = (text: unknown): boolean => {
-    stdout += String(text)
-    return true
-  }
-  vi.spyOn(process.stdout, 'write').mockImplementation(take)
-  const program = new Command('terramirror').exitOverride().configureOutput({
-    writeErr: (text) => {
-      stderr += text
-    },
-  })
-  addClientConfigCommand(program)
-  try {
-    await program.parseAsync(['client-config', ...args], { from: 'user' })
-    return { code: 0, stdout, stderr }
-  } catch (error) {
-    if (error instanceof CommandError) return { code: error.exitCode, stdout, stderr: error.message }
-    if (!(error instanceof CommanderError)) throw error
-    return { code: error.exitCode === 0 ? 0 : 2, stdout, stderr }
-  } finally {
-    vi.restoreAllMocks()
-  }
-}
+const run = (...args: string[]): Promise<CommandResult> => runCommand(['client-config', ...args])
 
 describe('terramirror client-config', () => {
   test.each([
