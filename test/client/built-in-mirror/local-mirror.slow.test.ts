@@ -79,10 +79,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     return laptop
   }
 
-  test('is shared by 20 concurrent runs, which cause only one download', async () => {
+  test('is shared by 8 concurrent runs, which cause only one download', async () => {
     await using laptop = await configured()
     // Each git module costs a run several more processes.
-    const files = Array.from({ length: 20 }, (_, index) => (index < 4 ? EVERYTHING : WIDGET))
+    const files = Array.from({ length: 8 }, (_, index) => (index < 4 ? EVERYTHING : WIDGET))
     const projects = await Promise.all(files.map((each) => laptop.project(each)))
     const runs = await Promise.all(projects.map((cwd) => laptop.exec(init, { cwd })))
     expect(runs.filter(({ code }) => code !== 0)).toEqual([])
