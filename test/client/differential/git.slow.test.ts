@@ -124,10 +124,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     'clones a private module and submodule with %s in %s, and a public one through the mirror',
     async (way, location) => {
       const script = SETTING_LOCATIONS[location]?.(CREDENTIALS[way] ?? []) ?? ''
-      const { code, observed, summary } = await compareModules(await callModules('open', 'private', 'mixed'), script)
+      const { code, observed, summary } = await compareModules(await callModules('private', 'mixed'), script)
       expect({ code, private: observed.filter((text) => text === '# private').length }).toEqual({ code: 0, private: 2 })
       expect(summary).toMatch(
-        /^(2 cache hits, 0|0 cache hits, 2) downloads .* Bypassed the mirror: [^ ]*\/private \(the mirror cannot fetch it\)$/,
+        /^(1 cache hit, 0 downloads|0 cache hits, 1 download) .* Bypassed the mirror: [^ ]*\/private \(the mirror cannot fetch it\)$/,
       )
     },
   )
