@@ -9,6 +9,7 @@ import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
 import { readAdminToken } from '../fixtures/admin-client.ts'
 import { plantForeignFiles } from '../fixtures/foreign-files.ts'
 import { freePort } from '../fixtures/free-port.ts'
+import { runAdminCommand } from '../fixtures/git-testbed.ts'
 import { type SpawnedMirror, spawnMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
@@ -67,7 +68,6 @@ async function init(laptop: TestLaptop, options: LaptopRunOptions, flags: readon
 
 async function runExport(laptop: TestLaptop, ...args: string[]): Promise<void> {
   const options = { env: { TERRAMIRROR_ADMIN_TOKEN: await readAdminToken(mirror) } }
-  await succeed(laptop, ['warm', WIDGET, '--server', mirror.adminUrl], options)
   await succeed(laptop, ['export', ...args, '--server', mirror.adminUrl], options)
 }
 
@@ -252,6 +252,7 @@ describe.runIf(hasPrograms('terraform', 'curl'))("other programs' files", () => 
     site = opened.use(await startReleaseSite())
     await site.publish('terraform', '1.9.8')
     mirror = opened.use(await spawnMirror({ origin, config: { programs: site.programs } }))
+    expect(await runAdminCommand(mirror, 'warm', WIDGET)).toMatchObject({ code: 0 })
   })
   afterAll(() => opened.disposeAsync())
 
