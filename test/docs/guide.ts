@@ -31,10 +31,10 @@ export class SimulatedUserMachine {
     this.#env = env
   }
 
-  static async create(home: string, env: Variables = {}): Promise<SimulatedUserMachine> {
+  static async create(home: string, env: Variables = {}, program = PROGRAM): Promise<SimulatedUserMachine> {
     const bin = join(home, 'bin')
     await mkdir(bin, { recursive: true })
-    const programs = { terramirror: PROGRAM, terraform: [CLIENT_UNDER_TEST?.program] }
+    const programs = { terramirror: program, terraform: [CLIENT_UNDER_TEST?.program] }
     for (const [name, words] of Object.entries(programs)) {
       await writeFile(join(bin, name), `#!/bin/sh\nexec '${words.join("' '")}' "$@"\n`, { mode: 0o755 })
     }

@@ -15,6 +15,7 @@ import { createTestCa } from '../fixtures/tls-fixture.ts'
 import { FakeCiRunner } from '../server/access/fake-ci-runner.ts'
 import { TestJwtSigningKey } from '../server/access/issuer.ts'
 import { startS3Server, TEST_AWS_ENV, TEST_BUCKET_NAME } from '../server/fleet/s3-server.ts'
+import { copyProgramWithSmallNode } from '../server/installer/small-node.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
 import { readDocsCodeBlocks, SimulatedUserMachine } from './guide.ts'
 
@@ -40,8 +41,9 @@ let origin: TestOrigin
 let directory: string
 let runner: FakeCiRunner
 let issuer: string
+let program: readonly [string, string]
 
-const server = (name: string) => SimulatedUserMachine.create(join(directory, name), TEST_AWS_ENV)
+const server = (name: string) => SimulatedUserMachine.create(join(directory, name), TEST_AWS_ENV, program)
 /** A machine whose proxy lets it reach nothing but localhost. */
 const client = (name: string) => SimulatedUserMachine.create(join(directory, name), runner.env)
 
@@ -79,6 +81,7 @@ function copy(path: string, from: SimulatedUserMachine, to: SimulatedUserMachine
 describe.runIf(terraformAvailable() && findGitHttpBackend())('the commands in the guides', () => {
   beforeAll(async () => {
     directory = opened.use(await createTempDirectory()).path
+    program = await copyProgramWithSmallNode(join(directory, 'program'))
     origin = opened.use(await startOrigin({ hosts: [...REGISTRIES, 'github.com'] }))
     await (await server('origin')).write('ca.pem', origin.caPem)
     const signedAt = new Date(Date.now() - 30 * 86_400_000)
@@ -167,7 +170,7 @@ describe.runIf(terraformAvailable() && findGitHttpBackend())('the commands in th
     const config = { ...here(settings), listen: { port }, admin: 'off' }
     await jobs.write('keys.json', JSON.stringify(key.keySet))
     for (const identity of config.auth.identities) identity.keys = join(jobs.home, 'keys.json')
-    await using mirror = await spawnMirror({ origin, config })
+    await using mirror = await spawnMirror({ origin, config, program })
     expect((await mirror.index('hashicorp/null')).status).toBe(401)
     await jobs.write('ci/ca.pem', mirror.caPem)
     await jobs.write('main.tf', PROVIDER)

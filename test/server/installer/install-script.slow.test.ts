@@ -5,7 +5,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { waitForProcessResult } from '../../client/laptop.ts'
 import { readAdminToken } from '../../fixtures/admin-client.ts'
 import { type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
@@ -14,6 +14,7 @@ import { startReverseProxy } from '../../fixtures/reverse-proxy.ts'
 import { createTestCa } from '../../fixtures/tls-fixture.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { BASE_ENV } from '../../programs.ts'
+import { copyProgramWithSmallNode } from './small-node.ts'
 
 /**
  * These machines report a different CPU type than the mirror's, so they use the Node.js on their PATH. That saves a
@@ -21,6 +22,7 @@ import { BASE_ENV } from '../../programs.ts'
  */
 
 let directory: string
+let program: readonly [string, string]
 let origin: TestOrigin
 let mirror: SpawnedMirror
 let script: string
@@ -30,8 +32,11 @@ let home: string
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'test-install-'))
+  // Node.js caches compiled code by path, so every test gets its new home in the same place.
+  home = join(directory, "it's home")
+  program = await copyProgramWithSmallNode(join(directory, 'program'))
   origin = await startOrigin()
-  mirror = await spawnMirror({ origin })
+  mirror = await spawnMirror({ origin, program })
   script = (await mirror.request('/install.sh')).body.toString()
   nextScript = (await mirror.request('/install.sh', byIpAddress())).body.toString()
 })
@@ -40,12 +45,12 @@ afterAll(async () => {
   await rm(directory, { recursive: true })
 })
 beforeEach(async () => {
-  home = await mkdtemp(join(directory, "it's home "))
-  await mkdir(join(home, 'tools'))
+  await mkdir(join(home, 'tools'), { recursive: true })
   await addTool('uname', 'case $1 in -s) echo Linux ;; *) echo s390x ;; esac')
   await addTool('sleep', '')
   await symlink(process.execPath, join(home, 'tools/node'))
 })
+afterEach(() => rm(home, { recursive: true }))
 
 const byIpAddress = () => ({ headers: { host: `127.0.0.1:${new URL(mirror.url).port}` } })
 const addTool = (name: string, body: string) =>
@@ -55,7 +60,7 @@ const activeRelease = async () => dirname(await readlink(join(home, 'bin/terrami
 
 function start(command: string, args: string[], env: NodeJS.ProcessEnv = {}) {
   const PATH = `${home}/bin:${home}/tools:/usr/bin:/bin`
-  return spawn(command, args, { cwd: home, env: { HOME: home, PATH, ...env }, detached: true })
+  return spawn(command, args, { cwd: home, env: { HOME: home, TMPDIR: directory, PATH, ...env }, detached: true })
 }
 
 function startInstall(text: string, ...args: string[]) {
@@ -173,8 +178,10 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
   })
 
   test('installs nothing if the script is truncated at any line', async () => {
-    const lines = script.trimEnd().split('\n')
-    for (let count = 1; count < lines.length; count++) await install(lines.slice(0, count).join('\n'))
+    const lineCount = script.trimEnd().split('\n').length
+    const loop = `for count in $(seq ${lineCount - 1}); do printf %s "$1" | head -n $count | sh -s bin; done`
+    const { stderr } = await waitForProcessResult(start('sh', ['-c', loop, 'sh', script]))
+    expect(stderr).toMatch(/syntax error/i)
     expect(await readdir(home)).toEqual(['tools'])
   })
 
@@ -190,13 +197,10 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
   })
 
-  test.each([
-    ['that does not respond', ['--mirror', 'https://localhost:1/']],
-    ['without a scheme', ['--mirror', 'localhost']],
-    ['that is empty', ['--mirror', '']],
-  ])('keeps the previous mirror if it is given a URL %s', async (_, args) => {
+  test('keeps the previous mirror if it is given a URL that does not respond, has no scheme, or is empty', async () => {
     await install()
-    expect(await install(script, ...args)).toMatchObject({ code: 1 })
+    for (const url of ['https://localhost:1/', 'localhost', ''])
+      expect(await install(script, '--mirror', url), url).toMatchObject({ code: 1 })
     expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
   })
 
@@ -266,7 +270,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
   })
 
   test('remembers --mirror and --ca-file for later runs, behind a reverse proxy with a path prefix', async () => {
-    await using plain = await spawnMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
+    await using plain = await spawnMirror({ origin, program, config: { listen: { port: 0, tls: 'off' } } })
     await using proxy = await startReverseProxy({ prefix: '/mirror', target: plain.url })
     await writeFile(join(home, 'company.pem'), proxy.caPem)
     const text = (await plain.request('/install.sh', { headers: { host: new URL(proxy.url).host } })).body.toString()
