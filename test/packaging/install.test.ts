@@ -24,6 +24,7 @@ let directory: string
 /** A clone of the working tree, including uncommitted changes. */
 let clone: string
 let commit: string
+let packing: Promise<string> | undefined
 
 beforeAll(async () => {
   // On the disk, not in memory: each installation is more than 200 MB, most of it Node.js.
@@ -81,7 +82,7 @@ describe.runIf(hasPrograms('script')).each(SOURCES)('npm install from $source', 
     command = join(prefix, 'bin/terramirror')
     const env = await environmentWith(node)
     const install = 'npm install --global --prefix "$TARGET" --prefer-offline --loglevel=warn --no-progress "$SOURCE"'
-    const options = { cwd: directory, env: { ...env, TARGET: prefix, SOURCE: await prepare(env) } }
+    const options = { cwd: directory, env: { ...env, TARGET: prefix, SOURCE: await prepare() } }
     terminal = (await run('script', ['--quiet', '--return', '--command', install, '/dev/null'], options)).stdout
   }, 10 * MINUTE)
 
@@ -118,9 +119,7 @@ test.runIf(hasOldNode)(
   'a clone builds with Node.js 20, although npm 10 removes the link to the Node.js that it installed',
   async () => {
     const env = await environmentWith(INSTALLING_NODE)
-    await rm(join(clone, 'node_modules/.bin/node'))
-    await rm(join(clone, 'dist'), { recursive: true, force: true })
-    await run('npm', ['run', 'prepare'], { cwd: clone, env })
+    await packFile()
     expect((await run('node', [join(clone, 'dist/terramirror.js'), '--version'], { env })).stdout).toContain(commit)
   },
   10 * MINUTE,
@@ -160,8 +159,16 @@ describe.runIf(hasOldNode)('installing with Node.js 20', () => {
   })
 })
 
-/** Runs `npm pack` in the clone, and returns the path of the tarball. */
-async function packFile(env: NodeJS.ProcessEnv): Promise<string> {
+/** Returns the path of the clone's tarball. The clone is built only once, whichever test needs it first. */
+function packFile(): Promise<string> {
+  packing ??= buildAndPack()
+  return packing
+}
+
+/** Runs `npm pack` in the clone as npm 10 leaves it: without the link to the Node.js that it installed. */
+async function buildAndPack(): Promise<string> {
+  const env = await environmentWith(INSTALLING_NODE)
+  await rm(join(clone, 'node_modules/.bin/node'))
   const { stdout } = await run('npm', ['pack', '--silent', '--pack-destination', directory], { cwd: clone, env })
   return join(directory, stdout.trim().split('\n').at(-1) ?? '')
 }
