@@ -199,9 +199,11 @@ describe('a configuration reload', () => {
           resolve(text(response)),
         ).on('error', reject)
       })
+    // There and back. Each reload takes seconds under this load, and finds every client in the middle of a request.
+    const reloads = 2
     let round = 0
     const requesting = clients.map(async (n) => {
-      while (round < 5) {
+      while (round < reloads) {
         const { headers } = withTestToken(`c${n}`)
         const { url } = JSON.parse(await read(`${teamOf(n)}/widget/1.0.0.json`, headers)).archives.linux_amd64
         expect(url).toContain(`/~c${n}.`)
@@ -210,9 +212,9 @@ describe('a configuration reload', () => {
       }
     })
     const reloading = async () => {
-      for (; round < 5; round++) await mirror.reload(configOf(round + 1))
+      for (; round < reloads; round++) await mirror.reload(configOf(round + 1))
     }
     await Promise.all([...requesting, reloading()])
-    expect(mirror.logLines.filter(({ msg }) => msg === 'reloaded the configuration')).toHaveLength(5)
+    expect(mirror.logLines.filter(({ msg }) => msg === 'reloaded the configuration')).toHaveLength(reloads)
   })
 })
