@@ -4,6 +4,7 @@ import { zipSync } from 'fflate'
 import type { Bucket } from '../../../src/server/store/bucket/bucket.ts'
 import { openS3Bucket } from '../../../src/server/store/bucket/s3-bucket.ts'
 import {
+  NO_PUBLIC_ROOTS_ENV,
   type SpawnedMirror,
   spawnMirror,
   startMirror,
@@ -68,7 +69,9 @@ export class TestFleet implements AsyncDisposable {
 
   /** Starts a replica as a process. */
   spawn({ clockAheadMs, ...options }: TestReplicaOptions = {}): Promise<TestReplica<SpawnedMirror>> {
-    const variables = Object.entries(TEST_AWS_ENV).map(([name, value]) => `${name}=${value}`)
+    const variables = Object.entries({ ...TEST_AWS_ENV, ...NO_PUBLIC_ROOTS_ENV }).map(
+      ([name, value]) => `${name}=${value}`,
+    )
     const clock = clockAheadMs === undefined ? [] : ['--import', shiftedClock(clockAheadMs)]
     return this.#add(spawnMirror, {
       program: ['env', ...variables, process.execPath, ...clock, PROGRAM_ENTRY_POINT],

@@ -10,6 +10,7 @@ import { CreateBucketCommand, PutObjectCommand, S3Client } from '@aws-sdk/client
 import { findPrograms } from '../../clients.ts'
 import { freePorts } from '../../fixtures/free-port.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { FASTER_CLIENTS } from '../../programs.ts'
 import { createMemoryS3 } from './memory-s3.ts'
 
 /** The one bucket of every server. Tests use prefixes. */
@@ -79,7 +80,7 @@ async function startProgram(engine: 'minio' | 'weed'): Promise<LoopbackServer> {
     MINIO_ROOT_PASSWORD: TEST_AWS_ENV.AWS_SECRET_ACCESS_KEY,
   }
   const quiet = { MINIO_UPDATE: 'off', MINIO_CALLHOME_ENABLE: 'off', MINIO_BROWSER: 'off' }
-  const env = { ...TEST_AWS_ENV, ...minio, ...quiet, HOME: directory, TMPDIR: directory }
+  const env = { ...TEST_AWS_ENV, ...minio, ...quiet, ...FASTER_CLIENTS, HOME: directory, TMPDIR: directory }
   const child = spawn(findPrograms(engine)[0] ?? engine, ['server', ...args], {
     cwd: directory,
     env,

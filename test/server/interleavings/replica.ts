@@ -14,6 +14,7 @@ import { OriginUpstreamPool } from '../../../src/server/startup/origin-upstreams
 import type { Bucket } from '../../../src/server/store/bucket/bucket.ts'
 import * as s3 from '../../../src/server/store/bucket/s3-bucket.ts'
 import * as dataDirectory from '../../../src/server/store/disk/data-directory.ts'
+import * as fileSystems from '../../../src/server/store/disk/file-systems.ts'
 import * as stateDirectory from '../../../src/server/store/disk/state-directory.ts'
 import { DiskTempWorkspaceFactory } from '../../../src/server/store/disk/workspaces.ts'
 import * as packed from '../../../src/server/upstream/module-source/packed-module.ts'
@@ -112,6 +113,7 @@ function replaceDisk({ records, blobs, metadata, state }: InMemoryDisk, watch: M
   const create = MemoryBlobStore.prototype.create.bind(blobs)
   blobs.create = async () => watch('incoming', await create(), ['commit'])
   blobs.localFile = async (digest) => (await blobs.stat(digest)) && { path: digest, ...nothingToClose }
+  vi.spyOn(fileSystems, 'findCrossDeviceProblem').mockResolvedValue(undefined)
   vi.spyOn(dataDirectory, 'findEnclosingDataDirectory').mockResolvedValue(undefined)
   vi.spyOn(dataDirectory, 'openDataDirectory').mockImplementation(async ({ dataDir }) => ({
     dataDir,
