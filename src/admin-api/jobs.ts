@@ -76,6 +76,9 @@ export const WarmCoverage = z.object({
   /** Git sources without a `ref`. They are covered, so this is only a note. Both keys are missing if there are none. */
   withoutRef: z.array(z.object({ file: z.string(), line: z.int(), source: z.string() })).optional(),
   withoutRefCount: z.int().optional(),
+  /** Where fetched Terragrunt files set `update_source_with_cas`. Only a note, like `withoutRef`. */
+  casSources: z.array(z.object({ file: z.string(), line: z.int() })).optional(),
+  casSourceCount: z.int().optional(),
 })
 export type WarmCoverage = z.infer<typeof WarmCoverage>
 

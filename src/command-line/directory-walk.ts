@@ -1,14 +1,19 @@
 import { posix } from 'node:path'
 import type { UncoveredDependency } from '../admin-api/jobs.ts'
+import { TERRAGRUNT_STACK_DIRECTORY } from '../terraform/hcl/file-names.ts'
 import type { ConfinedLocalDirectory, ConfinedLocalDirectoryEntry } from './local-directory.ts'
 
 /** Tools keep their data and their copies of modules in these. */
 const TOOL_DIRECTORIES =
-  /^(?:\.git|\.hg|\.terraform(?:\..*)?|\.terragrunt-(?:cache|stack)|\.external_modules|\.cache|\.venv|node_modules)$/
+  /^(?:\.git|\.hg|\.terraform(?:\..*)?|\.terragrunt-cache|\.external_modules|\.cache|\.venv|node_modules)$/
 const MAX_DIRECTORIES = 100_000
 
 export interface DirectoryWalkOptions {
+  /** Where to begin; by default at the top directory. */
+  readonly from?: readonly string[]
   readonly recursive: boolean
+  /** Also visits `.terragrunt-stack`. It has copies of units, and the lock files that `init` wrote for them. */
+  readonly entersStacks?: boolean
   /** Globs relative to the top directory. A glob without a slash matches a name at any depth. */
   readonly exclude: readonly string[]
   /** Skips further directories, by their path from the top. */
@@ -25,8 +30,8 @@ export function* walkDirectories(
   local: ConfinedLocalDirectory,
   options: DirectoryWalkOptions,
 ): Generator<{ readonly path: string; readonly entries: readonly ConfinedLocalDirectoryEntry[] }> {
-  const { recursive, onSkipped } = options
-  const paths = new Set([''])
+  const { from = [''], recursive, onSkipped } = options
+  const paths = new Set(from)
   const enqueue = (file: string, { kind, isLink }: ConfinedLocalDirectoryEntry): void => {
     if (kind === 'outside') {
       const reason = 'the symbolic link points outside the directory and its git work tree, so it is not followed'
@@ -66,9 +71,10 @@ function listOrReportSkipped(
 function isIncludedDirectory(
   path: string,
   entry: ConfinedLocalDirectoryEntry,
-  { exclude, isExcluded }: DirectoryWalkOptions,
+  { exclude, isExcluded, entersStacks }: DirectoryWalkOptions,
 ): boolean {
   if (!entry.isDirectory || TOOL_DIRECTORIES.test(entry.name)) return false
+  if (entry.name === TERRAGRUNT_STACK_DIRECTORY && !entersStacks) return false
   return !exclude.some((glob) => matches(path, glob)) && !isExcluded?.(path)
 }
 

@@ -1,5 +1,6 @@
 import { existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs'
-import { dirname, isAbsolute, join, relative, sep } from 'node:path'
+import { dirname, isAbsolute, join, posix, relative, sep } from 'node:path'
+import type { CheckoutLocation } from '../terraform/hcl/source-tree.ts'
 import { cliUsageError } from './command-error.ts'
 
 /** An entry of a directory, after a symbolic link was followed. */
@@ -33,6 +34,11 @@ export class ConfinedLocalDirectory {
       throw cliUsageError(`${path} ${reason}`)
     }
     this.workTree = findWorkTree(this.top)
+  }
+
+  get location(): CheckoutLocation {
+    const slashed = (path: string) => posix.join('/', path.replaceAll(sep, '/'))
+    return { directory: slashed(this.top), ...(this.workTree && { workTree: slashed(this.workTree) }) }
   }
 
   /**

@@ -1,5 +1,5 @@
 import { realpathSync, statSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, posix } from 'node:path'
 import type { Command } from 'commander'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
@@ -7,8 +7,10 @@ import { pluralize } from '../../base/plural.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { walkDirectories } from '../../command-line/directory-walk.ts'
 import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
+import { classifyStackLockFiles, printSkippedStackLockFiles } from '../../command-line/stack-lock-files.ts'
 import { print, printJson, printNotice, withWaitNotice } from '../../command-line/terminal/output.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
+import { getTerraformFileKind, isInTerragruntStackDirectory } from '../../terraform/hcl/file-names.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { splitPlatformLists, tryParsePlatform } from '../../terraform/protocol/platform.ts'
 import { addMissingLockFileHashes, isEmptyLockFile, type LockFileCompletionResult } from '../lock/complete-lock-file.ts'
@@ -65,7 +67,7 @@ export function defineLockCommand(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (paths: string[], options: Options) => {
       const platforms = readPlatforms(options.platform)
-      const files = findLockFiles(paths.length === 0 ? ['.'] : paths, options.exclude)
+      const files = await findLockFiles(paths.length === 0 ? ['.'] : paths, options.exclude)
       using mirror = await connectToMirrorForCommand(command)
       await using hashes = new ProviderHashFetcher(mirror)
       const limit = new ConcurrencyLimit(FILE_CONCURRENCY)
@@ -88,25 +90,36 @@ function readPlatforms(given: readonly string[]): string[] {
 }
 
 /** A file that several paths or symbolic links lead to is listed once. */
-function findLockFiles(paths: readonly string[], exclude: readonly string[]): string[] {
-  const found = paths.flatMap((top) => {
-    if (statSync(top, { throwIfNoEntry: false })?.isFile()) return [top]
-    const onSkipped = ({ file, reason }: { file: string; reason: string }) =>
-      printNotice(`${join(top, file)}: ${reason}`)
-    const isExcluded = (path: string) => isDownloadDirectory(top, path)
-    return [
-      ...walkDirectories(new ConfinedLocalDirectory(top), { recursive: true, exclude, isExcluded, onSkipped }),
-    ].flatMap(({ path, entries }) => {
-      const file = join(path, LOCK_FILE_NAME)
-      const kind = entries.find(({ name }) => name === LOCK_FILE_NAME)?.kind
-      if (kind === 'file') return [join(top, file)]
-      if (kind !== undefined) onSkipped({ file, reason: 'skipped, because it is not a file in this work tree' })
-      return []
-    })
-  })
+async function findLockFiles(paths: readonly string[], exclude: readonly string[]): Promise<string[]> {
+  const found: string[] = []
+  for (const path of paths) {
+    const isFile = statSync(path, { throwIfNoEntry: false })?.isFile()
+    found.push(...(isFile ? [path] : await searchDirectory(path, exclude)))
+  }
   if (found.length === 0)
     throw new CommandError(`no ${LOCK_FILE_NAME} in or below ${paths.join(', ')}; "terraform init" creates it`)
   return [...new Map(found.map((file) => [realpathSync(file), file])).values()].sort()
+}
+
+async function searchDirectory(top: string, exclude: readonly string[]): Promise<string[]> {
+  const local = new ConfinedLocalDirectory(top)
+  const onSkipped = ({ file, reason }: { file: string; reason: string }) => printNotice(`${join(top, file)}: ${reason}`)
+  const isExcluded = (path: string) => isDownloadDirectory(top, path)
+  const options = { recursive: true, entersStacks: true, exclude, isExcluded, onSkipped }
+  const files: string[] = []
+  const stacks: string[] = []
+  for (const { path, entries } of walkDirectories(local, options)) {
+    const file = posix.join(path, LOCK_FILE_NAME)
+    const kind = entries.find(({ name }) => name === LOCK_FILE_NAME)?.kind
+    if (kind === 'file') files.push(file)
+    else if (kind !== undefined) onSkipped({ file, reason: 'skipped, because it is not a file in this work tree' })
+    const isStack = entries.some(({ name }) => getTerraformFileKind(name) === 'terragruntStack')
+    if (isStack && !isInTerragruntStackDirectory(path)) stacks.push(path)
+  }
+  const ofStacks = await classifyStackLockFiles(local, stacks, files.filter(isInTerragruntStackDirectory))
+  printSkippedStackLockFiles(top, ofStacks)
+  const skipped = new Set([...ofStacks.ignored, ...ofStacks.unused])
+  return files.filter((file) => !skipped.has(file)).map((file) => join(top, file))
 }
 
 /** Whether a tool downloads modules here. `TF_DATA_DIR` and `TG_DOWNLOAD_DIR` can give the directory any name. */

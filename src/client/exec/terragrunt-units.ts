@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
-import { dirname, join, resolve } from 'node:path'
+import { basename, dirname, join, resolve } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import {
@@ -45,6 +45,8 @@ export async function readTerragruntUnits(
   const tree = new SourceTree({
     list: async (path) => (await list(path))?.map(({ name }) => name).filter(isTerragruntFile),
     read(path) {
+      // The lock file of a stack's unit would add its client to `clients`.
+      if (getTerraformFileKind(basename(path)) === 'lock') return undefined
       const text = tryOrUndefined(() => readSmallRegularFile(join(directory, path)))
       readsDefaultRegistry ||= /get_env\(\s*"TG_TF_DEFAULT_REGISTRY_HOST/.test(text ?? '')
       return text

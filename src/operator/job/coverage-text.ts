@@ -3,7 +3,7 @@ import type { UncoveredDependency, WarmCoverage } from '../../admin-api/jobs.ts'
 /** Longer lists scroll the summary away. */
 const MAX_ROOTS = 30
 const MAX_GAPS = 50
-const MAX_WITHOUT_REF = 3
+const MAX_NOTED = 3
 
 /**
  * Formats the root modules that `warm` found, and what it did not cover. Empty if there are neither. Long lists are
@@ -25,7 +25,7 @@ export function formatWarmCoverage(coverage: WarmCoverage | undefined, fullListC
     ...formatGaps(notCovered, notCoveredCount, fullListCommand),
     ...(warnings.length === 0 ? [] : ['warnings about what is probably not needed, which --strict ignores:']),
     ...formatGaps(warnings, warnings.length, fullListCommand),
-    ...formatSourcesWithoutRef(coverage, fullListCommand),
+    ...formatNotes(coverage, fullListCommand),
   ]
   return `${lines.join('\n')}\n`
 }
@@ -45,16 +45,26 @@ function formatGaps(
   ]
 }
 
-function formatSourcesWithoutRef(
-  { withoutRef = [], withoutRefCount = 0 }: WarmCoverage,
+function formatNotes(
+  { withoutRef = [], withoutRefCount = 0, casSources = [], casSourceCount = 0 }: WarmCoverage,
   fullListCommand: string | undefined,
 ): string[] {
-  if (withoutRefCount === 0) return []
-  const shown = withoutRef.slice(0, fullListCommand === undefined ? undefined : MAX_WITHOUT_REF)
+  const format = (note: string, listed: readonly string[], count: number) => {
+    if (count === 0) return []
+    const shown = listed.slice(0, fullListCommand === undefined ? undefined : MAX_NOTED)
+    return [`note: ${note}:`, ...shown.map((each) => `  ${each}`), ...formatRest(count - shown.length, fullListCommand)]
+  }
   return [
-    'note: beside a sidecar, init queries the git host for a source without a ref. Add a ref, or use gitconfig-all:',
-    ...shown.map(({ file, line, source }) => `  ${file}:${line}: ${source}`),
-    ...formatRest(withoutRefCount - shown.length, fullListCommand),
+    ...format(
+      'beside a sidecar, init queries the git host for a source without a ref. Add a ref, or use gitconfig-all',
+      withoutRef.map(({ file, line, source }) => `${file}:${line}: ${source}`),
+      withoutRefCount,
+    ),
+    ...format(
+      'beside a sidecar in an air gap, a stack with update_source_with_cas fails unless you use gitconfig-all',
+      casSources.map(({ file, line }) => `${file}:${line}`),
+      casSourceCount,
+    ),
   ]
 }
 

@@ -5,6 +5,7 @@ import { tryOrUndefined } from '../../base/errors.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { type DirectoryWalkOptions, walkDirectories } from '../../command-line/directory-walk.ts'
 import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
+import { selectLockFilesOfTargets } from '../../command-line/stack-lock-files.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { createRequirementScan, InitRequirements } from '../../terraform/hcl/requirement-scan.ts'
 import { ROOT_CONFIG_FILE_KINDS, scanRootRequirements } from '../../terraform/hcl/root-requirements.ts'
@@ -12,6 +13,7 @@ import { getSourceTreeParentPath, joinSourceTreePath, SourceTree } from '../../t
 import { AutoLoadedTfvars } from '../../terraform/hcl/variable-files.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import { listVersionPinFilePaths } from '../../terraform/protocol/version-files.ts'
+import { findGeneratedLockFiles } from './generated-lock-files.ts'
 import { findVarFilesIgnoredByWarm } from './ignored-var-files.ts'
 import { WarmInputCollector } from './warm-input-collector.ts'
 
@@ -49,8 +51,10 @@ export async function scanDirectoryForWarm(
   const local = new ConfinedLocalDirectory(directory)
   const notCovered: UncoveredDependency[] = []
   const candidates = findCandidates(local, { ...options, onSkipped: (skipped) => notCovered.push(skipped) })
-  const recorded = new WarmInputCollector(local, environment)
-  const read = await readCandidates(candidates, recorded, local)
+  const stacks = candidates.filter(({ kinds }) => kinds.has('terragruntStack')).map(({ path }) => path)
+  const stackLocks = await findGeneratedLockFiles(directory, local, stacks)
+  const recorded = new WarmInputCollector(local, environment, stackLocks.ignored)
+  const read = await readCandidates(candidates, recorded, local, stackLocks.used)
   for (const { path } of candidates.slice(read.length)) {
     const reason = `not read: one request is limited to ${MAX_FILES} files and ${MAX_BYTES / 1_000_000} MB`
     notCovered.push({ file: path, reason, remedy: 'Warm this directory separately.' })
@@ -117,6 +121,7 @@ async function readCandidates(
   candidates: readonly Candidate[],
   recorded: WarmInputCollector,
   local: ConfinedLocalDirectory,
+  stackLockFiles: readonly string[],
 ) {
   const tree = new SourceTree(recorded.files)
   const read: ReadCandidate[] = []
@@ -131,6 +136,7 @@ async function readCandidates(
       )
     }
     if (kinds.has('terragruntStack')) readSharedFiles(path, recorded, local)
+    selectLockFilesOfTargets(stackLockFiles, requirements.lockTargets).forEach(recorded.files.read)
     // Terragrunt runs init in a copy of the module that a unit calls, so its variable files count too.
     const called = kinds.has('terragruntUnit') || kinds.has('terragruntStack') ? requirements.called : []
     for (const directory of [path, ...called]) {

@@ -1,5 +1,5 @@
 import { readFileSync, statSync } from 'node:fs'
-import { join, posix, sep } from 'node:path'
+import { join, posix } from 'node:path'
 import type { UncoveredDependency } from '../../admin-api/jobs.ts'
 import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
@@ -33,10 +33,12 @@ export class WarmInputCollector {
   bytes = 0
   readonly files: SourceFileSystem
   readonly #local: ConfinedLocalDirectory
+  readonly #hidden: ReadonlySet<string>
   readonly #variableFiles = new Map<string, TerragruntVariableFile>()
 
-  constructor(local: ConfinedLocalDirectory, environment: Readonly<Record<string, string>>) {
-    const slashed = (path: string) => posix.join('/', path.replaceAll(sep, '/'))
+  /** The files at the paths `hidden` are treated as missing. */
+  constructor(local: ConfinedLocalDirectory, environment: Readonly<Record<string, string>>, hidden: readonly string[]) {
+    this.#hidden = new Set(hidden)
     this.#local = local
     this.files = {
       list: async (directory) => this.#list(directory),
@@ -45,7 +47,7 @@ export class WarmInputCollector {
       exists: (path) => this.#exists(path),
       realPath: (directory) => this.#realPath(directory),
       environment: new Map(Object.entries(environment)),
-      location: { directory: slashed(local.top), ...(local.workTree && { workTree: slashed(local.workTree) }) },
+      location: local.location,
     }
   }
 
@@ -85,7 +87,7 @@ export class WarmInputCollector {
     const known = this.texts.get(path)
     if (known) return known
     const entry = this.#local.find(path)
-    if (entry === undefined || entry.isDirectory) return undefined
+    if (entry === undefined || entry.isDirectory || this.#hidden.has(path)) return undefined
     const kind = getTerraformFileKind(posix.basename(path))
     if (entry.kind === 'broken') return this.#skip(path, 'the symbolic link is broken', 'Correct or remove the link.')
     // Configuration may call modules anywhere, but must not make this command send arbitrary files.
@@ -161,7 +163,7 @@ export class WarmInputCollector {
 
   #exists(path: string): boolean {
     if (path === '' || path.endsWith('..') || this.texts.has(path)) return true
-    if (this.#local.find(path) === undefined || !isSendable(path)) return false
+    if (this.#local.find(path) === undefined || !isSendable(path) || this.#hidden.has(path)) return false
     this.record(path, '')
     return true
   }

@@ -3,7 +3,7 @@ import { WarmRequest } from '../../admin-api/warm.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { readTextFileOrStdin } from '../../command-line/text-files.ts'
-import { getTerraformFileKind, isTofuFile } from '../../terraform/hcl/file-names.ts'
+import { getTerraformFileKind, isInTerragruntStackDirectory, isTofuFile } from '../../terraform/hcl/file-names.ts'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { parsePlatform, splitPlatformLists } from '../../terraform/protocol/platform.ts'
 import { parseWarmArguments, parseWarmList, parseWarmRequestItem } from '../../terraform/protocol/warm-source.ts'
@@ -57,7 +57,7 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
     providers: named.flatMap((each) => each.providers),
     modules: [...modules.map(parseWarmRequestItem), ...named.flatMap((each) => each.modules)],
     lockFiles: await Promise.all(lockFile.map(readTextFileOrStdin)),
-    ...guardAgainstOlderMirrors(configuration, options),
+    ...guardAgainstOlderMirrors(addStackLockFilesAsRoots(configuration), options),
     ...(clients.length > 1 ? { clients } : clients.length === 1 ? { client: clients[0] } : {}),
     platforms: readPlatforms(splitPlatformLists(options.platform)),
     followModules,
@@ -90,6 +90,24 @@ function guardAgainstOlderMirrors(
     ...((strict || kinds.has('test') || kinds.has('stack')) && { checkout: {} }),
     ...sent,
     ...(hasArguments && { checkout: { ...sent.checkout, hasArguments } }),
+  }
+}
+
+/**
+ * Mirrors up to 1.2 do not apply a lock file below `.terragrunt-stack` to its unit. They do fetch the locked versions
+ * if its directory is a root. Newer mirrors drop these roots.
+ */
+function addStackLockFilesAsRoots(sent: Partial<WarmRequest>): Partial<WarmRequest> {
+  const { configuration = {}, configurationRoots = [''], checkout } = sent
+  const added = Object.keys(configuration)
+    .filter((path) => isInTerragruntStackDirectory(path) && getTerraformFileKind(posix.basename(path)) === 'lock')
+    .map((path) => posix.dirname(path))
+    .filter((path) => !configurationRoots.includes(path))
+  if (added.length === 0) return sent
+  return {
+    ...sent,
+    configurationRoots: [...configurationRoots, ...added],
+    checkout: { ...checkout, optional: [...(checkout?.optional ?? []), ...added] },
   }
 }
 

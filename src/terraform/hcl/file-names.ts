@@ -16,6 +16,8 @@ const KINDS = {
 /** The kinds of files that decide what `init` installs. */
 export type TerraformFileKind = keyof typeof KINDS
 
+export const TERRAGRUNT_STACK_DIRECTORY = '.terragrunt-stack'
+
 const TOFU_EXTENSION = /\.tofu(?=(?:\.json|test\.hcl|test\.json)?$)/
 
 /** The kind of a file by its name; undefined for files that clients do not read on their own. */
@@ -48,6 +50,11 @@ export function isTofuFile(name: string): boolean {
 /** `main.tf` for `main.tofu`. */
 export function tofuToTfFileName(name: string): string {
   return name.replace(TOFU_EXTENSION, '.tf')
+}
+
+/** True for a path in or below a directory in which a Terragrunt stack generates its units. */
+export function isInTerragruntStackDirectory(path: string): boolean {
+  return path.split('/').includes(TERRAGRUNT_STACK_DIRECTORY)
 }
 
 /** True for a file that is merged over the others. */

@@ -11,6 +11,7 @@ import {
   asHclObject,
   asHclString,
   CatchableHclError,
+  HCL_LISTS_MARKED_AS_SETS,
   HclNotConstantError,
   type HclObjectValue,
   type HclValue,
@@ -93,8 +94,9 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
       .slice(asHclNumber(offset))
       .slice(0, asHclNumber(length) < 0 ? undefined : asHclNumber(length)),
   tobool: (value) => (value === null ? null : asHclBoolean(value)),
-  tolist: (value) => (value === null ? null : asHclList(value)),
+  tolist: (value) => (value === null ? null : [...asHclList(value)]),
   tomap: (value) => (value === null ? null : asHclObject(value)),
+  toset: (value) => (value === null ? null : toSet(asHclList(value))),
   tostring: (value) => (value === null ? null : asHclString(value)),
   chomp: (text) => asHclString(text).replace(/(?<![\r\n])[\r\n]+$/, ''),
   trimprefix: (text, prefix) => trimAffix(asHclString(text), asHclString(prefix), 'start'),
@@ -184,6 +186,17 @@ function replace(text: string, search: string, replacement: string): string {
   if (/^\/.*\/$/s.test(search))
     return joinHclStringsWithinLimit(replaceHclRegexMatches(search.slice(1, -1), text, replacement))
   return joinHclStringsWithinLimit(search === '' ? ['', ...text, ''] : text.split(search), replacement)
+}
+
+/** Clients convert mixed elements to strings, and sort them. */
+function toSet(list: readonly HclValue[]): readonly HclValue[] {
+  const primitives = list.filter((element) => typeof element !== 'object')
+  if (primitives.length < list.length)
+    throw new HclNotConstantError('toset() is only evaluated with strings, numbers and booleans')
+  const isUniform = new Set(list.map((element) => typeof element)).size === 1
+  const set = [...new Set(isUniform ? primitives : primitives.map(String))].sort((a, b) => (a < b ? -1 : 1))
+  HCL_LISTS_MARKED_AS_SETS.add(set)
+  return set
 }
 
 function trimAffix(text: string, part: string, side: 'start' | 'end'): string {

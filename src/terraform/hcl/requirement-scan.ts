@@ -52,6 +52,13 @@ export interface RemoteModuleCall extends RequirementLocation {
   follow(directory: SourceDirectory, scan: RequirementScan): Promise<void>
 }
 
+/** A directory in which a Terragrunt stack keeps the lock file that it finds there. */
+export interface StackLockTarget {
+  readonly path: string
+  /** The paths of the units are not known, so any lock file below the directory may be kept. */
+  readonly isRecursive: boolean
+}
+
 /** What `init` installs for some directories, without the requirements of remote modules. */
 export class InitRequirements {
   readonly providers: (ProviderRequirement & RequirementLocation)[] = []
@@ -66,6 +73,9 @@ export class InitRequirements {
   readonly roots = new Set<string>()
   /** Directories whose `terragrunt.hcl` is included by a unit below them. */
   readonly parents = new Set<string>()
+  readonly lockTargets: StackLockTarget[] = []
+  /** The uses of `update_source_with_cas` in fetched Terragrunt files. */
+  readonly casSources: FileAndLine[] = []
   /** The clients that the files were evidently written for. */
   readonly clients = new Set<TerraformOrTofu>()
 }

@@ -4,7 +4,8 @@ import { scanLockFile, scanRootModule } from './module-requirements.ts'
 import type { RequirementScan } from './requirement-scan.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { scanTerraformStack } from './stack-requirements.ts'
-import { scanTerragruntStack, scanTerragruntUnit } from './terragrunt/requirements.ts'
+import { scanTerragruntUnit } from './terragrunt/requirements.ts'
+import { scanTerragruntStack } from './terragrunt/stack.ts'
 
 /** The kinds of files that make their directory a configuration. */
 export const ROOT_CONFIG_FILE_KINDS: readonly TerraformFileKind[] = [

@@ -1,3 +1,5 @@
+import { trackRunnerVariables, useRunnerVariable } from './runner-variables.ts'
+
 /** The result of an expression. */
 export type HclValue = string | number | boolean | null | readonly HclValue[] | HclObjectValue
 
@@ -26,14 +28,15 @@ export class CatchableHclError extends HclNotConstantError {}
  * itself.
  */
 export function lazyHclValue<T>(compute: () => T): () => T {
-  let known: { readonly value: T } | undefined
+  let known: { readonly value: T; readonly variables: readonly string[] } | undefined
   let isRunning = false
   return () => {
+    known?.variables.forEach(useRunnerVariable)
     if (known !== undefined) return known.value
     if (isRunning) throw new HclNotConstantError('it refers to itself')
     isRunning = true
     try {
-      known = { value: compute() }
+      known = trackRunnerVariables(compute)
       return known.value
     } finally {
       isRunning = false

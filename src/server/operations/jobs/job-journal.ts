@@ -44,6 +44,8 @@ const coverage = z.object({
   warnings: z.array(storedWarmCoverageGapSchema).exactOptional(),
   withoutRef: z.array(z.object({ file: z.string(), line: count, source: z.string() })).exactOptional(),
   withoutRefCount: count.exactOptional(),
+  casSources: z.array(z.object({ file: z.string(), line: count })).exactOptional(),
+  casSourceCount: count.exactOptional(),
 })
 const job = z.object({
   id: z.string(),

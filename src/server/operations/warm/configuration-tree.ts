@@ -1,6 +1,10 @@
 import { posix } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { getTerraformFileKind, selectTerraformOrTofuFiles } from '../../../terraform/hcl/file-names.ts'
+import {
+  getTerraformFileKind,
+  isInTerragruntStackDirectory,
+  selectTerraformOrTofuFiles,
+} from '../../../terraform/hcl/file-names.ts'
 import { addLockedProvidersToScan } from '../../../terraform/hcl/module-requirements.ts'
 import { createRequirementScan, type RequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import { findTerragruntIncludeOnlyDirs, scanRootRequirements } from '../../../terraform/hcl/root-requirements.ts'
@@ -35,7 +39,7 @@ export async function scanRootModulesToWarm(
 ): Promise<WarmCallTreeRoot[]> {
   if (Object.keys(request.configuration).length === 0) return []
   const tree = buildSourceTree(request)
-  const roots = (request.configurationRoots ?? ['']).map((path) => (path === '' ? '' : cleanPath(path)))
+  const roots = await listRoots(request, tree)
   const named = getRequestedTerraformClients(request)
   const defaultClient = named[0] ?? findClientByDefaultRegistry(defaultOrigin) ?? 'terraform'
   const read = async (
@@ -82,6 +86,15 @@ export async function scanRootModulesToWarm(
   }
   if (roots.length === 1) rejectSyntaxErrors(trees)
   return trees
+}
+
+/** For older mirrors, the command also lists the directories of a stack's lock files. They are not roots. */
+async function listRoots({ configurationRoots = [''] }: WarmJobRequest, tree: SourceTree): Promise<string[]> {
+  const listed = configurationRoots.map((path) => (path === '' ? '' : cleanPath(path)))
+  const kinds = await Promise.all(listed.map(async (path) => (await tree.files.list(path))?.map(getTerraformFileKind)))
+  if (!kinds.some((each) => each?.includes('terragruntStack'))) return listed
+  const hasOnlyLockFile = (n: number) => kinds[n]?.every((kind) => kind === 'lock')
+  return listed.filter((path, n) => !(isInTerragruntStackDirectory(path) && hasOnlyLockFile(n)))
 }
 
 function buildSourceTree({ configuration, checkout }: WarmJobRequest): SourceTree {

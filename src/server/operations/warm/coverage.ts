@@ -1,5 +1,6 @@
 import type { MirrorError } from '../../../base/errors.ts'
 import type {
+  FileAndLine,
   RequirementLocation,
   RequirementScanProblem,
   RequirementScanProblemKind,
@@ -57,6 +58,7 @@ export class WarmCoverageTracker {
   readonly #outdated = new Set<string>()
   readonly #pointerGaps = new Set<string>()
   readonly #withoutRef = new Map<string, { file: string; line: number; source: string }>()
+  readonly #casSources = new Map<string, FileAndLine>()
 
   constructor({ trees, notCovered }: Pick<ParsedWarmRequest, 'trees' | 'notCovered'>) {
     for (const tree of trees) {
@@ -116,6 +118,11 @@ export class WarmCoverageTracker {
     if (file !== NO_WARM_REQUIREMENT_LOCATION.file) this.#withoutRef.set(`${file}:${line} ${source}`, note)
   }
 
+  /** Notes a use of Terragrunt's `update_source_with_cas` in a fetched file. */
+  addCasSource({ file, line }: FileAndLine): void {
+    this.#casSources.set(`${file}:${line}`, { file: file.slice(0, MAX_TEXT_LENGTH), line })
+  }
+
   add({ isExtra, isPointer, ...gap }: WarmCoverageGap & { readonly isPointer?: boolean }): void {
     const list = isExtra ? this.#warnings : this.#gaps
     const key = `${gap.file}:${gap.line} ${gap.reason}`
@@ -144,6 +151,7 @@ export class WarmCoverageTracker {
     }
     const gaps = sortByLocation(this.#gaps.values())
     const withoutRef = sortByLocation(this.#withoutRef.values()).slice(0, MAX_LISTED)
+    const casSources = sortByLocation(this.#casSources.values()).slice(0, MAX_LISTED)
     const warnings = [...this.#warnings].flatMap(([key, warning]) => (this.#gaps.has(key) ? [] : warning))
     return {
       roots: Array.from(this.#roots, ([path, clients]) => ({ path: path || '.', clients })).slice(0, MAX_LISTED),
@@ -156,6 +164,7 @@ export class WarmCoverageTracker {
       ...(this.#outdated.size > 0 && { outdated: this.#outdated.size }),
       ...(warnings.length > 0 && { warnings: warnings.slice(0, MAX_LISTED) }),
       ...(withoutRef.length > 0 && { withoutRef, withoutRefCount: this.#withoutRef.size }),
+      ...(casSources.length > 0 && { casSources, casSourceCount: this.#casSources.size }),
     }
   }
 

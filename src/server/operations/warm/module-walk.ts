@@ -270,11 +270,12 @@ export class ModuleCallWalker {
       if (problem.directHost === undefined || !this.#parts.isOwnHost?.(problem.directHost))
         this.#work.coverage.addProblem(problem)
     }
+    for (const location of requirements.casSources) this.#work.coverage.addCasSource(location)
     caller.providers.add(requirements)
     const separate = requirements.separate.flatMap((each) => {
       const providers = new CallTreeProviders(caller.reading.client, true)
       this.#separate.push(providers)
-      return this.#collectRequirements({ ...each, problems: [] }, { ...caller, providers })
+      return this.#collectRequirements({ ...each, problems: [], casSources: [] }, { ...caller, providers })
     })
     return [...requirements.calls.flatMap((call) => this.#toSteps(call, caller)), ...separate]
   }

@@ -1,8 +1,10 @@
+import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { createLazyHclObject, type HclEvaluationScope } from '../evaluation.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
 import { HclFileError } from '../hcl-file-error.ts'
 import type { HclJsonBlockSchema } from '../json-syntax.ts'
 import { createHclFileFunctions } from '../module-scope.ts'
+import { useRunnerVariable } from '../runner-variables.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceTree } from '../source-tree.ts'
 import {
   asHclBoolean,
@@ -76,7 +78,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
   readonly scope: HclEvaluationScope
   readonly #context: TerragruntContext
   readonly #tree: SourceTree
-  readonly #included = new Map<HclBlock, TerragruntFile>()
+  readonly #included = new Map<HclBlock, () => TerragruntFile>()
 
   /** @throws HclFileError */
   constructor(path: string, context: TerragruntContext) {
@@ -112,10 +114,8 @@ export class TerragruntFile implements TerragruntConfigLayer {
    * @throws HclNotConstantError
    */
   included(block: HclBlock): TerragruntFile {
-    const file =
-      this.#included.get(block) ?? this.#open(this.#includedPath(block), { ...this.#context, isIncluded: true })
-    this.#included.set(block, file)
-    return file
+    const open = () => this.#open(this.#includedPath(block), { ...this.#context, isIncluded: true })
+    return getOrCompute(this.#included, block, () => lazyHclValue(open))()
   }
 
   /**
@@ -201,6 +201,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
 
   /** A value from the environment gets the type of the default. */
   #feature(name: string, fallback: HclValue): HclValue {
+    useRunnerVariable('TG_FEATURE')
     const { environment } = this.#tree.files
     const flags = (environment?.get('TG_FEATURE') ?? environment?.get('TERRAGRUNT_FEATURE'))?.split(',') ?? []
     const given = flags

@@ -3,6 +3,7 @@ import { evaluateExpression, type HclEvaluationScope, type ScopedHclExpression }
 import { parseHclTemplate } from '../expression-syntax.ts'
 import { type HclFunctionTable, PURE_HCL_FUNCTIONS } from '../functions.ts'
 import { HclFileError, parseHclWithinLimits } from '../hcl-file-error.ts'
+import { useRunnerVariable } from '../runner-variables.ts'
 import type { SourceDirectory, SourceTree } from '../source-tree.ts'
 import {
   asHclObject,
@@ -52,6 +53,7 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
       fallback ??
       throwCatchableHclError('find_in_parent_folders() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY),
     get_env(name, fallback) {
+      useRunnerVariable(asHclString(name))
       const value = tree.files.environment?.get(asHclString(name)) ?? fallback
       if (value !== undefined) return value
       throw new HclNotConstantError(

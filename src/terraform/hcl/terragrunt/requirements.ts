@@ -1,9 +1,8 @@
 import { posix } from 'node:path'
-import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../protocol/default-registry.ts'
 import { createLazyHclObject, EMPTY_EVALUATION_SCOPE } from '../evaluation.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../file-names.ts'
-import { getBlocksOfType, type HclBlock } from '../hcl-body.ts'
+import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
 import {
   type CalledModuleScanner,
   type EvaluatedModuleCall,
@@ -19,30 +18,20 @@ import {
   type RequirementScan,
 } from '../requirement-scan.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
-import {
-  asHclString,
-  CatchableHclError,
-  HclNotConstantError,
-  type HclValue,
-  lazyHclValue,
-  tryEvaluateHcl,
-} from '../value.ts'
+import { CatchableHclError, HclNotConstantError, type HclValue, tryEvaluateHcl } from '../value.ts'
 import { reportHooksThatMayEditConfig } from './arguments.ts'
 import { TerragruntFile } from './file.ts'
 import { TerragruntInitScanner } from './init.ts'
 import { evaluateTerragruntArgument, findTerragruntArgumentOrBlock, type TerragruntConfigLayer } from './layers.ts'
 import { TerragruntVisibleFiles } from './visible-files.ts'
 
-const STACK_DIRECTORY = '.terragrunt-stack'
-const MAX_STACK_DEPTH = 10
 const SOURCE_VARIABLES = ['TG_SOURCE', 'TG_SOURCE_MAP', 'TERRAGRUNT_SOURCE', 'TERRAGRUNT_SOURCE_MAP']
 
 /** How a stack generates a unit or another stack. */
-interface StackGeneration {
+export interface StackGeneration {
   readonly values: () => HclValue
   /** Where its files were copied from. */
   readonly source: SourceDirectory
-  readonly depth: number
   /** Its `autoinclude` blocks, which override its own file. */
   readonly overrides: readonly TerragruntConfigLayer[]
   /** It comes from a package, or from a stack that does. */
@@ -60,7 +49,7 @@ export async function scanTerragruntUnit(
     isInStack: generated !== undefined,
     isFetched: generated?.isFetched,
   })
-  const own = await openFile(unit, 'terragruntUnit', visible, scan, generated)
+  const own = await openTerragruntFile(unit, 'terragruntUnit', visible, scan, generated)
   if (own === undefined) return await scanRootModule(unit, scan)
   const at = ({ path }: TerragruntConfigLayer, line: number) => createRequirementLocation({ tree, path }, line, scan)
   const withIncludes = (file: TerragruntFile) => [...file.includes.flatMap((block) => include(file, block) ?? []), file]
@@ -75,7 +64,7 @@ export async function scanTerragruntUnit(
       }
       return file.layersOf(block)
     })
-  const auto = await openFile(unit, 'terragruntUnitAutoinclude', visible, scan, generated)
+  const auto = await openTerragruntFile(unit, 'terragruntUnitAutoinclude', visible, scan, generated)
   const layers = [...withIncludes(own), ...(auto ? withIncludes(auto) : (generated?.overrides ?? []))]
   const given = (name: string) => tree.files.environment?.get(name)
   for (const name of SOURCE_VARIABLES.filter(given)) {
@@ -90,6 +79,8 @@ export async function scanTerragruntUnit(
   else if (typeof binary === 'string')
     scan.requirements.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
   reportHooksThatMayEditConfig(unit, layers, scan)
+  for (const { body } of getBlocksOfType(own.body, 'terraform'))
+    noteSourceUpdatedWithCas(unit, own, body, scan, generated)
   const init = await TerragruntInitScanner.prepare(unit, layers, visible, scan)
   const call = findSource(unit, layers, scan)
   let isRead = false
@@ -98,7 +89,7 @@ export async function scanTerragruntUnit(
     return init.read(module, inner, visible.isClosed ? undefined : (call?.source.split('//')[1] ?? ''))
   }
   if (call === null) await follow(unit, scan, {})
-  else if (call !== undefined) await followSource(call, scan, follow, generated)
+  else if (call !== undefined) await followTerragruntSource(call, scan, follow, generated)
   if (!isRead) await init.openOwnFiles(scan)
   visible.close()
 }
@@ -131,71 +122,23 @@ function findSource(
   )
 }
 
-/** Reads a `terragrunt.stack.hcl`: each unit and stack, as if it were copied to where Terragrunt generates it. */
-export async function scanTerragruntStack(
-  stack: SourceDirectory,
+/** Notes a block of a fetched file whose `source` only resolves if Terragrunt's content store did the fetching. */
+export function noteSourceUpdatedWithCas(
+  { tree }: SourceDirectory,
+  layer: TerragruntConfigLayer,
+  body: HclBody,
   scan: RequirementScan,
-  generated?: StackGeneration,
-): Promise<void> {
-  const { tree } = stack
-  const visible = new TerragruntVisibleFiles(stack, { isInStack: true, isFetched: generated?.isFetched })
-  const file = await openFile(stack, 'terragruntStack', visible, scan, generated)
-  if (file === undefined) return
-  const depth = (generated?.depth ?? 0) + 1
-  const included = file.includes.flatMap(
-    (block) =>
-      evaluateHclOrReportProblem(
-        'the include block',
-        createRequirementLocation({ tree, path: file.path }, block.line, scan),
-        scan,
-        () => [{ ...file, path: file.included(block).path, body: file.included(block).body }],
-      ) ?? [],
-  )
-  const auto = await openFile(stack, 'terragruntStackAutoinclude', visible, scan, generated)
-  const last = auto ? [{ ...auto, scope: file.scope }] : (generated?.overrides ?? [])
-  const all = [...included, file, ...last].flatMap((layer) =>
-    layer.body.blocks.map((block) => [`${block.type} ${block.labels[0]}`, { layer, ...block }] as const),
-  )
-  for (const { layer, type, labels, body, line } of new Map(all).values()) {
-    if (type !== 'unit' && type !== 'stack') continue
-    await yieldToEventLoop(scan)
-    const origin = createRequirementLocation(
-      { tree, path: layer.path },
-      body.attributes.get('source')?.line ?? line,
-      scan,
-    )
-    const found = evaluateHclOrReportProblem(`the ${type} "${labels[0]}"`, origin, scan, () => {
-      if (depth > MAX_STACK_DEPTH)
-        throw new HclNotConstantError(`it is nested more than ${MAX_STACK_DEPTH} stacks deep`)
-      const below = evaluateTerragruntArgument(layer, 'no_dot_terragrunt_stack', body) === true ? '' : STACK_DIRECTORY
-      const path = joinSourceTreePath(
-        joinSourceTreePath(stack.path, below),
-        asHclString(evaluateTerragruntArgument(layer, 'path', body)),
-      )
-      return { source: asHclString(evaluateTerragruntArgument(layer, 'source', body)), path }
-    })
-    if (found === undefined) continue
-    const values = lazyHclValue(() => evaluateTerragruntArgument(layer, 'values', body) ?? new Map())
-    const overrides = getBlocksOfType(body, 'autoinclude').map((block) => ({
-      path: layer.path,
-      scope: layer.scope,
-      body: block.body,
-    }))
-    const follow: CalledModuleScanner = async (source, inner) => {
-      const generation = { values, source, depth, overrides, isFetched: visible.isClosed }
-      // Files of a package are readable once their directory is listed.
-      await source.tree.files.list(source.path)
-      const copy = { tree: tree.mount(found.path, source), path: found.path }
-      await (type === 'unit'
-        ? scanTerragruntUnit(copy, forkRequirementScan(inner), generation)
-        : scanTerragruntStack(copy, inner, generation))
-    }
-    await followSource({ from: stack, source: found.source, origin }, scan, follow, generated)
-  }
-  visible.close()
+  generated: StackGeneration | undefined,
+): void {
+  const name = 'update_source_with_cas'
+  const line = body.attributes.get(name)?.line
+  if (line === undefined || !generated?.isFetched) return
+  if (tryEvaluateHcl(() => evaluateTerragruntArgument(layer, name, body)) === true)
+    scan.requirements.casSources.push({ file: tree.describe(layer.path), line })
 }
 
-async function openFile(
+/** Opens a unit's or stack's file of one kind. Undefined if it is missing, or invalid, which is reported. */
+export async function openTerragruntFile(
   directory: SourceDirectory,
   kind: TerraformFileKind,
   visible: TerragruntVisibleFiles,
@@ -221,7 +164,7 @@ async function openFile(
 }
 
 /** Translates a source of Terragrunt into that of a module block, and follows it. */
-async function followSource(
+export async function followTerragruntSource(
   call: EvaluatedModuleCall,
   scan: RequirementScan,
   follow: CalledModuleScanner,

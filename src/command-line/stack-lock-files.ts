@@ -1,0 +1,109 @@
+import { execFile } from 'node:child_process'
+import { readFileSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { tryOrUndefined } from '../base/errors.ts'
+import { pluralize } from '../base/plural.ts'
+import { getTerraformFileKind, isInTerragruntStackDirectory } from '../terraform/hcl/file-names.ts'
+import { MAX_HCL_FILE_LENGTH } from '../terraform/hcl/hcl-file-error.ts'
+import { createRequirementScan, type StackLockTarget } from '../terraform/hcl/requirement-scan.ts'
+import { getSourceTreeParentPath, SourceTree } from '../terraform/hcl/source-tree.ts'
+import { scanTerragruntStack } from '../terraform/hcl/terragrunt/stack.ts'
+import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
+import type { ConfinedLocalDirectory } from './local-directory.ts'
+import { printNotice } from './terminal/output.ts'
+
+const GIT_TIMEOUT_MS = 30_000
+
+/** Paths of lock files. No path is in two lists. */
+export interface StackLockFiles {
+  /** A stack uses them, or may do so: a remote source is not fetched here. */
+  readonly used: readonly string[]
+  /** They are below `.terragrunt-stack`, and a fresh checkout would not have them. */
+  readonly ignored: readonly string[]
+  /** Their unit is no longer generated, its source has a lock file of its own, or they are not a unit's at all. */
+  readonly unused: readonly string[]
+}
+
+/** Finds out which lock files in or below the directories of these Terragrunt stacks count for their units. */
+export async function classifyStackLockFiles(
+  local: ConfinedLocalDirectory,
+  stacks: readonly string[],
+  lockFiles: readonly string[],
+): Promise<StackLockFiles> {
+  const tree = openCheckout(local)
+  const [all, used, ignored] = [new Set<string>(), new Set<string>(), new Set<string>()]
+  for (const stack of stacks) {
+    const own = lockFiles.filter((file) => isBelow(stack, file))
+    if (own.length === 0) continue
+    for (const file of own) all.add(file)
+    for (const file of await listIgnoredByGit(local, stack, own.filter(isInTerragruntStackDirectory))) ignored.add(file)
+    const scan = createRequirementScan({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
+    await scanTerragruntStack({ tree, path: stack }, scan)
+    for (const file of selectLockFilesOfTargets(own, scan.requirements.lockTargets)) used.add(file)
+  }
+  return {
+    used: [...used].filter((file) => !ignored.has(file)),
+    ignored: [...ignored],
+    unused: [...all].filter((file) => !used.has(file) && !ignored.has(file)),
+  }
+}
+
+/** Says which lock files below `.terragrunt-stack` do not count. `top` is the directory as the user named it. */
+export function printSkippedStackLockFiles(top: string, { ignored, unused }: StackLockFiles): void {
+  const report = (files: readonly string[], which: string) => {
+    const [first] = files
+    if (first === undefined) return
+    const example = `${files.length > 1 ? ', such as' : ':'} ${join(top, first)}`
+    printNotice(`skipped ${pluralize(files.length, 'lock file')} ${which}${example}`)
+  }
+  report(ignored, 'that git ignores')
+  report(unused.filter(isInTerragruntStackDirectory), 'that Terragrunt overwrites or no longer uses')
+}
+
+export function selectLockFilesOfTargets(files: readonly string[], targets: readonly StackLockTarget[]): string[] {
+  if (targets.length === 0) return []
+  const directories = new Set(targets.map(({ path }) => path))
+  const trees = [...new Set(targets.flatMap(({ path, isRecursive }) => (isRecursive ? path : [])))]
+  return files.filter(
+    (file) => directories.has(getSourceTreeParentPath(file)) || trees.some((tree) => isBelow(tree, file)),
+  )
+}
+
+function isBelow(directory: string, file: string): boolean {
+  return directory === '' ? !file.startsWith('../') : file.startsWith(`${directory}/`)
+}
+
+/** Lists only what decides where units are generated, and whether they bring a lock file. */
+function openCheckout(local: ConfinedLocalDirectory): SourceTree {
+  const isNeeded = (name: string) => /^(?:terragrunt|lock)/.test(getTerraformFileKind(name) ?? '')
+  const read = (path: string) => {
+    const file = join(local.top, path)
+    const isReadable = local.find(path)?.kind === 'file' && statSync(file).size <= MAX_HCL_FILE_LENGTH
+    return isReadable ? readFileSync(file, 'utf8') : undefined
+  }
+  return new SourceTree({
+    list: async (path) => tryOrUndefined(() => local.list(path).flatMap(({ name }) => (isNeeded(name) ? name : []))),
+    read: (path) => tryOrUndefined(() => read(path)),
+    exists: (path) => local.find(path) !== undefined,
+    location: local.location,
+  })
+}
+
+/** Git ignores no file that is committed. If git cannot tell, or ignores the stack itself, all files count. */
+async function listIgnoredByGit(
+  local: ConfinedLocalDirectory,
+  stack: string,
+  files: readonly string[],
+): Promise<string[]> {
+  if (local.workTree === undefined || files.length === 0) return []
+  const stackFile = './terragrunt.stack.hcl'
+  const fromStack = (file: string) => `./${stack === '' ? file : file.slice(stack.length + 1)}`
+  const output = await new Promise<string>((resolve) => {
+    // A file system monitor is a command that the repository's configuration names.
+    const args = ['-C', join(local.top, stack), '-c', 'core.fsmonitor=', 'check-ignore', '--stdin', '-z']
+    const git = execFile('git', args, { timeout: GIT_TIMEOUT_MS, maxBuffer: Infinity }, (_, stdout) => resolve(stdout))
+    git.stdin?.on('error', () => undefined).end([stackFile, ...files.map(fromStack)].join('\0'))
+  })
+  const ignored = new Set(output.split('\0'))
+  return ignored.has(stackFile) ? [] : files.filter((file) => ignored.has(fromStack(file)))
+}

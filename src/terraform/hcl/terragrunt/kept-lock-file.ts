@@ -1,0 +1,38 @@
+import { LOCK_FILE_NAME } from '../lock-file.ts'
+import { scanLockFile } from '../module-requirements.ts'
+import type { RequirementScan } from '../requirement-scan.ts'
+import { joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+
+/**
+ * Finds the lock file that Terragrunt keeps when it copies a unit over these directories. The first one wins. It opens
+ * no other file of a checkout: those are left over from an earlier run, and their values may be secret.
+ */
+export async function findKeptLockFile(directories: readonly SourceDirectory[]): Promise<SourceDirectory | undefined> {
+  for (const { tree, path: directory } of directories) {
+    const path = joinSourceTreePath(directory, LOCK_FILE_NAME)
+    // Files of a package are readable once their directory is listed.
+    if (tree.files.exists?.(path) === undefined) await tree.files.list(directory)
+    if (tree.files.read(path) !== undefined) return { tree, path }
+  }
+  return undefined
+}
+
+/** The directory of a generated unit, with the lock file of the `directories` that it is copied over, if any. */
+export async function keepLockFile(
+  unit: SourceDirectory,
+  directories: readonly SourceDirectory[],
+  scan: RequirementScan,
+): Promise<SourceDirectory> {
+  const lockFile = await findKeptLockFile(directories)
+  if (lockFile === undefined) return unit
+  const { tree, path } = unit
+  const { files } = tree.mount(joinSourceTreePath(path, LOCK_FILE_NAME), lockFile)
+  const list = async (directory: string) => {
+    const names = await files.list(directory)
+    return directory === path ? [...(names ?? []), LOCK_FILE_NAME] : names
+  }
+  const locked = { tree: new SourceTree({ ...files, list }), path }
+  // The lock file identifies the client before the unit's module is fetched, and counts even if the fetch fails.
+  scanLockFile(locked, scan)
+  return locked
+}

@@ -1,0 +1,177 @@
+import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
+import { TERRAGRUNT_STACK_DIRECTORY } from '../file-names.ts'
+import { getBlocksOfType, type HclBlock } from '../hcl-body.ts'
+import { LOCK_FILE_NAME } from '../lock-file.ts'
+import type { CalledModuleScanner } from '../module-requirements.ts'
+import {
+  createRequirementLocation,
+  evaluateHclOrReportProblem,
+  forkRequirementScan,
+  InitRequirements,
+  type RequirementLocation,
+  type RequirementScan,
+} from '../requirement-scan.ts'
+import { trackRunnerVariables } from '../runner-variables.ts'
+import { joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
+import { asHclString, HclNotConstantError, lazyHclValue, tryEvaluateHcl } from '../value.ts'
+import { expandStackBlock, type StackBlockInstance } from './expansion.ts'
+import type { TerragruntFile } from './file.ts'
+import { findKeptLockFile, keepLockFile } from './kept-lock-file.ts'
+import { evaluateTerragruntArgument, type TerragruntConfigLayer } from './layers.ts'
+import {
+  followTerragruntSource,
+  noteSourceUpdatedWithCas,
+  openTerragruntFile,
+  type StackGeneration,
+  scanTerragruntUnit,
+} from './requirements.ts'
+import { TerragruntVisibleFiles } from './visible-files.ts'
+
+const MAX_STACK_DEPTH = 10
+
+/** What a nested stack gets from the stacks around it. */
+interface StackNesting {
+  readonly depth: number
+  /** The directories that were copied over each other at the path of the stack, the last copy first. */
+  readonly copies: readonly SourceDirectory[]
+  /** Shared by all stacks of a root. */
+  readonly used: { instances: number; readonly disabledCalls: { count: number } }
+}
+
+interface OpenStack extends StackNesting {
+  readonly directory: SourceDirectory
+  readonly visible: TerragruntVisibleFiles
+  readonly generated: StackGeneration | undefined
+}
+
+/** A `unit` or `stack` block. */
+type StackBlock = HclBlock & { readonly layer: TerragruntConfigLayer }
+
+/** Reads a `terragrunt.stack.hcl`: each unit and stack, as if it were copied to where Terragrunt generates it. */
+export async function scanTerragruntStack(
+  directory: SourceDirectory,
+  scan: RequirementScan,
+  generated?: StackGeneration,
+  nesting: StackNesting = { depth: 1, copies: [directory], used: { instances: 0, disabledCalls: { count: 0 } } },
+): Promise<void> {
+  const visible = new TerragruntVisibleFiles(directory, { isInStack: true, isFetched: generated?.isFetched })
+  const stack = { ...nesting, directory, visible, generated }
+  const file = await openTerragruntFile(directory, 'terragruntStack', visible, scan, generated)
+  if (file === undefined) return allowAnyLockFile(stack, scan)
+  for (const block of await listBlocks(file, stack, scan)) {
+    const instances = evaluatePlacement(nameOf(block), locationOf(block, stack, scan), stack, scan, () => {
+      if (stack.depth > MAX_STACK_DEPTH)
+        throw new HclNotConstantError(`it is nested more than ${MAX_STACK_DEPTH} stacks deep`)
+      return expandStackBlock(block.layer, block.body, directory.tree.files.environment, stack.used)
+    })
+    for (const instance of instances ?? []) {
+      await yieldToEventLoop(scan)
+      await scanInstance(block, instance, stack, instance.isDisabled ? discardRequirements(scan, stack) : scan)
+    }
+  }
+  visible.close()
+}
+
+/** The blocks of the file and of those that it includes. An autoinclude block replaces those with the same name. */
+async function listBlocks(file: TerragruntFile, stack: OpenStack, scan: RequirementScan): Promise<StackBlock[]> {
+  const { directory, visible, generated } = stack
+  const included = file.includes.flatMap((block) => {
+    const location = createRequirementLocation({ ...directory, path: file.path }, block.line, scan)
+    const other = evaluatePlacement('the include block', location, stack, scan, () => file.included(block))
+    return other === undefined ? [] : [{ path: other.path, body: other.body, scope: file.scope }]
+  })
+  const auto = await openTerragruntFile(directory, 'terragruntStackAutoinclude', visible, scan, generated)
+  const blocksOf = (layers: readonly TerragruntConfigLayer[]) =>
+    layers.flatMap((layer) =>
+      layer.body.blocks.filter(({ type }) => type === 'unit' || type === 'stack').map((block) => ({ layer, ...block })),
+    )
+  const overriding = blocksOf(auto ? [{ ...auto, scope: file.scope }] : (generated?.overrides ?? []))
+  const replaced = new Set(overriding.map(nameOf))
+  return [...blocksOf([...included, file]).filter((block) => !replaced.has(nameOf(block))), ...overriding]
+}
+
+async function scanInstance(
+  block: StackBlock,
+  { layer, isDisabled }: StackBlockInstance,
+  stack: OpenStack,
+  scan: RequirementScan,
+): Promise<void> {
+  const { directory, generated } = stack
+  const origin = locationOf(block, stack, scan)
+  const argument = (name: string) => evaluateTerragruntArgument(layer, name, block.body)
+  const target = evaluatePlacement(nameOf(block), origin, stack, scan, () => {
+    const below = argument('no_dot_terragrunt_stack') === true ? '' : TERRAGRUNT_STACK_DIRECTORY
+    // A block without instances has no path, and any path will do to find what its source calls.
+    const hasNoPath = isDisabled && tryEvaluateHcl(() => argument('path')) instanceof HclNotConstantError
+    return joinSourceTreePath(below, hasNoPath ? 'disabled' : asHclString(argument('path')))
+  })
+  if (target === undefined) return
+  const { value: source, variables } = trackRunnerVariables(() =>
+    evaluateHclOrReportProblem(nameOf(block), origin, scan, () => asHclString(argument('source'))),
+  )
+  noteSourceUpdatedWithCas(directory, layer, block.body, scan, generated)
+  const path = joinSourceTreePath(directory.path, target)
+  const copies = stack.copies.map((copy) => ({ ...copy, path: joinSourceTreePath(copy.path, target) }))
+  const values = lazyHclValue(() => argument('values') ?? new Map())
+  const overrides = getBlocksOfType(block.body, 'autoinclude').map(({ body }) => ({
+    path: layer.path,
+    scope: layer.scope,
+    body,
+  }))
+  const lockTarget = { path, isRecursive: block.type === 'stack' }
+  let isRead = false
+  const follow: CalledModuleScanner = async (from, inner) => {
+    isRead = true
+    const generation = { values, source: from, overrides, isFetched: stack.visible.isClosed }
+    // Files of a package are readable once their directory is listed.
+    const names = await from.tree.files.list(from.path)
+    const copy = { tree: directory.tree.mount(path, from), path }
+    if (block.type === 'stack') {
+      const nesting = { depth: stack.depth + 1, copies: [from, ...copies], used: stack.used }
+      return await scanTerragruntStack(copy, inner, generation, nesting)
+    }
+    const unitScan = forkRequirementScan(inner)
+    if (names?.includes(LOCK_FILE_NAME)) return await scanTerragruntUnit(copy, unitScan, generation)
+    inner.requirements.lockTargets.push(lockTarget)
+    await scanTerragruntUnit(await keepLockFile(copy, copies, unitScan), unitScan, generation)
+  }
+  if (source !== undefined) await followTerragruntSource({ from: directory, source, origin }, scan, follow, generated)
+  if (!isRead || variables.length > 0) scan.requirements.lockTargets.push(lockTarget)
+  // A scan that fetches nothing must open the lock file too, so that it is sent.
+  if (!isRead && !isDisabled && block.type === 'unit') await findKeptLockFile(copies)
+}
+
+/** Like `evaluateHclOrReportProblem`, for something that decides at which paths the stack generates its units. */
+function evaluatePlacement<T>(
+  what: string,
+  location: RequirementLocation,
+  stack: OpenStack,
+  scan: RequirementScan,
+  compute: () => T,
+): T | undefined {
+  const { value, variables } = trackRunnerVariables(() => evaluateHclOrReportProblem(what, location, scan, compute))
+  if (value === undefined || variables.length > 0) allowAnyLockFile(stack, scan)
+  return value
+}
+
+function allowAnyLockFile({ directory }: OpenStack, { requirements }: RequirementScan): void {
+  requirements.lockTargets.push({ path: directory.path, isRecursive: true })
+}
+
+/** A disabled unit needs nothing, but its local source is still read. Otherwise that would be taken for a root. */
+function discardRequirements(scan: RequirementScan, { used }: OpenStack): RequirementScan {
+  const { called, parents } = scan.requirements
+  return { ...scan, requirements: { ...new InitRequirements(), called, parents }, visits: used.disabledCalls }
+}
+
+function nameOf({ type, labels }: StackBlock): string {
+  return `the ${type} "${labels[0]}"`
+}
+
+function locationOf({ layer, body, line }: StackBlock, { directory }: OpenStack, scan: RequirementScan) {
+  return createRequirementLocation(
+    { ...directory, path: layer.path },
+    body.attributes.get('source')?.line ?? line,
+    scan,
+  )
+}
