@@ -61,6 +61,7 @@ async function warm(path: string, { env = [] as string[], catalog = {} as HclFil
     sent,
     roots: trees.flatMap((each) => ('root' in each ? each.root : [])),
     locked: [...new Set(all.flatMap(listInitRuns).flatMap(({ locked }) => locked.map(({ version }) => version)))],
+    runs: all.flatMap(listInitRuns),
     calls: all.flatMap(listRemoteModuleCalls),
     problems: all.flatMap(formatScanProblems),
   }
@@ -111,6 +112,17 @@ describe('the lock file of a generated unit', () => {
     await write({ ...sources, ...files })
     const result = await warm('live', { catalog: { ...catalog, ...more }, recursive: false })
     expect(result).toMatchObject({ roots: [''], locked: ['1.0.0'], problems: [] })
+  })
+
+  test("in a nested stack's source does not decide the unit's versions, because Terragrunt may delete it", async () => {
+    await write({
+      ...sources,
+      ...ofNested,
+      'modules/app/main.tf': block('provider "a"'),
+      [`stacks/s/.terragrunt-stack/app/${LOCK}`]: lock('2.0.0'),
+    })
+    const { runs } = await warm('live')
+    expect(runs.filter(({ providers }) => providers.length > 0)).toMatchObject([{ locked: [] }])
   })
 
   test('applies to its own instance of an expanded unit', async () => {

@@ -1,7 +1,7 @@
 import { LOCK_FILE_NAME } from '../lock-file.ts'
 import { scanLockFile } from '../module-requirements.ts'
-import type { RequirementScan } from '../requirement-scan.ts'
-import { joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import { forkRequirementScan, type RequirementScan } from '../requirement-scan.ts'
+import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
 
 /**
  * Finds the lock file that Terragrunt keeps when it copies a unit over these directories. The first one wins. It opens
@@ -25,6 +25,14 @@ export async function keepLockFile(
 ): Promise<SourceDirectory> {
   const lockFile = await findKeptLockFile(directories)
   if (lockFile === undefined) return unit
+  const checkout = directories.at(-1)
+  const isOfCheckout = lockFile.tree === checkout?.tree && getSourceTreeParentPath(lockFile.path) === checkout.path
+  if (!isOfCheckout) {
+    // Terragrunt deletes a file that it has copied with a nested stack, but keeps one that it has downloaded.
+    const directory = { ...lockFile, path: getSourceTreeParentPath(lockFile.path) }
+    scanLockFile(directory, forkRequirementScan(scan))
+    return unit
+  }
   const { tree, path } = unit
   const { files } = tree.mount(joinSourceTreePath(path, LOCK_FILE_NAME), lockFile)
   const list = async (directory: string) => {
