@@ -1,12 +1,12 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { dispatchByItemKind, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
-import { isReleaseTagRef } from '../../../terraform/protocol/repository-address.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { OmittedItem } from '../kinds/exported-item.ts'
 import type { RepositoryToExport } from '../kinds/repository/repository-transfer.ts'
 import type { ExportContentParts } from './export-content.ts'
 import type { ExportSelection } from './export-selection.ts'
+import { isMovingRef, mayFollowBranch } from './moving-refs.ts'
 
 /** Every release rejects a record of more than 4 MB. */
 const MAX_LIST_BYTES = 3_000_000
@@ -55,16 +55,10 @@ export async function findUnchangedItems(
   return { unchanged: new Set(found.map(({ entry }) => entry.name)), omitted }
 }
 
-async function mayFollowBranch(id: ItemVersion, { kinds }: Parts, limit: AbortSignal): Promise<boolean> {
-  const operations = dispatchByItemKind(kinds, id)
-  if (operations.followsBranch === undefined) return false
-  return limit.aborted || (await operations.followsBranch(id.version).catch(() => true))
-}
-
 /** A set records no refs for a repository that was pinned by name, so its roots may use any. */
 function mayBeUsedByMovingRef({ pinned }: RepositoryToExport): boolean {
   if (pinned === undefined) return true
-  return pinned.own.some(({ ref, commit }) => ref !== commit && !isReleaseTagRef(ref))
+  return pinned.own.some(isMovingRef)
 }
 
 async function isSigned(id: ItemVersion, { kinds }: Parts): Promise<boolean> {
