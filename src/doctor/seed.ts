@@ -18,6 +18,9 @@ import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 const report = createDoctorFindingFactory('seed')
 const MAX_NAMED = 5
+const MAX_GAPS = 20
+const CLOSE_GAP = 'If a root uses that, warm the root again, and add its export to the seed.'
+const GAPS_UNCHECKED = 'only the import finds gaps between exports; run doctor again after the start'
 const RETRY = 'Correct that. If the mirror does not retry by itself, send SIGHUP or restart it.'
 
 /**
@@ -51,6 +54,7 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
         'Add the earlier exports, or replace all with a full export.',
       ),
     )
+  notes.push(...describeGaps(record))
   for (const line of maySkip ? [] : suggestOriginAndGitSettings(config, addresses))
     findings.push(
       report.problem('the seed has items that this configuration does not serve', `Add this to it: ${line}`),
@@ -66,13 +70,28 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
     )
   if (findings.length > 0) return [...findings, ...notes]
   if (newPaths.length === 0) return [report.ok(`${seed} is imported (${pluralize(paths.length, 'export')})`), ...notes]
-  if (!isRunning) return [report.ok(`the next start imports ${newPaths.join(', ')}`), ...notes]
+  if (!isRunning) {
+    const mayHaveGaps = paths.length > 1 || record.files.length > 0
+    const unchecked = mayHaveGaps ? [report.skipped(GAPS_UNCHECKED)] : []
+    return [report.ok(`the next start imports ${newPaths.join(', ')}`), ...notes, ...unchecked]
+  }
   return [
     report.warning(
       `not imported yet: ${newPaths.join(', ')}`,
       "Wait if the mirror's log shows a running import. Otherwise send SIGHUP or restart the mirror.",
     ),
     ...notes,
+  ]
+}
+
+/** The gaps that the mirror found when it last read the seed. */
+function describeGaps({ gaps }: SeedImportRecord): DoctorFinding[] {
+  const named = gaps.slice(0, MAX_GAPS).map((reason) => report.warning(`gap: ${reason}`, CLOSE_GAP))
+  if (gaps.length <= MAX_GAPS) return named
+  const rest = `the seed has ${pluralize(gaps.length - MAX_GAPS, 'more gap')}`
+  return [
+    ...named,
+    report.warning(rest, 'The log of the import names them. "terramirror wanted" lists what is missing.'),
   ]
 }
 

@@ -10,6 +10,7 @@ import { getAddressFromItemName } from '../operations/names/name-query.ts'
 import { SeedChain } from './chain.ts'
 import { importSeedFile, openSeedFile, type SeedFileRequest, type SeedFileResult } from './file-import.ts'
 import { listSeedFiles, seedImportError, stampSeedFiles } from './files.ts'
+import { updateSeedGaps } from './gaps.ts'
 import { summarizeImportReasons } from './log.ts'
 import { markLostItems } from './lost-items.ts'
 import type { SeedParts } from './parts.ts'
@@ -151,6 +152,7 @@ export class SeedImporter {
       }
       await dropItemsOfRemovedFiles(this.#parts, record, importAgain, signal).catch(report(this.#path))
     }
+    await updateSeedGaps(record, signal, this.#parts)
     problems.push(...suggestSettings(this.#parts.config, results))
     const isEmpty = problems.length === 0 && record.files.every(({ items }) => items === 0)
     const warning = describeSkipped(this.#parts.config, results)

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { z } from 'zod'
 import type { Log } from '../../base/log.ts'
+import { GapBaseline } from '../operations/kinds/gap-baseline.ts'
 import type { RecordStore } from '../store/record-store.ts'
 import type { SeedFile } from './files.ts'
 
@@ -29,9 +30,13 @@ export const SeedImportRecord = z
     partial: z.array(ImportedSeedFile).default([]),
     /** Why the last attempt failed. */
     problems: z.array(z.string()),
+    /** The open gaps, for `doctor`. */
+    gaps: z.array(z.string()).default([]),
+    /** What the cache must be compared with to find them again. */
+    baselines: z.array(GapBaseline).default([]),
   })
   .transform(({ partial, ...record }) => ({ ...record, files: [...record.files, ...partial] }))
-  .catch(() => ({ hasSucceeded: false, files: [], problems: [] }))
+  .catch(() => ({ hasSucceeded: false, files: [], problems: [], gaps: [], baselines: [] }))
 export type SeedImportRecord = z.infer<typeof SeedImportRecord>
 
 /**

@@ -9,12 +9,14 @@ import { stripPlatformFromName, toLastImportTimeKey } from '../cache/inventory/i
 import type { ModuleVersionId } from '../cache/item-name.ts'
 import { spoolImportToDisk } from '../cache/space/import-spool.ts'
 import { CacheExporter } from '../operations/export/export.ts'
+import { findBaselineGaps } from '../operations/import/baseline-gaps.ts'
 import { CacheImporter } from '../operations/import/import.ts'
 import { ImportImpactReporter } from '../operations/import/import-impact.ts'
 import {
   damagedMirrorDirectoryTarError,
   MirrorDirectoryImporter,
 } from '../operations/import/mirror-directory-import.ts'
+import type { ClientChoices } from '../operations/kinds/gap-baseline.ts'
 import { getAddressFromItemName } from '../operations/names/name-query.ts'
 import type { LostFileRestorer } from '../operations/verify/lost-file-restorer.ts'
 import type { WantedListTracker } from '../operations/wanted/wanted.ts'
@@ -67,7 +69,10 @@ export function createExportImportOperations(
   ) => {
     runningImports += 1
     using _running = { [Symbol.dispose]: () => void runningImports-- }
-    const impactReporter = new ImportImpactReporter({ ...parts, records: state.records, listAvailable }, signal)
+    const impactReporter = new ImportImpactReporter(
+      { ...parts, records: state.records, listAvailable, onBaseline: options.onBaseline },
+      signal,
+    )
     const { exports, directories } = createImporters(mirror, impactReporter, options)
     const items = await (layout === 'export'
       ? exports.importArchive(mirror.view, archive, signal, only)
@@ -99,6 +104,7 @@ export function createExportImportOperations(
         options.audit.details.signer = formatExportSigner(signer)
         return { ...(await runImport(copy?.read() ?? archive, signal, options)), signer }
       },
+      findBaselineGaps: (baselines, options) => findBaselineGaps(baselines, options, { ...parts, listAvailable }),
     },
   }
 }
@@ -109,7 +115,7 @@ export function createExportImportOperations(
 function createImporters(
   mirror: AssembledMirror,
   impactReporter: ImportImpactReporter,
-  { inPlace, audit }: Pick<ImportOptions, 'inPlace' | 'audit'>,
+  { inPlace, audit, onBaseline }: Pick<ImportOptions, 'inPlace' | 'audit' | 'onBaseline'>,
 ) {
   const { config, inHouse, access, git } = mirror
   const beforeVersion = async (item: ItemVersion): Promise<void> => {
@@ -122,6 +128,7 @@ function createImporters(
     ...mirror,
     audit,
     beforeVersion,
+    onBaseline,
     repositories: git && {
       async import(address, bundle) {
         const name = formatRepositoryAddress(address)
@@ -131,7 +138,8 @@ function createImporters(
           return { outcome: 'held' }
         }
         await impactReporter.beforeRefs(name)
-        return await git.operations.import(address, bundle, audit)
+        const onOutranked = onBaseline && ((choices: ClientChoices) => onBaseline({ address: name, choices }))
+        return await git.operations.import(address, { ...bundle, onOutranked }, audit)
       },
     },
     onOmitted(items, only) {

@@ -47,7 +47,9 @@ test.each([
 
 test('a third import waits until one of two running imports has ended', async () => {
   const { running, run: importArchive } = createBlockedOperation({ items: [], changes: [], gaps: [] })
-  await using server = await startAdminTestServer({ import: { importArchive } })
+  await using server = await startAdminTestServer({
+    import: { importArchive, findBaselineGaps: async () => ({ gaps: [], baselines: [] }) },
+  })
   const headers = { 'content-type': 'application/x-tar' }
   const responses = [1, 2, 3].map(() => server.request('/import', { method: 'POST', body: 'tar', headers }))
   await expect.poll(() => running.length).toBe(2)

@@ -198,6 +198,7 @@ export function createStubAdminOperations(): AdminOperations & { readonly calls:
         const items = [{ item: 'x', outcome: 'failed' as const, reason: 'it is damaged', code: 'CHECKSUM_MISMATCH' }]
         return { items, changes: [], gaps: [] }
       },
+      findBaselineGaps: async () => ({ gaps: [], baselines: [] }),
     },
     async publish({ version = '1.0.0' }, body) {
       for await (const chunk of body) calls.push(['publish', chunk.length])

@@ -13,6 +13,8 @@ export interface ExportImpactFinding {
   readonly reason: string
   /** `notice`: nothing is missing. `unchecked`: the effect is unknown. */
   readonly kind: 'gap' | 'notice' | 'unchecked'
+  /** The ref that has moved, if an import finds this. */
+  readonly ref?: string
   /** What would close the gap. */
   readonly missing?: Omit<MissingDependency, 'version'> & { readonly version: string | undefined }
 }

@@ -64,7 +64,8 @@ export async function assessImportedRefImpact(
       reason: `${address} ${ref} moved from ${abbreviateCommit(commit)} to ${abbreviateCommit(to)}`,
     })
     const from = [...new Set([commit, beforeGaps.get(ref) ?? commit])]
-    if (!isChecked) findings.push(...(await checker.check({ address, ref, from, to })))
+    if (isChecked) continue
+    for (const finding of await checker.check({ address, ref, from, to })) findings.push({ ...finding, ref })
   }
   return findings
 }
@@ -86,4 +87,11 @@ export function explainNewerVersionLacksPlatform(
   const newest = likely.find((each) => each !== undefined && compareVersionPrecedence(each, version) > 0)
   if (newest === undefined || after.platformsOf(address, [newest]).has(platform)) return []
   return [`${address} ${newest} lacks ${platform}, so roots may need a lock file to get ${version}`]
+}
+
+/** Whether a constraint that allows one of `versions` can choose a version that is not among them. Both are sorted. */
+export function isOutranked(versions: readonly Version[], available: readonly Version[]): boolean {
+  const own = new Set(versions)
+  const lowest = available.findIndex((version) => own.has(version))
+  return lowest >= 0 && available.slice(lowest).some((version) => !own.has(version))
 }

@@ -8,6 +8,7 @@ import type { CallerAccessView } from '../../mirror/view.ts'
 import { assertExportBlobIntact, type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
 import type { AuditEffects } from '../audit/audited-change.ts'
 import { type OmittedItem, type ParsedExportItem, parseExportEntries } from '../kinds/exported-item.ts'
+import type { GapBaselineListener } from '../kinds/gap-baseline.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
 import { createGitBundleImportReader } from '../kinds/repository/bundle-record.ts'
 import type { RepositoryOperations } from '../kinds/repository/repository-operations.ts'
@@ -22,6 +23,8 @@ export interface CacheImporterParts {
   readonly lacksReleaseDate?: (item: ItemVersion) => Promise<boolean>
   readonly audit?: AuditEffects | undefined
   readonly onOmitted?: (items: readonly OmittedItem[], only?: (address: string) => boolean) => void
+  /** Gets each state of a module's branch that is older than the cached one. */
+  readonly onBaseline?: GapBaselineListener | undefined
   /**
    * Called before a version is cached.
    * @throws MirrorError why it must not be cached here
@@ -66,9 +69,9 @@ export class CacheImporter {
     signal: AbortSignal,
     only?: (address: string, name?: string) => boolean,
   ): Promise<ImportItemResult[]> {
-    const { kinds, repositories, unpack, concurrency = 1 } = this.#parts
+    const { kinds, repositories, unpack, onBaseline, concurrency = 1 } = this.#parts
     const readers = [
-      ...Object.values(kinds).map((kind) => kind.createImportReader(view, signal)),
+      ...Object.values(kinds).map((kind) => kind.createImportReader(view, signal, onBaseline)),
       createGitBundleImportReader(repositories),
     ]
     const results: Promise<ImportItemResult>[] = []

@@ -39,10 +39,13 @@ export async function importGitBundle(
   const merged = isIntact ? await mergeBundleAndLocalRefs(unpacked, copy, { ...bundle, isOlder }) : undefined
   // A root module may refer to any commit that clients could get so far.
   const served = merged ? mapRefsToObjectIds(merged.stored, 'commit').values() : []
-  const remote = { ...unpacked, pinned: [...target.listPinnedCommits(), ...served] }
+  const outranked = merged && bundle.onOutranked ? listOutrankedRefs(unpacked.refs, merged.refs) : []
+  const pinned = [...target.listPinnedCommits(), ...served, ...outranked.map(([, commit]) => commit)]
+  const remote = { ...unpacked, pinned }
   const updated = merged
     ? { ...(await target.update({ ...remote, refs: merged.refs })), ahead: merged.ahead }
     : await target.clone(remote)
+  if (outranked.length > 0) bundle.onOutranked?.(outranked)
 
   const hasBundledRefs =
     isOlder === undefined ? merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined) : !isOlder
@@ -56,6 +59,18 @@ export async function importGitBundle(
   const isRepeatable = !keptOwnRefs && updated.moved.every(({ offered }) => offered === undefined)
   if (isRepeatable && bundle.refsDigest !== undefined) await recordLastImport(copy, bundle.refsDigest)
   return result
+}
+
+/** The refs of a bundle that lead elsewhere after the merge, by the names that module sources use. */
+function listOutrankedRefs(offered: GitBranchesAndTags, merged: GitBranchesAndTags): [string, string][] {
+  const commitsByName = ({ branches, tags, head = '' }: GitBranchesAndTags) => {
+    // Tags come last, and win as they do in git.
+    const commits = new Map([...branches, ...Array.from(tags, ([name, { commit }]) => [name, commit] as const)])
+    const headCommit = branches.get(head.replace(/^refs\/heads\//, ''))
+    return headCommit === undefined ? commits : commits.set('HEAD', headCommit)
+  }
+  const kept = commitsByName(merged)
+  return [...commitsByName(offered)].filter(([name, commit]) => kept.get(name) !== commit)
 }
 
 /** Implements `GitRepositoryStore.repeatImport`. */

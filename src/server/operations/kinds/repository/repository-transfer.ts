@@ -15,6 +15,8 @@ import { withRefAudit } from './ref-audit.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 const MAX_NAMED = 5
+const GO_BACK =
+  '. No action is needed, unless you want to go back to that export. In that case, purge the repository and import it again'
 
 /** A repository to export. */
 export interface RepositoryToExport extends NamedRepositoryCopy {
@@ -118,9 +120,9 @@ export async function importRepository(
   } = await withRefAudit(parts, address, audit, () => parts.updates.import(address, bundle))
   const [first, ...others] = moved.filter(({ offered }) => offered !== undefined)
   if (first === undefined) {
-    const reason =
-      `${ahead.slice(0, MAX_NAMED).join(', ')}${ahead.length > MAX_NAMED ? ' and others' : ''} did not move, because the mirror has a newer state than this export. ` +
-      'No action is needed, unless you want to go back to that export. In that case, purge the repository and import it again'
+    // A caller that compares the two states knows better whether anything must be done.
+    const advice = bundle.onOutranked ? '' : GO_BACK
+    const reason = `${ahead.slice(0, MAX_NAMED).join(', ')}${ahead.length > MAX_NAMED ? ' and others' : ''} did not move, because the mirror has a newer state than this export${advice}`
     return { outcome: isChanged ? 'done' : 'held', ...(ahead.length > 0 && { reason }) }
   }
   const { tag, cached = 'another commit', offered = '' } = first
