@@ -98,8 +98,8 @@ export interface IncomingGitBundle extends GitBundleInfo {
   /** True if it stays in a seed file, where bytes that are not needed are not checked. */
   readonly isInPlace?: boolean | undefined
   /**
-   * Gets its branches, moving tags and `HEAD` with their commits, if the copy keeps a newer state of them. The copy then
-   * has those commits too, as if the bundle had arrived first.
+   * Gets its branches, moving tags and `HEAD` with their commits, if the copy keeps a newer state of them. The copy
+   * then has those commits too, as if the bundle had arrived first.
    */
   readonly onOutranked?: ((refs: [name: string, commit: string][]) => void) | undefined
   /** Passes its bytes to `save`. */
