@@ -6,21 +6,26 @@ import {
   type ItemVersion,
 } from '../../terraform/protocol/item-address.ts'
 import type { CacheInventory } from '../cache/inventory/inventory.ts'
+import type { PurgeRecordStore } from '../cache/inventory/purge-records.ts'
 import type { ItemCacheValidityEpochTracker } from './epochs.ts'
+
+interface LostItemIndexParts {
+  readonly inventory: Pick<CacheInventory, 'has'>
+  readonly purges: Pick<PurgeRecordStore, 'has' | 'set'>
+  /** Those of providers. */
+  readonly epochs: ItemCacheValidityEpochTracker
+}
 
 /**
  * The items of an export that never reached the seed. A sealed mirror lists their versions and fails their downloads,
  * so that a job which would select one cannot silently install an older version.
  */
 export class LostItemIndex {
-  readonly #inventory: Pick<CacheInventory, 'has'>
-  readonly #epochs: ItemCacheValidityEpochTracker
+  readonly #parts: LostItemIndexParts
   #gapsByAddress = new Map<string, ItemVersion[]>()
 
-  /** `epochs` are those of providers. */
-  constructor(inventory: Pick<CacheInventory, 'has'>, epochs: ItemCacheValidityEpochTracker) {
-    this.#inventory = inventory
-    this.#epochs = epochs
+  constructor(parts: LostItemIndexParts) {
+    this.#parts = parts
   }
 
   /** What `setGaps` got last. */
@@ -28,17 +33,32 @@ export class LostItemIndex {
     return [...this.#gapsByAddress.values()].flat()
   }
 
-  /** Replaces the items that a file of the seed omits, and that no file has. Each is lost while the cache lacks it. */
+  /**
+   * Replaces the items that a file of the seed omits, and that no file has. Each is lost while the cache lacks it,
+   * unless an operator has purged it. The caller loads the records of those purges first.
+   */
   setGaps(gaps: readonly ItemVersion[]): void {
     const before = this.#gapsByAddress
     this.#gapsByAddress = Map.groupBy(gaps, (gap) => formatItemAddress(gap))
-    for (const address of [...before.keys(), ...this.#gapsByAddress.keys()]) this.#epochs.end(address)
+    for (const address of [...before.keys(), ...this.#gapsByAddress.keys()]) this.#parts.epochs.end(address)
   }
 
   /** The lost versions of a module, or the lost packages of a provider. */
   list(item: ItemAddress): ItemVersion[] {
+    const { inventory, purges } = this.#parts
     const gaps = this.#gapsByAddress.get(formatItemAddress(item)) ?? []
-    return gaps.filter((gap) => !this.#inventory.has(formatItemName(gap)))
+    return gaps.filter((gap) => {
+      const name = formatItemName(gap)
+      return !inventory.has(name) && !purges.has(name)
+    })
+  }
+
+  /** Counts what is lost of a version as purged. Otherwise, a platform that never arrived would keep it listed. */
+  async purgeVersion(item: ItemVersion): Promise<void> {
+    const { purges, epochs } = this.#parts
+    for (const lost of this.list(item).filter(({ version }) => version === item.version))
+      await purges.set(formatItemName(lost), { isPurged: true })
+    epochs.end(formatItemAddress(item))
   }
 
   /**

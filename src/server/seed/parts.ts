@@ -3,6 +3,7 @@ import type { Config } from '../../config/schema.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import type { CacheInventory } from '../cache/inventory/inventory.ts'
 import type { ItemRemover } from '../cache/inventory/item-remover.ts'
+import type { PurgeRecordStore } from '../cache/inventory/purge-records.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { LostItemIndex } from '../mirror/lost-items.ts'
 import type { CallerAccessView } from '../mirror/view.ts'
@@ -23,6 +24,7 @@ export interface SeedParts {
   readonly seedArchives: SeedBlobStore | undefined
   readonly inventory: CacheInventory
   readonly lostItems: LostItemIndex | undefined
+  readonly purges: PurgeRecordStore
   readonly removal: ItemRemover
   readonly sources: { canFetch(host: string): boolean }
   /** What clients see under the current global policy. */

@@ -34,7 +34,7 @@ export async function dropItemsOfRemovedFiles(
     for (const item of lost) {
       // An import may have restored it meanwhile.
       if (await blobs.stat(item.digest)) continue
-      await removal.remove(item, 'purged')
+      await removal.remove(item, 'dropped')
       ;(inventory.has(item.name) ? pinned : removed).push(item.name)
       if (!inventory.has(item.name)) change.note('removed', [item.name])
     }

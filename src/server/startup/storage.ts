@@ -8,6 +8,7 @@ import { CacheInventory } from '../cache/inventory/inventory.ts'
 import type { ItemRecordStore } from '../cache/inventory/item-records.ts'
 import { ItemRemover } from '../cache/inventory/item-remover.ts'
 import { ItemUsageTracker } from '../cache/inventory/item-usage-tracker.ts'
+import { PurgeRecordStore } from '../cache/inventory/purge-records.ts'
 import { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { DerivedBlobCache } from '../cache/space/derived-blob-cache.ts'
 import { DiskSpaceMonitor } from '../cache/space/disk-space-monitor.ts'
@@ -138,7 +139,11 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     log,
   })
   const calls = new ModuleCallsReader({ records, blobs, shutdown, log })
-  const removal = new ItemRemover({ itemRecords, holds, pins })
+  const hasSeed = config.seed !== undefined
+  // The records of an earlier seed must stay true, because the setting can return.
+  const needsPurges = hasSeed || (await PurgeRecordStore.existsIn(records))
+  const purges = new PurgeRecordStore({ records, log })
+  const removal = new ItemRemover({ itemRecords, holds, pins, purges: needsPurges ? purges : undefined })
   const common = { inventory, holds, observer: metrics.storage, log }
   const orphans = new OrphanBlobSweeper({ ...common, blobs })
   const evictor = new CacheEvictor({ ...common, usage, pins, removal, orphans, shutdown })
@@ -152,7 +157,8 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     /** Undefined without `seedInPlace`. */
     seedArchives,
     /** Undefined without `seed`. */
-    lostItems: config.seed === undefined ? undefined : new LostItemIndex(inventory, providerStore.epochs),
+    lostItems: hasSeed ? new LostItemIndex({ inventory, purges, epochs: providerStore.epochs }) : undefined,
+    purges,
     derived,
     holds,
     usage,

@@ -1,9 +1,11 @@
-import { readFile, rename, rm } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { freePort } from '../../fixtures/free-port.ts'
 import { runAdminCommand } from '../../fixtures/git-testbed.ts'
-import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { requestModuleDownload, requestModuleVersions } from '../../fixtures/module-client.ts'
 import { publishModuleFiles } from '../../fixtures/origin/sample-modules.ts'
@@ -96,6 +98,156 @@ describe.each([
     }
     await using mirror = await sidecar.start()
     expect(await observe(mirror)).toMatchObject({ providers: ['1.0.0'], modules: ['1.0.0'] })
+  })
+})
+
+describe('after a purge of versions whose export has left the seed', () => {
+  type Sidecar = Awaited<ReturnType<typeof createSidecar>>
+  const GONE = { providers: ['1.0.0'], modules: ['1.0.0'] }
+  const [widget, net] = [`${REGISTRY_HOST}/${WIDGET}`, `${REGISTRY_HOST}/${NET}`]
+  const purgeRecords = (sidecar: Sidecar) => join(sidecar.folder, 'data/records/purges')
+  const deletePurgeRecords = (sidecar: Sidecar) => rm(purgeRecords(sidecar), { recursive: true })
+  const deleteAuditLog = (sidecar: Sidecar) => rm(join(sidecar.folder, 'data/state/journals/audit.ndjson'))
+
+  async function purge(mirror: TestMirror, ...args: string[]): Promise<void> {
+    const { code, stderr } = await runAdminCommand(mirror, 'purge', ...args, '--yes')
+    expect(code, stderr).toBe(0)
+  }
+
+  async function purgeNewVersions(mirror: TestMirror, ...options: string[]): Promise<void> {
+    for (const item of [widget, net]) await purge(mirror, item, '1.1.0', ...options)
+  }
+
+  /** A stopped mirror that has imported all three weeks, and has done `work` without the second week's file. */
+  async function prepare(work: (mirror: TestMirror) => Promise<unknown>, { seedInPlace = false } = {}) {
+    const sidecar = await createSidecar({ '1.tar': first, '2.tar': second, '3.tar': third }, { seedInPlace })
+    await using mirror = await sidecar.start()
+    if (seedInPlace) await work(mirror)
+    await rename(sidecar.pathOf('2.tar'), sidecar.pathOf('.2.tar'))
+    await sidecar.reload(mirror)
+    if (!seedInPlace) await work(mirror)
+    return sidecar
+  }
+
+  async function restartAndObserve(sidecar: Sidecar) {
+    await using mirror = await sidecar.start()
+    return await observe(mirror)
+  }
+
+  test.each<[string, (mirror: TestMirror) => Promise<unknown>]>([
+    ['a version', purgeNewVersions],
+    ['a version with --forget', (mirror) => purgeNewVersions(mirror, '--forget')],
+    [
+      'a platform',
+      async (mirror) => {
+        await purge(mirror, widget, '1.1.0', LINUX)
+        await purge(mirror, net, '1.1.0')
+      },
+    ],
+    [
+      'an address',
+      async (mirror) => {
+        await runAdminCommand(mirror, 'pin', 'set', 'old', `${widget} 1.0.0`, `${net} 1.0.0`)
+        for (const item of [widget, net]) await runAdminCommand(mirror, 'purge', item, '--yes')
+      },
+    ],
+    [
+      'everything unpinned',
+      async (mirror) => {
+        await runAdminCommand(mirror, 'pin', 'set', 'old', `${widget} 1.0.0`, `${net} 1.0.0`)
+        await purge(mirror, '--unpinned')
+      },
+    ],
+  ])('purging %s loses nothing, by its record or by the audit log alone', async (_, work) => {
+    const sidecar = await prepare(async (mirror) => {
+      await work(mirror)
+      expect(await observe(mirror)).toMatchObject(GONE)
+    })
+    await deletePurgeRecords(sidecar)
+    expect(await restartAndObserve(sidecar)).toMatchObject(GONE)
+    await deleteAuditLog(sidecar)
+    await using mirror = await sidecar.start()
+    expect(await observe(mirror)).toMatchObject(GONE)
+    expect(mirror.logText).not.toContain('an export is missing')
+  })
+
+  test('the records suffice, and a version with a damaged one is lost until it is purged with --forget', async () => {
+    const sidecar = await prepare(purgeNewVersions)
+    await deleteAuditLog(sidecar)
+    await writeFile(join(purgeRecords(sidecar), net, '1.1.0.json'), '{"items": 1}')
+    await using mirror = await sidecar.start()
+    expect(await observe(mirror)).toMatchObject({ ...GONE, modules: COMPLETE.modules })
+    await purge(mirror, net, '1.1.0', '--forget')
+    expect(await observe(mirror)).toMatchObject(GONE)
+  })
+
+  test('versions in place that return and then lose their file again are lost', async () => {
+    const sidecar = await prepare(purgeNewVersions, { seedInPlace: true })
+    {
+      await using mirror = await sidecar.start()
+      expect(await observe(mirror)).toMatchObject(GONE)
+      await sidecar.write({ '2.tar': second })
+      await sidecar.reload(mirror)
+      await rm(sidecar.pathOf('2.tar'))
+      await sidecar.reload(mirror)
+      expect(await observe(mirror)).toEqual(WITH_LOSS)
+    }
+    expect(await restartAndObserve(sidecar)).toEqual(WITH_LOSS)
+    await deletePurgeRecords(sidecar)
+    expect(await restartAndObserve(sidecar)).toEqual(WITH_LOSS)
+  })
+
+  test('versions that are fetched again and evicted while the mirror has no seed are lost', async () => {
+    const sidecar = await prepare(purgeNewVersions)
+    const startOnline = (archives = {}) =>
+      startMirror({ ...airGap.testbed.options({ archives }), directory: sidecar.folder })
+    {
+      await using mirror = await startOnline()
+      await runAdminCommand(mirror, 'warm', `${widget}@1.1.0`, `${net}@1.1.0`, '--platform', LINUX)
+    }
+    {
+      await using mirror = await startOnline({ minFree: '1000TB' })
+      await expect.poll(async () => (await runAdminCommand(mirror, 'list', '--modules')).stdout).not.toContain(NET)
+      await expect.poll(async () => (await runAdminCommand(mirror, 'list')).stdout).not.toContain(WIDGET)
+    }
+    expect(await restartAndObserve(sidecar)).toMatchObject({ downloads: WITH_LOSS.downloads })
+  })
+
+  test('a version that was never imported stays lost', async () => {
+    const sidecar = await createSidecar({ '1.tar': first, '3.tar': third })
+    {
+      await using mirror = await sidecar.start()
+      for (const item of [widget, net]) {
+        expect(await runAdminCommand(mirror, 'purge', item, '1.1.0', '--forget', '--yes')).toMatchObject({ code: 1 })
+        await purge(mirror, item)
+      }
+    }
+    expect(await restartAndObserve(sidecar)).toEqual({ ...WITH_LOSS, providers: ['1.1.0'], modules: ['1.1.0'] })
+  })
+
+  test.each([
+    ['goes with its version', [], ['1.1.0']],
+    ['stays lost if another platform is purged', [LINUX], ['1.0.0', '1.1.0']],
+  ])('a platform that was never imported %s', async (_, platform, providers) => {
+    const sidecar = await createSidecar({ '1.tar': first, '3.tar': third })
+    {
+      await using mirror = await sidecar.start()
+      await purge(mirror, widget, '1.0.0', ...platform)
+      expect(await observe(mirror)).toMatchObject({ providers })
+    }
+    await deletePurgeRecords(sidecar)
+    expect(await restartAndObserve(sidecar)).toMatchObject({ providers })
+  })
+
+  test('a mirror without a seed records nothing', async () => {
+    const directory = airGap.testbed.newPath()
+    await using mirror = await startMirror({ ...airGap.testbed.options({}), directory })
+    await runAdminCommand(mirror, 'warm', `${net}@1.1.0`)
+    await purge(mirror, net)
+    expect(['module-pins', 'purges'].map((name) => existsSync(join(directory, 'data/records', name)))).toEqual([
+      true,
+      false,
+    ])
   })
 })
 

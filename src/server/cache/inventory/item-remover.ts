@@ -4,16 +4,21 @@ import { parseItemName } from '../item-name.ts'
 import type { PinSetStore } from '../pins/pin-set-store.ts'
 import { type CachedItem, hasSameCachedItemFields } from './cached-item.ts'
 import type { ItemRecordStore, VersionWriteLock } from './item-records.ts'
+import type { PurgeRecordStore } from './purge-records.ts'
 
 export interface ItemRemoverParts {
   /** One for each kind of item. */
   readonly itemRecords: readonly ItemRecordStore[]
   readonly holds: BlobHoldTracker
   readonly pins: Pick<PinSetStore, 'unlessPinned'>
+  readonly purges?: Pick<PurgeRecordStore, 'set'> | undefined
 }
 
-/** Only an `invalid` item is removed despite a pin: it was unpublished or replaced, or its archive is lost for good. */
-export type ItemRemovalReason = 'evicted' | 'purged' | 'invalid'
+/**
+ * An item is `purged` by an operator, and `dropped` in the same way by the mirror itself. Only an `invalid` item is
+ * removed despite a pin: it was unpublished or replaced, or its archive is lost for good.
+ */
+export type ItemRemovalReason = 'evicted' | 'purged' | 'dropped' | 'invalid'
 
 /**
  * Removes cached items, and the blobs that only they need. The record goes first, so that a crash leaves at worst a
@@ -28,9 +33,11 @@ export class ItemRemover {
 
   /** Returns the freed bytes, or undefined if a pin keeps the item. */
   removeFrom(version: VersionWriteLock, item: CachedItem, reason: ItemRemovalReason): Promise<number | undefined> {
-    const { holds, pins } = this.#parts
+    const { holds, pins, purges } = this.#parts
     const deleteRecord = () => version.deleteItem(item.name)
     const remove = async (): Promise<number> => {
+      // First, so that a crash cannot leave a removed item with the wrong reason.
+      if (purges) await purges.set(item.name, { isPurged: reason === 'purged' })
       // The disk frees a file only when it is closed, so an eviction leaves an item that is being read.
       const despiteReaders = reason !== 'evicted'
       if (despiteReaders) await deleteRecord()

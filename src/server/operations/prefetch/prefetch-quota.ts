@@ -70,6 +70,6 @@ export class PrefetchDiskQuota {
   async #evict(item: CachedItem): Promise<void> {
     const { usage, removal, log } = this.#parts
     if (this.#mayBePinned(item) || usage.of(item.name).hits > 0) return
-    log.info({ item: item.name, bytes: await removal.remove(item, 'purged') }, 'evicted an unused prefetched item')
+    log.info({ item: item.name, bytes: await removal.remove(item, 'dropped') }, 'evicted an unused prefetched item')
   }
 }

@@ -2,12 +2,14 @@ import type { PurgeResult } from '../../../admin-api/changes.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { dispatchByItemKind, formatItemName, type ItemSelector } from '../../../terraform/protocol/item-address.ts'
 import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
+import type { LostItemIndex } from '../../mirror/lost-items.ts'
 import type { AuditEffects } from '../audit/audited-change.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
 
 export interface CachePurgerParts {
   readonly kinds: OperationsByItemKind
   readonly removal: Pick<ItemRemover, 'removeVersion'>
+  readonly lostItems?: Pick<LostItemIndex, 'purgeVersion'> | undefined
 }
 
 /** Removes cached items at an operator's request. Pinned items stay. */
@@ -29,7 +31,7 @@ export class CachePurger {
     scope: ItemSelector,
     { forget, audit }: { forget: boolean; audit?: AuditEffects | undefined },
   ): Promise<PurgeResult> {
-    const { kinds, removal } = this.#parts
+    const { kinds, removal, lostItems } = this.#parts
     if (forget && scope.platform !== undefined) throw cannotForgetPlatformError()
     const result: PurgeResult = { removed: [], pinned: [], bytes: 0 }
     const address = dispatchByItemKind(kinds, scope)
@@ -40,6 +42,9 @@ export class CachePurger {
         audit?.note('unfinished', [formatItemName(id)])
         throw error
       })
+      const hadVersion = part.hasForgotten || part.removed.length > 0
+      const isWholeVersion = scope.platform === undefined && part.pinned.length === 0
+      if (hadVersion && isWholeVersion) await lostItems?.purgeVersion(id)
       if (part.hasForgotten) audit?.note('forgotten', [formatItemName(id)])
       else audit?.note('removed', part.removed)
       audit?.note('kept', part.pinned)

@@ -91,3 +91,16 @@ it.each([
   await removal.remove(createCachedItem(withHost(A), A), reason)
   expect([cache.inventory.has(withHost(A)), await hasBlob(A)]).toEqual([stays, stays])
 })
+
+it.each([
+  ['purged', true],
+  ['dropped', false],
+  ['evicted', false],
+  ['invalid', false],
+] as const)('the reason %s is recorded before the item is removed (is a purge: %s)', async (reason, isPurged) => {
+  await addItem(A)
+  const recorded: object[] = []
+  const set = async (name: string, why: object) => void recorded.push({ ...why, isCached: cache.inventory.has(name) })
+  await new ItemRemover({ ...cache, pins: NO_PINS, purges: { set } }).remove(createCachedItem(withHost(A), A), reason)
+  expect(recorded).toEqual([{ isPurged, isCached: true }])
+})
