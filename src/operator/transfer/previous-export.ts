@@ -10,8 +10,10 @@ import { type ExportVisitor, type ScannedExportItem, scanExport } from './export
 import { ExportedReleases } from './exported-releases.ts'
 
 const MAX_NAMED = 5
-const NEW_CHAIN =
-  'start a new chain: export without --after, and let that file replace all files of a seed. A mirror that keeps its data must first purge the changed items with --forget'
+const REMEDIES = [
+  'For a mirror that keeps its data, purge the changed items there with --forget. It then accepts this export, which succeeds without --strict.',
+  'For a seed, start a new chain: export without --after, and let that file replace all files of the seed. No new sidecar starts with both copies.',
+].join(' ')
 
 export interface PreviousExport {
   readonly file: string
@@ -62,10 +64,10 @@ export function warnOfChangedReleases(
   const beforeEnd = (): void => {
     const lines = releases.findChanges(previous.releases).map((change) => describeChange(change, previous.file))
     if (lines.length === 0) return
-    if (!strict) lines.push(`no new sidecar starts with both files in its seed, so ${NEW_CHAIN}`)
+    if (!strict) lines.push(`a release has changed. ${REMEDIES}`)
     printNotice(lines.join('\n'))
     for (const line of lines) warnings.push(line)
-    if (strict) throw new CommandError(`the export was canceled, because a release has changed; ${NEW_CHAIN}`)
+    if (strict) throw new CommandError(`the export was canceled, because a release has changed. ${REMEDIES}`)
   }
   return scanExport(tar, { onItem: (item) => releases.add(item), beforeEnd, invalid })
 }

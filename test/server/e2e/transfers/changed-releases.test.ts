@@ -81,6 +81,6 @@ describe.runIf(findGitHttpBackend())('export --after', () => {
     const unwritten = testbed.newPath()
     const { code, stderr } = await runAdminCommand(fresh, 'export', unwritten, '--after', full, '--strict')
     expect({ code, isWritten: existsSync(unwritten) }).toEqual({ code: 1, isWritten: false })
-    expect(stderr).toContain('a release has changed; start a new chain')
+    expect(stderr).toMatch(/a release has changed.*purge .* with --forget.*without --strict.*start a new chain/)
   })
 })
