@@ -68,7 +68,7 @@ async function openArchive(path: string, resources: AsyncDisposableStack): Promi
   const temporary = await mkdtemp(join(tmpdir(), 'terramirror-publish-'))
   const spoolPath = join(temporary, 'spool')
   try {
-    const unpacked = await unpackModuleArchive({
+    const { entries, lacksEndMarker } = await unpackModuleArchive({
       path,
       spoolPath,
       declaredFormat: undefined,
@@ -81,13 +81,15 @@ async function openArchive(path: string, resources: AsyncDisposableStack): Promi
         yield buffer.subarray(0, bytesRead)
       }
     }
-    return withoutWrapper(
-      unpacked.map((entry) =>
+    const module = withoutWrapper(
+      entries.map((entry) =>
         entry.kind === 'file'
           ? { ...entry, content: () => read(entry.content.offset, entry.content.offset + entry.size) }
           : entry,
       ),
     )
+    const cutOff = `${path} has no end marker, so it may be cut off. Check that it has all files of the module.`
+    return lacksEndMarker ? { ...module, warnings: [cutOff, ...module.warnings] } : module
   } finally {
     // The open file stays readable, and nothing is left behind if the command is killed.
     await rm(temporary, { recursive: true, force: true })

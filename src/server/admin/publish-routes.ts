@@ -54,7 +54,8 @@ export function createPublishRoutes(parts: Pick<AdminOperations, 'publish'>): Op
     const force = query.force === 'true'
     await change.begin(change.target, { force })
     const body = enforceMinimumUploadRate(streamRequestBody(incoming))
-    const result = await parts.publish({ ...item, version }, body, { signal, authorize, force })
+    const hasLength = incoming.headers['content-length'] !== undefined
+    const result = await parts.publish({ ...item, version }, body, { signal, authorize, force, hasLength })
     change.target = `${address} ${result.version}`
     if (result.outcome === 'published') change.note('added', [change.target])
     return context.json(result, 200)

@@ -78,19 +78,29 @@ export function openInHouseModuleDirectory(
   return toModule({ files: new Map(readable), notes, [Symbol.asyncDispose]: async () => undefined })
 }
 
+const CUT_OFF =
+  'the tar has no end marker, so it may be cut off. Send it again. If it is whole, send it with a Content-Length'
+
 /**
- * Opens a zip or a tar as a module. The caller disposes of the tree.
+ * Opens a zip or a tar as a module. With `mayBeCutOff`, a plain tar needs its end marker. The caller disposes of the
+ * tree.
  * @throws MirrorError `MODULE_INVALID`, `STORAGE_*`; what `read` throws
  */
 export async function openInHouseModuleArchive(
   read: () => AsyncIterable<Uint8Array>,
   parts: InHouseModuleUnpackingParts,
   signal: AbortSignal,
+  { mayBeCutOff = false } = {},
 ): Promise<CleanedInHouseModuleTree> {
   const bytes = { [Symbol.asyncIterator]: () => read()[Symbol.asyncIterator]() }
+  const cutOffError = mayBeCutOff ? () => invalidModuleError(CUT_OFF) : undefined
   await using opened = new AsyncDisposableStack()
   const tree = opened.use(
-    await unpackModulePackedByOtherMirror({ bytes, revision: { kind: 'archive', digest: '' } }, parts, signal),
+    await unpackModulePackedByOtherMirror(
+      { bytes, revision: { kind: 'archive', digest: '' }, cutOffError },
+      parts,
+      signal,
+    ),
   )
   const module = await toModule(tree)
   opened.move()

@@ -57,6 +57,8 @@ export interface PublishUpload {
   readonly item: ItemSelector
   /** For a provider, a tar of its release files. For a module, a tar or zip of its directory. */
   readonly body: AsyncIterable<Uint8Array>
+  /** True if the request declared the length of `body`. */
+  readonly hasLength?: boolean | undefined
   /** Publishes a release that looks broken, with warnings. */
   readonly force: boolean
   /**
@@ -145,7 +147,8 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   const { item, body, signal, path } = upload
   const { version } = item
   if (version === undefined) throw invalid(['a module needs a version, such as 1.2.0'])
-  await using tree = await openInHouseModuleArchive(() => body, parts, signal).catch((error: unknown) => {
+  const opening = openInHouseModuleArchive(() => body, parts, signal, { mayBeCutOff: !upload.hasLength })
+  await using tree = await opening.catch((error: unknown) => {
     throw isMirrorError(error) && error.is('MODULE_INVALID') ? invalid([`the module: ${error.fields.reason}`]) : error
   })
   assertAcceptable(findBrokenModuleSymlinks('the module', tree))

@@ -9,6 +9,7 @@ import { createInternalRequestContext } from '../mirror/request-context.ts'
 import type { PolicyExplainer } from '../operations/explain/policy-explainer.ts'
 import type { OperationsByItemKind } from '../operations/kinds/kind.ts'
 import type { InHouseOriginSet } from './origins.ts'
+import type { PublishUpload } from './publisher.ts'
 import { getInHouseModuleContentDigests, type InHouseVersionDigests } from './publisher.ts'
 
 export interface PublishOperationParts {
@@ -21,17 +22,17 @@ export interface PublishOperationParts {
   readonly log: Log
 }
 
+interface PublishOperationOptions extends Pick<PublishUpload, 'signal' | 'force' | 'hasLength'> {
+  readonly authorize: (address: string) => void
+}
+
 /** Publishes to in-house origins. This replica lists a new version before the request ends. */
 export function createPublishOperation(parts: PublishOperationParts) {
   const { inHouse, kinds, policyReview, shutdown, log } = parts
   return async (
     item: ItemSelector,
     body: AsyncIterable<Uint8Array>,
-    {
-      signal: cancelSignal,
-      authorize,
-      force,
-    }: { signal: AbortSignal; authorize: (address: string) => void; force: boolean },
+    { signal: cancelSignal, authorize, force, hasLength }: PublishOperationOptions,
   ): Promise<PublishResult> => {
     const { hostname } = item.address
     const origin = inHouse.find(hostname)
@@ -44,7 +45,7 @@ export function createPublishOperation(parts: PublishOperationParts) {
     }
     const signal = AbortSignal.any([cancelSignal, shutdown])
     const findUsed = (id: ItemVersion) => origin.tombstones.assertUnused(id).then(() => findInstalled(id, parts))
-    const result = await origin.publish({ item, body, force, signal, findInstalled: findUsed })
+    const result = await origin.publish({ item, body, force, hasLength, signal, findInstalled: findUsed })
     await dispatchByItemKind(kinds, item)
       .fetchList(createInternalRequestContext())
       .catch((err: unknown) => log.warn({ err }, 'could not refresh the version list after publishing'))

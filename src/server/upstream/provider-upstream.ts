@@ -43,7 +43,7 @@ export type ArchiveDownloadChunk = { readonly kind: 'bytes'; readonly bytes: Buf
 
 /** An archive that is being received. Leaving the loop early closes the connection. Can be read once. */
 export interface ArchiveDownloadStream extends AsyncIterable<ArchiveDownloadChunk> {
-  /** Length of the decoded archive in bytes, if the upstream declared it. */
+  /** Length of the decoded archive in bytes, if the upstream declared it. A later response can change it. */
   readonly size: number | undefined
 }
 

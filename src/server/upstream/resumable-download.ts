@@ -140,6 +140,8 @@ class ResumableDownload implements ArchiveDownloadStream {
         ...(this.#entity.validator !== undefined && { 'if-range': this.#entity.validator }),
       })
       if (isContinuation(response, this.#entity, this.#received)) {
+        // The first response may have had no length.
+        this.#entity = { ...this.#entity, size: parseContentRange(response)?.total }
         this.#response = response
         return true
       }
@@ -194,10 +196,18 @@ function readEntity(response: StreamingOriginResponse): Entity {
 /** Whether a response to a range request is the rest of the same archive. */
 function isContinuation(response: StreamingOriginResponse, entity: Entity, start: number): boolean {
   if (response.status !== 206 || parseContentEncodings(response).length > 0) return false
-  const [, first, last, total] =
-    /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findResponseHeader(response, 'content-range') ?? '') ?? []
+  const range = parseContentRange(response)
   const etag = findResponseHeader(response, 'etag')
-  if (Number(first) !== start || (etag !== undefined && entity.etag !== undefined && etag !== entity.etag)) return false
-  if (total !== '*' && Number(last) + 1 !== Number(total)) return false
-  return entity.size === undefined || Number(total) === entity.size
+  if (range?.first !== start || (etag !== undefined && entity.etag !== undefined && etag !== entity.etag)) return false
+  if (range.total !== undefined && range.last + 1 !== range.total) return false
+  return entity.size === undefined || range.total === entity.size
+}
+
+function parseContentRange(
+  response: StreamingOriginResponse,
+): { first: number; last: number; total: number | undefined } | undefined {
+  const match = /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findResponseHeader(response, 'content-range') ?? '')
+  if (match === null) return undefined
+  const [, first, last, total] = match
+  return { first: Number(first), last: Number(last), total: total === '*' ? undefined : Number(total) }
 }

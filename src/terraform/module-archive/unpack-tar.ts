@@ -1,4 +1,5 @@
 import { createReadStream } from 'node:fs'
+import { open } from 'node:fs/promises'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
@@ -7,12 +8,19 @@ import xz from 'xz-decompress'
 import { isMirrorError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress } from '../../base/files/decompress.ts'
+import { padToTarBlocks, TAR_BLOCK_BYTES } from '../../base/files/tar.ts'
 import type { DetectedArchiveFormat } from './archive-format.ts'
 import { decompressBzip2File } from './bzip2-blocks.ts'
 import type { ModuleUnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
 import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
 type TarEntry = Extract extends AsyncIterable<infer Entry> ? Entry : never
+
+export interface UnpackedModuleArchive {
+  readonly entries: FileOrLinkEntry<UnpackSpoolFileOffset>[]
+  /** True for a plain tar that may be cut off between two files. Other formats cannot be unpacked without their end. */
+  readonly lacksEndMarker: boolean
+}
 
 const READ_BYTES = 256 * 1024
 /** Clients unpack pipes and devices as empty files. */
@@ -26,14 +34,17 @@ export async function unpackModuleTar(
   path: string,
   format: Exclude<DetectedArchiveFormat, 'zip'>,
   { spool, limits }: { spool: UnpackSpoolFile; limits: ModuleUnpackLimits },
-): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
+): Promise<UnpackedModuleArchive> {
   const extract = createExtract()
   const done = decode(path, format, extract)
   done.catch(() => undefined)
   const entries: FileOrLinkEntry<UnpackSpoolFileOffset>[] = []
+  let end = 0
   try {
     let count = 0
     for await (const entry of extract) {
+      const { type, size } = entry.header
+      end = entry.offset + TAR_BLOCK_BYTES + (type === 'directory' ? 0 : padToTarBlocks(size))
       const found = await readEntry(entry, spool)
       if (found !== undefined) entries.push(found)
       if (entries.length > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)
@@ -46,7 +57,14 @@ export async function unpackModuleTar(
     // The decoders' own messages about damaged archives are not helpful.
     throw isMirrorError(error) ? error : invalidModuleError(`its archive (${format}) is damaged`, error)
   }
-  return entries
+  return { entries, lacksEndMarker: format === 'tar' && !(await hasEndMarkerAt(path, end)) }
+}
+
+/** The standard marker is two blocks of zeros. Some writers emit only one, which also shows that no entry follows. */
+async function hasEndMarkerAt(path: string, position: number): Promise<boolean> {
+  await using file = await open(path, 'r')
+  const { buffer, bytesRead } = await file.read(Buffer.alloc(TAR_BLOCK_BYTES), { position })
+  return bytesRead === TAR_BLOCK_BYTES && buffer.every((byte) => byte === 0)
 }
 
 async function decode(path: string, format: Exclude<DetectedArchiveFormat, 'zip'>, extract: Extract): Promise<void> {

@@ -1,9 +1,9 @@
 import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import { StoppableThread } from '../../base/concurrency/stoppable-thread.ts'
 import { toOwnCodeMissingError } from '../../base/runtime/own-code-files.ts'
-import type { UnpackSpoolFileOffset } from './spool.ts'
-import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
+import { invalidModuleError } from './tree-links.ts'
 import type { ModuleArchiveUnpackTask } from './unpack.ts'
+import type { UnpackedModuleArchive } from './unpack-tar.ts'
 
 const MAX_HEAP_MB = 256
 
@@ -11,7 +11,7 @@ const MAX_HEAP_MB = 256
 const threads = new ResourceBudget({ name: 'unpacking modules (2 at a time)', total: 2, maxWaitMs: 5 * 60_000 })
 
 type Outcome =
-  | { readonly entries: FileOrLinkEntry<UnpackSpoolFileOffset>[] }
+  | UnpackedModuleArchive
   | { readonly reason: string }
   /** Mostly an error of the file system. */
   | { readonly failure: { readonly message: string; readonly code?: string; readonly syscall?: string } }
@@ -23,7 +23,7 @@ type Outcome =
 export async function unpackModuleInWorker(
   job: ModuleArchiveUnpackTask,
   signal: AbortSignal,
-): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
+): Promise<UnpackedModuleArchive> {
   using _thread = await threads.acquire(1, signal)
   signal.throwIfAborted()
   const worker = new StoppableThread(workerEntry(), { maxHeapMb: MAX_HEAP_MB })
@@ -40,7 +40,7 @@ export async function unpackModuleInWorker(
     const outcome = await promise
     if ('reason' in outcome) throw invalidModuleError(outcome.reason)
     if ('failure' in outcome) throw Object.assign(new Error(outcome.failure.message), outcome.failure)
-    return outcome.entries
+    return outcome
   } finally {
     signal.removeEventListener('abort', onAbort)
     await worker.stop()

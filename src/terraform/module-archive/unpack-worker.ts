@@ -7,7 +7,7 @@ import { type ModuleArchiveUnpackTask, unpackModuleArchive } from './unpack.ts'
 exitThreadOnStopRequest()
 parentPort?.once('message', async (job: ModuleArchiveUnpackTask) => {
   try {
-    parentPort?.postMessage({ entries: await unpackModuleArchive(job) })
+    parentPort?.postMessage(await unpackModuleArchive(job))
   } catch (error) {
     const rejection = isMirrorError(error) && error.is('MODULE_INVALID') ? error.fields.reason : undefined
     // Errors lose their code when they are sent to another thread.

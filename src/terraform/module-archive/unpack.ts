@@ -1,9 +1,9 @@
 import { open } from 'node:fs/promises'
 import type { ArchiveFormat } from '../protocol/module-source.ts'
 import { detectArchiveFormat, FORMAT_DETECTION_BYTES } from './archive-format.ts'
-import { type ModuleUnpackLimits, UnpackSpoolFile, type UnpackSpoolFileOffset } from './spool.ts'
-import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
-import { unpackModuleTar } from './unpack-tar.ts'
+import { type ModuleUnpackLimits, UnpackSpoolFile } from './spool.ts'
+import { invalidModuleError } from './tree-links.ts'
+import { type UnpackedModuleArchive, unpackModuleTar } from './unpack-tar.ts'
 import { unpackModuleZip } from './unpack-zip.ts'
 
 /** One archive to unpack. Plain values only, because it is sent to a thread. */
@@ -27,7 +27,7 @@ export async function unpackModuleArchive({
   spoolPath,
   declaredFormat,
   limits,
-}: ModuleArchiveUnpackTask): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
+}: ModuleArchiveUnpackTask): Promise<UnpackedModuleArchive> {
   await using archive = await open(path, 'r')
   const head = Buffer.alloc(FORMAT_DETECTION_BYTES)
   await archive.read(head, 0, FORMAT_DETECTION_BYTES, 0)
@@ -36,6 +36,6 @@ export async function unpackModuleArchive({
   await using file = await open(spoolPath, 'wx', 0o600)
   const spool = new UnpackSpoolFile(file, { limits, packedBytes: (await archive.stat()).size })
   return format === 'zip'
-    ? await unpackModuleZip(path, { spool, limits })
+    ? { entries: await unpackModuleZip(path, { spool, limits }), lacksEndMarker: false }
     : await unpackModuleTar(path, format, { spool, limits })
 }

@@ -516,3 +516,13 @@ describe('publishing a provider', async () => {
     }
   })
 })
+
+test('publish warns about a tar that has no end marker', async () => {
+  const directory = await tempDirectoryWithFiles({ 'main.tf': TF })
+  const tar = execFileSync('tar', ['-c', '--format=ustar', 'main.tf'], { cwd: directory })
+  await writeFileTree(directory, { 'whole.tar': tar, 'cut.tar': tar.subarray(0, 1_024) })
+  const publish = (name: string) =>
+    runCommand(['publish', join(directory, name), IN_HOUSE_MODULE, '1.0.0', '--dry-run'])
+  expect(await publish('cut.tar')).toMatchObject({ code: 0, stderr: expect.stringContaining('may be cut off') })
+  expect((await publish('whole.tar')).stderr).not.toContain('may be cut off')
+})

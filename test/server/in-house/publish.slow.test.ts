@@ -230,6 +230,20 @@ test('the publish API rejects broken releases unless forced, and warns about cha
   )
 })
 
+test('a module that is uploaded as a tar without an end marker is published only if the request has a length', async () => {
+  await using mirror = await startInHouseMirror(await tempDirectoryWithFiles())
+  const tar = await tarOf({ 'main.tf': 'output "a" { value = 1 }\n' })
+  const upload = async (version: string, body: Buffer, header: Record<string, string>) => {
+    const request = await beginUpload(mirror, `address=${IN_HOUSE_MODULE}&version=${version}`)
+    const [response] = await once(request.setHeaders(new Headers(header)).end(body), 'response')
+    return response.resume().statusCode
+  }
+  const chunked = { 'transfer-encoding': 'chunked' }
+  expect(await upload('1.0.0', tar.subarray(0, 1_024), chunked)).toBe(400)
+  expect(await upload('1.0.0', tar, chunked)).toBe(200)
+  expect(await upload('1.1.0', tar.subarray(0, 1_024), { 'content-length': '1024' })).toBe(200)
+})
+
 test('a published module keeps its paths, even if all files are in one top-level directory', async () => {
   await using mirror = await startInHouseMirror(await tempDirectoryWithFiles())
   const files = { 'aws/eks/main.tf': '# eks', 'aws/vpc/main.tf': '# vpc' }

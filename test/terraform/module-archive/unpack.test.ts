@@ -38,7 +38,7 @@ async function unpack(bytes: Buffer, options: { limits?: typeof LIMITS; stated?:
   const path = join(directory, `archive-${++jobs}`)
   const spoolPath = join(directory, `spool-${jobs}`)
   await writeFile(path, bytes)
-  const entries = await unpackModuleArchive({
+  const { entries } = await unpackModuleArchive({
     path,
     spoolPath,
     declaredFormat: options.stated,
@@ -180,7 +180,7 @@ describe('unpackModuleInWorker', () => {
     const path = join(directory, 'threaded')
     await writeFile(path, tarOf('pax', '-z'))
     const job = { path, declaredFormat: undefined, limits: LIMITS }
-    const entries = await unpackModuleInWorker(
+    const { entries } = await unpackModuleInWorker(
       { ...job, spoolPath: join(directory, 's1') },
       AbortSignal.timeout(30_000),
     )

@@ -3,11 +3,7 @@ import { open } from 'node:fs/promises'
 import { basename } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import type {
-  ModuleCommitOrDigest,
-  ModuleFileTree,
-  ModuleSizeLimits,
-} from '../../../terraform/module-archive/module-tree.ts'
+import type { ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
 import {
   findModuleDigestInChecksumFile,
@@ -17,7 +13,7 @@ import type { HttpArchiveSource } from '../../../terraform/protocol/module-sourc
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
-import { unpackModuleTree } from './unpacked-tree.ts'
+import { type ReceivedModuleArchive, unpackModuleTree } from './unpacked-tree.ts'
 import type { TempWorkspaceFactory } from './workspace.ts'
 
 export interface HttpModuleArchiveParts {
@@ -27,6 +23,9 @@ export interface HttpModuleArchiveParts {
 }
 
 const MAX_CHECKSUM_FILE_BYTES = 1_000_000
+const CUT_OFF =
+  'the tar has no end marker, so it may be cut off. Try again. If it is whole, its server must add the marker, ' +
+  'or send a Content-Length without a Content-Encoding, or its registry must add checksum= to the location'
 
 /**
  * Downloads and unpacks the archive of a module. If the source states a checksum, the archive must have it. The caller
@@ -39,18 +38,13 @@ export async function fetchUpstreamHttpModuleArchive(
   request: UpstreamRequestContext & { readonly trusted: boolean },
 ): Promise<ModuleFileTree> {
   const stripTopDirectory = source.subfolder.split('/', 1)[0] === '*'
-  const fetchTo = async (path: string): Promise<ModuleCommitOrDigest> => {
-    const digest = await download(source, path, { client, maxBytes: limits.downloadBytes, request })
-    return { kind: 'archive', digest }
-  }
   return await unpackModuleTree(
-    fetchTo,
+    (path) => download(source, path, { client, maxBytes: limits.downloadBytes, request }),
     { workspaces, limits, declaredFormat: source.format, stripTopDirectory },
     request.signal,
   )
 }
 
-/** Downloads the archive to `path`. Returns its SHA-256. */
 async function download(
   source: HttpArchiveSource,
   path: string,
@@ -59,7 +53,7 @@ async function download(
     maxBytes,
     request,
   }: { client: OriginClient; maxBytes: number; request: UpstreamRequestContext & { trusted: boolean } },
-): Promise<string> {
+): Promise<ReceivedModuleArchive> {
   const expected = await findExpectedDigest(source, client, request)
   await using file = await open(path, 'wx', 0o600)
   const archive = await client.openArchive({ url: source.url, maxBytes, login: source.login, ...request })
@@ -78,7 +72,12 @@ async function download(
   }
   const [sha256, actual] = hashes.map((hash) => hash.digest('hex'))
   if (expected !== undefined && actual !== expected.hex) throw checksumMismatchError(source.url, expected, actual ?? '')
-  return sha256 ?? ''
+  // The end of a chunked or encoded body proves nothing, because a proxy completes both for whatever it has received.
+  const isWhole = expected !== undefined || archive.size !== undefined
+  return {
+    revision: { kind: 'archive', digest: sha256 ?? '' },
+    cutOffError: isWhole ? undefined : () => invalidUpstreamResponseError(source.url, CUT_OFF),
+  }
 }
 
 /** The digest that the archive must have according to its source; undefined if the source states none. */

@@ -1,19 +1,14 @@
 import { open } from 'node:fs/promises'
-import type {
-  ModuleCommitOrDigest,
-  ModuleFileTree,
-  ModuleSizeLimits,
-} from '../../../terraform/module-archive/module-tree.ts'
+import type { ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
 import { invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
-import { unpackModuleTree } from './unpacked-tree.ts'
+import { type ReceivedModuleArchive, unpackModuleTree } from './unpacked-tree.ts'
 import type { TempWorkspaceFactory } from './workspace.ts'
 
 /** A module archive that a mirror made, and the revision that its record names. */
-export interface MirrorPackedModule {
+export interface MirrorPackedModule extends ReceivedModuleArchive {
   /** A `.tar.gz`. */
   readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>
-  readonly revision: ModuleCommitOrDigest
 }
 
 /**
@@ -22,11 +17,11 @@ export interface MirrorPackedModule {
  * @throws MirrorError `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`; what `bytes` throws
  */
 export async function unpackModulePackedByOtherMirror(
-  { bytes, revision }: MirrorPackedModule,
+  { bytes, ...received }: MirrorPackedModule,
   parts: { readonly workspaces: TempWorkspaceFactory; readonly limits: ModuleSizeLimits },
   signal: AbortSignal,
 ): Promise<ModuleFileTree> {
-  const writeTo = async (path: string): Promise<ModuleCommitOrDigest> => {
+  const writeTo = async (path: string): Promise<ReceivedModuleArchive> => {
     await using file = await open(path, 'wx', 0o600)
     let size = 0
     for await (const chunk of bytes) {
@@ -35,7 +30,7 @@ export async function unpackModulePackedByOtherMirror(
         throw invalidModuleError(`it is larger than ${parts.limits.downloadBytes} bytes`)
       await writeAllBytes(file, chunk, size - chunk.length)
     }
-    return revision
+    return received
   }
   return await unpackModuleTree(writeTo, { ...parts, declaredFormat: 'tar.gz', stripTopDirectory: false }, signal)
 }

@@ -28,12 +28,18 @@ export interface ModuleUnpackParts {
   readonly stripTopDirectory: boolean
 }
 
+export interface ReceivedModuleArchive {
+  readonly revision: ModuleCommitOrDigest
+  /** Creates the error for a plain tar without an end marker. Undefined if a length or a checksum shows it is whole. */
+  readonly cutOffError?: (() => MirrorError) | undefined
+}
+
 /**
  * Unpacks the archive that `fetchTo` writes to the given path. The caller disposes of the tree.
- * @throws MirrorError `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`; what `fetchTo` throws
+ * @throws MirrorError `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`; what `fetchTo` throws; its `cutOffError`
  */
 export async function unpackModuleTree(
-  fetchTo: (path: string) => Promise<ModuleCommitOrDigest>,
+  fetchTo: (path: string) => Promise<ReceivedModuleArchive>,
   { workspaces, limits, declaredFormat, stripTopDirectory }: ModuleUnpackParts,
   signal: AbortSignal,
 ): Promise<ModuleFileTree> {
@@ -42,8 +48,9 @@ export async function unpackModuleTree(
   return await workspace.run(async () => {
     const path = join(workspace.path, 'archive')
     const spoolPath = join(workspace.path, 'spool')
-    const revision = await fetchTo(path)
-    const entries = await unpackModuleInWorker({ path, spoolPath, declaredFormat, limits }, signal)
+    const { revision, cutOffError } = await fetchTo(path)
+    const { entries, lacksEndMarker } = await unpackModuleInWorker({ path, spoolPath, declaredFormat, limits }, signal)
+    if (lacksEndMarker && cutOffError) throw cutOffError()
     const layout = resolveModuleTreeLinks(entries, { limits, stripTopDirectory })
     const spool = opened.use(await open(spoolPath, 'r'))
     return new UnpackedTree(revision, layout, { workspace, spool, resources: opened.move() })

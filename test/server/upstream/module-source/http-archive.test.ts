@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { gzipSync } from 'node:zlib'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
 import type { OriginClient } from '../../../../src/server/upstream/http-client.ts'
@@ -9,6 +10,12 @@ import type { ModuleFileTree } from '../../../../src/server/upstream/module-upst
 import type { ArchiveDownloadChunk } from '../../../../src/server/upstream/provider-upstream.ts'
 import { parseRemoteModuleSource } from '../../../../src/terraform/protocol/module-source.ts'
 import { type FileTree, TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
+import {
+  createTestOriginClient,
+  startRecordingServer,
+  TEST_ORIGIN_HOST,
+  type TestRequestHandler,
+} from '../origin-fixture.ts'
 
 const LIMITS = { downloadBytes: 1_000_000, unpackedBytes: 10_000_000, files: 100 }
 const FILES: FileTree = {
@@ -111,5 +118,78 @@ describe('fetchUpstreamHttpModuleArchive', () => {
   ])('rejects a download that contains %s, and leaves no temporary files', async (_, chunks, code) => {
     await expect(open('https://h.test/x.tgz', stubClient(chunks))).rejects.toMatchObject({ code })
     expect(await readdir(join(work.path, 'tmp'))).toEqual([])
+  })
+})
+
+describe('a plain tar', () => {
+  const LONG_NAME = `${'d'.repeat(200)}/${'e'.repeat(200)}/${'f'.repeat(110)}`
+  /** The first file and the second one's long name end in a block of zeros, like an end marker. */
+  const TREE = { 'a.bin': '\0'.repeat(1_024), [LONG_NAME]: '# b\n' }
+  const REJECTED = { code: 'UPSTREAM_INVALID', message: expect.stringContaining('no end marker') }
+
+  /** `end` is where the end marker starts. */
+  async function createTar(format = 'gnu'): Promise<{ tar: Buffer; end: number }> {
+    await using directory = await TempSourceDirectory.create(TREE)
+    const tar = directory.run('tar', '-c', `--format=${format}`, 'a.bin', LONG_NAME)
+    return { tar, end: tar.indexOf('# b') + 512 }
+  }
+
+  async function fetchFrom(handler: TestRequestHandler, query = ''): Promise<Record<string, string>> {
+    await using server = await startRecordingServer(handler)
+    await using client = await createTestOriginClient(server, { retries: 1 })
+    await using tree = await open(`https://${TEST_ORIGIN_HOST}/x.tar${query}`, client)
+    return await contents(tree)
+  }
+
+  function respond(body: Buffer, headers = {}): TestRequestHandler {
+    return (_request, response) => void response.writeHead(200, headers).end(body)
+  }
+
+  /** The first response has no length and breaks off. The second one has the rest, and names the total. */
+  function resume(body: Buffer, last: number, total: number | '*'): TestRequestHandler {
+    return ({ headers }, response) => {
+      const start = Number(/\d+/.exec(headers.range ?? '0'))
+      const range = `bytes ${start}-${last}/${total}`
+      if (start > 0) response.writeHead(206, { 'content-range': range }).end(body.subarray(start))
+      else response.writeHead(200, { etag: '"one"' }).write(body.subarray(0, 512), () => response.socket?.end())
+    }
+  }
+
+  it.each(['gnu', 'pax'])('in the format %s is rejected if it is cut off before or after a header', async (format) => {
+    const { tar, end } = await createTar(format)
+    const afterFirstFile = format === 'gnu' ? 1_536 : 2_560
+    for (const length of [afterFirstFile, end - 1_024, end]) {
+      const client = stubClient([bytes(tar.subarray(0, length))])
+      await expect(open('https://h.test/x.tar', client), String(length)).rejects.toMatchObject(REJECTED)
+    }
+    expect(await readdir(join(work.path, 'tmp'))).toEqual([])
+  })
+
+  it('is whole if it ends in one block of zeros, two, or a padded record', async () => {
+    const { tar, end } = await createTar()
+    for (const length of [end + 512, end + 1_024, tar.length])
+      expect(await fetchFrom(respond(tar.subarray(0, length)))).toEqual(TREE)
+  })
+
+  it('needs no end marker with a length, a checksum, the total of a resumed download, or its own compression', async () => {
+    const { tar, end } = await createTar()
+    const body = tar.subarray(0, end)
+    expect(await fetchFrom(respond(body, { 'content-length': end }))).toEqual(TREE)
+    expect(await fetchFrom(respond(body), `?checksum=${createHash('sha256').update(body).digest('hex')}`)).toEqual(TREE)
+    expect(await fetchFrom(resume(body, end - 1, end))).toEqual(TREE)
+    expect(await fetchFrom(respond(gzipSync(body)))).toEqual(TREE)
+  })
+
+  it('is not shown to be whole by chunks, by an encoding and its length, or by a range that ends early', async () => {
+    const { tar } = await createTar()
+    const cut = tar.subarray(0, 1_536)
+    const encoded = gzipSync(cut)
+    const handlers = [
+      respond(cut),
+      respond(encoded, { 'content-encoding': 'gzip', 'content-length': encoded.length }),
+      resume(cut, cut.length - 1, '*'),
+    ]
+    for (const handler of handlers) await expect(fetchFrom(handler)).rejects.toMatchObject(REJECTED)
+    await expect(fetchFrom(resume(cut, tar.length - 1, tar.length))).rejects.toThrow('that were announced')
   })
 })
