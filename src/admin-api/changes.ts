@@ -60,6 +60,9 @@ export const FileDigestChange = z.object({
   offered: adminApiSha256Schema.nullable(),
 })
 
+/** The commits of a branch or tag. Null means that the ref did not exist before, or does not exist anymore. */
+const refChangeSchema = z.object({ ref: z.string(), from: z.string().nullable(), to: z.string().nullable() })
+
 /** `changed` means that the content differs and `accept` was not set. That is a 409: see `RefreshConflict`. */
 export const RefreshResult = z.object({
   address: z.string(),
@@ -68,6 +71,10 @@ export const RefreshResult = z.object({
   /** New versions of a list, or new platforms of a version. */
   added: z.array(z.string()),
   changes: z.array(FileDigestChange),
+  /** For a repository: `HEAD`, the branches and the tags other than release tags that have followed the origin. */
+  updatedRefs: z.array(refChangeSchema).optional(),
+  /** For a repository: the release tags that the origin has moved or deleted. Clients still get `from`. */
+  frozenTags: z.array(refChangeSchema).optional(),
 })
 export type RefreshResult = z.infer<typeof RefreshResult>
 

@@ -70,19 +70,17 @@ function parseAddressAndVersion(args: readonly string[]): { address: string; ver
   return { address: formatItemArgument(item), version }
 }
 
-function formatResult({ address, version, outcome, added, changes }: RefreshResult): string {
+function formatResult(result: RefreshResult): string {
+  const { address, version, outcome, added, changes, updatedRefs = [], frozenTags = [] } = result
   const name = version === null ? address : `${address} ${version}`
-  const parts = version === null ? 'versions' : 'platforms'
-  const more = hasGitSourcePrefix(address) ? 'release tags' : parts
   const [before, after] = outcome === 'replaced' ? ['was:', 'is:'] : ['cached:', 'offered:']
   const lines = [
-    {
-      unchanged: `${name}: unchanged`,
-      grown: `${name}: ${added.length} new ${more}`,
-      changed: `${name}: the origin offers content that differs from the cache`,
-      replaced: `${name}: replaced by what the origin offers now`,
-    }[outcome],
+    `${name}: ${summarize(result)}`,
     ...added.map((text) => `  new: ${text}`),
+    ...updatedRefs.map(formatUpdatedRef),
+    ...frozenTags.map(
+      ({ ref, from, to }) => `  frozen: ${ref}: ${from ?? 'nothing'} is cached, ${to ?? 'nothing'} is offered`,
+    ),
     ...changes.flatMap(({ filename, held, offered }) => [
       `  ${filename}`,
       `    ${before.padEnd(8)} ${held}`,
@@ -94,5 +92,24 @@ function formatResult({ address, version, outcome, added, changes }: RefreshResu
       'Nothing was replaced. Ask the publisher why it changed. If the change is intended, run this again with --accept.',
     )
   }
+  if (frozenTags.length > 0)
+    lines.push(
+      `Release tags do not follow their origin. To accept a change: terramirror refresh ${address} TAG --accept`,
+    )
   return `${lines.join('\n')}\n`
+}
+
+function summarize({ address, version, outcome, added, updatedRefs = [], frozenTags = [] }: RefreshResult): string {
+  if (outcome === 'changed') return 'the origin offers content that differs from the cache'
+  if (outcome === 'replaced') return 'replaced by what the origin offers now'
+  const parts = version === null ? 'versions' : 'platforms'
+  if (added.length > 0) return `${added.length} new ${hasGitSourcePrefix(address) ? 'release tags' : parts}`
+  if (outcome === 'grown') return 'updated'
+  if (updatedRefs.length + frozenTags.length === 0) return 'unchanged'
+  return version === null ? 'the origin has changed release tags' : 'only other refs have changed'
+}
+
+function formatUpdatedRef({ ref, from, to }: NonNullable<RefreshResult['updatedRefs']>[number]): string {
+  if (from === null) return `  new: ${ref} at ${to}`
+  return to === null ? `  deleted: ${ref}` : `  moved: ${ref} from ${from} to ${to}`
 }

@@ -1,11 +1,17 @@
 import type { GitCommandRunner } from '../git/git-session.ts'
 
+const PREFIX = 'terramirror-kept/'
+
 /**
  * The tag that keeps a commit reachable. Clients clone a repository and then check out `?ref=COMMIT`, so they find only
  * commits that a branch or tag leads to.
  */
 export function formatCommitRetentionTag(commit: string): string {
-  return `terramirror-kept/${commit}`
+  return PREFIX + commit
+}
+
+export function isCommitRetentionTag(tag: string): boolean {
+  return tag.startsWith(PREFIX)
 }
 
 /**

@@ -79,6 +79,40 @@ describe.skipIf(!ready)('operator commands for git repositories', () => {
     expect(testbed.origin.requests).toEqual([])
   })
 
+  test('refresh names every ref that has changed, and fails only for a release tag that was named', async () => {
+    const repository = await testbed.publish('branches')
+    const item = getGitItemName('branches')
+    repository.git('branch', 'old')
+    repository.git('tag', 'v1')
+    await testbed.clone(mirror, 'branches')
+    expect(await run('refresh', item)).toBe(`${item}: unchanged\n`)
+
+    const [first, second] = [repository.git('rev-parse', 'HEAD'), await repository.commit({ 'main.tf': '# two' })]
+    repository.git('branch', '--move', 'old', 'new')
+    repository.git('tag', '--force', 'v1')
+    expect((await run('refresh', item)).trimEnd().split('\n')).toEqual([
+      `${item}: updated`,
+      `  moved: HEAD from ${first} to ${second}`,
+      `  moved: main from ${first} to ${second}`,
+      `  new: new at ${first}`,
+      '  deleted: old',
+      `  moved: v1 from ${first} to ${second}`,
+    ])
+
+    const third = await moveReleaseTag(repository)
+    expect(JSON.parse(await run('refresh', item, 'main', '--json'))).toMatchObject({
+      outcome: 'grown',
+      added: [],
+      updatedRefs: [{ ref: 'HEAD' }, { ref: 'main', from: second, to: third }],
+      frozenTags: [{ ref: 'v1.0.0', from: first, to: third }],
+    })
+    for (const named of [[], ['v1']]) {
+      const output = await run('refresh', item, ...named)
+      expect(output).toContain(`frozen: v1.0.0: ${first} is cached, ${third} is offered`)
+      expect(output).not.toContain('unchanged')
+    }
+  })
+
   test('purge removes a repository unless it is pinned, and its tags stay frozen without --forget', async () => {
     const repository = await testbed.publish('purged')
     const item = getGitItemName('purged')
