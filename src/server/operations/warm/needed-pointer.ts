@@ -8,26 +8,42 @@ const EXAMPLE_DIRECTORY = /(?<=^|\/)(?:examples|docs)\//
 const LOCAL_SOURCE = /\bsource"?\s*[=:]\s*"(\.\.?\/[^"]*)"/g
 /** A `fileset` of the module's directory whose pattern starts with a wildcard, and reaches into subdirectories. */
 const DEEP_FILESET = /\bfileset\([^,()]{0,30}path\.module[}/"]*,\s*"((?:\*\*|[*{][^"/]{0,100}\/)[^"]{0,100})"/g
+/** A path that climbs from the module's directory, or is joined to it elsewhere. */
+const PARENT_PATH = /^(?:\$\{path\.module\}\/|%s\/)?(\.\.(?:\/.*)?)$/
 /** Marks a path segment with an interpolation, a format verb or a glob. */
 const COMPUTED = /[${}%*?[]/
 
 /**
  * Finds a Git LFS pointer that a call of these directories may read. A pointer below `examples/` or `docs/` counts only
- * if a called directory's configuration names it or its directory, or if that example is itself called.
+ * if a called directory's configuration names it or its directory, or if that example is itself called. A pointer
+ * outside the called directories counts only if a path with `../` leads to it.
  */
 export async function findNeededPointer(
   { tree, pointers = [] }: CachedModuleHclFiles,
   directories: readonly string[],
 ): Promise<LfsPointer | undefined> {
-  const candidates = pointers.filter(
-    ({ path, isDocumentation }) => !isDocumentation && directories.some((each) => isInside(path, each)),
-  )
+  const candidates = pointers.filter(({ isDocumentation }) => !isDocumentation)
   if (candidates.length === 0) return undefined
-  const { called, names } = await readNamedPaths(tree, directories)
+  const { called, names, outside } = await readNamedPaths(tree, directories)
   return candidates.find(({ path }) => {
+    if (!called.some((each) => isInside(path, each))) return outside.some((each) => leadsTo(each, path, names))
     const isModuleFile = called.some((each) => isInside(path, each) && !EXAMPLE_DIRECTORY.test(path.slice(each.length)))
     return isModuleFile || listSpellings(path).some((spelling) => names.has(spelling))
   })
+}
+
+/** Where a path that starts with `../` ends, as far as it is literal. */
+interface OutsidePath {
+  readonly path: string
+  /** True if it only climbs, as in `../..`. Other strings then name the rest. */
+  readonly isAncestor: boolean
+  /** The extension after a computed part, such as `.json` for `../files/*.json`. */
+  readonly extension: string
+}
+
+function leadsTo({ path, isAncestor, extension }: OutsidePath, pointer: string, names: ReadonlySet<string>): boolean {
+  if (!isInside(pointer, path)) return pointer === path
+  return isAncestor ? names.has(posix.relative(`/${path}`, `/${pointer}`)) : pointer.endsWith(extension)
 }
 
 function isInside(path: string, directory: string): boolean {
@@ -38,9 +54,10 @@ function isInside(path: string, directory: string): boolean {
 async function readNamedPaths(
   tree: SourceTree,
   directories: readonly string[],
-): Promise<{ called: string[]; names: Set<string> }> {
+): Promise<{ called: string[]; names: Set<string>; outside: OutsidePath[] }> {
   const called = new Set(directories)
   const names = new Set<string>()
+  const outside = new Map<string, OutsidePath>()
   for (const directory of called) {
     const files = (await tree.files.list(directory)) ?? []
     for (const file of files.filter((each) => getTerraformFileKind(each) === 'module')) {
@@ -56,9 +73,11 @@ async function readNamedPaths(
       for (const [, pattern = ''] of code.matchAll(DEEP_FILESET)) names.add(toGlobName(pattern))
       const words = listPathWords(code)
       for (const name of words.flatMap((word) => toNames(word, directory))) names.add(name)
+      for (const each of words.flatMap((word) => toOutsidePath(word, directory) ?? []))
+        outside.set(`${each.path} ${each.isAncestor} ${each.extension}`, each)
     }
   }
-  return { called: [...called], names }
+  return { called: [...called], names, outside: [...outside.values()] }
 }
 
 /** Each string, and each word with a slash, as in a command or a heredoc. */
@@ -85,6 +104,16 @@ function toNames(word: string, directory: string): string[] {
   if (resolved === directory) return []
   const isInModule = segments[start - 1]?.endsWith('{path.module}')
   return isInModule ? [`/${resolved}`] : [`/${resolved}`, joinSourceTreePath('/', literal).slice(1)]
+}
+
+function toOutsidePath(word: string, directory: string): OutsidePath | undefined {
+  const [, relative] = PARENT_PATH.exec(word) ?? []
+  if (relative === undefined) return undefined
+  const segments = relative.split('/')
+  const end = segments.findIndex((each) => COMPUTED.test(each))
+  const path = joinSourceTreePath(directory, segments.slice(0, end < 0 ? undefined : end).join('/'))
+  const extension = end < 0 ? '' : (/\.\w+$/.exec(relative)?.[0] ?? '')
+  return { path, isAncestor: isInside(`${directory}/`, path), extension }
 }
 
 /** The names of a file below `examples/` or `docs/`, and of its directories. A leading slash stands for the package. */

@@ -80,3 +80,25 @@ test.each([
 ])('%s in a call of %j, with the root %j, is needed: %s', async (path, called, text, expected) => {
   expect(await isNeeded(path, { 'main.tf': text, 'modules/a/main.tf': '' }, called)).toBe(expected)
 })
+
+test.each([
+  [inModule('../../files/code.zip'), true],
+  [inModule('../b/../../files'), true],
+  [inModule(`../../files/\${var.name}.zip`), true],
+  ['locals { a = fileset(path.module, "../../files/**") }', true],
+  ['locals { a = format("%s/../../files/code.zip", path.module) }', true],
+  [`locals {\n  top = "\${path.module}/../.."\n  a = file("\${local.top}/files/code.zip")\n}`, true],
+  ['resource "aws_s3_object" "a" {\n  source = "../../files/code.zip"\n}', false],
+  [calls('../../files'), true],
+  ['', false],
+  [inModule('files/code.zip'), false],
+  [inModule('../files/code.zip'), false],
+  [inModule('../../files/policy.json'), false],
+  [inModule(`../../files/\${var.name}.json`), false],
+  [inModule('../..'), false],
+  [reads(`\${path.root}/../../files/code.zip`), false],
+  ['# See ../../files/code.zip', false],
+])('a pointer outside the called directory, which has %j, is needed: %s', async (text, expected) => {
+  const files = { 'modules/a/main.tf': text, 'files/main.tf': '' }
+  expect(await isNeeded('files/code.zip', files, 'modules/a')).toBe(expected)
+})
