@@ -31,11 +31,15 @@ export function redactSecrets(text: string, mask = '…', values: readonly (stri
   return shown.replace(pathSecret, mask)
 }
 
+/** What is left of a URL that was split at a space in its password. A host would have a port after its colon. */
+const PASSWORD_START = /(?<=:\/\/)[^/:[]*:(?!\d+(?:[/?#\s]|$)).*/s
+
 /** For input that cannot be parsed: hides everything before its last `@` and after a `?` or `#`, and truncates it. */
 export function redactInput(text: string, length = 80): string {
   // With a `?` before an `@`, either side can be the secret: a password or a query.
   if (text.includes('?') && text.indexOf('?') < text.lastIndexOf('@')) return '…'
-  return redactSecrets(text.replace(/^.*@/s, '…@').replace(/([?#]).*/s, '$1…')).slice(0, length)
+  const shown = text.includes('@') ? text.replace(/^.*@/s, '…@') : text.replace(PASSWORD_START, '…')
+  return redactSecrets(shown.replace(/([?#]).*/s, '$1…')).slice(0, length)
 }
 
 /** Treats the URLs and queries in a text, which may be percent-encoded, as input that cannot be parsed. */
@@ -55,21 +59,26 @@ export function redactUrl(url: string | URL): string {
   return hideRandom(redactSecrets(`${parsed.protocol}//${parsed.host}${parsed.pathname}`))
 }
 
-/**
- * An `@` past the host that could end a password with an unescaped `/`, `?` or `#`: it is not in a path, or another
- * host and path follow it. A version (`@1.0/`) or a scope (`/@acme/`) is no host.
- */
-const AMBIGUOUS = /^[^?#\\]*[?#\\].*@|^[^/]*\/.*@(?!v?\d+(?:\.\d+){0,2}[-/]|(?<=\/@)[\w-]+\/)[\w.:[\]-]+\/(?!\/)/s
-/** A source that begins like this has no credentials. */
-const DOMAIN = /^[\w-]+\.[\w.-]+(?::\d+)?\//
+/** An `@` that a host and a path follow. A version (`@1.0/`) or a scope (`/@acme/`, `ref=@acme/`) is no host. */
+const AT_HOST = /@(?!v?\d+(?:\.\d+){0,2}(?:[-/]|%2F)|(?<=(?:\/|ref=)@)[\w-]+(?:\/|%2F))[\w.:%[\]-]+(?:\/(?!\/)|%2F)/
+/** Paths that are known to have an `@`: a personal project at Bitbucket, and a ref below a domain (`net@main/`). */
+const PATHS_WITH_AT = [/(\/~[\w.+-]+)@(?=[\w.-]+\/)/, /^([\w-]+\.[\w.-]+\/[^@?]*)@(?=[\w-]+\/(?![^?]*\.git\b))/]
+const QUERY = /^([^?#/]*\/[^?#]*)\?[\w.-]+=.*/s
+
+/** Whether an `@` past the host could end a password with an unescaped `/`, `?` or `#`. */
+function isAmbiguous(source: string): boolean {
+  const isOutsidePath = /^[^?#\\]*[?#\\].*@/s.test(source.replace(QUERY, '$1'))
+  const rest = PATHS_WITH_AT.reduce((text, pattern) => text.replace(pattern, '$1'), source).replace(/^[^/]*/, '')
+  return isOutsidePath || AT_HOST.test(rest)
+}
 
 /** Makes a module source, or a link that may be relative, safe to show. An ambiguous one counts as unparsable. */
 export function redactSource(text: string, format: (url: URL) => string = redactUrl): string {
   const [, getter = '', scheme = '', rest = ''] = /^([a-z\d]{2,5}::)?([a-z][\w+]*:\/\/)?(.*)$/is.exec(text) ?? []
   // Without a scheme, only `git@host:path` has a user. A long one is more likely a token.
   const written = scheme ? rest : rest.replace(/^[\w.-]{1,19}@([\w.-]+):/, '$1/')
-  const address = written.replace(/^([^?#/]*\/[^?#]*)\?[\w.-]+=.*/s, '$1')
-  const url = AMBIGUOUS.test(address) && !DOMAIN.test(rest) ? null : URL.parse((scheme || 'ssh://') + address)
+  const address = written.replace(QUERY, '$1')
+  const url = isAmbiguous(written) ? null : URL.parse((scheme || 'ssh://') + address)
   if (url === null || (!scheme && /^\/*(?!\/)[^/]*@/.test(address)))
     return getter + scheme + hideRandom(redactInput(rest, MAX_SOURCE))
   return getter + (scheme ? format(url) : redactSecrets(rest.replace(/[?#].*/s, ''))).slice(0, MAX_SOURCE)

@@ -37,6 +37,7 @@ test.each([
   'git@git.example:acme/net.git',
   'git::org-1234567@git.example:net.git',
   'github.com/acme/net@main',
+  'https://cdn.example/gh/acme/net@main/net.zip',
   'acme/net/aws',
   '../my modules/net',
   '/login',
@@ -47,7 +48,9 @@ test.each([
 
 test.each([
   ['https://ci:pw@files.example/vpc@6.0.zip', 'https://files.example/vpc@6.0.zip'],
-  ['https://minio:9000/net.zip?as=me@corp.example/x&signature=secret', 'https://minio:9000/net.zip'],
+  ['https://minio:9000/net.zip?as=me@corp.example&signature=secret', 'https://minio:9000/net.zip'],
+  ['https://first.last:123/word@git.example/net.git', 'https://…@git.example/net.git'],
+  ['https://ci:123/pass?word=1@git.example/net.git', 'https://…'],
   ['https://files.example?as=me@corp.example/x&signature=secret', 'https://…'],
   ['git::ssh://git@git.example:2222/acme/net.git', 'git::ssh://git.example:2222/acme/net.git'],
   ['git::https://ci:pass/word@gitlab/acme/net.git', 'git::https://…@gitlab/acme/net.git'],
@@ -59,13 +62,29 @@ test.each([
   expect(redactSource(source)).toBe(shown)
 })
 
-test('unescaped credentials are hidden, unless they look like a domain name and a path, or like a query', () => {
-  const unit = fc.constantFrom('Z', '7', '/', '\\', '?', '=', '#', '@', ':', '%', '+', ' ', 'Z'.repeat(1_000))
+test('unescaped credentials are hidden, even if they look like a domain name and a path, or like a query', () => {
+  const unit = fc.constantFrom(
+    'Z',
+    '7',
+    '/',
+    '\\',
+    '?',
+    '=',
+    '#',
+    '@',
+    ':',
+    '%',
+    '+',
+    ' ',
+    '.',
+    '?Z=',
+    'Z'.repeat(1_000),
+  )
   const parts = fc.tuple(
     fc.constantFrom('', 'https://', 'git::https://', 'git::ssh://', 's3::https://'),
-    fc.constantFrom('Z'.repeat(20), 'ci:', 'first.last:Z', 'me@corp.example:Z'),
-    fc.string({ unit, minLength: 1 }).filter((secret) => !/\?[\w.]+=|:\/\//.test(secret)),
-    fc.constantFrom('@git.example/net.git', '@gitlab:8443/net.git', '@10.0.0.1/net.git'),
+    fc.constantFrom('Z'.repeat(20), 'ci:', 'first.last:Z', 'Z.Z:7/Z', 'Z.Z/Z', 'Z:7/Z', 'me@corp.example:Z'),
+    fc.string({ unit, minLength: 1 }).filter((secret) => !secret.includes('://')),
+    fc.constantFrom('@git.example/net.git', '@gitlab:8443/net.git', '@10.0.0.1/net.git', 'Z@gitlab/net.git'),
     fc.constantFrom('', '?ref=v1', '?token=Z@7'),
   )
   fc.assert(

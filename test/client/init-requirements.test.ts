@@ -40,6 +40,11 @@ test('OpenTofu requires the version that Terraform locked, but from its own regi
   )
 })
 
+test('a source whose password reads as a port and a path is not reported to the mirror', async () => {
+  const source = 'git::https://first.last:123/word@example.com/net.git'
+  expect(await listRequirements('terraform', {}, `-from-module=${source}`)).toEqual([])
+})
+
 test('the source of -from-module is reported as a requirement', async () => {
   expect(await listRequirements('terraform', {}, '-from-module=git::https://example.com/acme/net.git?ref=v2')).toEqual([
     'git::https://example.com/acme/net v2',

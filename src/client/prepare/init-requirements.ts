@@ -15,7 +15,11 @@ import { parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { parseModuleSource, parseRegistrySource } from '../../terraform/protocol/module-source.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { formatRepositoryAddress, parseRepositoryModuleCall } from '../../terraform/protocol/repository-address.ts'
+import {
+  formatRepositoryAddress,
+  mayReadCredentialsAsName,
+  parseRepositoryModuleCall,
+} from '../../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion } from '../../terraform/protocol/versions/version.ts'
 import {
   formatVersionConstraint,
@@ -123,6 +127,8 @@ export function moduleCallToInitRequirement(
   const parsed = tryOrUndefined(() => parseRegistrySource(source, registry))
   if (parsed?.kind === 'registry')
     return { address: formatModuleAddress(parsed.address), version, directory: parsed.subfolder }
+  // The address goes to the mirror, which logs it.
+  if (mayReadCredentialsAsName(source)) return undefined
   const call = parseRepositoryModuleCall(source)
   return (
     call && {

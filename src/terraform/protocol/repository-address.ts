@@ -129,9 +129,14 @@ export function parseRepositoryFromGitSource(text: string): RepositoryAddress {
   const call = hasGitSourcePrefix(text) ? parseRepositoryModuleCall(text) : undefined
   if (call === undefined) throw invalid(text, 'expected git::https://HOST/OWNER/NAME')
   // With a slash in a token, the token's start would be the host, and its end would be shown as a name.
-  if (!call.address.host.includes('.') && redactSource(text).includes('://…'))
+  if (!call.address.host.includes('.') && mayReadCredentialsAsName(text))
     throw invalid(text, 'leave out the credentials, or write an @ in the path as %40')
   return call.address
+}
+
+/** True if the host and path that a source seems to have may be credentials with an unescaped slash. */
+export function mayReadCredentialsAsName(source: string): boolean {
+  return redactSource(source.replace(/\?(?:ref|depth|sshkey)=.*/s, '')).includes('://…')
 }
 
 /** `git::https://github.com/acme/net`, as in module sources. */

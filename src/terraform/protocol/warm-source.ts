@@ -76,7 +76,9 @@ function parseGitSource(text: string): WarmRequestItem {
   const [source = '', ref, ...rest] = text.trim().split(/\s+/)
   if (rest.length > 0) throw invalid('expected git::https://HOST/PATH [REF]')
   if (ref === undefined) return { source }
-  return { source: `${source}${source.includes('?') ? '&' : '?'}ref=${encodeURIComponent(ref)}` }
+  // The second word may be the rest of a password with a space, which messages recognize by its `@`.
+  const encoded = encodeURIComponent(ref).replaceAll('%40', '@')
+  return { source: `${source}${source.includes('?') ? '&' : '?'}ref=${encoded}` }
 }
 
 /**

@@ -206,7 +206,11 @@ export class ModuleCallWalker {
     const work = this.#work
     if (!repositories?.isAllowed(address)) {
       const why = repositories ? 'which matches no `include` in the `git` section' : 'which clients fetch themselves'
-      return this.#fail(source, step.origin, createNotMirroredFailure(`a git repository, ${why}`))
+      return this.#fail(
+        nameRedactedSource(source, step.origin),
+        step.origin,
+        createNotMirroredFailure(`a git repository, ${why}`),
+      )
     }
     if (repository.ref === undefined) work.coverage.addSourceWithoutRef(source, step.origin)
     const name = work.coverage.addRequirement(formatRepositoryAddress(address), step.origin)
@@ -286,11 +290,7 @@ export class ModuleCallWalker {
     caller: Caller,
   ): Step[] {
     const found = resolveModuleCallTarget({ source, version }, DEFAULT_REGISTRIES[caller.reading.client])
-    if ('outcome' in found) {
-      // Sources that are hidden completely would otherwise become one item.
-      const name = redactSource(source).replace(/(?<=^|::|:\/\/)…$/, () => `… (${origin.file}:${origin.line})`)
-      return this.#fail(name, origin, found)
-    }
+    if ('outcome' in found) return this.#fail(nameRedactedSource(redactSource(source), origin), origin, found)
     const target = 'wanted' in found ? found : this.#route(found, source, origin)
     if (follow !== undefined) return [{ ...caller, target, origin, follow }]
     return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: scanModuleRequirements }]
@@ -344,6 +344,11 @@ function nameOf(target: Step['target']): string {
   if ('wanted' in target) return `${formatModuleAddress(target.address)} ${target.wanted.text}`
   const { address, ref = 'HEAD', subfolder } = target
   return `${formatRepositoryAddress(address)} ${ref}${subfolder ? ` //${subfolder}` : ''}`
+}
+
+/** Sources that are hidden completely would otherwise become one item. */
+function nameRedactedSource(source: string, { file, line }: RequirementLocation): string {
+  return file === '' ? source : source.replace(/(?<=^|::|:\/\/)…$/, () => `… (${file}:${line})`)
 }
 
 function keyOf(target: Step['target']): string {

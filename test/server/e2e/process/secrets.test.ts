@@ -1,4 +1,4 @@
-import { glob, readFile, writeFile } from 'node:fs/promises'
+import { glob, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
@@ -410,6 +410,32 @@ describe('a planted secret', () => {
       endOnFailure: true,
     })
   }, 100_000)
+
+  test('appears in nothing that warm shows or stores, even if it reads as a host, a path, a query or a ref', async () => {
+    const passwords = ['123/planted', '123/planted?planted=planted', 'planted planted', '123/planted planted']
+    const all = ['git::https://', 'https://'].flatMap((scheme) =>
+      passwords.map((password) => `${scheme}planted.name:${password}@${HOST}/acme/net.git`),
+    )
+    await using planted = await startTracing({})
+    const directory = join(planted.directory, 'root')
+    await mkdir(directory)
+    await writeFile(
+      join(directory, 'main.tf'),
+      all.map((each, n) => `module "m${n}" { source = "${each}" }\n`).join(''),
+    )
+    const shown: unknown[] = [await runAdminCommand(planted, 'warm', directory, '--json')]
+    for (const source of all) {
+      shown.push(await runAdminCommand(planted, 'warm', source))
+      shown.push(await requestAdmin(planted, '/warm?wait=true', { method: 'POST', body: { modules: [{ source }] } }))
+    }
+    shown.push(await requestAdmin(planted, '/jobs'), await requestAdmin(planted, '/wanted'), await planted.metrics())
+    await planted.restart()
+    for await (const journal of glob('state/journals/*', { cwd: planted.dataDir }))
+      shown.push(await readFile(join(planted.dataDir, journal), 'utf8'))
+    const text = JSON.stringify([shown, planted.logText])
+    expect(text).toContain(`git::https://…@${HOST}/acme/net.git`)
+    expect(text.match(/.{0,100}planted.{0,60}/g)?.slice(0, 5)).toBeUndefined()
+  })
 
   test('warm identifies sources that are hidden completely by their file and line', async () => {
     const block = (name: string) => `module "${name}" { source = "git::https://me:pass?word@${HOST}/${name}.git" }\n`
