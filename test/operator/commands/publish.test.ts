@@ -523,6 +523,6 @@ test('publish warns about a tar that has no end marker', async () => {
   await writeFileTree(directory, { 'whole.tar': tar, 'cut.tar': tar.subarray(0, 1_024) })
   const publish = (name: string) =>
     runCommand(['publish', join(directory, name), IN_HOUSE_MODULE, '1.0.0', '--dry-run'])
-  expect(await publish('cut.tar')).toMatchObject({ code: 0, stderr: expect.stringContaining('may be cut off') })
-  expect((await publish('whole.tar')).stderr).not.toContain('may be cut off')
+  expect(await publish('cut.tar')).toMatchObject({ code: 0, stdout: expect.stringContaining('may be cut off') })
+  expect((await publish('whole.tar')).stdout).not.toContain('may be cut off')
 })
