@@ -23,7 +23,7 @@ export function formatWarmCoverage(coverage: WarmCoverage | undefined, fullListC
     ...(rootCount > shownRoots.length ? [`  and ${rootCount - shownRoots.length} more`] : []),
     `not covered: ${notCoveredCount || 'nothing'}`,
     ...formatGaps(notCovered, notCoveredCount, fullListCommand),
-    ...(warnings.length === 0 ? [] : ['warnings about what is probably not needed, which --strict ignores:']),
+    ...(warnings.length === 0 ? [] : ['warnings, which --strict ignores:']),
     ...formatGaps(warnings, warnings.length, fullListCommand),
     ...formatNotes(coverage, fullListCommand),
   ]

@@ -134,6 +134,7 @@ async function checkFiles(
   }
   const hasRoot = [...files.keys()].some((path) => isTfOrTofuFile(path) && !path.includes('/'))
   const findReferrer = (path: string): string | undefined => {
+    if (module.isLibraryFile(path)) return 'OpenTofu'
     const isConfiguration = path.endsWith('/')
       ? module.isCallable(path.slice(0, -1), !hasRoot && damaged.has(path))
       : isTfOrTofuFile(path) && module.isCallable(getSourceTreeParentPath(path), damaged.has(path))

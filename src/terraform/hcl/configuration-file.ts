@@ -9,7 +9,8 @@ import {
 } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
-import { evaluateHclStringArgument } from './requirement-scan.ts'
+import { evaluateHclStringArgument, type RequirementScanProblem } from './requirement-scan.ts'
+import { findUnknownBlocksWithSource } from './unknown-blocks.ts'
 import { HclNotConstantError } from './value.ts'
 
 export interface HclConstantString {
@@ -24,6 +25,8 @@ export interface TerraformFileDeclarations {
   /** Resources, data sources and imports, which require a provider implicitly. */
   readonly uses: ImplicitProviderRequirement[]
   readonly calls: ModuleCallBlock[]
+  /** The `symbols` blocks. */
+  readonly libraries: HclBlock[]
   /** By name. */
   readonly locals: Map<string, HclExpressionWithLine>
   readonly variables: Map<string, VariableDeclaration>
@@ -31,6 +34,7 @@ export interface TerraformFileDeclarations {
   readonly hasBackend: boolean
   /** The parts that could not be understood. Everything else is valid. */
   readonly faults: HclFileError[]
+  readonly warnings: readonly Omit<RequirementScanProblem, 'file'>[]
 }
 
 /** The arguments of a `variable` block that decide its value. */
@@ -89,6 +93,7 @@ export const TF_JSON_BLOCK_SCHEMA: HclJsonBlockSchema = {
   required_providers: { labels: 0 },
   provider: { labels: 1 },
   module: { labels: 1 },
+  symbols: { labels: 1 },
   variable: { labels: 1 },
   locals: { labels: 0 },
   resource: TYPED,
@@ -107,14 +112,15 @@ const TYPED_BLOCKS: ReadonlySet<string> = new Set(['resource', 'data', 'ephemera
 export function readFileDeclarations(body: HclBody): TerraformFileDeclarations {
   const file = new DeclarationReader()
   for (const block of body.blocks) file.read(block)
-  return file
+  return { ...file, warnings: findUnknownBlocksWithSource(body, 'module') }
 }
 
-class DeclarationReader implements TerraformFileDeclarations {
+class DeclarationReader implements Omit<TerraformFileDeclarations, 'warnings'> {
   readonly requirements: RequiredProviderEntry[] = []
   readonly providerBlocks: ProviderBlock[] = []
   readonly uses: ImplicitProviderRequirement[] = []
   readonly calls: ModuleCallBlock[] = []
+  readonly libraries: HclBlock[] = []
   readonly locals = new Map<string, HclExpressionWithLine>()
   readonly variables = new Map<string, VariableDeclaration>()
   readonly faults: HclFileError[] = []
@@ -128,6 +134,7 @@ class DeclarationReader implements TerraformFileDeclarations {
     else if (type === 'required_providers') this.#readRequirements(block)
     else if (type === 'provider') this.#readProvider(block)
     else if (type === 'module') this.#readCall(block)
+    else if (type === 'symbols') this.libraries.push(block)
     else if (type === 'locals') for (const [name, item] of body.attributes) this.locals.set(name, item)
     else if (type === 'variable') this.#readVariable(block)
     else if (type === 'check') for (const each of getBlocksOfType(body, 'data')) this.#readTyped(each)

@@ -13,7 +13,7 @@ import type {
   VariableDeclaration,
 } from './configuration-file.ts'
 import { CHILD_MODULE_IMPORT_BLOCK_KEY } from './configuration-file.ts'
-import type { HclExpressionWithLine } from './hcl-body.ts'
+import type { HclBlock, HclExpressionWithLine } from './hcl-body.ts'
 import { type ProviderRequirement, ProviderRequirementSet } from './provider-requirements.ts'
 import { parseProviderSource } from './provider-source.ts'
 import { type FileAndLine, hclFileErrorToProblem, type RequirementScanProblem } from './requirement-scan.ts'
@@ -22,6 +22,8 @@ import { type FileAndLine, hclFileErrorToProblem, type RequirementScanProblem } 
 export interface ModuleConfiguration extends Pick<TerraformFileDeclarations, 'locals' | 'variables' | 'hasBackend'> {
   readonly providers: readonly ProviderRequirement[]
   readonly calls: readonly WithFile<ModuleCallBlock>[]
+  /** The `symbols` blocks. */
+  readonly libraries: readonly WithFile<HclBlock>[]
   readonly problems: readonly RequirementScanProblem[]
 }
 
@@ -40,12 +42,14 @@ export class HclModuleFileMerger {
   /** Imports, and the providers of test files. */
   readonly #otherUses: WithFile<ImplicitProviderRequirement>[] = []
   readonly #calls = new Map<string, WithFile<ModuleCallBlock>>()
+  readonly #libraries: WithFile<HclBlock>[] = []
   readonly #values = {
     locals: new Map<string, HclExpressionWithLine>(),
     variables: new Map<string, VariableDeclaration>(),
     hasBackend: false,
   }
   readonly #problems: RequirementScanProblem[] = []
+  readonly #warnings: RequirementScanProblem[] = []
 
   /** `registry` is the default host of provider sources. */
   constructor(registry: Hostname) {
@@ -118,7 +122,8 @@ export class HclModuleFileMerger {
       ...this.#values,
       providers: this.#limit(providers.list(), 'providers'),
       calls: this.#limit([...this.#calls.values()], 'module calls'),
-      problems: this.#problems.slice(0, MAX_PROBLEMS),
+      libraries: this.#limit(this.#libraries, 'symbols blocks'),
+      problems: [...this.#problems, ...this.#warnings].slice(0, MAX_PROBLEMS),
     }
   }
 
@@ -174,6 +179,8 @@ export class HclModuleFileMerger {
     try {
       const found = parse()
       for (const { line, message } of found.faults) this.#addProblem(file, line, message)
+      for (const warning of found.warnings) this.#warnings.push({ ...warning, file })
+      for (const block of found.libraries) this.#libraries.push({ ...block, file })
       for (const [name, item] of found.locals) this.#values.locals.set(name, item)
       const { variables } = this.#values
       for (const [name, each] of found.variables) variables.set(name, { ...variables.get(name), ...each })

@@ -3,6 +3,7 @@ import type { TerraformOrTofu } from '../protocol/client-configuration.ts'
 const KINDS = {
   module: /\.(?:tf|tofu)(?:\.json)?$/,
   test: /\.(?:tf|tofu)test\.(?:hcl|json)$/,
+  symbols: /\.sym\.hcl$/,
   variables: /^terraform\.tfvars(?:\.json)?$|\.auto\.tfvars(?:\.json)?$/,
   lock: /^\.terraform\.lock\.hcl$/,
   stack: /\.tf(?:component|stack)\.(?:hcl|json)$/,

@@ -14,9 +14,10 @@ import {
 } from './file-references.ts'
 import { type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
 import { HclFileError, MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
-import { scanModuleRequirements } from './module-requirements.ts'
+import { scanModuleRequirements, scanSymbolLibrary } from './module-requirements.ts'
 import { createRequirementScan, type RequirementScanProblem } from './requirement-scan.ts'
 import { createInMemorySourceFileSystem, getSourceTreeParentPath, SourceTree } from './source-tree.ts'
+import { KNOWN_BLOCK_TYPES } from './unknown-blocks.ts'
 
 /** The files of a module package, by path. */
 export type ModulePackageFiles = ReadonlyMap<string, { readonly size: number; read(): AsyncIterable<Uint8Array> }>
@@ -40,7 +41,9 @@ export interface ModuleCodeValidationResult extends ModuleCodeValidationFindings
    * package even if it is missing.
    */
   isCallable(directory: string, isIntended: boolean): boolean
-  /** The strings in those directories. */
+  /** True for a `.sym.hcl` file in a directory that is used as a symbol library, even if that file is missing. */
+  isLibraryFile(path: string): boolean
+  /** The strings in the callable directories. */
   listTexts(): Promise<FileReferenceCandidate[]>
 }
 
@@ -48,8 +51,6 @@ const MAX_TOTAL_BYTES = 32_000_000
 const MAX_FINDINGS = 20
 /** Callers do not use these directories, and test fixtures are often broken on purpose. */
 const SAMPLES = /(?:^|\/)(?:examples?|tests?|testdata|fixtures?|templates?|\.[^/]+)(?:\/|$)/i
-const BLOCK_TYPE =
-  /^(?:terraform|language|provider|variable|locals|output|module|resource|data|ephemeral|action|moved|removed|import|check)$/
 const NOT_UTF8 = '\ufffd'
 const ABSOLUTE_SOURCE = /^(?:\/|[a-z]:[/\\]|file:)/i
 /** The functions and arguments that read a file, or run a program that can. */
@@ -61,9 +62,13 @@ export function isTfOrTofuFile(path: string): boolean {
   return getTerraformFileKind(posix.basename(path)) === 'module'
 }
 
+function isSymbolsFile(path: string): boolean {
+  return getTerraformFileKind(posix.basename(path)) === 'symbols'
+}
+
 /**
  * Finds problems that would break a package once it is installed. Checks the root and `modules/*`, or every module if
- * there is no root, and all modules that those call.
+ * there is no root, and all that those call. A package without such modules is checked as a symbol library.
  * @throws any error from reading a file, or the signal's abort reason
  */
 export async function validateModuleCode(
@@ -72,27 +77,31 @@ export async function validateModuleCode(
 ): Promise<ModuleCodeValidationResult> {
   const { signal } = options
   const texts = await readTexts(files)
-  const directories = [...new Set([...texts.keys()].map(getSourceTreeParentPath))]
+  const moduleFiles = [...texts.keys()].filter(isTfOrTofuFile)
+  const isLibrary = listEntryDirectories(moduleFiles).length === 0
+  const ownFiles = isLibrary ? [...texts.keys()].filter(isSymbolsFile) : moduleFiles
+  const directories = ownFiles.map(getSourceTreeParentPath)
   const hasRoot = directories.includes('')
-  const entryModules = directories.filter(
-    (path) => /^(?:modules\/[^/]+)?$/.test(path) || !(hasRoot || SAMPLES.test(path)),
-  )
+  const entryModules = listEntryDirectories(ownFiles)
+  const scanEntry = isLibrary ? scanSymbolLibrary : scanModuleRequirements
   const tree = new SourceTree(createInMemorySourceFileSystem(texts))
   const used = new Set(entryModules)
+  const libraries = new Set(isLibrary ? entryModules : [])
   const errors = new Set<string>()
   const warnings = new Set<string>()
   for (const client of ['terraform', 'tofu'] as const) {
     const scan = createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
-    for (const path of entryModules) await scanModuleRequirements({ tree, path }, scan)
+    for (const path of entryModules) await scanEntry({ tree, path }, scan)
     const { problems, calls, called } = scan.requirements
     for (const path of called) used.add(path)
+    for (const path of scan.requirements.libraries) libraries.add(path)
     for (const problem of problems) (problem.kind === 'unknown' ? warnings : errors).add(describe(problem))
     for (const { file, line, source } of calls.filter((call) => ABSOLUTE_SOURCE.test(call.source))) {
       errors.add(`${file}:${line} calls ${source}, which clients do not have. Use a relative path inside the module.`)
     }
   }
-  const usedFiles = [...texts.keys()].filter((path) => used.has(getSourceTreeParentPath(path)))
-  const contents = await checkContents(tree, usedFiles, { ...options, files })
+  const usedFiles = ownFiles.filter((path) => used.has(getSourceTreeParentPath(path)))
+  const contents = await checkContents(tree, usedFiles.filter(isTfOrTofuFile), { ...options, files })
   const isCallable = (path: string, isIntended: boolean): boolean =>
     used.has(path) ||
     (!SAMPLES.test(path) && (isIntended || directories.includes(path) || /^$|^modules(?:\/|$)/.test(path)))
@@ -109,10 +118,24 @@ export async function validateModuleCode(
     warnings.add(`There is no .tf file at the top, so callers must add a directory such as //${entryModules[0]}.`)
   }
   const listTexts = async () => {
-    const callable = [...texts.keys()].filter((path) => isCallable(getSourceTreeParentPath(path), true))
+    const callable = moduleFiles.filter((path) => isCallable(getSourceTreeParentPath(path), true))
     return [...contents.texts, ...(await Array.fromAsync(findStrings(tree, callable, { isCertain: false, signal })))]
   }
-  return { errors: limitFindings([...errors]), warnings: limitFindings([...warnings]), isCallable, listTexts }
+  const isLibraryFile = (path: string) => isSymbolsFile(path) && libraries.has(getSourceTreeParentPath(path))
+  return {
+    errors: limitFindings([...errors]),
+    warnings: limitFindings([...warnings]),
+    isCallable,
+    isLibraryFile,
+    listTexts,
+  }
+}
+
+/** The root and `modules/*`, or every directory except samples if there is no root. */
+function listEntryDirectories(files: readonly string[]): string[] {
+  const directories = [...new Set(files.map(getSourceTreeParentPath))]
+  const hasRoot = directories.includes('')
+  return directories.filter((path) => /^(?:modules\/[^/]+)?$/.test(path) || !(hasRoot || SAMPLES.test(path)))
 }
 
 /** The text of a file that is too large is undefined. */
@@ -120,7 +143,7 @@ async function readTexts(files: ModulePackageFiles): Promise<Map<string, string 
   const texts = new Map<string, string | undefined>()
   let total = 0
   for (const [path, file] of files) {
-    if (!isTfOrTofuFile(path)) continue
+    if (!isTfOrTofuFile(path) && !isSymbolsFile(path)) continue
     const fits = file.size <= MAX_HCL_FILE_LENGTH && total + file.size <= MAX_TOTAL_BYTES
     total += fits ? file.size : 0
     texts.set(path, fits ? decode(await buffer(file.read())) : undefined)
@@ -134,14 +157,14 @@ function decode(bytes: Buffer): string {
   return isUtf8(bytes) ? text.replaceAll(NOT_UTF8, '?') : text
 }
 
-function describe({ file, line, kind, reason, directory = '' }: RequirementScanProblem): string {
+function describe({ file, line, kind, reason, directory = '', isLibrary }: RequirementScanProblem): string {
   const location = `${file}:${line}`
   const sentence = reason.replace(/\.$/, '')
   if (kind === 'unknown') return `${location} was not checked: ${sentence}.`
   if (kind !== 'missing') return `${location} is not valid: ${sentence}.`
   return isOutsideModulePackage(directory)
     ? `${location} calls ${directory}, which is outside the module. Publish it as its own module and call it by its address, or publish a directory that contains both.`
-    : `${location} calls ${directory}, which has no .tf file in this release. Correct the source, or add the directory.`
+    : `${location} calls ${directory}, which has no ${isLibrary ? '.sym.hcl' : '.tf'} file in this release. Correct the source, or add the directory.`
 }
 
 /** Checks what the requirement scan ignores: block types, the encoding, and paths like `"${path.module}/…"`. */
@@ -228,7 +251,9 @@ function parseOrSkip(tree: SourceTree, file: string): HclBody {
 }
 
 function findUnsupportedBlockLines({ attributes, blocks }: HclBody): number[] {
-  return [...attributes.values(), ...blocks.filter(({ type }) => !BLOCK_TYPE.test(type))].map(({ line }) => line)
+  return [...attributes.values(), ...blocks.filter(({ type }) => !KNOWN_BLOCK_TYPES.module.test(type))].map(
+    ({ line }) => line,
+  )
 }
 
 /** Yields every node of every expression. `isText` is false for descriptions and fragments of longer strings. */
@@ -238,7 +263,8 @@ function* walkExpressions(
 ): Generator<{ node: HclExpression; name: string; line: number; isOutput: boolean; isText: boolean }> {
   for (const [name, { value, line }] of attributes) {
     const isOutput = name === 'output_path' || (name === 'filename' && /^local_(?:sensitive_)?file$/.test(owner))
-    const namesNoFile = name === 'description' || name === 'error_message' || (owner === 'module' && name === 'source')
+    const namesNoFile =
+      name === 'description' || name === 'error_message' || (/^(?:module|symbols)$/.test(owner) && name === 'source')
     const nodes = [{ node: value, isFragment: false }]
     for (const { node, isFragment } of nodes) {
       yield { node, name, line, isOutput, isText: !namesNoFile && !isFragment }

@@ -5,7 +5,7 @@ import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../protocol/def
 import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import { HclModuleFileMerger, type ModuleConfiguration } from './configuration.ts'
 import { type ModuleCallBlock, readFileDeclarations, TF_JSON_BLOCK_SCHEMA } from './configuration-file.ts'
-import { evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
+import { EMPTY_EVALUATION_SCOPE, evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
 import {
   getTerraformFileKind,
   isOverrideFile,
@@ -13,6 +13,7 @@ import {
   selectTerraformOrTofuFiles,
   tofuToTfFileName,
 } from './file-names.ts'
+import { FLATTENED_LOCK_FILE_PROBLEM, findFlattenedLockFileLine } from './flattened-lock-file.ts'
 import { getBlocksOfType, type HclBody } from './hcl-body.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
 import { LOCK_FILE_NAME, type LockedProvider, readLockedProviders } from './lock-file.ts'
@@ -22,12 +23,15 @@ import {
   evaluateHclOrReportProblem,
   evaluateHclStringArgument,
   forkRequirementScan,
+  type InitRequirements,
   parseScannedFileOrReport,
   type RequirementLocation,
   type RequirementScan,
   tryCountModuleCall,
 } from './requirement-scan.ts'
 import { joinSourceTreePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
+import { readSymbolLibrary, reportUnknownSymbolsSyntax, type SymbolsBlock } from './symbol-library.ts'
+import { warnOfUnknownBlocks } from './unknown-blocks.ts'
 import { findVarInTfCliArgsEnv, isUpgradeFlag, listInitArgsFromEnv } from './variable-arguments.ts'
 import { AutoLoadedTfvars } from './variable-files.ts'
 
@@ -62,6 +66,8 @@ export const CIRCULAR_MODULE_CALL_PROBLEM = {
 } as const
 
 const NO_CALLER: ModuleCallContext = { inputs: () => undefined }
+const MISSING_LIBRARY_REMEDY =
+  'Correct the path, or check out its git submodule. If the directory has .sym.hcl files, upgrade the terramirror command.'
 const TEST_DIRECTORY = 'tests'
 const VARIABLES = { variables: { labels: 0 } }
 const TEST_SCHEMA: HclJsonBlockSchema = {
@@ -107,6 +113,7 @@ export async function scanRootModule(
   // A directory that only tests call stays a root: it is often an example.
   const testing = { ...scan, optional: true, requirements: { ...scan.requirements, called: new Set<string>() } }
   for (const { file, body } of tests) {
+    warnOfUnknownBlocks({ tree, path: file, body }, 'test', scan)
     const fileScan = childScan(testing, `test.${file.replace(/\.\w+\.\w+$/, '').replaceAll('/', '.')}`)
     for (const run of getBlocksOfType(body, 'run')) {
       const values = [...getBlocksOfType(body, 'variables'), ...getBlocksOfType(run.body, 'variables')]
@@ -137,6 +144,21 @@ export async function scanModuleRequirements(
   await scanConfiguration(configuration, directory, scan, caller)
 }
 
+/** Reads a symbol library and the local libraries that it calls. `init` ignores the `.tf` files of a library. */
+export async function scanSymbolLibrary(
+  directory: SourceDirectory,
+  scan: RequirementScan,
+  { chain = [directory.path] }: Omit<ModuleCallContext, 'inputs'> = {},
+): Promise<void> {
+  for (const block of await readSymbolLibrary(directory, scan)) await scanSymbolsBlock(block, directory, scan, chain)
+}
+
+/** Reads a directory that no block calls, so that it may serve as a module or as a symbol library. */
+export async function scanModuleOrLibrary(directory: SourceDirectory, scan: RequirementScan): Promise<void> {
+  await scanModuleRequirements(directory, scan)
+  await scanSymbolLibrary(directory, scan)
+}
+
 /** Adds the providers of the lock file in a directory. */
 export function scanLockFile({ tree, path: directory }: SourceDirectory, scan: RequirementScan): void {
   const file = { tree, path: joinSourceTreePath(directory, LOCK_FILE_NAME) }
@@ -146,6 +168,11 @@ export function scanLockFile({ tree, path: directory }: SourceDirectory, scan: R
     tree,
     scan,
   )
+  const line = findFlattenedLockFileLine(tree.files.read(file.path) ?? '')
+  if (line === undefined) return
+  // Only a warning, because `init` also takes that line for a comment.
+  const location = createRequirementLocation(file, line, scan)
+  scan.requirements.problems.push({ ...location, ...FLATTENED_LOCK_FILE_PROBLEM, kind: 'unknown', isWarning: true })
 }
 
 /** Adds the providers of a lock file. Their registry identifies the client that wrote it. */
@@ -265,6 +292,32 @@ export async function followModuleCall(
   await follow({ tree, path }, { ...scan, optional }, { root, chain: [...chain, path] })
 }
 
+/** `chain` has only libraries, because a module may use its own directory as a library. */
+async function scanSymbolsBlock(
+  block: SymbolsBlock,
+  directory: SourceDirectory,
+  scan: RequirementScan,
+  chain: readonly string[],
+): Promise<void> {
+  const { labels, body, file, line } = block
+  const problems: InitRequirements['problems'] = []
+  const inner = { ...scan, requirements: { ...scan.requirements, called: scan.requirements.libraries, problems } }
+  scan.requirements.clients.add('tofu')
+  reportUnknownSymbolsSyntax(block, directory, inner)
+  // OpenTofu gives the call this name in `modules.json`.
+  const call = { name: `symbols:${labels[0] ?? ''}`, attributes: body.attributes, file, line }
+  await scanModuleCall(call, { directory, scope: EMPTY_EVALUATION_SCOPE, chain }, inner, scanSymbolLibrary)
+  // Older commands send no library files, so only the command can tell that a library is missing from a checkout.
+  const isCheckout = directory.tree.files.exists !== undefined
+  for (const problem of problems) {
+    scan.requirements.problems.push({
+      ...problem,
+      ...(problem.kind === 'unknown' && { optional: true }),
+      ...(problem.kind === 'missing' && { isLibrary: true, isWarning: isCheckout, remedy: MISSING_LIBRARY_REMEDY }),
+    })
+  }
+}
+
 function childScan(scan: RequirementScan, name: string): RequirementScan {
   return scan.key === undefined ? scan : { ...scan, key: scan.key ? `${scan.key}.${name}` : name }
 }
@@ -279,6 +332,7 @@ async function scanConfiguration(
   await detectClientsFromFiles(directory, scan)
   addDeclaredProvidersToScan(configuration, directory.tree, scan)
   const scope = createHclModuleScope(configuration, { directory, root, inputs })
+  for (const block of configuration.libraries) await scanSymbolsBlock(block, directory, scan, [])
   for (const call of configuration.calls) await scanModuleCall(call, { directory, scope, root, chain }, scan)
   return scope
 }

@@ -35,8 +35,12 @@ export interface RequirementScanProblem extends FileAndLine {
   readonly reason: string
   /** Replaces the usual remedy for its kind. */
   readonly remedy?: string | undefined
+  /** The result may well be complete, so this fails nothing, even with `--strict`. */
+  readonly isWarning?: boolean
   /** The path of the missing directory. */
   readonly directory?: string
+  /** The missing directory is called as a symbol library. */
+  readonly isLibrary?: boolean
   /** The registry that Terragrunt contacts directly. That is no problem if it is the mirror itself. */
   readonly directHost?: string
 }
@@ -69,6 +73,8 @@ export class InitRequirements {
   readonly problems: (RequirementScanProblem & RequirementLocation)[] = []
   /** Local directories that were read as modules or as shared configuration, and so are not roots. */
   readonly called = new Set<string>()
+  /** Local directories that were read as symbol libraries. That leaves out their `.tf` files, so they may be roots. */
+  readonly libraries = new Set<string>()
   /** Directories that are evidently roots, even if they are called: they have a backend or tests. */
   readonly roots = new Set<string>()
   /** Directories whose `terragrunt.hcl` is included by a unit below them. */

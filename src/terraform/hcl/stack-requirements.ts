@@ -16,6 +16,7 @@ import {
 import { createHclModuleScope } from './module-scope.ts'
 import type { RequirementScan } from './requirement-scan.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
+import { warnOfUnknownBlocks } from './unknown-blocks.ts'
 import { asHclObject } from './value.ts'
 
 const CALL_BLOCKS: HclJsonBlockSchema = { component: { labels: 1 }, stack: { labels: 1 }, removed: { labels: 0 } }
@@ -35,9 +36,11 @@ export async function scanTerraformStack(
   for (const name of selectTerraformOrTofuFiles((await tree.files.list(path)) ?? [], 'stack', scan.client)) {
     const file = joinSourceTreePath(path, name)
     merger.add(file, () => {
-      const { attributes, blocks } = tree.parse(file, SCHEMA)
-      for (const block of blocks) if (Object.hasOwn(CALL_BLOCKS, block.type)) calls.push({ ...block, file })
-      return readFileDeclarations({ attributes, blocks: blocks.filter(({ type }) => DECLARATION_BLOCKS.has(type)) })
+      const body = tree.parse(file, SCHEMA)
+      warnOfUnknownBlocks({ tree, path: file, body }, 'stack', scan)
+      for (const block of body.blocks) if (Object.hasOwn(CALL_BLOCKS, block.type)) calls.push({ ...block, file })
+      const blocks = body.blocks.filter(({ type }) => DECLARATION_BLOCKS.has(type))
+      return readFileDeclarations({ attributes: new Map(), blocks })
     })
     await yieldToEventLoop(scan)
   }

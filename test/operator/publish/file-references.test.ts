@@ -64,6 +64,13 @@ test('publish only warns if the module refers to a file in .terraformignore, eve
   })
 })
 
+test('an ignored file of a symbol library stops the release, unlike other files beside it', async () => {
+  const library = { '.gitignore': 'b.*', 'lib/a.sym.hcl': '', 'lib/b.sym.hcl': '', 'lib/b.txt': '' }
+  expect(await errorsOf({ ...library, 'main.tf': 'symbols "a" { source = "./lib" }' })).toEqual([
+    expect.stringMatching(/^OpenTofu may use lib\/b\.sym\.hcl, .*--exclude\.$/),
+  ])
+})
+
 test('paths that appear only in a README do not count as used by the module', async () => {
   expect(await usedBy(locals('a = "@/fn"'), { 'fn/README.md': 'build/app', 'fn/run': 'dist/app' })).toEqual(['dist'])
 })

@@ -56,6 +56,20 @@ async function read(path = '', options: Partial<Parameters<typeof scanDirectoryF
   }
 }
 
+test('warm sends the files of local symbol libraries, and lists a missing library as not covered', async () => {
+  const symbols = (source: string) => moduleBlock(source).replace('module', 'symbols')
+  await write({
+    'app/main.tf': symbols('../lib'),
+    'app/other.tf': symbols('../gone').replace('"m"', '"n"'),
+    'lib/a.sym.hcl': symbols('a/b/library'),
+    'lib/main.tf': moduleBlock('a/b/module'),
+  })
+  const { roots, calls, skipped } = await read()
+  expect(roots).toEqual(['app', 'lib'])
+  expect(calls).toEqual(['a/b/library', 'a/b/module'])
+  expect(new Set(skipped)).toEqual(new Set(['app/other.tf']))
+})
+
 test('warm sends the files of mise that the nearest .miserc.toml selects, as install reads them', async () => {
   const pin = '[tools]\nterraform = "1.9.0"\n'
   await write({

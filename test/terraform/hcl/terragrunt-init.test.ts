@@ -233,7 +233,7 @@ describe('the files in which Terragrunt runs init', () => {
 
   it.each(cases)('the scan finds the requirements of a Terragrunt unit that uses %s', async (_, files, expected) => {
     const needs = await scanRequirements(files, dirname(UNIT))
-    expect([installed(needs), needs.problems]).toEqual([[expected], []])
+    expect([installed(needs), needs.problems.filter(({ isWarning }) => !isWarning)]).toEqual([[expected], []])
   })
 
   it.runIf(hasPrograms('terragrunt')).each(cases)(
@@ -404,6 +404,26 @@ describe('unknown values in a Terragrunt unit', () => {
       expect(needs.problems.every(({ kind }) => kind === 'unknown')).toBe(true)
     },
   )
+
+  const backend = (settings: string) => block('remote_state', 'backend = "local"', `generate = ${settings}`)
+  it.each([
+    [generate('v.tf', heredoc(provider('a', `#{${UNKNOWN}}`))), 'a line of a provider or resource'],
+    [generate('v.tf', heredoc(provider('a', `#{${UNKNOWN}} = "1.0.0"`))), 'a line of a provider or resource'],
+    [generate('v.tf', heredoc(block('resource "a_b" "c"', `#{${UNKNOWN}}`))), 'a line of a provider or resource'],
+    [backend(UNKNOWN), 'remote_state.generate'],
+    [backend(`{ path = ${UNKNOWN}, ${OVERWRITE} }`), 'remote_state.generate'],
+    [`remote_state = ${UNKNOWN}`, 'remote_state.generate'],
+  ])('an unknown value that rarely affects init gets a warning: %j', async (text, what) => {
+    const { problems } = await read(`\n${text}`)
+    expect(problems).toMatchObject([{ file: UNIT, line: 2, isWarning: true, reason: expect.stringContaining(what) }])
+  })
+
+  it.each([
+    generate('v.tf', heredoc(provider('a', `os = "#{${UNKNOWN}}"`, block('tags', `#{${UNKNOWN}}`)))),
+    backend(`{ path = ${UNKNOWN}, if_exists = "skip" }`),
+  ])('an unknown value that cannot affect init gets no warning: %j', async (text) => {
+    expect((await read(text)).problems).toEqual([])
+  })
 
   it('an invalid generated file is reported as invalid, even if it has an unknown value', async () => {
     const needs = await read(generate('v.tf', heredoc(provider('a', `os = "#{${UNKNOWN}}"`), provider('a'))))

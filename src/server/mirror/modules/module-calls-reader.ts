@@ -3,7 +3,7 @@ import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import type { Log } from '../../../base/log.ts'
-import { scanModuleRequirements } from '../../../terraform/hcl/module-requirements.ts'
+import { scanModuleOrLibrary } from '../../../terraform/hcl/module-requirements.ts'
 import { createRequirementScan, type InitRequirements } from '../../../terraform/hcl/requirement-scan.ts'
 import {
   createInMemorySourceFileSystem,
@@ -102,7 +102,7 @@ export class ModuleCallsReader {
   /** @throws MirrorError `STORAGE_FAILED` */
   async readWalks(digest: Sha256): Promise<ModuleWalksRecord> {
     const stored = await this.#parts.records.get(['walks', digest])
-    return ModuleWalksRecord.safeParse(stored).data ?? { format: 1, directories: {}, walks: {} }
+    return ModuleWalksRecord.safeParse(stored).data ?? { format: 2, directories: {}, walks: {} }
   }
 
   /** Never rejects, because the record only saves time. */
@@ -141,7 +141,7 @@ export class ModuleCallsReader {
     const entries: InitRequirements[] = []
     for (const path of published) {
       const scan = createRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
-      await scanModuleRequirements({ tree, path }, scan)
+      await scanModuleOrLibrary({ tree, path }, scan)
       entries.push(scan.requirements)
     }
     return summarizeModuleDependencies(entries)

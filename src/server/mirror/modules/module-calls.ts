@@ -43,11 +43,14 @@ const walkSchema = z.object({
 
 /** What transfers have read from an archive. Raise `format` if a change in `terraform/hcl` changes these results. */
 export const ModuleWalksRecord = z.object({
-  format: z.literal(1),
+  format: z.literal(2),
   directories: z.record(z.string(), z.array(z.string()).readonly()),
   walks: z.record(z.string(), walkSchema),
 })
 export type ModuleWalksRecord = z.infer<typeof ModuleWalksRecord>
+
+/** Format 1 is valid but never used: its reader missed symbol libraries, so the archive is read again. */
+export const storedModuleWalksSchema = z.union([ModuleWalksRecord, z.object({ format: z.literal(1) })])
 
 /** Combines the requirements of several directories, each of which can be called on its own. */
 export function summarizeModuleDependencies(entries: readonly InitRequirements[]): ModuleDependencySummary {

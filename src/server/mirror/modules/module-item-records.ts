@@ -12,7 +12,7 @@ import type {
 } from '../../cache/inventory/item-records.ts'
 import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import { cachedModuleCallsRecordSchema, ModuleWalksRecord } from './module-calls.ts'
+import { cachedModuleCallsRecordSchema, storedModuleWalksSchema } from './module-calls.ts'
 import { listCachedModuleSnapshots, ModuleRecord, toCachedModuleItem } from './module-record.ts'
 import type { ModuleStore } from './module-store.ts'
 
@@ -22,7 +22,7 @@ export class ModuleItemRecordStore implements ItemRecordStore, ItemRecordSchemas
   readonly derivedSchemas = {
     calls: cachedModuleCallsRecordSchema,
     'tofu-calls': cachedModuleCallsRecordSchema,
-    walks: ModuleWalksRecord,
+    walks: storedModuleWalksSchema,
   }
   readonly #moduleStore: ModuleStore
 

@@ -128,11 +128,8 @@ export class CachedRequirementsReader {
    */
   async listChangedDirectories(address: RepositoryAddress, commits: readonly [string, string]): Promise<string[]> {
     const paths = (await this.#parts.repositories?.diff(address, commits, this.#signal)) ?? []
-    const directories = [
-      ...new Set(
-        paths.filter((path) => getTerraformFileKind(posix.basename(path)) === 'module').map(getSourceTreeParentPath),
-      ),
-    ]
+    const mayCall = (path: string) => /^(?:module|symbols)$/.test(getTerraformFileKind(posix.basename(path)) ?? '')
+    const directories = [...new Set(paths.filter(mayCall).map(getSourceTreeParentPath))]
     const sides = await Promise.all(commits.map((commit) => this.#openCommit(address, commit)))
     for (const files of sides) await files.preload(directories)
     for (const path of paths) {

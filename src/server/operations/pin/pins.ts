@@ -26,7 +26,7 @@ import type { AuditEffects } from '../audit/audited-change.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from '../jobs/job.ts'
 import type { JobContext } from '../jobs/job-handler.ts'
 import type { RepositoryOperations } from '../kinds/repository/repository-operations.ts'
-import { checkSentLockFiles } from './lock-file-check.ts'
+import { checkLockFilesToPin } from './lock-file-check.ts'
 
 /** Yield to the event loop after this many items. */
 const ITEMS_PER_BATCH = 5_000
@@ -96,7 +96,7 @@ export class PinSetOperations {
    *   `CONFIGURATION_FILE_INVALID`, `ITEM_NOT_FOUND` for a job, `STORAGE_*`
    */
   async put(name: string, request: DeepReadonly<PinRequest>, audit?: AuditEffects): Promise<DeepReadonly<PinSet>> {
-    checkSentLockFiles(request)
+    checkLockFilesToPin(request)
     const { jobs, defaultHost } = this.#parts
     const named = [...readItems(request.items, defaultHost), ...(await this.#lockedItems(request.lockFiles))]
     const results: JobSummary[] = []

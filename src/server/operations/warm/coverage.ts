@@ -93,10 +93,11 @@ export class WarmCoverageTracker {
       kind,
       remedy = PROBLEM_REMEDIES[kind],
       isExtra,
+      isWarning,
     }: RequirementScanProblem & RequirementLocation,
     item?: string,
   ): void {
-    this.add({ file, line, reason, remedy, ...(item === undefined ? { isExtra } : { item }) })
+    this.add({ file, line, reason, remedy, ...(item === undefined ? { isExtra: isExtra || isWarning } : { item }) })
   }
 
   /** Reports that the origin could not be checked for something newer than what is cached. */

@@ -5,7 +5,7 @@ import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { redactSource } from '../../../base/redaction.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
-import { CIRCULAR_MODULE_CALL_PROBLEM, scanModuleRequirements } from '../../../terraform/hcl/module-requirements.ts'
+import { CIRCULAR_MODULE_CALL_PROBLEM, scanModuleOrLibrary } from '../../../terraform/hcl/module-requirements.ts'
 import {
   InitRequirements,
   type RemoteModuleCall,
@@ -105,9 +105,7 @@ export class ModuleCallWalker {
     let steps = growing.flatMap(({ tree, providers }): Step[] => {
       const caller = { reading: tree.reading, providers, chain: [] }
       if ('module' in tree)
-        return [
-          { ...caller, target: tree.module, origin: NO_WARM_REQUIREMENT_LOCATION, follow: scanModuleRequirements },
-        ]
+        return [{ ...caller, target: tree.module, origin: NO_WARM_REQUIREMENT_LOCATION, follow: scanModuleOrLibrary }]
       this.#failInvalid(tree)
       return this.#collectRequirements(tree.reading.requirements, caller)
     })
@@ -125,8 +123,9 @@ export class ModuleCallWalker {
    */
   #failInvalid({ root, reading }: Extract<WarmCallTreeRoot, { root: string }>): void {
     for (const problem of reading.requirements.problems) {
-      const { kind, optional, directory = root, file, line } = problem
-      if (optional || (kind === 'unknown' && getTerraformFileKind(posix.basename(file)) !== 'module')) continue
+      const { kind, optional, isWarning, directory = root, file, line } = problem
+      if (optional || isWarning) continue
+      if (kind === 'unknown' && getTerraformFileKind(posix.basename(file)) !== 'module') continue
       const item = directory.startsWith('..') ? directory : `./${directory}`
       const code = kind === 'missing' || kind === 'unknown' ? {} : ({ code: 'CONFIGURATION_FILE_INVALID' } as const)
       this.#work.recordFailure(item, { outcome: 'failed', reason: `${file}:${line}: ${problem.reason}`, ...code })
@@ -293,7 +292,7 @@ export class ModuleCallWalker {
     if ('outcome' in found) return this.#fail(nameRedactedSource(redactSource(source), origin), origin, found)
     const target = 'wanted' in found ? found : this.#route(found, source, origin)
     if (follow !== undefined) return [{ ...caller, target, origin, follow }]
-    return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: scanModuleRequirements }]
+    return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: scanModuleOrLibrary }]
   }
 
   /** Returns the repository that git gets from this mirror for a source. Reports a source that bypasses the mirror. */

@@ -34,6 +34,8 @@ export class GenerateBlockRenderer {
   gap: HclNotConstantError | undefined
   /** Why a value is unknown. That matters only if something needs the value. */
   unknown: HclNotConstantError | undefined
+  /** Why a line is missing among the settings of a provider or resource. It rarely sets `version` or `provider`. */
+  unknownSetting: HclNotConstantError | undefined
   readonly #assumptions: TerragruntConditionAssumptions
   #names = 0
   #isInJsonString = false
@@ -64,6 +66,7 @@ export class GenerateBlockRenderer {
         const parts = tryEvaluateHcl(() => this.#splitIntoParts(findDefiningExpression(part)))
         if (!(parts instanceof HclNotConstantError)) for (const each of parts) this.#write(each)
         else if (relevance === 'needed') this.#appendUnknown(parts)
+        else this.unknownSetting ??= parts
       }
     })
   }

@@ -2,7 +2,7 @@ import { posix } from 'node:path'
 import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { findDefiningExpression, type ScopedHclExpression } from '../evaluation.ts'
 import { getTerraformFileKind } from '../file-names.ts'
-import { type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.ts'
+import { getBlocksOfType, type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.ts'
 import {
   createRequirementLocation,
   createUnevaluableHclProblem,
@@ -55,6 +55,9 @@ interface Block {
 const MAX_OUTCOMES = 64
 /** The total for all files and outcomes of a unit, which stay in memory until its module is fetched. */
 const MAX_TOTAL_LENGTH = 8_000_000
+const UNKNOWN_BACKEND_REMEDY =
+  'If it overwrites a file that requires providers or calls modules, run init through this mirror before you export.'
+const UNKNOWN_SETTING_REMEDY = 'If that line sets version or provider, run init through this mirror before you export.'
 
 /** Generates the files of a unit once for each possible outcome of the conditions that cannot be evaluated. */
 export async function generateTerragruntFiles(
@@ -72,7 +75,7 @@ export async function generateTerragruntFiles(
     for (const { label, line, settings } of found)
       blocks.set(label, { what: `the generate block "${label}"`, origin: at(line), settings })
   }
-  const backend = generateBackend(layers)
+  const backend = generateBackend(unit, layers, scan)
   let length = 0
   let uncertain: (RequirementScanProblem & RequirementLocation) | undefined
   const outcomes: TerragruntGeneratedFilesByPath[] = []
@@ -106,16 +109,36 @@ export async function generateTerragruntFiles(
 
 /**
  * `remote_state` writes only a backend, but may overwrite a file of the module. If it is unknown whether it does, the
- * module's file is read.
+ * module's file is read, with a warning.
  */
-function generateBackend(layers: readonly TerragruntConfigLayer[]): [string, TerragruntGeneratedFile][] {
+function generateBackend(
+  unit: SourceDirectory,
+  layers: readonly TerragruntConfigLayer[],
+  scan: RequirementScan,
+): [string, TerragruntGeneratedFile][] {
   const path = tryEvaluateHcl(() => {
     const settings = getHclMemberOrNull(findTerragruntArgumentOrBlock(layers, 'remote_state'), 'generate')
     return getHclMemberOrNull(settings, 'if_exists') === 'overwrite' ? getHclMemberOrNull(settings, 'path') : null
   })
+  if (path instanceof HclNotConstantError) {
+    const problem = createUnevaluableHclProblem('remote_state.generate', locateRemoteState(unit, layers, scan), path)
+    scan.requirements.problems.push({ ...problem, isWarning: true, remedy: path.remedy ?? UNKNOWN_BACKEND_REMEDY })
+  }
   return typeof path === 'string'
     ? [[joinSourceTreePath('', path), { label: path, action: 'write', read: () => '' }]]
     : []
+}
+
+function locateRemoteState(
+  unit: SourceDirectory,
+  layers: readonly TerragruntConfigLayer[],
+  scan: RequirementScan,
+): RequirementLocation {
+  for (const { path, body } of layers.toReversed()) {
+    const written = getBlocksOfType(body, 'remote_state')[0] ?? body.attributes.get('remote_state')
+    if (written !== undefined) return createRequirementLocation({ ...unit, path }, written.line, scan)
+  }
+  return createRequirementLocation(unit, 1, scan)
 }
 
 function generateFile(
@@ -156,10 +179,15 @@ function generateFile(
     })
     return [path, { label, action, read: () => generate().json, syntax: () => generate().hclFilter?.parse() }]
   }
-  if (kind === 'lock' || kind === 'test') text('contents')
+  if (kind === 'lock' || kind === 'test' || kind === 'symbols') text('contents')
   if (kind !== 'module') return [path, { label, action, read: () => text('contents') }]
   const contents = new GenerateBlockRenderer(setting('contents'), syntax, assumptions)
   if (contents.gap !== undefined) requirements.problems.push(createUnevaluableHclProblem(what, origin, contents.gap))
+  const { unknownSetting } = contents
+  if (unknownSetting !== undefined) {
+    const problem = createUnevaluableHclProblem(`a line of a provider or resource in ${what}`, origin, unknownSetting)
+    requirements.problems.push({ ...problem, isWarning: true, remedy: unknownSetting.remedy ?? UNKNOWN_SETTING_REMEDY })
+  }
   const unknownValueProblem = () =>
     contents.unknown && createUnevaluableHclProblem(what, origin, contents.gap ?? contents.unknown)
   return [

@@ -16,7 +16,9 @@ export type InterpolationInitRelevance = 'needed' | 'settings' | 'name' | 'value
 
 const ARGUMENTS = /^[^{]*$/
 const PROVIDER_ARGUMENT = /^provider\b/
-/** The statements that affect `init`, by the type of their block. Other blocks are ignored. */
+/** A block of any other type gets a warning if it has a source. */
+const SOURCE_ARGUMENT = /^source\s*$/
+/** The statements that affect `init`, by the type of their block. */
 const KEPT: ReadonlyMap<string, RegExp> = new Map(
   Object.entries({
     terraform: /^required_providers\b/,
@@ -29,6 +31,7 @@ const KEPT: ReadonlyMap<string, RegExp> = new Map(
     import: /^(?:provider|to)\b/,
     check: /^data\b/,
     module: ARGUMENTS,
+    symbols: ARGUMENTS,
     locals: ARGUMENTS,
     variable: ARGUMENTS,
   }),
@@ -115,7 +118,7 @@ export class TerragruntGeneratedHclPruner {
 
   #isKept(head: string): boolean {
     const block = this.#blocks.at(-1)
-    return block === undefined || KEPT.get(block)?.test(head) === true
+    return block === undefined || (KEPT.get(block) ?? SOURCE_ARGUMENT).test(head)
   }
 
   /** Handles the tokens that begin or end a block or statement. False for any other. */

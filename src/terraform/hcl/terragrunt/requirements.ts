@@ -18,6 +18,7 @@ import {
   type RequirementScan,
 } from '../requirement-scan.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
+import { warnOfUnknownBlocks } from '../unknown-blocks.ts'
 import { CatchableHclError, HclNotConstantError, type HclValue, tryEvaluateHcl } from '../value.ts'
 import { reportHooksThatMayEditConfig } from './arguments.ts'
 import { TerragruntFile } from './file.ts'
@@ -81,6 +82,7 @@ export async function scanTerragruntUnit(
   reportHooksThatMayEditConfig(unit, layers, scan)
   for (const { body } of getBlocksOfType(own.body, 'terraform'))
     noteSourceUpdatedWithCas(unit, own, body, scan, generated)
+  for (const { path, body } of layers) warnOfUnknownBlocks({ tree, path, body }, 'terragrunt', scan)
   const init = await TerragruntInitScanner.prepare(unit, layers, visible, scan)
   const call = findSource(unit, layers, scan)
   let isRead = false

@@ -13,6 +13,7 @@ import {
 } from '../requirement-scan.ts'
 import { trackRunnerVariables } from '../runner-variables.ts'
 import { joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
+import { warnOfUnknownBlocks } from '../unknown-blocks.ts'
 import { asHclString, HclNotConstantError, lazyHclValue, tryEvaluateHcl } from '../value.ts'
 import { expandStackBlock, type StackBlockInstance } from './expansion.ts'
 import type { TerragruntFile } from './file.ts'
@@ -85,7 +86,10 @@ async function listBlocks(file: TerragruntFile, stack: OpenStack, scan: Requirem
     layers.flatMap((layer) =>
       layer.body.blocks.filter(({ type }) => type === 'unit' || type === 'stack').map((block) => ({ layer, ...block })),
     )
-  const overriding = blocksOf(auto ? [{ ...auto, scope: file.scope }] : (generated?.overrides ?? []))
+  const overrides = auto ? [{ ...auto, scope: file.scope }] : (generated?.overrides ?? [])
+  for (const { path, body } of [...included, file, ...overrides])
+    warnOfUnknownBlocks({ tree: directory.tree, path, body }, 'terragrunt', scan)
+  const overriding = blocksOf(overrides)
   const replaced = new Set(overriding.map(nameOf))
   return [...blocksOf([...included, file]).filter((block) => !replaced.has(nameOf(block))), ...overriding]
 }

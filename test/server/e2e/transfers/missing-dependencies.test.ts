@@ -174,6 +174,19 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
     expect(await listGaps('outer')).toContainEqual(expect.stringContaining('acme/late'))
   })
 
+  test('export reports a newer symbol library that needs a missing library, until that is warmed', async () => {
+    const files = (text: string) => ({ 'lib/a.sym.hcl': text })
+    const needy = files(`symbols "a" {\n  source = "${REGISTRY_HOST}/acme/types/aws"\n}\n`)
+    await airGap.run('warm', await publishModule('library', '1.0.0', files('')))
+    await airGap.run('warm', '--no-follow-modules', await publishModule('library', '1.1.0', needy))
+    expect(await listGaps('library')).toEqual([expect.stringContaining('acme/types/aws latest')])
+    await publishModule('types', '1.0.0', { 'a.sym.hcl': '' })
+    const source = `${getGitItemName('library-1.1.0')}.git//lib?ref=v1.0.0`
+    const root = await airGap.write({ 'main.tf': `symbols "a" {\n  source = "${source}"\n}\n` })
+    await airGap.pin('library', root)
+    expect(await listGaps('library')).toEqual([])
+  })
+
   test('every export reports a missing repository until it has arrived', async () => {
     const source = `${getGitItemName('called')}.git?ref=v1.0.0`
     await airGap.testbed.publish('called')

@@ -4,6 +4,7 @@ import { createWarmFixture, runWarmDryRun, runWarmJob } from './warm-fixture.ts'
 
 const HOST = 'registry.example.test'
 const callModule = (source: string, more = '') => `module "m" {\n  source = "${source}"\n  ${more}\n}\n`
+const callLibrary = (source: string) => callModule(source).replace('module', 'symbols')
 const requireProvider = (type: string) =>
   `terraform {\n  required_providers {\n    ${type} = { source = "${HOST}/acme/${type}" }\n  }\n}\n`
 
@@ -39,6 +40,34 @@ describe('the coverage report', () => {
     const restarted = createWarmFixture({ store: parts.store })
     await restarted.jobs.resumeAll()
     expect(restarted.jobs.get(job.id).coverage).toEqual(job.coverage)
+  })
+
+  it('an unknown block with a source is only a warning, also in a remote module', async () => {
+    const parts = createWarmFixture()
+    const novel = 'novel "a" {\n  source = "a/b/c"\n}\n'
+    parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': novel })
+    const configuration = { 'main.tf': novel + callModule(`${HOST}/acme/net/aws`) }
+    const { job, outcomes } = await runWarmJob(parts, { configuration })
+    expect(Object.values(outcomes)).toEqual(['done'])
+    expect(job.coverage).toMatchObject({ notCovered: [], warnings: [{ line: 1 }, { line: 1 }] })
+  })
+
+  it.each<Partial<WarmJobRequest>>([
+    { configuration: { 'main.tf': callLibrary(`${HOST}/acme/outer/any`) } },
+    { modules: [{ source: `${HOST}/acme/outer/any`, version: 'latest' }] },
+  ])('covers a symbol library and the libraries that it uses, without their modules: %j', async (request) => {
+    const parts = createWarmFixture()
+    parts.modulesUpstream.publish('acme/outer/any', '1.0.0', { 'a.sym.hcl': callLibrary(`${HOST}/acme/inner/any`) })
+    parts.modulesUpstream.publish('acme/inner/any', '1.0.0', { 'a.sym.hcl': '', 'main.tf': requireProvider('nothing') })
+    const { job, outcomes } = await runWarmJob(parts, request)
+    expect(outcomes).toEqual({ [`${HOST}/acme/outer/any 1.0.0`]: 'done', [`${HOST}/acme/inner/any 1.0.0`]: 'done' })
+    expect(job.coverage?.notCovered).toEqual([])
+  })
+
+  it('a local library whose files an older command did not send is only a warning', async () => {
+    const { job, outcomes } = await runWarmJob(createWarmFixture(), { configuration: { 'a.tf': callLibrary('./lib') } })
+    expect(outcomes).toEqual({})
+    expect(job.coverage).toMatchObject({ notCovered: [], warnings: [{ remedy: expect.stringContaining('upgrade') }] })
   })
 
   it('the remedy for a missing platform is about the platform, and for a missing provider about the address', async () => {
