@@ -75,6 +75,8 @@ export const RefreshResult = z.object({
   updatedRefs: z.array(refChangeSchema).optional(),
   /** For a repository: the release tags that the origin has moved or deleted. Clients still get `from`. */
   frozenTags: z.array(refChangeSchema).optional(),
+  /** For a repository: true if it has no branch or tag with the name in `version`. */
+  isUnknownRef: z.boolean().optional(),
 })
 export type RefreshResult = z.infer<typeof RefreshResult>
 

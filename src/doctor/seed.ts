@@ -51,7 +51,7 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
     notes.push(
       report.warning(
         `an export from --after omits ${lost.slice(0, MAX_NAMED).join(', ')}${more}, which no file of the seed has`,
-        'Add the earlier exports, or replace all with a full export.',
+        'Add the earlier exports, or replace all with a full export. If you have purged a version, ban it, because a new pod does not know of the purge.',
       ),
     )
   notes.push(...describeGaps(record))

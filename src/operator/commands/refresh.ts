@@ -99,7 +99,9 @@ function formatResult(result: RefreshResult): string {
   return `${lines.join('\n')}\n`
 }
 
-function summarize({ address, version, outcome, added, updatedRefs = [], frozenTags = [] }: RefreshResult): string {
+function summarize(result: RefreshResult): string {
+  const { address, version, outcome, added, updatedRefs = [], frozenTags = [] } = result
+  if (result.isUnknownRef) return 'the repository has no branch or tag with that name'
   if (outcome === 'changed') return 'the origin offers content that differs from the cache'
   if (outcome === 'replaced') return 'replaced by what the origin offers now'
   const parts = version === null ? 'versions' : 'platforms'

@@ -2,6 +2,9 @@ import type { ModuleFileTreeEntry } from '../../terraform/module-archive/module-
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 
+/** Starts the names of the tags with which a copy keeps commits reachable. The origin does not have them. */
+export const RETENTION_TAG_PREFIX = 'terramirror-kept/'
+
 /** The release tags of a repository with their commits. A release tag never moves once it was seen. */
 export type ReleaseTagCommits = ReadonlyMap<string, string>
 

@@ -42,7 +42,7 @@ export async function warnOfSharedBranches(
   return {
     summary: formatSets(uses).map(
       (sets) =>
-        `this file can move branches for ${sets}, whose jobs may then lack items; export and transfer ${sets} too`,
+        `this file can move branches or tags for ${sets}, whose jobs may then lack items; export and transfer ${sets} too`,
     ),
     details: [...Map.groupBy(uses, ({ branch }) => branch)].flatMap(([branch, users]) =>
       formatSets(users).map((sets) => `${branch} is used by ${sets}`),

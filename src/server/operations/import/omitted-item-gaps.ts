@@ -15,6 +15,8 @@ import { toJobItemFailure } from '../warm/outcomes.ts'
 /** Half of what the wanted list holds for imports. */
 const MAX_NAMED = 100
 const REMEDY = 'Import the earlier exports, or export again without --after'
+/** The usual remedy would bring back a version that was purged on purpose. */
+const VERSION_REMEDY = `${REMEDY}. If you have purged that version, ban it instead`
 
 export interface OmittedItemGapParts extends Pick<CachedRequirementsReaderParts, 'repositories'> {
   readonly readModule: (id: ModuleVersionId) => Promise<ModuleRecord | undefined>
@@ -46,7 +48,7 @@ export async function findOmittedItemGaps(
     gaps.push({
       ...lack,
       kind: 'gap',
-      reason: `the export omits ${item.name}, but this mirror ${lack.state}. ${REMEDY}`,
+      reason: `the export omits ${item.name}, but this mirror ${lack.state}. ${item.refs ? REMEDY : VERSION_REMEDY}`,
     })
   }
   const { length } = gaps.splice(MAX_NAMED)

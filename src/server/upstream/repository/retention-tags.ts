@@ -1,17 +1,12 @@
 import type { GitCommandRunner } from '../git/git-session.ts'
-
-const PREFIX = 'terramirror-kept/'
+import { RETENTION_TAG_PREFIX } from '../git-repository-store.ts'
 
 /**
  * The tag that keeps a commit reachable. Clients clone a repository and then check out `?ref=COMMIT`, so they find only
  * commits that a branch or tag leads to.
  */
 export function formatCommitRetentionTag(commit: string): string {
-  return PREFIX + commit
-}
-
-export function isCommitRetentionTag(tag: string): boolean {
-  return tag.startsWith(PREFIX)
+  return RETENTION_TAG_PREFIX + commit
 }
 
 /**

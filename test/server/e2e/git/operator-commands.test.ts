@@ -86,6 +86,9 @@ describe.skipIf(!ready)('operator commands for git repositories', () => {
     repository.git('tag', 'v1')
     await testbed.clone(mirror, 'branches')
     expect(await run('refresh', item)).toBe(`${item}: unchanged\n`)
+    expect(await run('refresh', item, 'mian')).toBe(
+      `${item} mian: the repository has no branch or tag with that name\n`,
+    )
 
     const [first, second] = [repository.git('rev-parse', 'HEAD'), await repository.commit({ 'main.tf': '# two' })]
     repository.git('branch', '--move', 'old', 'new')
