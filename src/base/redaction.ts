@@ -61,8 +61,15 @@ export function redactUrl(url: string | URL): string {
 
 /** An `@` that a host and a path follow. A version (`@1.0/`) or a scope (`/@acme/`, `ref=@acme/`) is no host. */
 const AT_HOST = /@(?!v?\d+(?:\.\d+){0,2}(?:[-/]|%2F)|(?<=(?:\/|ref=)@)[\w-]+(?:\/|%2F))[\w.:%[\]-]+(?:\/(?!\/)|%2F)/
-/** Paths that are known to have an `@`: a personal project at Bitbucket, and a ref below a domain (`net@main/`). */
-const PATHS_WITH_AT = [/(\/~[\w.+-]+)@(?=[\w.-]+\/)/, /^([\w-]+\.[\w.-]+\/[^@?]*)@(?=[\w-]+\/(?![^?]*\.git\b))/]
+/** Paths that are known to have an `@`. Each pattern captures what comes before it. */
+const PATHS_WITH_AT = [
+  // A personal project at Bitbucket, which `user:1/~password@` is not.
+  /((?:^(?![\w-]+:\d*\/~).*?|:7999)\/~[\w.+-]+)@(?=[\w.-]+\/)/,
+  // A ref below a domain, as in `net@main/`.
+  /^([\w-]+\.[\w.-]+\/[^@?]*)@(?=[\w-]+\/(?![^?]*\.git\b))/,
+  // A directory of a repository.
+  /(\.git\/\/[^@?]*)@/,
+]
 const QUERY = /^([^?#/]*\/[^?#]*)\?[\w.-]+=.*/s
 
 /** Whether an `@` past the host could end a password with an unescaped `/`, `?` or `#`. */
