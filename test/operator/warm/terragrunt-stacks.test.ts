@@ -54,7 +54,7 @@ async function warm(path: string, { env = [] as string[], catalog = {} as HclFil
   const tree = new SourceTree(createInMemorySourceFileSystem(new Map(Object.entries(catalog))))
   for (const { reading } of trees) {
     for (const { source, follow } of reading.requirements.calls)
-      if (source.includes('catalog//')) await follow({ tree, path: source.split('//')[1] ?? '' }, reading)
+      if (source.includes('catalog')) await follow({ tree, path: /catalog\/\/(\w+)/.exec(source)?.[1] ?? '' }, reading)
   }
   const all = trees.map(({ reading }) => reading.requirements)
   return {
@@ -123,6 +123,21 @@ describe('the lock file of a generated unit', () => {
     })
     const { runs } = await warm('live')
     expect(runs.filter(({ providers }) => providers.length > 0)).toMatchObject([{ locked: [] }])
+  })
+
+  test.each([
+    ['a remote unit with a subdirectory', app('github.com/a/catalog//u'), APP, []],
+    ['a remote stack with a subdirectory', nested('git::ssh://git@a.example/catalog//s?ref=v1'), NESTED, []],
+    ['a remote unit without a subdirectory', app('git::https://a.example/catalog?ref=v1'), APP, [{}]],
+    ['a local unit with a subdirectory', app('..//u'), APP, [{}]],
+  ])('is fetched for %s, and decides its versions only if Terragrunt keeps it', async (_, stack, path, deciding) => {
+    const unit = { 'terragrunt.hcl': '', 'main.tf': block('provider "a"') }
+    const all = { ...catalog, ...unit, 'u/main.tf': unit['main.tf'] }
+    await write({ ...all, [`live/${STACK}`]: stack, [path]: lock('1.0.0') })
+    const { runs, locked } = await warm('live', { catalog: all })
+    expect(locked).toEqual(['1.0.0'])
+    const units = runs.filter(({ providers }) => providers.length > 0)
+    expect(units.map((unit) => unit.locked.slice(0, 1))).toMatchObject([deciding])
   })
 
   test('applies to its own instance of an expanded unit', async () => {

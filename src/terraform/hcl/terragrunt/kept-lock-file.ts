@@ -2,6 +2,13 @@ import { LOCK_FILE_NAME } from '../lock-file.ts'
 import { scanLockFile } from '../module-requirements.ts'
 import { forkRequirementScan, type RequirementScan } from '../requirement-scan.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import { isRemoteTerragruntSource } from './requirements.ts'
+
+/** Terragrunt empties the destination before it downloads a `//subdirectory`, unless it uses its content store. */
+export function mayEmptyDestination(source: string): boolean {
+  const [address = ''] = source.split('?')
+  return isRemoteTerragruntSource(source) && address.replace('://', '').includes('//')
+}
 
 /**
  * Finds the lock file that Terragrunt keeps when it copies a unit over these directories. The first one wins. It opens
@@ -17,18 +24,24 @@ export async function findKeptLockFile(directories: readonly SourceDirectory[]):
   return undefined
 }
 
-/** The directory of a generated unit, with the lock file of the `directories` that it is copied over, if any. */
+/**
+ * The directory of a generated unit, with the lock file of the `copies` that it is copied over, if any.
+ * A lock file that Terragrunt may delete is scanned by itself, so that the unit can be installed with and without it.
+ */
 export async function keepLockFile(
   unit: SourceDirectory,
-  directories: readonly SourceDirectory[],
+  {
+    copies: directories,
+    mayBeEmptied,
+  }: { readonly copies: readonly SourceDirectory[]; readonly mayBeEmptied: boolean },
   scan: RequirementScan,
 ): Promise<SourceDirectory> {
   const lockFile = await findKeptLockFile(directories)
   if (lockFile === undefined) return unit
   const checkout = directories.at(-1)
   const isOfCheckout = lockFile.tree === checkout?.tree && getSourceTreeParentPath(lockFile.path) === checkout.path
-  if (!isOfCheckout) {
-    // Terragrunt deletes a file that it has copied with a nested stack, but keeps one that it has downloaded.
+  // Terragrunt deletes a file that it has copied with a nested stack, but keeps one that it has downloaded.
+  if (mayBeEmptied || !isOfCheckout) {
     const directory = { ...lockFile, path: getSourceTreeParentPath(lockFile.path) }
     scanLockFile(directory, forkRequirementScan(scan))
     return unit

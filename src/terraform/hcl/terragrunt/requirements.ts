@@ -27,6 +27,7 @@ import { evaluateTerragruntArgument, findTerragruntArgumentOrBlock, type Terragr
 import { TerragruntVisibleFiles } from './visible-files.ts'
 
 const SOURCE_VARIABLES = ['TG_SOURCE', 'TG_SOURCE_MAP', 'TERRAGRUNT_SOURCE', 'TERRAGRUNT_SOURCE_MAP']
+const FILE_PREFIX = /^file::?(?:\/\/)?/
 
 /** How a stack generates a unit or another stack. */
 export interface StackGeneration {
@@ -165,6 +166,10 @@ export async function openTerragruntFile(
   return parseScannedFileOrReport(file, scan, () => new TerragruntFile(file.path, context))
 }
 
+export function isRemoteTerragruntSource(source: string): boolean {
+  return /^(?:\w+::|\w+:\/\/|[^/]+@|[^./]+\.[^/]+\/)/.test(source.replace(FILE_PREFIX, ''))
+}
+
 /** Translates a source of Terragrunt into that of a module block, and follows it. */
 export async function followTerragruntSource(
   call: EvaluatedModuleCall,
@@ -189,12 +194,11 @@ export async function followTerragruntSource(
     const origin = { ...call.origin, optional: true, isUnused: true }
     return await followModuleCall({ ...at(DEFAULT_REGISTRIES[client]), origin }, forkRequirementScan(scan), follow)
   }
-  const written = call.source.replace(/^(?:file::?(?:\/\/)?)/, '')
-  const isRemote = /^(?:\w+::|\w+:\/\/|[^/]+@|[^./]+\.[^/]+\/)/.test(written)
   // In a module block, `gitlab.com/a/b/c` would be the address of a registry.
   const source = call.source.replace(/^gitlab\.com\/[^/]+\/[^/]+\/[^/]/, 'git::$&')
-  if (isRemote) return await followModuleCall({ ...call, source, version: undefined }, scan, follow)
-  const local = written.replace(/\?.*$/s, '')
+  if (isRemoteTerragruntSource(call.source))
+    return await followModuleCall({ ...call, source, version: undefined }, scan, follow)
+  const local = call.source.replace(FILE_PREFIX, '').replace(/\?.*$/s, '')
   const exists = async ({ tree, path }: SourceDirectory) =>
     (await tree.files.list(tree.resolve(path, local))) !== undefined
   // With `update_source_with_cas`, a relative source is relative to where the file was copied from.

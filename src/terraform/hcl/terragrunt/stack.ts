@@ -17,7 +17,7 @@ import { warnOfUnknownBlocks } from '../unknown-blocks.ts'
 import { asHclString, HclNotConstantError, lazyHclValue, tryEvaluateHcl } from '../value.ts'
 import { expandStackBlock, type StackBlockInstance } from './expansion.ts'
 import type { TerragruntFile } from './file.ts'
-import { findKeptLockFile, keepLockFile } from './kept-lock-file.ts'
+import { findKeptLockFile, keepLockFile, mayEmptyDestination } from './kept-lock-file.ts'
 import { evaluateTerragruntArgument, type TerragruntConfigLayer } from './layers.ts'
 import {
   followTerragruntSource,
@@ -35,6 +35,8 @@ interface StackNesting {
   readonly depth: number
   /** The directories that were copied over each other at the path of the stack, the last copy first. */
   readonly copies: readonly SourceDirectory[]
+  /** Terragrunt may delete what the checkout has at the path of the stack. */
+  readonly mayBeEmptied: boolean
   /** Shared by all stacks of a root. */
   readonly used: { instances: number; readonly disabledCalls: { count: number } }
 }
@@ -53,7 +55,12 @@ export async function scanTerragruntStack(
   directory: SourceDirectory,
   scan: RequirementScan,
   generated?: StackGeneration,
-  nesting: StackNesting = { depth: 1, copies: [directory], used: { instances: 0, disabledCalls: { count: 0 } } },
+  nesting: StackNesting = {
+    depth: 1,
+    copies: [directory],
+    mayBeEmptied: false,
+    used: { instances: 0, disabledCalls: { count: 0 } },
+  },
 ): Promise<void> {
   const visible = new TerragruntVisibleFiles(directory, { isInStack: true, isFetched: generated?.isFetched })
   const stack = { ...nesting, directory, visible, generated }
@@ -123,6 +130,7 @@ async function scanInstance(
     body,
   }))
   const lockTarget = { path, isRecursive: block.type === 'stack' }
+  const mayBeEmptied = stack.mayBeEmptied || mayEmptyDestination(source ?? '')
   let isRead = false
   const follow: CalledModuleScanner = async (from, inner) => {
     isRead = true
@@ -131,13 +139,13 @@ async function scanInstance(
     const names = await from.tree.files.list(from.path)
     const copy = { tree: directory.tree.mount(path, from), path }
     if (block.type === 'stack') {
-      const nesting = { depth: stack.depth + 1, copies: [from, ...copies], used: stack.used }
+      const nesting = { depth: stack.depth + 1, copies: [from, ...copies], mayBeEmptied, used: stack.used }
       return await scanTerragruntStack(copy, inner, generation, nesting)
     }
     const unitScan = forkRequirementScan(inner)
     if (names?.includes(LOCK_FILE_NAME)) return await scanTerragruntUnit(copy, unitScan, generation)
     inner.requirements.lockTargets.push(lockTarget)
-    await scanTerragruntUnit(await keepLockFile(copy, copies, unitScan), unitScan, generation)
+    await scanTerragruntUnit(await keepLockFile(copy, { copies, mayBeEmptied }, unitScan), unitScan, generation)
   }
   if (source !== undefined) await followTerragruntSource({ from: directory, source, origin }, scan, follow, generated)
   if (!isRead || variables.length > 0) scan.requirements.lockTargets.push(lockTarget)
