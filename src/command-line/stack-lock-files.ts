@@ -5,8 +5,9 @@ import { tryOrUndefined } from '../base/errors.ts'
 import { pluralize } from '../base/plural.ts'
 import { getTerraformFileKind, isInTerragruntStackDirectory } from '../terraform/hcl/file-names.ts'
 import { MAX_HCL_FILE_LENGTH } from '../terraform/hcl/hcl-file-error.ts'
-import { createRequirementScan, type StackLockTarget } from '../terraform/hcl/requirement-scan.ts'
-import { getSourceTreeParentPath, SourceTree } from '../terraform/hcl/source-tree.ts'
+import { createRequirementScan } from '../terraform/hcl/requirement-scan.ts'
+import { isBelowSourceTreePath, SourceTree } from '../terraform/hcl/source-tree.ts'
+import { selectLockFilesOfTargets } from '../terraform/hcl/terragrunt/kept-lock-file.ts'
 import { scanTerragruntStack } from '../terraform/hcl/terragrunt/stack.ts'
 import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
 import type { ConfinedLocalDirectory } from './local-directory.ts'
@@ -33,7 +34,7 @@ export async function classifyStackLockFiles(
   const tree = openCheckout(local)
   const [all, used, ignored] = [new Set<string>(), new Set<string>(), new Set<string>()]
   for (const stack of stacks) {
-    const own = lockFiles.filter((file) => isBelow(stack, file))
+    const own = lockFiles.filter((file) => isBelowSourceTreePath(stack, file))
     if (own.length === 0) continue
     for (const file of own) all.add(file)
     for (const file of await listIgnoredByGit(local, stack, own.filter(isInTerragruntStackDirectory))) ignored.add(file)
@@ -58,19 +59,6 @@ export function printSkippedStackLockFiles(top: string, { ignored, unused }: Sta
   }
   report(ignored, 'that git ignores')
   report(unused.filter(isInTerragruntStackDirectory), 'that Terragrunt overwrites or no longer uses')
-}
-
-export function selectLockFilesOfTargets(files: readonly string[], targets: readonly StackLockTarget[]): string[] {
-  if (targets.length === 0) return []
-  const directories = new Set(targets.map(({ path }) => path))
-  const trees = [...new Set(targets.flatMap(({ path, isRecursive }) => (isRecursive ? path : [])))]
-  return files.filter(
-    (file) => directories.has(getSourceTreeParentPath(file)) || trees.some((tree) => isBelow(tree, file)),
-  )
-}
-
-function isBelow(directory: string, file: string): boolean {
-  return directory === '' ? !file.startsWith('../') : file.startsWith(`${directory}/`)
 }
 
 /** Lists only what decides where units are generated, and whether they bring a lock file. */

@@ -32,6 +32,8 @@ export interface SourceFileSystem {
   describe?(path: string): string
   /** True if a failure to fetch what this file needs does not fail the job. */
   isOptional?(path: string): boolean
+  /** The directories that the command listed as roots, with those of the lock files of stacks. Set in the mirror. */
+  readonly roots?: ReadonlySet<string>
   /** The environment variables that the user gave for `init`. `process.env` is never read: it may hold secrets. */
   readonly environment?: ReadonlyMap<string, string> | undefined
   /** The absolute paths of a checkout, for Terragrunt's path functions. */
@@ -171,4 +173,8 @@ export function joinSourceTreePath(directory: string, path: string): string {
 
 export function getSourceTreeParentPath(path: string): string {
   return joinSourceTreePath(path, '..')
+}
+
+export function isBelowSourceTreePath(directory: string, file: string): boolean {
+  return directory === '' ? !file.startsWith('../') : file.startsWith(`${directory}/`)
 }

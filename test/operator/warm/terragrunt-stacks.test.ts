@@ -140,6 +140,21 @@ describe('the lock file of a generated unit', () => {
     expect(units.map((unit) => unit.locked.slice(0, 1))).toMatchObject([deciding])
   })
 
+  const STAGE = 'get_env("STAGE", "dev")'
+  const staged = (...lines: string[]) => block('unit "app"', 'source = "#{get_repo_root()}/units/app"', ...lines)
+  test.each([
+    ['path', staged(`path = ${STAGE}`), ''],
+    ['for_each', staged(block('expansion', `for_each = toset([${STAGE}])`), 'path = each.key'), ''],
+    ['path in a remote stack', nested('github.com/a/catalog//s'), 's/.terragrunt-stack/'],
+  ])('is fetched at every path if a variable decides the %s', async (_, stack, below) => {
+    const at = (path: string) => `live/.terragrunt-stack/${below}${path}/${LOCK}`
+    await write({ ...sources, [`live/${STACK}`]: stack, [at('dev')]: lock('1.0.0'), [at('prod')]: lock('2.0.0') })
+    const remote = { ...catalog, [`s/${STACK}`]: block('unit "app"', 'source = "../u"', `path = ${STAGE}`) }
+    const { locked, runs } = await warm('live', { catalog: remote })
+    expect(locked.sort()).toEqual(['1.0.0', '2.0.0'])
+    expect(runs.flatMap((run) => run.locked).filter(({ isExtra }) => isExtra)).toMatchObject([{ version: '2.0.0' }])
+  })
+
   test('applies to its own instance of an expanded unit', async () => {
     const lines = [block('expansion', 'count = 2'), 'source = "../units/app"', 'path = "#{count.index}"']
     const locks = [0, 1, 2].map((n) => [`live/.terragrunt-stack/${n}/${LOCK}`, lock(`1.${n}.0`)])

@@ -39,7 +39,7 @@ export async function scanRootModulesToWarm(
 ): Promise<WarmCallTreeRoot[]> {
   if (Object.keys(request.configuration).length === 0) return []
   const tree = buildSourceTree(request)
-  const roots = await listRoots(request, tree)
+  const roots = await listRoots(tree)
   const named = getRequestedTerraformClients(request)
   const defaultClient = named[0] ?? findClientByDefaultRegistry(defaultOrigin) ?? 'terraform'
   const read = async (
@@ -89,15 +89,15 @@ export async function scanRootModulesToWarm(
 }
 
 /** For older mirrors, the command also lists the directories of a stack's lock files. They are not roots. */
-async function listRoots({ configurationRoots = [''] }: WarmJobRequest, tree: SourceTree): Promise<string[]> {
-  const listed = configurationRoots.map((path) => (path === '' ? '' : cleanPath(path)))
+async function listRoots(tree: SourceTree): Promise<string[]> {
+  const listed = [...(tree.files.roots ?? [])]
   const kinds = await Promise.all(listed.map(async (path) => (await tree.files.list(path))?.map(getTerraformFileKind)))
   if (!kinds.some((each) => each?.includes('terragruntStack'))) return listed
   const hasOnlyLockFile = (n: number) => kinds[n]?.every((kind) => kind === 'lock')
   return listed.filter((path, n) => !(isInTerragruntStackDirectory(path) && hasOnlyLockFile(n)))
 }
 
-function buildSourceTree({ configuration, checkout }: WarmJobRequest): SourceTree {
+function buildSourceTree({ configuration, configurationRoots = [''], checkout }: WarmJobRequest): SourceTree {
   const texts = new Map(Object.entries(configuration).map(([path, text]) => [cleanPath(path), text]))
   const directories = new Set([''])
   for (const path of texts.keys()) {
@@ -115,6 +115,7 @@ function buildSourceTree({ configuration, checkout }: WarmJobRequest): SourceTre
     exists: (path) => texts.has(path) || directories.has(path) || path.endsWith('..'),
     realPath: (directory) => links.get(directory) ?? directory,
     isOptional: (path) => optional.has(path),
+    roots: new Set(configurationRoots.map((path) => (path === '' ? '' : cleanPath(path)))),
     environment: new Map(Object.entries(checkout?.environment ?? {})),
     location: checkout?.location,
   })

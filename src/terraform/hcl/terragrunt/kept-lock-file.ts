@@ -1,7 +1,15 @@
+import type { TerraformOrTofu } from '../../protocol/client-configuration.ts'
+import { isInTerragruntStackDirectory } from '../file-names.ts'
 import { LOCK_FILE_NAME } from '../lock-file.ts'
 import { scanLockFile } from '../module-requirements.ts'
-import { forkRequirementScan, type RequirementScan } from '../requirement-scan.ts'
-import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import { forkRequirementScan, type RequirementScan, type StackLockTarget } from '../requirement-scan.ts'
+import {
+  getSourceTreeParentPath,
+  isBelowSourceTreePath,
+  joinSourceTreePath,
+  type SourceDirectory,
+  SourceTree,
+} from '../source-tree.ts'
 import { isRemoteTerragruntSource } from './requirements.ts'
 
 /** Terragrunt empties the destination before it downloads a `//subdirectory`, unless it uses its content store. */
@@ -56,4 +64,33 @@ export async function keepLockFile(
   // The lock file identifies the client before the unit's module is fetched, and counts even if the fetch fails.
   scanLockFile(locked, scan)
   return locked
+}
+
+/**
+ * Scans the lock files of a checkout in a stack's directory that are not at the `known` paths. Each belongs to a unit
+ * that other variables would generate, or to a removed unit. That cannot be told, so a failure is only a warning.
+ */
+export function scanLockFilesAtOtherPaths(
+  { tree, path }: SourceDirectory,
+  known: readonly StackLockTarget[],
+  scan: RequirementScan,
+): void {
+  const files = [...(tree.files.roots ?? [])]
+    .filter(isInTerragruntStackDirectory)
+    .map((directory) => joinSourceTreePath(directory, LOCK_FILE_NAME))
+    .filter((file) => isBelowSourceTreePath(path, file) && tree.files.read(file) !== undefined)
+  const atKnownPaths = new Set(selectLockFilesOfTargets(files, known))
+  // The lock file of a removed unit must not decide which client the stack is read for.
+  const extra = { ...scan, isExtra: true, requirements: { ...scan.requirements, clients: new Set<TerraformOrTofu>() } }
+  for (const file of files.filter((each) => !atKnownPaths.has(each)))
+    scanLockFile({ tree, path: getSourceTreeParentPath(file) }, forkRequirementScan(extra))
+}
+
+export function selectLockFilesOfTargets(files: readonly string[], targets: readonly StackLockTarget[]): string[] {
+  if (targets.length === 0) return []
+  const directories = new Set(targets.map(({ path }) => path))
+  const trees = [...new Set(targets.flatMap(({ path, isRecursive }) => (isRecursive ? path : [])))]
+  return files.filter(
+    (file) => directories.has(getSourceTreeParentPath(file)) || trees.some((tree) => isBelowSourceTreePath(tree, file)),
+  )
 }

@@ -10,6 +10,7 @@ import {
   InitRequirements,
   type RequirementLocation,
   type RequirementScan,
+  type StackLockTarget,
 } from '../requirement-scan.ts'
 import { trackRunnerVariables } from '../runner-variables.ts'
 import { joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
@@ -17,7 +18,7 @@ import { warnOfUnknownBlocks } from '../unknown-blocks.ts'
 import { asHclString, HclNotConstantError, lazyHclValue, tryEvaluateHcl } from '../value.ts'
 import { expandStackBlock, type StackBlockInstance } from './expansion.ts'
 import type { TerragruntFile } from './file.ts'
-import { findKeptLockFile, keepLockFile, mayEmptyDestination } from './kept-lock-file.ts'
+import { findKeptLockFile, keepLockFile, mayEmptyDestination, scanLockFilesAtOtherPaths } from './kept-lock-file.ts'
 import { evaluateTerragruntArgument, type TerragruntConfigLayer } from './layers.ts'
 import {
   followTerragruntSource,
@@ -45,6 +46,8 @@ interface OpenStack extends StackNesting {
   readonly directory: SourceDirectory
   readonly visible: TerragruntVisibleFiles
   readonly generated: StackGeneration | undefined
+  /** Where it generates its units and stacks. That is not complete if it depends on a variable, or is unknown. */
+  readonly placement: { readonly targets: StackLockTarget[]; isComplete: boolean }
 }
 
 /** A `unit` or `stack` block. */
@@ -63,7 +66,7 @@ export async function scanTerragruntStack(
   },
 ): Promise<void> {
   const visible = new TerragruntVisibleFiles(directory, { isInStack: true, isFetched: generated?.isFetched })
-  const stack = { ...nesting, directory, visible, generated }
+  const stack: OpenStack = { ...nesting, directory, visible, generated, placement: { targets: [], isComplete: true } }
   const file = await openTerragruntFile(directory, 'terragruntStack', visible, scan, generated)
   if (file === undefined) return allowAnyLockFile(stack, scan)
   for (const block of await listBlocks(file, stack, scan)) {
@@ -77,6 +80,7 @@ export async function scanTerragruntStack(
       await scanInstance(block, instance, stack, instance.isDisabled ? discardRequirements(scan, stack) : scan)
     }
   }
+  if (!stack.placement.isComplete) allowAnyLockFile(stack, scan)
   visible.close()
 }
 
@@ -130,6 +134,7 @@ async function scanInstance(
     body,
   }))
   const lockTarget = { path, isRecursive: block.type === 'stack' }
+  stack.placement.targets.push(lockTarget)
   const mayBeEmptied = stack.mayBeEmptied || mayEmptyDestination(source ?? '')
   let isRead = false
   const follow: CalledModuleScanner = async (from, inner) => {
@@ -162,12 +167,13 @@ function evaluatePlacement<T>(
   compute: () => T,
 ): T | undefined {
   const { value, variables } = trackRunnerVariables(() => evaluateHclOrReportProblem(what, location, scan, compute))
-  if (value === undefined || variables.length > 0) allowAnyLockFile(stack, scan)
+  if (value === undefined || variables.length > 0) stack.placement.isComplete = false
   return value
 }
 
-function allowAnyLockFile({ directory }: OpenStack, { requirements }: RequirementScan): void {
-  requirements.lockTargets.push({ path: directory.path, isRecursive: true })
+function allowAnyLockFile({ directory, copies, placement }: OpenStack, scan: RequirementScan): void {
+  scan.requirements.lockTargets.push({ path: directory.path, isRecursive: true })
+  scanLockFilesAtOtherPaths(copies.at(-1) ?? directory, placement.targets, scan)
 }
 
 /** A disabled unit needs nothing, but its local source is still read. Otherwise that would be taken for a root. */
