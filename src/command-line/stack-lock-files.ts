@@ -5,8 +5,9 @@ import { tryOrUndefined } from '../base/errors.ts'
 import { pluralize } from '../base/plural.ts'
 import { getTerraformFileKind, isInTerragruntStackDirectory } from '../terraform/hcl/file-names.ts'
 import { MAX_HCL_FILE_LENGTH } from '../terraform/hcl/hcl-file-error.ts'
+import { LOCK_FILE_NAME } from '../terraform/hcl/lock-file.ts'
 import { createRequirementScan } from '../terraform/hcl/requirement-scan.ts'
-import { isBelowSourceTreePath, SourceTree } from '../terraform/hcl/source-tree.ts'
+import { isBelowSourceTreePath, joinSourceTreePath, SourceTree } from '../terraform/hcl/source-tree.ts'
 import { selectLockFilesOfTargets } from '../terraform/hcl/terragrunt/kept-lock-file.ts'
 import { scanTerragruntStack } from '../terraform/hcl/terragrunt/stack.ts'
 import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
@@ -15,13 +16,15 @@ import { printNotice } from './terminal/output.ts'
 
 const GIT_TIMEOUT_MS = 30_000
 
-/** Paths of lock files. No path is in two lists. */
+/** Paths of lock files. No path is in two lists, and those of other roots are in none. */
 export interface StackLockFiles {
   /** A stack uses them, or may do so: a remote source is not fetched here. */
   readonly used: readonly string[]
   /** They are below `.terragrunt-stack`, and a fresh checkout would not have them. */
   readonly ignored: readonly string[]
-  /** Their unit is no longer generated, its source has a lock file of its own, or they are not a unit's at all. */
+  /** The source of their unit has a lock file of its own. */
+  readonly overwritten: readonly string[]
+  /** They are below `.terragrunt-stack`, but their unit is no longer generated, or they are not a unit's at all. */
   readonly unused: readonly string[]
 }
 
@@ -33,24 +36,36 @@ export async function classifyStackLockFiles(
 ): Promise<StackLockFiles> {
   const tree = openCheckout(local)
   const [all, used, ignored] = [new Set<string>(), new Set<string>(), new Set<string>()]
+  const overwritten = new Set<string>()
+  const copies = new Set<string>()
   for (const stack of stacks) {
     const own = lockFiles.filter((file) => isBelowSourceTreePath(stack, file))
     if (own.length === 0) continue
+    // Terragrunt replaces the file of a stack that another stack generates.
+    if (copies.has(stack)) continue
     for (const file of own) all.add(file)
     for (const file of await listIgnoredByGit(local, stack, own.filter(isInTerragruntStackDirectory))) ignored.add(file)
     const scan = createRequirementScan({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
     await scanTerragruntStack({ tree, path: stack }, scan)
-    for (const file of selectLockFilesOfTargets(own, scan.requirements.lockTargets)) used.add(file)
+    const { lockTargets, generated } = scan.requirements
+    for (const file of selectLockFilesOfTargets(own, lockTargets)) used.add(file)
+    for (const [path, names] of generated) {
+      if (names !== undefined) copies.add(path)
+      if (names?.includes(LOCK_FILE_NAME)) overwritten.add(joinSourceTreePath(path, LOCK_FILE_NAME))
+    }
   }
+  const committed = [...all].filter((file) => !ignored.has(file))
+  const kept = committed.filter((file) => !overwritten.has(file))
   return {
-    used: [...used].filter((file) => !ignored.has(file)),
+    used: kept.filter((file) => used.has(file)),
     ignored: [...ignored],
-    unused: [...all].filter((file) => !used.has(file) && !ignored.has(file)),
+    overwritten: committed.filter((file) => overwritten.has(file)),
+    unused: kept.filter((file) => !used.has(file) && isInTerragruntStackDirectory(file)),
   }
 }
 
-/** Says which lock files below `.terragrunt-stack` do not count. `top` is the directory as the user named it. */
-export function printSkippedStackLockFiles(top: string, { ignored, unused }: StackLockFiles): void {
+/** Says which lock files do not count. `top` is the directory as the user named it. */
+export function printSkippedStackLockFiles(top: string, { ignored, overwritten, unused }: StackLockFiles): void {
   const report = (files: readonly string[], which: string) => {
     const [first] = files
     if (first === undefined) return
@@ -58,7 +73,8 @@ export function printSkippedStackLockFiles(top: string, { ignored, unused }: Sta
     printNotice(`skipped ${pluralize(files.length, 'lock file')} ${which}${example}`)
   }
   report(ignored, 'that git ignores')
-  report(unused.filter(isInTerragruntStackDirectory), 'that Terragrunt overwrites or no longer uses')
+  report(overwritten, "that Terragrunt overwrites with the lock file of the unit's source")
+  report(unused, 'that Terragrunt no longer uses')
 }
 
 /** Lists only what decides where units are generated, and whether they bring a lock file. */

@@ -26,9 +26,9 @@ test.runIf(hasPrograms('git'))('lock checks and completes exactly the lock files
     'live/flat',
     'units/own',
   ]
-  const skipped = ['app/.terragrunt-cache/a', 'app/examples', 'ignored', 'own', 'removed'].map(
-    (path) => `live/.terragrunt-stack/${path}`,
-  )
+  const skipped = ['app/.terragrunt-cache/a', 'app/examples', 'ignored', 'own', 'removed']
+    .map((path) => `live/.terragrunt-stack/${path}`)
+    .concat('live/overwritten')
   const cwd = await laptop.project({
     ...Object.fromEntries([...used, ...skipped].map((path) => [`${path}/${LOCK_FILE}`, INCOMPLETE])),
     '.gitignore': 'ignored\n',
@@ -39,6 +39,7 @@ test.runIf(hasPrograms('git'))('lock checks and completes exactly the lock files
       block('unit', 'app', '../units/app') +
       block('unit', 'ignored', '../units/app') +
       block('unit', 'own', '../units/own') +
+      block('unit', 'overwritten', '../units/own', '"overwritten"\n  no_dot_terragrunt_stack = true') +
       block('stack', 'remote', 'github.com/acme/catalog//stack'),
   })
   execFileSync('git', ['init', '--quiet', '--template=', cwd])
@@ -47,7 +48,7 @@ test.runIf(hasPrograms('git'))('lock checks and completes exactly the lock files
   const { code, stdout, stderr } = await lock('--check', '--json')
   expect(code).toBe(1)
   expect(JSON.parse(stdout).files).toMatchObject(used.map((path) => ({ file: `${path}/${LOCK_FILE}` })))
-  expect(stderr).toMatch(/1 lock file that git ignores: .*\n.*3 lock files that Terragrunt overwrites/)
+  expect(stderr).toMatch(/1 lock file that git ignores: .*\n.*2 lock files that Terragrunt overwrites/)
 
   expect(await lock()).toMatchObject({ code: 0, stdout: expect.stringContaining('5 updated') })
   for (const path of skipped) expect(await readFile(join(cwd, path, LOCK_FILE), 'utf8')).toBe(INCOMPLETE)

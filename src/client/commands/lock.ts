@@ -116,9 +116,9 @@ async function searchDirectory(top: string, exclude: readonly string[]): Promise
     const isStack = entries.some(({ name }) => getTerraformFileKind(name) === 'terragruntStack')
     if (isStack && !isInTerragruntStackDirectory(path)) stacks.push(path)
   }
-  const ofStacks = await classifyStackLockFiles(local, stacks, files.filter(isInTerragruntStackDirectory))
+  const ofStacks = await classifyStackLockFiles(local, stacks, files)
   printSkippedStackLockFiles(top, ofStacks)
-  const skipped = new Set([...ofStacks.ignored, ...ofStacks.unused])
+  const skipped = new Set([...ofStacks.ignored, ...ofStacks.overwritten, ...ofStacks.unused])
   return files.filter((file) => !skipped.has(file)).map((file) => join(top, file))
 }
 

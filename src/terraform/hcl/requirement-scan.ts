@@ -80,6 +80,8 @@ export class InitRequirements {
   /** Directories whose `terragrunt.hcl` is included by a unit below them. */
   readonly parents = new Set<string>()
   readonly lockTargets: StackLockTarget[] = []
+  /** The directories that a Terragrunt stack generates, with the files of their source if those are known. */
+  readonly generated = new Map<string, readonly string[] | undefined>()
   /** The uses of `update_source_with_cas` in fetched Terragrunt files. */
   readonly casSources: FileAndLine[] = []
   /** The clients that the files were evidently written for. */

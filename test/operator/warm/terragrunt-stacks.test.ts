@@ -61,6 +61,7 @@ async function warm(path: string, { env = [] as string[], catalog = {} as HclFil
     sent,
     roots: trees.flatMap((each) => ('root' in each ? each.root : [])),
     locked: [...new Set(all.flatMap(listInitRuns).flatMap(({ locked }) => locked.map(({ version }) => version)))],
+    extra: trees.flatMap((each) => ('root' in each && each.reading.isExtra ? each.root : [])),
     runs: all.flatMap(listInitRuns),
     calls: all.flatMap(listRemoteModuleCalls),
     problems: all.flatMap(formatScanProblems),
@@ -213,6 +214,46 @@ describe('the lock file of a generated unit', () => {
   test('counts if git ignores the whole stack', async () => {
     await write({ ...sources, '.gitignore': '*\n', [APP]: lock('1.0.0') })
     expect((await warm('live')).locked).toEqual(['1.0.0'])
+  })
+})
+
+describe('a directory that is generated with no_dot_terragrunt_stack', () => {
+  const FLAT = 'no_dot_terragrunt_stack = true'
+  const files = {
+    'units/app/terragrunt.hcl': '',
+    'units/app/main.tf': '',
+    [`live/${STACK}`]: app('../units/app', FLAT),
+    [`live/app/${LOCK}`]: lock('2.0.0'),
+    'live/app/terragrunt.hcl': block('terraform', 'source = "github.com/a/stale"'),
+    'live/app/main.tf': '',
+  }
+
+  test("is not a root, and its lock file loses to that of the unit's source", async () => {
+    await write({ ...files, [`units/app/${LOCK}`]: lock('1.0.0') })
+    expect(await warm('live')).toMatchObject({ roots: [''], locked: ['1.0.0'], calls: [], problems: [] })
+  })
+
+  test('is not a root if it is the copy of a stack', async () => {
+    await write({
+      [`stacks/s/${STACK}`]: '',
+      [`live/${STACK}`]: nested('../stacks/s', FLAT),
+      [`live/s/${STACK}`]: app('github.com/a/stale'),
+    })
+    expect(await warm('live')).toMatchObject({ roots: [''], calls: [] })
+  })
+
+  test('has a lock file that still decides the exit code', async () => {
+    await write({ ...files, 'live/other/main.tf': '' })
+    const { runs } = await warm('live')
+    expect(runs.flatMap(({ locked }) => locked)[0]).toMatchObject({ version: '2.0.0', optional: false })
+  })
+
+  test.each([
+    ['has a file that its source lacks', { 'live/app/handwritten.tf': '' }],
+    ['has a remote source', { [`live/${STACK}`]: app('github.com/a/b//u', FLAT) }],
+  ])('is read just in case if it %s', async (_, more) => {
+    await write({ ...files, ...more })
+    expect(await warm('live')).toMatchObject({ roots: ['', 'app'], extra: ['app'] })
   })
 })
 

@@ -66,9 +66,18 @@ export async function scanRootModulesToWarm(
   }
   // A first pass looks for signs of which client is used. They may be in any local module.
   const first = new Map<string, RequirementScan>()
-  for (const root of roots) first.set(root, await read(root, defaultClient, false))
+  const generated = new Map<string, readonly string[] | undefined>()
+  const extra = new Set<string>()
+  // The command sorts the roots, so a stack comes before the directories that it generates.
+  for (const root of roots) {
+    if (await isOverwritten(tree, root, generated.get(root))) continue
+    if (generated.has(root)) extra.add(root)
+    const reading = await read(root, defaultClient, false)
+    first.set(root, reading)
+    for (const [path, names] of reading.requirements.generated) generated.set(path, names)
+  }
   const elsewhere = new Set([...first.values()].flatMap(({ requirements }) => [...requirements.clients]))
-  const parents = await findTerragruntIncludeOnlyDirs(tree, [...first.values()])
+  for (const parent of await findTerragruntIncludeOnlyDirs(tree, [...first.values()])) extra.add(parent)
   const trees: WarmCallTreeRoot[] = []
   for (const [root, reading] of first) {
     const isTerragrunt = (await tree.files.list(root))?.some((name) =>
@@ -80,8 +89,8 @@ export async function scanRootModulesToWarm(
     const clients = named.length > 0 ? named : detected.length > 0 ? detected : [...guessed]
     for (const [n, client] of clients.entries()) {
       const isGuess = n > 0 && named.length === 0
-      const isRead = client === defaultClient && !isGuess && !parents.has(root)
-      trees.push({ root, reading: isRead ? reading : await read(root, client, isGuess, parents.has(root)) })
+      const isRead = client === defaultClient && !isGuess && !extra.has(root)
+      trees.push({ root, reading: isRead ? reading : await read(root, client, isGuess, extra.has(root)) })
     }
   }
   if (roots.length === 1) rejectSyntaxErrors(trees)
@@ -95,6 +104,15 @@ async function listRoots(tree: SourceTree): Promise<string[]> {
   if (!kinds.some((each) => each?.includes('terragruntStack'))) return listed
   const hasOnlyLockFile = (n: number) => kinds[n]?.every((kind) => kind === 'lock')
   return listed.filter((path, n) => !(isInTerragruntStackDirectory(path) && hasOnlyLockFile(n)))
+}
+
+/** Whether copying the files `copied` over a directory replaces all of its configuration. */
+async function isOverwritten(tree: SourceTree, path: string, copied: readonly string[] | undefined): Promise<boolean> {
+  if (copied === undefined) return false
+  const names = (await tree.files.list(path)) ?? []
+  const isConfiguration = (name: string) =>
+    /^(?:module|terragruntUnit|terragruntStack)$/.test(getTerraformFileKind(name) ?? '')
+  return names.filter(isConfiguration).every((name) => copied.includes(name))
 }
 
 function buildSourceTree({ configuration, configurationRoots = [''], checkout }: WarmJobRequest): SourceTree {

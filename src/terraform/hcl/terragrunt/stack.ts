@@ -137,17 +137,19 @@ async function scanInstance(
   stack.placement.targets.push(lockTarget)
   const mayBeEmptied = stack.mayBeEmptied || mayEmptyDestination(source ?? '')
   let isRead = false
+  if (source !== undefined) scan.requirements.generated.set(path, undefined)
   const follow: CalledModuleScanner = async (from, inner) => {
     isRead = true
     const generation = { values, source: from, overrides, isFetched: stack.visible.isClosed }
     // Files of a package are readable once their directory is listed.
     const names = await from.tree.files.list(from.path)
+    if (variables.length === 0) inner.requirements.generated.set(path, names)
     const copy = { tree: directory.tree.mount(path, from), path }
     if (block.type === 'stack') {
       const nesting = { depth: stack.depth + 1, copies: [from, ...copies], mayBeEmptied, used: stack.used }
       return await scanTerragruntStack(copy, inner, generation, nesting)
     }
-    const unitScan = forkRequirementScan(inner)
+    const unitScan = forkRequirementScan(isRequiredRoot(copies.at(-1)) ? { ...inner, optional: false } : inner)
     if (names?.includes(LOCK_FILE_NAME)) return await scanTerragruntUnit(copy, unitScan, generation)
     inner.requirements.lockTargets.push(lockTarget)
     await scanTerragruntUnit(await keepLockFile(copy, { copies, mayBeEmptied }, unitScan), unitScan, generation)
@@ -156,6 +158,13 @@ async function scanInstance(
   if (!isRead || variables.length > 0) scan.requirements.lockTargets.push(lockTarget)
   // A scan that fetches nothing must open the lock file too, so that it is sent.
   if (!isRead && !isDisabled && block.type === 'unit') await findKeptLockFile(copies)
+}
+
+/** A unit decides the exit code if the directory that it is generated in would do so as a root. */
+function isRequiredRoot(directory: SourceDirectory | undefined): boolean {
+  if (directory === undefined) return false
+  const { tree, path } = directory
+  return tree.files.roots?.has(path) === true && !tree.files.isOptional?.(path)
 }
 
 /** Like `evaluateHclOrReportProblem`, for something that decides at which paths the stack generates its units. */
