@@ -74,7 +74,11 @@ export function printSkippedStackLockFiles(top: string, { ignored, overwritten, 
   }
   report(ignored, 'that git ignores')
   report(overwritten, "that Terragrunt overwrites with the lock file of the unit's source")
-  report(unused, 'that Terragrunt no longer uses')
+  report(unused, 'where the stack generates no unit')
+  if (unused.length > 0)
+    printNotice(
+      'If you removed a unit, delete its directory. Otherwise, "terragrunt stack run" still runs a copy that it generated earlier.',
+    )
 }
 
 /** Lists only what decides where units are generated, and whether they bring a lock file. */

@@ -50,6 +50,15 @@ test.runIf(hasPrograms('git'))('lock checks and completes exactly the lock files
   expect(JSON.parse(stdout).files).toMatchObject(used.map((path) => ({ file: `${path}/${LOCK_FILE}` })))
   expect(stderr).toMatch(/1 lock file that git ignores: .*\n.*2 lock files that Terragrunt overwrites/)
 
+  const onlyStale = await laptop.project({
+    'terragrunt.stack.hcl': '',
+    [`.terragrunt-stack/old/${LOCK_FILE}`]: INCOMPLETE,
+  })
+  expect(await lock('--check', onlyStale)).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/every .terraform.lock.hcl in or below .* was skipped/),
+  })
+
   expect(await lock()).toMatchObject({ code: 0, stdout: expect.stringContaining('5 updated') })
   for (const path of skipped) expect(await readFile(join(cwd, path, LOCK_FILE), 'utf8')).toBe(INCOMPLETE)
 })

@@ -92,16 +92,24 @@ function readPlatforms(given: readonly string[]): string[] {
 /** A file that several paths or symbolic links lead to is listed once. */
 async function findLockFiles(paths: readonly string[], exclude: readonly string[]): Promise<string[]> {
   const found: string[] = []
+  let hasSkipped = false
   for (const path of paths) {
     const isFile = statSync(path, { throwIfNoEntry: false })?.isFile()
-    found.push(...(isFile ? [path] : await searchDirectory(path, exclude)))
+    const { files, skipped } = isFile ? { files: [path], skipped: 0 } : await searchDirectory(path, exclude)
+    found.push(...files)
+    hasSkipped ||= skipped > 0
   }
+  if (found.length === 0 && hasSkipped)
+    throw new CommandError(
+      `every ${LOCK_FILE_NAME} in or below ${paths.join(', ')} was skipped; to use one anyway, name the file`,
+    )
   if (found.length === 0)
     throw new CommandError(`no ${LOCK_FILE_NAME} in or below ${paths.join(', ')}; "terraform init" creates it`)
   return [...new Map(found.map((file) => [realpathSync(file), file])).values()].sort()
 }
 
-async function searchDirectory(top: string, exclude: readonly string[]): Promise<string[]> {
+/** `skipped` counts the lock files that do not count for their stack. */
+async function searchDirectory(top: string, exclude: readonly string[]): Promise<{ files: string[]; skipped: number }> {
   const local = new ConfinedLocalDirectory(top)
   const onSkipped = ({ file, reason }: { file: string; reason: string }) => printNotice(`${join(top, file)}: ${reason}`)
   const isExcluded = (path: string) => isDownloadDirectory(top, path)
@@ -119,7 +127,7 @@ async function searchDirectory(top: string, exclude: readonly string[]): Promise
   const ofStacks = await classifyStackLockFiles(local, stacks, files)
   printSkippedStackLockFiles(top, ofStacks)
   const skipped = new Set([...ofStacks.ignored, ...ofStacks.overwritten, ...ofStacks.unused])
-  return files.filter((file) => !skipped.has(file)).map((file) => join(top, file))
+  return { files: files.filter((file) => !skipped.has(file)).map((file) => join(top, file)), skipped: skipped.size }
 }
 
 /** Whether a tool downloads modules here. `TF_DATA_DIR` and `TG_DOWNLOAD_DIR` can give the directory any name. */

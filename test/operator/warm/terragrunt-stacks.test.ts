@@ -193,7 +193,7 @@ describe('the lock file of a generated unit', () => {
     expect(Object.keys(sent.configuration).filter((path) => path.includes('.terragrunt-stack'))).toEqual([
       `.terragrunt-stack/app/${LOCK}`,
     ])
-    expect(notices).toMatch(/skipped 1 lock file that .* no longer uses: .*\/old\//)
+    expect(notices).toMatch(/skipped 1 lock file .* generates no unit: .*\/old\/.*\n.*delete its directory/)
   })
 
   test('is also sent as a best-effort root, so that an older mirror fetches its versions', async () => {
