@@ -96,6 +96,7 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   tobool: (value) => (value === null ? null : asHclBoolean(value)),
   tolist: (value) => (value === null ? null : [...asHclList(value)]),
   tomap: (value) => (value === null ? null : asHclObject(value)),
+  tonumber: (value) => (value === null ? null : asHclNumber(value)),
   toset: (value) => (value === null ? null : toSet(asHclList(value))),
   tostring: (value) => (value === null ? null : asHclString(value)),
   chomp: (text) => asHclString(text).replace(/(?<![\r\n])[\r\n]+$/, ''),

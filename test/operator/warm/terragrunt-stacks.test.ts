@@ -328,6 +328,12 @@ describe('expansion and enabled', () => {
       unit('each.key', expand(`for_each = ${isSet} ? { a = true } : { a = false }`), 'enabled = each.value'),
       ['a'],
     ],
+    [
+      'a count that tonumber() reads',
+      unit('count.index', expand('count = tonumber(get_env("N", "0"))')),
+      ['0', '1'],
+      ['N=2'],
+    ],
     ['a count that a variable raises from 0', unit('count.index', expand(`count = ${isSet} ? 1 : 0`)), ['0']],
     [
       'a for_each that a passed variable empties',
