@@ -65,17 +65,7 @@ export async function scanRootModulesToWarm(
     return reading
   }
   // A first pass looks for signs of which client is used. They may be in any local module.
-  const first = new Map<string, RequirementScan>()
-  const generated = new Map<string, readonly string[] | undefined>()
-  const extra = new Set<string>()
-  // The command sorts the roots, so a stack comes before the directories that it generates.
-  for (const root of roots) {
-    if (await isOverwritten(tree, root, generated.get(root))) continue
-    if (generated.has(root)) extra.add(root)
-    const reading = await read(root, defaultClient, false)
-    first.set(root, reading)
-    for (const [path, names] of reading.requirements.generated) generated.set(path, names)
-  }
+  const { first, extra } = await readUnlessOverwritten(tree, roots, (root) => read(root, defaultClient, false))
   const elsewhere = new Set([...first.values()].flatMap(({ requirements }) => [...requirements.clients]))
   for (const parent of await findTerragruntIncludeOnlyDirs(tree, [...first.values()])) extra.add(parent)
   const trees: WarmCallTreeRoot[] = []
@@ -104,6 +94,28 @@ async function listRoots(tree: SourceTree): Promise<string[]> {
   if (!kinds.some((each) => each?.includes('terragruntStack'))) return listed
   const hasOnlyLockFile = (n: number) => kinds[n]?.every((kind) => kind === 'lock')
   return listed.filter((path, n) => !(isInTerragruntStackDirectory(path) && hasOnlyLockFile(n)))
+}
+
+/**
+ * Reads the roots, except those that a Terragrunt stack overwrites. `extra` has the roots that a stack may overwrite
+ * only in part. The command sorts the roots, so a stack comes before the directories that it generates.
+ */
+async function readUnlessOverwritten(
+  tree: SourceTree,
+  roots: readonly string[],
+  read: (root: string) => Promise<RequirementScan>,
+): Promise<{ first: Map<string, RequirementScan>; extra: Set<string> }> {
+  const first = new Map<string, RequirementScan>()
+  const extra = new Set<string>()
+  const generated = new Map<string, readonly string[] | undefined>()
+  for (const root of roots) {
+    if (await isOverwritten(tree, root, generated.get(root))) continue
+    if (generated.has(root)) extra.add(root)
+    const reading = await read(root)
+    first.set(root, reading)
+    for (const [path, names] of reading.requirements.generated) generated.set(path, names)
+  }
+  return { first, extra }
 }
 
 /** Whether copying the files `copied` over a directory replaces all of its configuration. */
