@@ -28,14 +28,15 @@ export interface StackLockFiles {
   readonly unused: readonly string[]
 }
 
-/** Finds out which lock files in or below the directories of these Terragrunt stacks count for their units. */
+/** Finds out which lock files count for the units of these Terragrunt stacks. */
 export async function classifyStackLockFiles(
   local: ConfinedLocalDirectory,
   stacks: readonly string[],
   lockFiles: readonly string[],
 ): Promise<StackLockFiles> {
   const tree = openCheckout(local)
-  const [all, used, ignored] = [new Set<string>(), new Set<string>(), new Set<string>()]
+  const used = new Set<string>()
+  const ignored = new Set<string>()
   const overwritten = new Set<string>()
   const copies = new Set<string>()
   for (const stack of stacks) {
@@ -43,7 +44,6 @@ export async function classifyStackLockFiles(
     if (own.length === 0) continue
     // Terragrunt replaces the file of a stack that another stack generates.
     if (copies.has(stack)) continue
-    for (const file of own) all.add(file)
     for (const file of await listIgnoredByGit(local, stack, own.filter(isInTerragruntStackDirectory))) ignored.add(file)
     const scan = createRequirementScan({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
     await scanTerragruntStack({ tree, path: stack }, scan)
@@ -54,7 +54,7 @@ export async function classifyStackLockFiles(
       if (names?.includes(LOCK_FILE_NAME)) overwritten.add(joinSourceTreePath(path, LOCK_FILE_NAME))
     }
   }
-  const committed = [...all].filter((file) => !ignored.has(file))
+  const committed = lockFiles.filter((file) => !ignored.has(file))
   const kept = committed.filter((file) => !overwritten.has(file))
   return {
     used: kept.filter((file) => used.has(file)),

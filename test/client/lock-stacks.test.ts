@@ -28,7 +28,7 @@ test.runIf(hasPrograms('git'))('lock checks and completes exactly the lock files
   ]
   const skipped = ['app/.terragrunt-cache/a', 'app/examples', 'ignored', 'own', 'removed']
     .map((path) => `live/.terragrunt-stack/${path}`)
-    .concat('live/overwritten')
+    .concat('live/overwritten', 'moved-away/.terragrunt-stack/app')
   const cwd = await laptop.project({
     ...Object.fromEntries([...used, ...skipped].map((path) => [`${path}/${LOCK_FILE}`, INCOMPLETE])),
     '.gitignore': 'ignored\n',

@@ -7,6 +7,7 @@ import {
   type HclEvaluationScope,
 } from './evaluation.ts'
 import type { HclFunctionTable } from './functions.ts'
+import { RUNNER_FILES, useRunnerVariable } from './runner-variables.ts'
 import type { SourceDirectory } from './source-tree.ts'
 import {
   asHclBoolean,
@@ -76,6 +77,7 @@ export function createHclFileFunctions({ tree, path: directory }: SourceDirector
       throw new (isMissing ? CatchableHclError : HclNotConstantError)('it reads a file that is not available')
     },
     fileexists(path) {
+      useRunnerVariable(RUNNER_FILES)
       const exists = tree.files.exists?.(resolve(path))
       if (exists === undefined) throw new HclNotConstantError('it looks for a file that is not available')
       return exists

@@ -327,7 +327,10 @@ describe('expansion and enabled', () => {
       'a unit that a variable enables through each',
       unit('each.key', expand(`for_each = ${isSet} ? { a = true } : { a = false }`), 'enabled = each.value'),
       ['a'],
+      ['ON=no'],
     ],
+    ['a unit that a file on the runner enables', unit('"a"', 'enabled = fileexists("marker")'), ['a']],
+    ['a for_each that a file decides', unit('each.key', expand('for_each = fileexists("x") ? {} : { a = 1 }')), ['a']],
     [
       'a count that tonumber() reads',
       unit('count.index', expand('count = tonumber(get_env("N", "0"))')),
@@ -351,6 +354,7 @@ describe('expansion and enabled', () => {
     ['a list', 'for_each = ["a"]', 'is a list'],
     ['an unknown collection', 'for_each = fileset(".", "*")', 'fileset()'],
     ['a collection that a variable may fill', `for_each = ${isSet} ? { a = 1 } : {}`, 'environment variable ON'],
+    ['a collection that a variable may enlarge', `for_each = toset(${isSet} ? [1, 2] : [1])`, 'variable ON'],
     ['a negative count', 'count = -1', 'negative'],
     ['both arguments', 'count = 1\nfor_each = {}', 'both'],
     ['neither argument', '', 'neither'],

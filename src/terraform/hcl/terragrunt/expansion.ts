@@ -1,6 +1,6 @@
 import { sortedHclObjectMembers } from '../functions.ts'
 import { getBlocksOfType, type HclBody } from '../hcl-body.ts'
-import { trackRunnerVariables, useRunnerVariable } from '../runner-variables.ts'
+import { RUNNER_FILES, trackRunnerVariables, useRunnerVariable } from '../runner-variables.ts'
 import {
   asHclBoolean,
   asHclNumber,
@@ -34,7 +34,7 @@ interface Elements {
 
 /**
  * Applies the `expansion` block and the `enabled` argument of a `unit` or `stack` block, and adds to `used.instances`.
- * If there are no elements, or they are unknown, one instance stands for the block. Its `each` or `count` is unknown.
+ * One instance stands for the elements that are unknown, or for a block without any. Its `each` or `count` is unknown.
  * @throws HclNotConstantError if there are too many instances
  */
 export function expandStackBlock(
@@ -69,13 +69,16 @@ export function expandStackBlock(
     )
   }
   used.instances += elements.length
-  if (elements.length > 0) return Array.from({ length: elements.length }, (_, n) => instance(() => elements.at(n)))
+  const instances = Array.from({ length: elements.length }, (_, n) => instance(() => elements.at(n)))
 
+  const unset = variables.find((variable) => variable !== RUNNER_FILES && !environment?.has(variable))
+  if (name === 'each' && unset !== undefined) {
+    const reason = `its for_each may have other elements with the environment variable ${unset}`
+    return [...instances, unknown(new HclNotConstantError(reason, `Pass --env ${unset}=VALUE.`))]
+  }
+  if (instances.length > 0) return instances
   if (name === 'count' && variables.length > 0) return [instance(() => elements.at(0))]
-  const unset = variables.find((variable) => !environment?.has(variable))
-  if (unset === undefined) return [{ ...unknown(new HclNotConstantError('it has no instances')), isDisabled: true }]
-  const reason = `its for_each is empty without the environment variable ${unset}`
-  return [unknown(new HclNotConstantError(reason, `Pass --env ${unset}=VALUE.`))]
+  return [{ ...unknown(new HclNotConstantError('it has no instances')), isDisabled: true }]
 }
 
 function isAlwaysDisabled(layer: TerragruntConfigLayer, body: HclBody): boolean {
