@@ -61,7 +61,7 @@ export function redactUrl(url: string | URL): string {
 
 /** An `@` that a host and a path follow. A version (`@1.0/`) or a scope (`/@acme/`, `ref=@acme/`) is no host. */
 const AT_HOST = /@(?!v?\d+(?:\.\d+){0,2}(?:[-/]|%2F)|(?<=(?:\/|ref=)@)[\w-]+(?:\/|%2F))[\w.:%[\]-]+(?:\/(?!\/)|%2F)/
-/** Paths that are known to have an `@`. Each pattern captures what comes before it. */
+/** Paths that are known to have an `@`. Each pattern captures the text before the `@`. */
 const PATHS_WITH_AT = [
   // A personal project at Bitbucket, which `user:1/~password@` is not.
   /((?:^(?![\w-]+:\d*\/~).*?|:7999)\/~[\w.+-]+)@(?=[\w.-]+\/)/,

@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { isMirrorError } from '../../base/errors.ts'
-import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../protocol/default-registry.ts'
+import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import { HclModuleFileMerger, type ModuleConfiguration } from './configuration.ts'
 import { type ModuleCallBlock, readFileDeclarations, TF_JSON_BLOCK_SCHEMA } from './configuration-file.ts'
@@ -13,16 +13,15 @@ import {
   selectTerraformOrTofuFiles,
   tofuToTfFileName,
 } from './file-names.ts'
-import { FLATTENED_LOCK_FILE_PROBLEM, findFlattenedLockFileLine } from './flattened-lock-file.ts'
 import { getBlocksOfType, type HclBody } from './hcl-body.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
-import { LOCK_FILE_NAME, type LockedProvider, readLockedProviders } from './lock-file.ts'
+import { LOCK_FILE_NAME } from './lock-file.ts'
+import { scanLockFile } from './lock-file-scan.ts'
 import { createHclModuleScope, type InputVariableLookup, type TypedVariableLookup } from './module-scope.ts'
 import {
   createRequirementLocation,
   evaluateHclOrReportProblem,
   evaluateHclStringArgument,
-  forkRequirementScan,
   type InitRequirements,
   parseScannedFileOrReport,
   type RequirementLocation,
@@ -32,7 +31,7 @@ import {
 import { joinSourceTreePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
 import { readSymbolLibrary, reportUnknownSymbolsSyntax, type SymbolsBlock } from './symbol-library.ts'
 import { warnOfUnknownBlocks } from './unknown-blocks.ts'
-import { findVarInTfCliArgsEnv, isUpgradeFlag, listInitArgsFromEnv } from './variable-arguments.ts'
+import { findVarInTfCliArgsEnv } from './variable-arguments.ts'
 import { AutoLoadedTfvars } from './variable-files.ts'
 
 /** How a module is called. */
@@ -157,37 +156,6 @@ export async function scanSymbolLibrary(
 export async function scanModuleOrLibrary(directory: SourceDirectory, scan: RequirementScan): Promise<void> {
   await scanModuleRequirements(directory, scan)
   await scanSymbolLibrary(directory, scan)
-}
-
-/** Adds the providers of the lock file in a directory. */
-export function scanLockFile({ tree, path: directory }: SourceDirectory, scan: RequirementScan): void {
-  const file = { tree, path: joinSourceTreePath(directory, LOCK_FILE_NAME) }
-  const providers = parseScannedFileOrReport(file, scan, () => readLockedProviders(tree.parse(file.path, {}))) ?? []
-  addLockedProvidersToScan(
-    providers.map((locked) => ({ ...locked, ...createRequirementLocation(file, locked.line, scan) })),
-    tree,
-    scan,
-  )
-  const line = findFlattenedLockFileLine(tree.files.read(file.path) ?? '')
-  if (line === undefined) return
-  // Only a warning, because `init` also takes that line for a comment.
-  const location = createRequirementLocation(file, line, scan)
-  scan.requirements.problems.push({ ...location, ...FLATTENED_LOCK_FILE_PROBLEM, kind: 'unknown', isWarning: true })
-}
-
-/** Adds the providers of a lock file. Their registry identifies the client that wrote it. */
-export function addLockedProvidersToScan(
-  providers: readonly (LockedProvider & RequirementLocation)[],
-  tree: SourceTree,
-  scan: RequirementScan,
-): void {
-  // With `-upgrade`, the locked versions are still fetched, but do not decide what the configuration gets.
-  const { requirements } = listInitArgsFromEnv(tree.files.environment).some(isUpgradeFlag)
-    ? forkRequirementScan(scan)
-    : scan
-  requirements.locked.push(...providers)
-  const [client] = providers.flatMap(({ address }) => findClientByDefaultRegistry(address.hostname) ?? [])
-  if (client !== undefined) requirements.clients.add(client)
 }
 
 /** Adds the providers and problems of a merged configuration. */

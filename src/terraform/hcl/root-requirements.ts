@@ -1,6 +1,7 @@
 import { tryOrUndefined } from '../../base/errors.ts'
 import { getTerraformFileKind, type TerraformFileKind } from './file-names.ts'
-import { scanLockFile, scanRootModule } from './module-requirements.ts'
+import { scanLockFile } from './lock-file-scan.ts'
+import { scanRootModule } from './module-requirements.ts'
 import type { RequirementScan } from './requirement-scan.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { scanTerraformStack } from './stack-requirements.ts'

@@ -5,7 +5,7 @@ import {
   isInTerragruntStackDirectory,
   selectTerraformOrTofuFiles,
 } from '../../../terraform/hcl/file-names.ts'
-import { addLockedProvidersToScan } from '../../../terraform/hcl/module-requirements.ts'
+import { addLockedProvidersToScan } from '../../../terraform/hcl/lock-file-scan.ts'
 import { createRequirementScan, type RequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import { findTerragruntIncludeOnlyDirs, scanRootRequirements } from '../../../terraform/hcl/root-requirements.ts'
 import {

@@ -1,7 +1,7 @@
 import type { TerraformOrTofu } from '../../protocol/client-configuration.ts'
 import { isInTerragruntStackDirectory } from '../file-names.ts'
 import { LOCK_FILE_NAME } from '../lock-file.ts'
-import { scanLockFile } from '../module-requirements.ts'
+import { scanLockFile } from '../lock-file-scan.ts'
 import { forkRequirementScan, type RequirementScan, type StackLockTarget } from '../requirement-scan.ts'
 import {
   getSourceTreeParentPath,
