@@ -75,7 +75,10 @@ origins:
     #allowPrivateAddresses: true # allow private addresses for this origin and the hosts that it links to; default false
     #allowedHosts: ["*.acme.example"] # the hosts that this origin may link to; default: any public host
     #useHostCredentials: false # its items get nothing private from `hosts`; default false for the two public registries
-    #allowHttp: true # allow plain http for services (above) and links, but never for discovery; default false
+    #allowHttp: true # allow plain http for services (above) and links, and credentials with an http url; default false
+    #freshness: { versions: 10s } # how long its version lists are cached; default: freshness.versions
+  #dev.acme.example:
+    #url: http://localhost:9000 # where the registry is, if not at its name; may be plain http and private
   #tf.acme.example:
     #filesystem: ./in-house # your own providers and modules, see docs/in-house.md; the host needs no DNS entry
     #keys: ./release.asc # public keys of the publishers, who must then sign; default: the mirror signs

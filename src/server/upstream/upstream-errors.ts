@@ -171,7 +171,7 @@ function describeError(error: unknown): string {
     getErrorCode(error) === 'ERR_SSL_PACKET_LENGTH_TOO_LONG' ||
     getErrorCode(error) === 'ERR_SSL_WRONG_VERSION_NUMBER'
   ) {
-    return 'it does not speak TLS; for plain http set allowHttp and services for the origin'
+    return 'it does not speak TLS; for a registry on plain http, set url: http://HOST:PORT for the origin'
   }
   const [, openSslReason] = /^[0-9A-F]+:error:[0-9A-F]+:[^:]*:[^:]*:([^:]+):/.exec(message) ?? []
   const text = openSslReason ?? message.replace(/; if the root CA is installed locally.*$/s, '')
