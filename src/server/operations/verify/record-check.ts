@@ -17,7 +17,8 @@ const WILDCARDS: Readonly<Record<string, (name: string) => boolean>> = {
 
 export interface UnusableRecord {
   readonly key: RecordKey
-  readonly problem: 'unreadable' | 'needless'
+  /** A `recomputable` record is unreadable too, but nothing is lost, because it is derived from a cached archive. */
+  readonly problem: 'unreadable' | 'needless' | 'recomputable'
   /** The item that the record belongs to, if that item can be fetched again. */
   readonly use?: ItemVersion | undefined
 }
@@ -41,7 +42,7 @@ export async function* findUnusableRecords(
   for (const [directory, schema] of itemRecords.flatMap(({ derivedSchemas }) => Object.entries(derivedSchemas))) {
     for await (const key of listMatchingKeys(records, [], [directory, 'DIGEST'])) {
       if (!isCached(parseSha256OrThrow(key[1] ?? ''))) yield { key, problem: 'needless' }
-      else if (!(await isReadable(key, schema))) yield { key, problem: 'unreadable' }
+      else if (!(await isReadable(key, schema))) yield { key, problem: 'recomputable' }
     }
   }
 }

@@ -20,6 +20,10 @@ const ORPHAN_AGE_MS = 3_600_000
 /** After this many files or records, other work may use the disk. */
 const CHECKS_PER_BATCH = 100
 const BATCH_PAUSE_MS = 20
+const HARMLESS_PROBLEMS = {
+  needless: 'belongs to an archive that is not cached',
+  recomputable: 'cannot be read, and is computed again when it is needed',
+}
 
 export interface VerifySweepParts {
   /** One for each kind of item. */
@@ -62,9 +66,9 @@ async function handleUnusableRecord(
 ): Promise<CacheIntegrityDefect> {
   const { records, restorer, log } = parts
   const item = `record ${key.join('/')}`
-  if (problem === 'needless') {
+  if (problem !== 'unreadable') {
     if (repair) await records.delete(key)
-    return { item, isRepaired: true, text: `${item} belongs to an archive that is not cached` }
+    return { item, isRepaired: true, text: `${item} ${HARMLESS_PROBLEMS[problem]}` }
   }
   const text = `${item} cannot be read`
   log.error({ record: key.join('/') }, 'verification: a record cannot be read')

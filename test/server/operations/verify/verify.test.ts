@@ -268,6 +268,31 @@ describe('the verify job', () => {
     expect(await directory.records.get(['hashes', gone])).toBeUndefined()
   })
 
+  it.each([
+    ['have a later format', '{"format": 99}'],
+    ['lack their fields', '{"format": 2}'],
+    ['are not objects', 'null'],
+    ['are cut off', '{"form'],
+    ['are empty', ''],
+  ])('succeeds if derived records %s, and removes them', async (_, text) => {
+    const { run, first, itemRecords } = await createFilledCache({ isSealed: true })
+    const kinds = itemRecords.flatMap(({ derivedSchemas }) => Object.keys(derivedSchemas))
+    for (const kind of kinds) {
+      await directory.records.put([kind, first], {})
+      await writeFile(join(dataDir, 'records', kind, `${first}.json`), text)
+    }
+    const reason = expect.stringContaining(`is computed again when it is needed (and ${kinds.length - 1} more)`)
+    expect((await run(fullVerification)).records).toMatchObject({ outcome: 'done', reason })
+    for (const kind of kinds) expect(await directory.records.children([kind])).not.toContain(first)
+  })
+
+  it('without repair, succeeds and keeps a derived record of a later format', async () => {
+    const { run, first } = await createFilledCache()
+    await directory.records.put(['hashes', first], { format: 99 })
+    expect((await run({ prefix: '', repair: false })).records).toMatchObject({ outcome: 'done' })
+    expect(await directory.records.get(['hashes', first])).toEqual({ format: 99 })
+  })
+
   it('reports an unreadable record without downloading its archive again', async () => {
     const before = await createFilledCache()
     const version = ['providers', widgetProviderAddress.hostname, 'acme', 'widget', 'versions', '1.0.0']
