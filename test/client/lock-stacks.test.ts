@@ -50,15 +50,35 @@ test.runIf(hasPrograms('git'))('lock checks and completes exactly the lock files
   expect(JSON.parse(stdout).files).toMatchObject(used.map((path) => ({ file: `${path}/${LOCK_FILE}` })))
   expect(stderr).toMatch(/1 lock file that git ignores: .*\n.*2 lock files that Terragrunt overwrites/)
 
-  const onlyStale = await laptop.project({
-    'terragrunt.stack.hcl': '',
-    [`.terragrunt-stack/old/${LOCK_FILE}`]: INCOMPLETE,
-  })
-  expect(await lock('--check', onlyStale)).toMatchObject({
-    code: 1,
-    stderr: expect.stringMatching(/every .terraform.lock.hcl in or below .* was skipped/),
-  })
-
   expect(await lock()).toMatchObject({ code: 0, stdout: expect.stringContaining('5 updated') })
   for (const path of skipped) expect(await readFile(join(cwd, path, LOCK_FILE), 'utf8')).toBe(INCOMPLETE)
+})
+
+test('lock succeeds without a file to check only for an overwritten copy outside .terragrunt-stack', async () => {
+  await using origin = await startOrigin()
+  await using mirror = await startMirror({ origin })
+  await using laptop = await TestLaptop.create()
+  await laptop.useMirror(mirror)
+  const check = async (...directories: string[]) => {
+    const cwd = await laptop.project({
+      ...Object.fromEntries(directories.map((path) => [`live/${path}/${LOCK_FILE}`, INCOMPLETE])),
+      'unit/terragrunt.hcl': '',
+      [`unit/${LOCK_FILE}`]: INCOMPLETE,
+      'live/terragrunt.stack.hcl':
+        block('unit', 'app', '../unit') + block('unit', 'flat', '../unit', '"flat"\n  no_dot_terragrunt_stack = true'),
+    })
+    return await laptop.terramirror(['lock', '--check', 'live'], { cwd })
+  }
+  const leftovers = ['.terragrunt-stack/app', '.terragrunt-stack/removed']
+
+  expect(await check('flat')).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(/^0 lock files .*: nothing to do/),
+    stderr: expect.stringContaining('skipped 1 lock file that Terragrunt overwrites'),
+  })
+  expect(await check('flat', ...leftovers)).toMatchObject({ code: 0 })
+  expect(await check(...leftovers)).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining(`every ${LOCK_FILE} in or below live was skipped`),
+  })
 })

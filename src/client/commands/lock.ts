@@ -92,24 +92,29 @@ function readPlatforms(given: readonly string[]): string[] {
 /** A file that several paths or symbolic links lead to is listed once. */
 async function findLockFiles(paths: readonly string[], exclude: readonly string[]): Promise<string[]> {
   const found: string[] = []
-  let hasSkipped = false
+  const skipped: string[] = []
   for (const path of paths) {
     const isFile = statSync(path, { throwIfNoEntry: false })?.isFile()
-    const { files, skipped } = isFile ? { files: [path], skipped: 0 } : await searchDirectory(path, exclude)
-    found.push(...files)
-    hasSkipped ||= skipped > 0
+    const result = isFile ? { files: [path], skipped: [] } : await searchDirectory(path, exclude)
+    found.push(...result.files)
+    skipped.push(...result.skipped)
   }
-  if (found.length === 0 && hasSkipped)
+  if (found.length > 0) return [...new Map(found.map((file) => [realpathSync(file), file])).values()].sort()
+  // Such a copy looks like the lock file of any root, so scripts that check each directory expect a success.
+  const hasOverwrittenCopy = skipped.some((file) => !isInTerragruntStackDirectory(file))
+  if (hasOverwrittenCopy) return []
+  if (skipped.length > 0)
     throw new CommandError(
       `every ${LOCK_FILE_NAME} in or below ${paths.join(', ')} was skipped; to use one anyway, name the file`,
     )
-  if (found.length === 0)
-    throw new CommandError(`no ${LOCK_FILE_NAME} in or below ${paths.join(', ')}; "terraform init" creates it`)
-  return [...new Map(found.map((file) => [realpathSync(file), file])).values()].sort()
+  throw new CommandError(`no ${LOCK_FILE_NAME} in or below ${paths.join(', ')}; "terraform init" creates it`)
 }
 
-/** `skipped` counts the lock files that do not count for their stack. */
-async function searchDirectory(top: string, exclude: readonly string[]): Promise<{ files: string[]; skipped: number }> {
+/** `skipped` has the lock files that do not count for their stack, relative to `top`. */
+async function searchDirectory(
+  top: string,
+  exclude: readonly string[],
+): Promise<{ files: string[]; skipped: string[] }> {
   const local = new ConfinedLocalDirectory(top)
   const onSkipped = ({ file, reason }: { file: string; reason: string }) => printNotice(`${join(top, file)}: ${reason}`)
   const isExcluded = (path: string) => isDownloadDirectory(top, path)
@@ -127,7 +132,7 @@ async function searchDirectory(top: string, exclude: readonly string[]): Promise
   const ofStacks = await classifyStackLockFiles(local, stacks, files)
   printSkippedStackLockFiles(top, ofStacks)
   const skipped = new Set([...ofStacks.ignored, ...ofStacks.overwritten, ...ofStacks.unused])
-  return { files: files.filter((file) => !skipped.has(file)).map((file) => join(top, file)), skipped: skipped.size }
+  return { files: files.filter((file) => !skipped.has(file)).map((file) => join(top, file)), skipped: [...skipped] }
 }
 
 /** Whether a tool downloads modules here. `TF_DATA_DIR` and `TG_DOWNLOAD_DIR` can give the directory any name. */
@@ -151,5 +156,5 @@ async function printResults(results: readonly LockFileCompletionResult[], platfo
   const groups = Map.groupBy(results, (result) => (isEmptyLockFile(result) ? 'empty' : result.status))
   const counts = [...groups].map(([status, { length }]) => `${length} ${status}`)
   const files = pluralize(results.length, 'lock file')
-  await print(`${files} for ${platforms.join(', ')}: ${counts.join(', ')}\n`)
+  await print(`${files} for ${platforms.join(', ')}: ${counts.join(', ') || 'nothing to do'}\n`)
 }
