@@ -1,4 +1,3 @@
-import { execFile } from 'node:child_process'
 import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { tryOrUndefined } from '../base/errors.ts'
@@ -11,10 +10,9 @@ import { isBelowSourceTreePath, joinSourceTreePath, SourceTree } from '../terraf
 import { selectLockFilesOfTargets } from '../terraform/hcl/terragrunt/kept-lock-file.ts'
 import { scanTerragruntStack } from '../terraform/hcl/terragrunt/stack.ts'
 import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
-import type { ConfinedLocalDirectory } from './local-directory.ts'
+import { selectGitIgnoredFiles } from './git-ignored-files.ts'
+import { ConfinedLocalDirectory } from './local-directory.ts'
 import { printNotice } from './terminal/output.ts'
-
-const GIT_TIMEOUT_MS = 30_000
 
 /** Paths of lock files. No path is in two lists, and those of other roots are in none. */
 export interface StackLockFiles {
@@ -26,6 +24,8 @@ export interface StackLockFiles {
   readonly overwritten: readonly string[]
   /** They are below `.terragrunt-stack`, but their unit is no longer generated, or they are not a unit's at all. */
   readonly unused: readonly string[]
+  /** Why git could not be queried for a stack. None of that stack's files is then in `ignored`. */
+  readonly gitFailure: string | undefined
 }
 
 /** Finds out which lock files count for the units of these Terragrunt stacks. */
@@ -39,12 +39,19 @@ export async function classifyStackLockFiles(
   const ignored = new Set<string>()
   const overwritten = new Set<string>()
   const copies = new Set<string>()
+  let gitFailure: string | undefined
   for (const stack of stacks) {
     const own = lockFiles.filter((file) => isBelowSourceTreePath(stack, file))
     if (own.length === 0) continue
     // Terragrunt replaces the file of a stack that another stack generates.
     if (copies.has(stack)) continue
-    for (const file of await listIgnoredByGit(local, stack, own.filter(isInTerragruntStackDirectory))) ignored.add(file)
+    const leftovers = await listIgnoredByGit(local, stack, own.filter(isInTerragruntStackDirectory)).catch(
+      (error: Error) => {
+        gitFailure ??= error.message
+        return []
+      },
+    )
+    for (const file of leftovers) ignored.add(file)
     const scan = createRequirementScan({ client: 'tofu', defaultOrigin: DEFAULT_REGISTRIES.tofu })
     await scanTerragruntStack({ tree, path: stack }, scan)
     const { lockTargets, generated } = scan.requirements
@@ -61,17 +68,25 @@ export async function classifyStackLockFiles(
     ignored: [...ignored],
     overwritten: committed.filter((file) => overwritten.has(file)),
     unused: kept.filter((file) => !used.has(file) && isInTerragruntStackDirectory(file)),
+    gitFailure,
   }
 }
 
 /** Says which lock files do not count. `top` is the directory as the user named it. */
-export function printSkippedStackLockFiles(top: string, { ignored, overwritten, unused }: StackLockFiles): void {
+export function printSkippedStackLockFiles(
+  top: string,
+  { ignored, overwritten, unused, gitFailure }: StackLockFiles,
+): void {
   const report = (files: readonly string[], which: string) => {
     const [first] = files
     if (first === undefined) return
     const example = `${files.length > 1 ? ', such as' : ':'} ${join(top, first)}`
     printNotice(`skipped ${pluralize(files.length, 'lock file')} ${which}${example}`)
   }
+  if (gitFailure !== undefined)
+    printNotice(
+      `warning: cannot tell which lock files git ignores (${gitFailure}). Those that an earlier run left in .terragrunt-stack count too, so delete them or use a fresh checkout.`,
+    )
   report(ignored, 'that git ignores')
   report(overwritten, "that Terragrunt overwrites with the lock file of the unit's source")
   report(unused, 'where the stack generates no unit')
@@ -97,21 +112,20 @@ function openCheckout(local: ConfinedLocalDirectory): SourceTree {
   })
 }
 
-/** Git ignores no file that is committed. If git cannot tell, or ignores the stack itself, all files count. */
+/**
+ * If git ignores the stack itself, all files count.
+ * @throws Error if git cannot tell
+ */
 async function listIgnoredByGit(
   local: ConfinedLocalDirectory,
   stack: string,
   files: readonly string[],
 ): Promise<string[]> {
-  if (local.workTree === undefined || files.length === 0) return []
-  const stackFile = './terragrunt.stack.hcl'
-  const fromStack = (file: string) => `./${stack === '' ? file : file.slice(stack.length + 1)}`
-  const output = await new Promise<string>((resolve) => {
-    // A file system monitor is a command that the repository's configuration names.
-    const args = ['-C', join(local.top, stack), '-c', 'core.fsmonitor=', 'check-ignore', '--stdin', '-z']
-    const git = execFile('git', args, { timeout: GIT_TIMEOUT_MS, maxBuffer: Infinity }, (_, stdout) => resolve(stdout))
-    git.stdin?.on('error', () => undefined).end([stackFile, ...files.map(fromStack)].join('\0'))
-  })
-  const ignored = new Set(output.split('\0'))
+  if (files.length === 0) return []
+  // The stack may be in a repository of its own, such as a submodule.
+  const directory = new ConfinedLocalDirectory(join(local.top, stack))
+  const stackFile = 'terragrunt.stack.hcl'
+  const fromStack = (file: string) => (stack === '' ? file : file.slice(stack.length + 1))
+  const ignored = new Set(await selectGitIgnoredFiles(directory, [stackFile, ...files.map(fromStack)]))
   return ignored.has(stackFile) ? [] : files.filter((file) => ignored.has(fromStack(file)))
 }

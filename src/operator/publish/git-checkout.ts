@@ -1,9 +1,6 @@
-import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { mkdtempDisposable } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
-import { promisify } from 'node:util'
+import { join } from 'node:path'
+import { type LocalGitContext, runLocalGit, withUntrustedCheckout } from '../../command-line/local-git.ts'
 
 /** What git knows about a directory, including its submodules. Paths are relative to that directory. */
 export interface GitCheckoutStatus {
@@ -26,13 +23,6 @@ export interface GitCheckoutStatus {
   readonly converted: readonly string[]
 }
 
-interface GitContext {
-  readonly cwd: string
-  readonly env?: NodeJS.ProcessEnv
-}
-
-const TIMEOUT_MS = 120_000
-const MAX_OUTPUT_BYTES = 200_000_000
 const SUBMODULE_MODE = '160000'
 
 /** @throws Error with git's reason, if git is missing or does not read the repository */
@@ -41,20 +31,15 @@ export function readGitCheckoutStatus(directory: string): Promise<GitCheckoutSta
 }
 
 /**
- * Git rejects another user's checkout, as in a container job, because its configuration can run programs. This reads
- * only the index, from an empty repository, so `changed` and `converted` are empty.
+ * Reads only the index of another user's checkout, so `changed` and `converted` are empty.
  * @throws Error if git fails
  */
-export async function readUntrustedCheckoutStatus(directory: string, workTree = directory): Promise<GitCheckoutStatus> {
-  await using empty = await mkdtempDisposable(join(tmpdir(), 'terramirror-git-'))
-  await run({ cwd: empty.path }, ['init', '--bare', '--template='])
-  const own = await run({ cwd: empty.path }, ['rev-parse', '--resolve-git-dir', resolve(workTree, '.git')])
-  const env = { GIT_DIR: empty.path, GIT_WORK_TREE: resolve(workTree), GIT_INDEX_FILE: join(own.trimEnd(), 'index') }
-  return await readIndex({ cwd: directory, env }, readUntrustedCheckoutStatus)
+export function readUntrustedCheckoutStatus(directory: string, workTree = directory): Promise<GitCheckoutStatus> {
+  return withUntrustedCheckout(workTree, (env) => readIndex({ cwd: directory, env }, readUntrustedCheckoutStatus))
 }
 
 async function readIndex(
-  context: GitContext,
+  context: LocalGitContext,
   readSubmodule: (directory: string) => Promise<GitCheckoutStatus>,
 ): Promise<GitCheckoutStatus> {
   const index = await git(context, ['ls-files', '--stage', '-v'])
@@ -111,12 +96,12 @@ export async function findGitTagsForVersionToPublish(
   cwd: string,
   { name, version }: { name: string; version: string },
 ): Promise<string[]> {
-  const listed = (await run({ cwd }, ['tag', '--list', '--no-column', `*${version}`])).split('\n')
+  const listed = (await runLocalGit({ cwd }, ['tag', '--list', '--no-column', `*${version}`])).split('\n')
   const tags = listed.filter((tag) => tag !== '' && !/\d\.?$/.test(tag.slice(0, -version.length)))
   if (tags.length === 0) return []
   const slugify = (text: string): string => `-${text}-`.toLowerCase().replaceAll(/[^a-z\d]+/g, '-')
   const endings = (path: string): string[] => path.split('/').map((_, at, parts) => slugify(parts.slice(at).join('/')))
-  const own = [name, (await run({ cwd }, ['rev-parse', '--show-prefix'])).trim()].flatMap(endings)
+  const own = [name, (await runLocalGit({ cwd }, ['rev-parse', '--show-prefix'])).trim()].flatMap(endings)
   const directories = await git({ cwd }, ['ls-tree', '-dr', '--name-only', '--full-tree', 'HEAD'])
   const names = [...own, ...directories.flatMap(endings)].sort((a, b) => b.length - a.length)
   const groups = Object.groupBy(tags, (tag) => {
@@ -130,31 +115,19 @@ export async function findGitTagsForVersionToPublish(
 
 /** @throws Error if git fails */
 export async function hasGitTags(cwd: string): Promise<boolean> {
-  return (await run({ cwd }, ['for-each-ref', '--count=1', 'refs/tags'])) !== ''
+  return (await runLocalGit({ cwd }, ['for-each-ref', '--count=1', 'refs/tags'])) !== ''
 }
 
-async function findFiltered(context: GitContext, paths: readonly string[]): Promise<string[]> {
+async function findFiltered(context: LocalGitContext, paths: readonly string[]): Promise<string[]> {
   // Three fields for each path: the path, the attribute, and its value.
   const fields = await git(context, ['check-attr', '--stdin', 'filter'], paths.join('\0'))
   return paths.filter((_, index) => !/^(?:unspecified|unset|lfs|)$/.test(fields[3 * index + 2] ?? ''))
 }
 
-async function git(context: GitContext, [command = '', ...args]: readonly string[], input = ''): Promise<string[]> {
-  return (await run(context, [command, '-z', ...args], input)).split('\0').slice(0, -1)
-}
-
-async function run({ cwd, env: added }: GitContext, args: readonly string[], input = ''): Promise<string> {
-  // Git sets these for its hooks. They would make it treat `cwd` as the top of the repository.
-  const { GIT_DIR, GIT_WORK_TREE, GIT_INDEX_FILE, ...env } = process.env
-  try {
-    const options = { cwd, env: { ...env, ...added }, timeout: TIMEOUT_MS, maxBuffer: MAX_OUTPUT_BYTES }
-    const running = promisify(execFile)('git', args, options)
-    // If git ends early, its own error says why.
-    running.child.stdin?.on('error', () => undefined).end(input)
-    return (await running).stdout
-  } catch (cause) {
-    const { code, stderr, message } = cause as NodeJS.ErrnoException & { stderr?: string }
-    const reason = code === 'ENOENT' ? 'git is not installed' : (stderr || message).trim().replaceAll(/\s+/g, ' ')
-    throw new Error(reason, { cause })
-  }
+async function git(
+  context: LocalGitContext,
+  [command = '', ...args]: readonly string[],
+  input = '',
+): Promise<string[]> {
+  return (await runLocalGit(context, [command, '-z', ...args], input)).split('\0').slice(0, -1)
 }

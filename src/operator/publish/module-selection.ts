@@ -3,6 +3,7 @@ import { join, posix, relative, sep } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer, text } from 'node:stream/consumers'
 import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
+import { isUntrustedCheckoutError } from '../../command-line/local-git.ts'
 import { decodeTextFile } from '../../command-line/text-files.ts'
 import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
 import { isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
@@ -229,7 +230,7 @@ async function queryGit(source: ModuleDirectoryOrArchive): Promise<GitView> {
   const unchecked: string[] = []
   const checkout = await readGitCheckoutStatus(local.top)
     .catch((error: Error) => {
-      if (!error.message.includes('safe.directory')) throw error
+      if (!isUntrustedCheckoutError(error)) throw error
       unchecked.push(`Uncommitted changes, tags and line endings were not checked: ${error.message}`)
       return readUntrustedCheckoutStatus(local.top, local.workTree)
     })

@@ -38,6 +38,7 @@ beforeEach(async () => {
 })
 afterEach(async () => {
   vi.restoreAllMocks()
+  vi.unstubAllEnvs()
   await directory[Symbol.asyncDispose]()
 })
 
@@ -209,6 +210,13 @@ describe('the lock file of a generated unit', () => {
     expect(notices).toContain('skipped 1 lock file that git ignores')
     directory.run('git', 'add', '--force', APP)
     expect((await warm('live')).locked).toEqual(['1.0.0'])
+  })
+
+  test('counts with a warning if git cannot tell whether it is ignored', async () => {
+    await write({ ...sources, '.gitignore': '.terragrunt-stack\n', [APP]: lock('1.0.0') })
+    vi.stubEnv('PATH', directory.path)
+    expect((await warm('live')).locked).toEqual(['1.0.0'])
+    expect(notices).toContain('warning: cannot tell which lock files git ignores (git is not installed)')
   })
 
   test('counts if git ignores the whole stack', async () => {
