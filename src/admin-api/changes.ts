@@ -113,7 +113,7 @@ export const PinSet = z.object({
   refs: z.array(WarmedGitRef).optional(),
   /** Why the last pinned job did not provide everything requested. */
   incomplete: z.string().optional(),
-  /** The items and git refs that this incomplete job removed from the set. Missing if it could only add. */
+  /** The items and git refs that the last change removed. Missing if that change did not replace the set. */
   dropped: z.array(z.string()).optional(),
   /** How many cached packages and modules it covers now, and their size. */
   held: z.int(),

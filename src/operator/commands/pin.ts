@@ -20,6 +20,8 @@ interface SetOptions extends AdminCommandOptions {
   readonly job: readonly string[]
 }
 
+const MAX_DROPPED = 3
+
 const columns = [
   { title: 'NAME', cell: ({ name }: PinSet) => name },
   { title: 'CACHED', align: 'right' as const, cell: ({ held }: PinSet) => String(held) },
@@ -73,6 +75,7 @@ async function setPins(
   const set = await client.request({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
   await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
   warnIfPinSetIncomplete(set)
+  printDroppedPins(set)
   if (set.held === 0) printNotice('none of these items is cached yet; they are protected once they are cached')
 }
 
@@ -131,7 +134,15 @@ export function warnIfPinSetIncomplete({ name, incomplete, dropped, refs }: PinS
       whyOnlyAdded ?? (refs && `Git refs may keep their earlier commits; see "terramirror pin show ${name}".`)
     printNotice(`${notice} Items were only added, and nothing was removed.${note ? ` ${note}` : ''}`)
   } else printNotice(notice)
-  for (const item of dropped ?? []) printNotice(`dropped from ${name}: ${item}`)
+}
+
+/** An upgrade drops many versions on purpose. An incomplete job may drop them by mistake, so all of those are named. */
+export function printDroppedPins({ name, incomplete, dropped = [] }: PinSet): void {
+  if (dropped.length === 0) return
+  const shown = incomplete === undefined ? dropped.slice(0, MAX_DROPPED) : dropped
+  const rest = shown.length < dropped.length ? `; "terramirror pin show ${name}" lists all of them` : ''
+  printNotice(`the pin set ${name} was replaced, and lost ${pluralize(dropped.length, 'name')}${rest}`)
+  for (const item of shown) printNotice(`dropped from ${name}: ${item}`)
 }
 
 function describe({ held, bytes, items }: PinSet): string {

@@ -16,7 +16,7 @@ import { formatJobItemResult } from '../job/progress-text.ts'
 import { printDetachedJob, printJobResult } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
 import { buildWarmRequest, type WarmCommandArguments } from '../warm/warm-request.ts'
-import { warnIfPinSetIncomplete } from './pin.ts'
+import { printDroppedPins, warnIfPinSetIncomplete } from './pin.ts'
 
 /** The sizes may have to be requested from many origins. */
 const PLAN_TIMEOUT_MS = 1_200_000
@@ -164,6 +164,7 @@ async function pinJob(client: AdminClient, name: string, job: Job, hasSucceeded:
   )
   printNotice(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
   warnIfPinSetIncomplete(set, hasSucceeded ? whyOnlyAdded : undefined)
+  printDroppedPins(set)
 }
 
 /** Lists what is cached now, with full addresses: they show which registry it came from. */

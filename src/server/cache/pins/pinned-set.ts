@@ -23,7 +23,7 @@ export const PinSetRecord = z.object({
   refs: z.array(StoredWarmedGitRef).optional(),
   /** Why the last job that was pinned did not provide all that was requested. */
   incomplete: z.string().optional(),
-  /** What that job removed, if it replaced the set and nothing has changed the set since. */
+  /** What the last change removed, if it replaced the set. */
   dropped: z.array(z.string()).optional(),
 })
 export type PinSetRecord = z.infer<typeof PinSetRecord>

@@ -145,7 +145,7 @@ export class PinSetOperations {
         const all = { items: [...before.items, ...items], refs: sortWarmedGitRefsOldestFirst([...earlier, ...refs]) }
         return { ...all, incomplete: incomplete ?? before.incomplete }
       }
-      if (replaces) return { items, refs, ...(incomplete && { incomplete, dropped: listDropped(before, items, refs) }) }
+      if (replaces) return { items, refs, incomplete, dropped: listDropped(before, items, refs) }
       // What failed may be just what the new commit of a branch needs, so the earlier commit stays.
       const merged = results.some(({ hasFailed }) => hasFailed) ? [...refs, ...earlier] : [...earlier, ...refs]
       return { items: [...before.items, ...items], refs: merged, incomplete }
@@ -279,7 +279,7 @@ function summarize(job: ReadonlyJob, items: readonly ReadonlyJobItem[], { allowU
 
 /** The items that a set loses, and the git refs that it loses of the repositories that stay. */
 function listDropped(before: PinSetRecord, items: readonly string[], refs: readonly StoredWarmedGitRef[]): string[] {
-  const keys = new Set(items.map(toPinKey))
+  const keys = new Set(items.map(normalizePinnedItemName).map(toPinKey))
   const stays = (item: string) => getCoveringPinKeys(item).some((key) => keys.has(key))
   const lostRefs = (before.refs ?? []).filter(
     ({ repository, ref }) =>
