@@ -7,7 +7,10 @@ const MAX_LOCATION_LENGTH = 200
 type Issue = z.core.$ZodIssue
 
 /** Combines all validation issues of one part of a request into one error, without echoing the values. */
-export function zodIssuesToRequestError(part: 'body' | 'query' | 'path', issues: readonly Issue[]): MirrorError {
+export function zodIssuesToRequestError(
+  part: 'body' | 'query' | 'path',
+  issues: readonly Issue[],
+): MirrorError<'REQUEST_INVALID'> {
   const problems = issues.slice(0, MAX_PROBLEMS).flatMap((issue) => describeIssue(part, issue, []))
   if (issues.length > MAX_PROBLEMS) problems.push(`and ${issues.length - MAX_PROBLEMS} more`)
   const unknown = issues.flatMap((issue) => listUnknownKeys(part, issue)).slice(0, MAX_PROBLEMS)

@@ -35,7 +35,8 @@ const warm = defineAdminRoute({
   path: '/warm',
   operationId: 'warm',
   summary: 'Fetches providers and modules before clients request them, or lists what would be fetched.',
-  description: 'A body that is not of the type `application/json` is a lock file. The query overrides the body.',
+  description:
+    'A string in `providers` or `modules` stands for `{ "source": STRING }`. A body that is not JSON is a lock file, or several concatenated ones. The query overrides the body.',
   tags: ['jobs'],
   request: {
     query: WarmQuery,

@@ -94,6 +94,44 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     expect(result).toMatchObject({ exit: 0, state: 'done', items: [], pin: { name: 'prod', held: 2 } })
   })
 
+  test('accepts JSON with plain names from curl -d', async () => {
+    const body = JSON.stringify({ providers: ['acme/alpha@~> 1.0', { source: 'acme/alphabet' }] }, null, 2)
+    const { cached } = await warm('wait=true', body, { as: '-d' })
+    expect(cached.sort()).toEqual([itemOf('alpha'), itemOf('alphabet')])
+  })
+
+  test.each([
+    ['["acme/alpha"]', 'providers'],
+    ['{"provider": "acme/alpha"}', 'providers'],
+    ['{"modules": {"acme/net/aws": "1.0.0"}}', 'modules'],
+    ['{providers: [acme/alpha]}', 'providers'],
+    ['providers=acme/alpha', 'providers'],
+    ['{"platforms": "linux_amd64"}', 'platforms'],
+    ['{"lockFiles": "x"}', 'lockFiles'],
+    ['{"configuration": ["main.tf"]}', 'configuration'],
+  ])('the error for the body %s has a valid example of %s', async (body, field) => {
+    const [example = ''] = /\{".*\}$/.exec((await warm('', body, { as: '-d' })).error) ?? []
+    expect(JSON.parse(example)).toHaveProperty(field)
+    expect(await warm('dryRun=true', example.replace('FILE CONTENTS', ''))).toMatchObject({ exit: 0 })
+  })
+
+  test('warms and pins concatenated lock files, also above the size limit of one', async () => {
+    const header = `# This file is maintained automatically by "terraform init".\n#${'-'.repeat(600_000)}\n`
+    const { pin } = await warm('strict=true&pin=all', header + lockOf('alpha') + header + lockOf('alpha', 'alphabet'))
+    expect(pin.items).toEqual([itemOf('alpha'), itemOf('alphabet')])
+  })
+
+  test('every replacement of a pin set reports what it dropped', async () => {
+    const replace = async (name: string) => (await warm('strict=true&pin=loop', lockOf(name))).pin.dropped
+    expect([await replace('alpha'), await replace('alphabet')]).toEqual([[], [itemOf('alpha')]])
+    const byName = await runAdminCommand(mirror, 'pin', 'set', 'loop', ...[...'abcde'].map((type) => `acme/${type}`))
+    expect(byName.stderr).toContain(`dropped from loop: ${itemOf('alphabet')}`)
+    const { stderr } = await runAdminCommand(mirror, 'warm', 'acme/alpha', '--pin', 'loop')
+    expect(stderr).toContain('lost 5 names; "terramirror pin show loop"')
+    expect(stderr.match(/dropped from loop/g)).toHaveLength(3)
+    expect(await replace('alpha')).toEqual([])
+  })
+
   test('accepts platforms that commas separate, as the command does', async () => {
     const platforms = 'linux_amd64,darwin_arm64'
     expect((await warm(`wait=true&platform=${platforms}`, lockOf('alpha'))).cached).toHaveLength(2)
@@ -165,7 +203,6 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
   test('explains why a body is not a usable lock file, and warns if it has no providers', async () => {
     expect((await warm('wait=true', lockOf('alpha'), { as: '--data' })).error).toContain('--data-binary')
     expect((await warm('', Buffer.from(`\ufeff${lockOf('alpha')}`, 'utf16le'))).error).toContain('UTF-16')
-    expect((await warm('', '{ "providers": [] }\n')).error).toContain('expected application/json')
     expect((await warm('', '')).error).toContain('body: empty')
     expect((await warm('wait=true', lockOf())).warnings).toEqual([expect.stringContaining('nothing to warm')])
   })
