@@ -71,7 +71,7 @@ export const WarmCoverage = z.object({
   notMirrored: z.int().optional(),
   /** How many items come from the cache because their origin failed. Missing if there are none. */
   outdated: z.int().optional(),
-  /** Like `notCovered`, for dependencies that may not be needed. They do not fail `--strict`. */
+  /** What may be missing, outdated or evicted, or differs from its origin. These do not fail `--strict`. */
   warnings: z.array(UncoveredDependency).optional(),
   /** Git sources without a `ref`. They are covered, so this is only a note. Both keys are missing if there are none. */
   withoutRef: z.array(z.object({ file: z.string(), line: z.int(), source: z.string() })).optional(),

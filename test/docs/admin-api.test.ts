@@ -1,21 +1,24 @@
 import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { cp, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
+import { hasPrograms } from '../prerequisites.ts'
 
 const execute = promisify(execFile)
 const HOST = 'registry.terraform.io'
+const LOCK_HEADER = '# This file is maintained automatically by "terraform init".\n'
 const page = ['admin-api.md', 'warming.md']
   .map((name) => readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8'))
   .join('')
 const [setUp = '', ...examples] = [...page.matchAll(/^```sh\n(.*?)^```/gms)].map(([, text = '']) => text)
 const commands = examples
-  .flatMap((text) => text.replaceAll('\\\n', '').trim().split('\n'))
-  .filter((line) => !line.startsWith('terramirror '))
+  .flatMap((text) => text.replaceAll('\\\n', '').replaceAll('|\n', '|').trim().split('\n'))
+  .filter((line) => !line.startsWith('terramirror ') && !line.includes('jq '))
+const jqScript = examples.filter((text) => text.includes('jq ')).join('')
 
 let origin: TestOrigin
 let mirror: TestMirror
@@ -27,9 +30,13 @@ beforeAll(async () => {
     await origin.publish({ provider: 'hashicorp/random', version, platforms: ['linux_amd64'] })
   }
   mirror = await startMirror({ origin, config: { policy: { preReleases: false } } })
-  const lock = `# Maintained by init.\n\nprovider "${HOST}/hashicorp/random" {\n  version = "3.0.0"\n}\n`
-  await writeFile(`${mirror.directory}/.terraform.lock.hcl`, lock)
-  await cp(`${mirror.directory}/.terraform.lock.hcl`, `${mirror.directory}/infra/.terraform.lock.hcl`)
+  for (const [root, version] of Object.entries({ app: '3.0.0', network: '3.1.0' })) {
+    const directory = `${mirror.directory}/infra/${root}`
+    const lock = `${LOCK_HEADER}\nprovider "${HOST}/hashicorp/random" {\n  version = "${version}"\n}\n`
+    await mkdir(directory, { recursive: true })
+    await writeFile(`${directory}/.terraform.lock.hcl`, lock)
+    await writeFile(`${directory}/main.tf`, 'resource "random_id" "a" {}\n')
+  }
   const body = { providers: [{ source: 'hashicorp/random', version: '3.0.0' }], platforms: ['linux_amd64'] }
   job = (await requestAdmin(mirror, '/warm', { method: 'POST', body })).json.id
   await requestAdmin(mirror, `/jobs/${job}/events`)
@@ -41,9 +48,9 @@ afterAll(async () => {
 
 /** Runs a command of the page as it stands, in the shell that the page sets up. */
 async function run(command: string): Promise<{ status: number; body: string }> {
-  const withStatus = command.replace(/^(admin|curl) /, "$1 --write-out '\\n%{http_code}' ")
+  const withStatus = command.replace(/\b(admin|curl) /, "$1 --write-out '\\n%{http_code}' ")
   // Only the admin function may depend on that setup.
-  const shell = command.startsWith('curl ') ? '' : setUp
+  const shell = command.includes('curl ') ? '' : setUp
   const script = `${shell}\n${withStatus.replaceAll('JOB', job)}\n`.replaceAll(
     'https://localhost:8444/',
     mirror.adminUrl,
@@ -69,6 +76,21 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
     const responses = [await run(warm), await run(warm.replace('~> 3.0', '9.9.9'))]
     expect(responses.map(({ status }) => status)).toEqual([201, 422])
     expect(responses.map(({ body }) => JSON.parse(body))).toMatchObject(shown.filter((each) => 'succeeded' in each))
+  })
+
+  test.runIf(hasPrograms('jq'))('the documented script warms several roots, and fails for any warning', async () => {
+    const script = jqScript.replaceAll('https://localhost:8444/', mirror.adminUrl)
+    const warm = () => execute('sh', ['-euc', script], { cwd: mirror.directory })
+    await warm()
+    expect(JSON.parse(await readFile(`${mirror.directory}/warm.json`, 'utf8')).pin.items).toHaveLength(2)
+
+    const beta = { provider: 'hashicorp/beta', version: '1.0.0-rc1', platforms: ['linux_amd64'] }
+    await origin.publish(beta)
+    await writeFile(`${mirror.directory}/infra/app/a beta.tf`, 'provider "beta" {\n  version = "1.0.0-rc1"\n}\n')
+    await expect(warm()).rejects.toMatchObject({ stdout: expect.stringContaining('hashicorp/beta') })
+    await origin.publish(beta)
+    await requestAdmin(mirror, '/refresh', { method: 'POST', body: { address: beta.provider, version: beta.version } })
+    await expect(warm()).rejects.toMatchObject({ stdout: expect.stringContaining('refresh --accept') })
   })
 
   test('the page covers every route of the admin API', async () => {

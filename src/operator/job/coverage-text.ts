@@ -38,11 +38,17 @@ function formatGaps(
   const gaps = listed.slice(0, fullListCommand === undefined ? undefined : MAX_GAPS)
   return [
     ...gaps.flatMap(({ file, line, reason, remedy }) => [
-      `  ${file || '.'}${line === undefined ? '' : `:${line}`}: ${reason.replaceAll('\n', ' ')}`,
+      `  ${formatLocation(file, line)}${reason.replaceAll('\n', ' ')}`,
       `    ${remedy}`,
     ]),
     ...formatRest(count - gaps.length, fullListCommand),
   ]
+}
+
+/** Empty for an item that the request names, and for the job as a whole. */
+function formatLocation(file: string, line: number | undefined): string {
+  if (line !== undefined) return `${file || '.'}:${line}: `
+  return file && `${file}: `
 }
 
 function formatNotes(

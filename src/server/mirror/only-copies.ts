@@ -80,6 +80,20 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
     })
   }
 
+  /** True if `observeFiles` last found these archives replaced, also before a restart or at another replica. */
+  async isReplaced(name: string, archives: readonly { digest: string }[]): Promise<boolean> {
+    if (archives.length === 0) return false
+    const { store, log } = this.#parts
+    const [address = '', version] = name.split(' ')
+    try {
+      const marks = await store.read(toKey(address))
+      return archives.every(({ digest }) => marks?.[`${version} ${digest}`] === 'replaced')
+    } catch (err) {
+      log.warn({ address, err }, 'could not read which versions an origin has replaced')
+      return false
+    }
+  }
+
   async #readCause({ name, digest, cachedAt }: CachedItem): Promise<string | undefined> {
     const { store, peekList } = this.#parts
     const id = parseItemName(name)

@@ -42,7 +42,7 @@ async function read(path = '', options: Partial<Parameters<typeof scanDirectoryF
     ...options,
   })
   const known = { locked: [], defaultOrigin: DEFAULT_REGISTRIES.terraform }
-  const trees = await scanRootModulesToWarm(
+  const { trees } = await scanRootModulesToWarm(
     buildWarmJobRequest({ ...sent, client: 'terraform' }),
     known,
     new AbortController().signal,

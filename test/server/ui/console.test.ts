@@ -354,10 +354,16 @@ describe('console actions', () => {
     },
   )
 
-  test('a republished release raises an alert, and is replaced only if the operator accepts it', async () => {
+  test('a republished release raises an alert and warnings of warm, and is replaced only if the operator accepts it', async () => {
     await origin.publish({ provider: 'acme/widget', version: '5.0.0', platforms: [LINUX] })
     expect((await writer.post('refresh', { q: 'acme/widget 5.0.0' })).status).toBe(409)
     expect((await writer.open('')).text).toContain('acme/widget 5.0.0 was republished')
+    const form = { text: 'acme/widget 5.0.0', platform: LINUX }
+    expect((await writer.post('warm-preview', form)).text).toContain('refresh --accept')
+    const { location = '' } = (await writer.post('warm', form)).headers
+    await expect
+      .poll(async () => (await writer.open(location)).text)
+      .toMatch(/Succeeded 1 warning .*Warnings .* republished .* refresh --accept/)
     expect((await writer.post('refresh', { q: 'acme/widget 5.0.0', accept: 'on' })).text).toContain('were replaced')
     expect((await writer.open('')).text).not.toContain('acme/widget 5.0.0 was republished')
   })

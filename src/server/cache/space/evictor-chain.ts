@@ -59,6 +59,10 @@ export class EvictorChain {
     this.#mayEvictItems = mayEvictItems
   }
 
+  get isTrimming(): boolean {
+    return this.#isTrimming
+  }
+
   /** Uses the first evictor that has something to evict. */
   readonly evict: EvictFunction = async (options) => {
     const { others, spare } = this

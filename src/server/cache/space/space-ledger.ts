@@ -194,6 +194,13 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     this.reevaluate()
   }
 
+  /** True if items are being evicted in the background, or will be without another download. Never rejects. */
+  async isTrimDue(): Promise<boolean> {
+    await this.#refresh().catch(this.#parts.onFailure)
+    if (this.#damagedPinSets.length > 0) return false
+    return this.#evictors.isTrimming || this.#isAboveHighMark()
+  }
+
   async grow(
     reservation: DiskSpaceReservation,
     { least, wanted }: DiskReservationIncrement,

@@ -10,6 +10,7 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { BlobStore, OpenBlobHandle } from '../../store/blob-store.ts'
 import type { SeedArchives } from '../../store/seed-archives.ts'
+import type { OnlyCopyTracker } from '../only-copies.ts'
 import {
   type CacheOutcome,
   IMPATIENT_WAIT_MS,
@@ -30,6 +31,7 @@ const MAX_OPEN_ATTEMPTS = 3
 
 export interface ModuleArchiveCacheParts extends ModuleRefCheckerParts {
   readonly moduleStore: ModuleStore
+  readonly onlyCopies?: OnlyCopyTracker
   readonly blobs: BlobStore
   readonly fleet: FleetModuleSync
   readonly seedArchives?: SeedArchives | undefined
@@ -73,6 +75,8 @@ export interface LastModuleFetchStatus {
   readonly checkedAt: number | undefined
   readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
   readonly movedTag: { readonly at: number; readonly offered: string } | undefined
+  /** See `ModuleFetcher.isStaleCopyOfMirror`. */
+  readonly isStale: boolean
 }
 
 /** The archives of module versions: from the cache, or fetched once for all callers. */
@@ -207,7 +211,25 @@ export class ModuleArchiveCache {
       checkedAt: this.#refChecker.checkedAt(id),
       failure: this.#failures.peek(name),
       movedTag: this.#parts.fetcher.movedTag(id),
+      isStale: this.#parts.fetcher.isStaleCopyOfMirror(id),
     }
+  }
+
+  /**
+   * True if the origin was last seen with another commit or archive than the frozen one. Does not query the origin.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async isRepublished(id: ModuleVersionId): Promise<boolean> {
+    const { fetcher, moduleStore, onlyCopies } = this.#parts
+    if (fetcher.movedTag(id) !== undefined) return true
+    const record = await moduleStore.find(id)
+    if (record === undefined) return false
+    return (await onlyCopies?.isReplaced(formatModuleVersionId(id), [record.state])) === true
+  }
+
+  /** Waits until no source of a cached module is being checked. */
+  whenChecked(): Promise<void> {
+    return this.#refChecker.idle()
   }
 
   /** Waits until nothing is being fetched or checked. */

@@ -142,7 +142,10 @@ export class ModuleFetcher {
     // A source may name a commit by the first digits of its id.
     const isSame = offeredCommit === undefined || revision.commit.startsWith(offeredCommit)
     await this.#observe(id, cached, isSame || revision.moving ? undefined : 'replaced')
-    if (isSame) return cached
+    if (isSame) {
+      this.#moved.delete(formatModuleVersionId(id))
+      return cached
+    }
     if (revision.moving) {
       await using packed = await this.#withOriginLimit(id, () =>
         this.#pack(id, location, { request, checkContent: acceptAnyModuleContent }),

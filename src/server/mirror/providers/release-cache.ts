@@ -301,6 +301,17 @@ export class ProviderReleaseCache {
     return this.#revalidator.getLastCheck(id)
   }
 
+  /**
+   * True if the origin was last seen with other files than the frozen ones. Does not query the origin.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async isRepublished(id: ProviderReleaseId): Promise<boolean> {
+    if (this.getLastCheck(id).check?.changed?.adopted === false) return true
+    const { providerStore, onlyCopies } = this.#parts
+    const { release } = await providerStore.find(id)
+    return (await onlyCopies?.isReplaced(formatReleaseId(id), Object.values(release?.platforms ?? {}))) === true
+  }
+
   /** Waits until no origin is being queried. */
   idle(): Promise<void> {
     return this.#revalidator.idle()

@@ -250,7 +250,7 @@ export class CachedRequirementsReader {
       },
       repositories: repositories && {
         ...repositories,
-        findOutage: async () => undefined,
+        getRefStatus: async () => ({}),
         findCommit: async (address, call, signal) => {
           const repository = formatRepositoryAddress(address)
           const { ref = DEFAULT_GIT_REF, subfolder } = call

@@ -17,7 +17,8 @@ import {
 import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { LockFileEntryWithLocation, WarmCallTreeRoot } from './parsed-warm-request.ts'
+import type { LockFileEntryWithLocation, WarmCallTreeRoot, WarmCoverageGap } from './parsed-warm-request.ts'
+import { warnOfUnreadDirectories } from './unread-directories.ts'
 import { getRequestedTerraformClients, type WarmJobRequest } from './warm-request.ts'
 
 /** The preferred one first: a `.tofu` file decides for OpenTofu, even beside a `.tf` file. */
@@ -36,9 +37,11 @@ export async function scanRootModulesToWarm(
     defaultOrigin,
   }: { readonly locked: readonly LockFileEntryWithLocation[]; readonly defaultOrigin: Hostname },
   signal: AbortSignal,
-): Promise<WarmCallTreeRoot[]> {
-  if (Object.keys(request.configuration).length === 0) return []
-  const tree = buildSourceTree(request)
+): Promise<{ trees: WarmCallTreeRoot[]; warnings: WarmCoverageGap[] }> {
+  const texts = new Map(Object.entries(request.configuration).map(([path, text]) => [cleanPath(path), text]))
+  if (texts.size === 0) return { trees: [], warnings: [] }
+  const readPaths = new Set<string>()
+  const tree = buildSourceTree(texts, request, readPaths)
   const roots = await listRoots(tree)
   const named = getRequestedTerraformClients(request)
   const defaultClient = named[0] ?? findClientByDefaultRegistry(defaultOrigin) ?? 'terraform'
@@ -59,7 +62,7 @@ export async function scanRootModulesToWarm(
         line: 1,
         optional,
         kind: 'syntax',
-        reason: 'this root has no files',
+        reason: 'this root has no files; list the directories of the root modules in configurationRoots',
       })
     if (named.join() === 'terraform') await reportTofuOnly(tree, path, reading)
     return reading
@@ -84,7 +87,7 @@ export async function scanRootModulesToWarm(
     }
   }
   if (roots.length === 1) rejectSyntaxErrors(trees)
-  return trees
+  return { trees, warnings: request.configurationRoots ? [] : warnOfUnreadDirectories(texts.keys(), readPaths) }
 }
 
 /** For older mirrors, the command also lists the directories of a stack's lock files. They are not roots. */
@@ -127,8 +130,12 @@ async function isOverwritten(tree: SourceTree, path: string, copied: readonly st
   return names.filter(isConfiguration).every((name) => copied.includes(name))
 }
 
-function buildSourceTree({ configuration, configurationRoots = [''], checkout }: WarmJobRequest): SourceTree {
-  const texts = new Map(Object.entries(configuration).map(([path, text]) => [cleanPath(path), text]))
+/** The tree adds each path that is read to `readPaths`. */
+function buildSourceTree(
+  texts: ReadonlyMap<string, string>,
+  { configurationRoots = [''], checkout }: WarmJobRequest,
+  readPaths: Set<string>,
+): SourceTree {
   const directories = new Set([''])
   for (const path of texts.keys()) {
     for (
@@ -142,6 +149,10 @@ function buildSourceTree({ configuration, configurationRoots = [''], checkout }:
   const optional = new Set(checkout?.optional)
   return new SourceTree({
     ...createInMemorySourceFileSystem(texts),
+    read: (path) => {
+      readPaths.add(path)
+      return texts.get(path)
+    },
     exists: (path) => texts.has(path) || directories.has(path) || path.endsWith('..'),
     realPath: (directory) => links.get(directory) ?? directory,
     isOptional: (path) => optional.has(path),

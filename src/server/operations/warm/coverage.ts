@@ -49,6 +49,8 @@ export function pickWarmItemLocationToReport(
   return weaker.isExtra && !weaker.optional ? { ...stronger, optional: false } : stronger
 }
 
+export type WarmWarning = Pick<ReadonlyUncoveredDependency, 'reason' | 'remedy'>
+
 /** Collects what a warm request needs and what it cannot provide, to report it with file and line. */
 export class WarmCoverageTracker {
   readonly #roots = new Map<string, TerraformOrTofu[]>()
@@ -111,6 +113,12 @@ export class WarmCoverageTracker {
     const { file, line, isExtra } = this.#origins.get(item) ?? NO_WARM_REQUIREMENT_LOCATION
     const reason = `${item}: ${effect}: ${message} (${code})`
     this.add({ file, ...(line > 0 && { line }), reason, remedy, isExtra })
+  }
+
+  /** Reports something that fails nothing, at the place that requires `item`. */
+  warn(item: string, warning: WarmWarning): void {
+    const { file, line } = this.#origins.get(item) ?? NO_WARM_REQUIREMENT_LOCATION
+    this.add({ file, ...(line > 0 && { line }), ...warning, isExtra: true })
   }
 
   /** Notes a git source for which clients look up the default branch. */

@@ -18,7 +18,7 @@ import { findMirroredRepository } from '../../../terraform/protocol/git-rules.ts
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { formatModuleVersionId } from '../../cache/item-name.ts'
+import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { CachedModuleHclFiles, ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
@@ -27,6 +27,7 @@ import { resolveModuleCallTarget } from './call-target.ts'
 import { NO_WARM_REQUIREMENT_LOCATION } from './coverage.ts'
 import { findNeededPointer } from './needed-pointer.ts'
 import { keepModulesOpen } from './open-modules.ts'
+import { describeMovedTag, describeStale } from './origin-warnings.ts'
 import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
 import type { ModuleToWarm, RepositoryToWarm, WarmCallTreeRoot } from './parsed-warm-request.ts'
 import { CallTreeProviders } from './tree-providers.ts'
@@ -48,7 +49,7 @@ export interface ModuleCallWalkerParts {
   readonly calls: Pick<ModuleCallsReader, 'open'>
   /** Undefined if no git repositories are served. */
   readonly repositories?:
-    | Pick<RepositoryOperations, 'hosts' | 'isAllowed' | 'findCommit' | 'openFiles' | 'findOutage'>
+    | Pick<RepositoryOperations, 'hosts' | 'isAllowed' | 'findCommit' | 'openFiles' | 'getRefStatus'>
     | undefined
   /** True for a host name under which clients reach this mirror. */
   readonly isOwnHost?: (host: string) => boolean
@@ -76,6 +77,7 @@ export class ModuleCallWalker {
   readonly #separate: CallTreeProviders[] = []
   readonly #chosen = new Map<string, Promise<Version | undefined>>()
   readonly #fetched = new Map<string, Promise<ModuleRecord | undefined>>()
+  readonly #used = new Map<string, ModuleVersionId>()
   readonly #cloned = new Map<string, Promise<boolean>>()
   readonly #found = new Map<string, ReturnType<RepositoryOperations['findCommit']>>()
   readonly #modules: ModuleCallWalkerParts['calls']
@@ -91,6 +93,11 @@ export class ModuleCallWalker {
     this.#work = work
     this.#follows = follows
     this.#needsLfs = needsLfs
+  }
+
+  /** The cached registry modules that the walk has used. */
+  get used(): ModuleVersionId[] {
+    return [...this.#used.values()]
   }
 
   /**
@@ -158,6 +165,7 @@ export class ModuleCallWalker {
     const name = work.coverage.addRequirement(formatModuleVersionId({ address, version }), step.origin)
     const record = await getOrCompute(this.#fetched, name, () => work.module({ address, version }))
     if (record === undefined) return []
+    this.#used.set(name, { address, version })
     const open = () => this.#modules.open(record)
     if (!this.#follows) {
       // The module is cached, so it must not fail because its files cannot be read.
@@ -254,8 +262,10 @@ export class ModuleCallWalker {
     if (unusable) report(`cannot be installed by init: ${unusable.reason}`, unusable.remedy)
     const commit = unusable ? found.commit : refs.add(name, found)
     const files = await getOrCompute(this.#commits, key, () => repositories.openFiles(address, { ref, commit }, signal))
-    const outage = await repositories.findOutage(address, ref)
+    const { moved, outage, isStale } = await repositories.getRefStatus(address, ref)
     if (outage !== undefined) coverage.addOutdated(nameOf(call), outage)
+    if (moved !== undefined) coverage.warn(nameOf(call), describeMovedTag(name, moved))
+    if (isStale) coverage.warn(nameOf(call), describeStale(nameOf(call)))
     if (files.lfsFile !== undefined && this.#needsLfs)
       report(`has files in Git LFS, such as ${files.lfsFile}, which clients fetch from its host`, LFS_REMEDY)
     return files

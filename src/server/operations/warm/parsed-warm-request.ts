@@ -55,7 +55,7 @@ export interface ParsedWarmRequest {
   readonly trees: readonly WarmCallTreeRoot[]
   /** True if the request names its clients, so that no other needs to be served. */
   readonly namesClients: boolean
-  /** What the sender of the request could not read. */
+  /** What the sender could not read, and what was sent but not read. */
   readonly notCovered: readonly WarmCoverageGap[]
   /** Applies to everything except `providers`, which have their own. */
   readonly platforms: PlatformSelection

@@ -16,6 +16,7 @@ import type { ProviderService } from '../../mirror/providers/provider-service.ts
 import { createBackgroundRequestContext, type ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../../mirror/upstreams.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
+import { describeStale } from './origin-warnings.ts'
 import type { ModuleToWarm } from './parsed-warm-request.ts'
 import { LATEST_STABLE_VERSION, type VersionConstraintToWarm } from './requested-version.ts'
 import type { WarmItemProcessor } from './warm-item-processor.ts'
@@ -89,7 +90,9 @@ export class WarmVersionResolver {
     if (!isSettled && listed.outcome !== 'miss') {
       listed = await this.#reuse(`${name} again`, () => this.#listAgain(list, listed, signal))
       candidates = candidatesIn(listed)
-      if (isOutage(listed.reason)) coverage.addOutdated(`${name} ${wanted.text}`, listed.reason)
+      const item = `${name} ${wanted.text}`
+      if (isOutage(listed.reason)) coverage.addOutdated(item, listed.reason)
+      else if (listed.outcome === 'stale') coverage.warn(item, describeStale(item, listed.reason))
     }
     const chosen = choose(candidates, wanted.constraint)
     if (chosen !== undefined) {

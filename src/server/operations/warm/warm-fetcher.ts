@@ -2,6 +2,7 @@ import { isJobItemSuccessful } from '../../../admin-api/job-failure.ts'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { Log } from '../../../base/log.ts'
+import { pluralize } from '../../../base/plural.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
@@ -17,6 +18,7 @@ import type { JobContext } from '../jobs/job-handler.ts'
 import type { RepositoryOperations } from '../kinds/repository/repository-operations.ts'
 import type { WarmCoverageTracker } from './coverage.ts'
 import { findLockFileMismatch, reportWarmLockFileMismatch } from './lock-comparison.ts'
+import { describeStale } from './origin-warnings.ts'
 import type { JobItemFailure } from './outcomes.ts'
 import { type PackageToWarm, runWarmStepOrRecordFailure, type WarmItemProcessor } from './warm-item-processor.ts'
 import { WarmedGitRefTracker } from './warmed-refs.ts'
@@ -25,6 +27,8 @@ import { WarmedGitRefTracker } from './warmed-refs.ts'
 const INVENTORY_MS = 5 * 60_000
 const EVICTED =
   'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree, beside pinned items and those that cannot be fetched again: allow more space, or warm fewer items'
+const TRIM_REMEDY =
+  'Items are safe once --pin or pin=NAME has pinned them. Otherwise, allow more space with archives.maxSize or archives.minFree.'
 /** A module's repository may have a long history. */
 const MODULE_MS = 20 * 60_000
 
@@ -34,6 +38,8 @@ export interface WarmFetcherParts {
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'find' | 'warm'> | undefined
   readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
+  /** Undefined if eviction loses nothing. */
+  readonly eviction?: { isTrimDue(): Promise<boolean>; isPinned(name: string): boolean } | undefined
   readonly view: CallerAccessView
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
@@ -108,7 +114,9 @@ export class WarmFetcher implements WarmItemProcessor {
       const settled = this.#job.settled.get(name)
       // Another replica may have fetched it, and its calls can only be read from a copy here.
       if (settled === undefined || (isJobItemSuccessful(settled) && (await modules.find(view, id)) === undefined)) {
-        const { value, outcome } = await modules.get(view, id, createBackgroundRequestContext(this.signal, MODULE_MS))
+        const context = createBackgroundRequestContext(this.signal, MODULE_MS)
+        const { value, outcome, reason } = await modules.get(view, id, context)
+        if (outcome === 'stale') this.coverage.warn(name, describeStale(name, reason))
         const cached = outcome === 'hit' || outcome === 'stale'
         await this.#settle(name, cached ? { outcome: 'held' } : { outcome: 'done', bytes: value.size })
       }
@@ -123,6 +131,16 @@ export class WarmFetcher implements WarmItemProcessor {
     await this.#job.each(pending, (wanted) => this.#fetch(wanted, deferred))
     // Only now are the hashes of all requested platforms known.
     await this.#job.each(deferred, (settle) => settle())
+  }
+
+  /** Call this before `failEvictedItems`, so that a trim that ends in between is reported by one of them. */
+  async warnIfTrimIsDue(): Promise<void> {
+    const { eviction } = this.#parts
+    if (eviction === undefined || !(await eviction.isTrimDue())) return
+    const unpinned = [...this.#cached].filter((name) => !eviction.isPinned(name))
+    if (unpinned.length === 0) return
+    const reason = `the cache is nearly full and about to be trimmed, which may evict ${pluralize(unpinned.length, 'unpinned item')} of this job, such as ${unpinned[0]}`
+    this.coverage.add({ file: '', reason, remedy: TRIM_REMEDY, isExtra: true })
   }
 
   /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */

@@ -79,17 +79,16 @@ export async function parseWarmRequest(
   }
   const locked = byFile.flat()
   const lacksConstraints = clients.includes('tofu') && Object.keys(request.configuration).length === 0
+  const roots = await scanRootModulesToWarm(request, { locked, defaultOrigin }, signal)
   return {
     providers: named.flatMap(({ providers }) => providers),
     locked: clients.includes('tofu') ? [...locked, ...byFile.flatMap(deriveOpenTofuLockEntries)] : locked,
     namesClients: clients.length > 0,
-    trees: [
-      ...(await scanRootModulesToWarm(request, { locked, defaultOrigin }, signal)),
-      ...named.flatMap(({ trees }) => trees),
-    ],
+    trees: [...roots.trees, ...named.flatMap(({ trees }) => trees)],
     notCovered: [
       ...(request.checkout?.notCovered ?? []),
       ...flattened,
+      ...roots.warnings,
       ...(lacksConstraints ? byFile.flatMap(reportDroppedLocks) : []),
     ],
     platforms: all,

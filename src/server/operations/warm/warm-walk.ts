@@ -9,6 +9,7 @@ import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
 import { NO_WARM_REQUIREMENT_LOCATION, pickWarmItemLocationToReport } from './coverage.ts'
 import { ModuleCallWalker, type ModuleCallWalkerParts } from './module-walk.ts'
+import { type OriginWarningParts, warnOfChangedVersions } from './origin-warnings.ts'
 import type { LockFileEntryWithLocation, ParsedWarmRequest, PlatformSelection } from './parsed-warm-request.ts'
 import { intersectVersionConstraintsToWarm } from './requested-version.ts'
 import type { CallTreeProviders, WarmProviderConstraints } from './tree-providers.ts'
@@ -17,7 +18,7 @@ import { runWarmStepOrRecordFailure, type WarmItemProcessor } from './warm-item-
 
 const PLATFORM_REMEDY = 'Run warm again when the origin has fixed it, or name the platforms that you need.'
 
-export interface WarmWalkParts extends ModuleCallWalkerParts {
+export interface WarmWalkParts extends ModuleCallWalkerParts, OriginWarningParts {
   readonly versionResolver: WarmVersionResolver
   readonly providers: Pick<ProviderService, 'describeRelease' | 'getDownload'>
   readonly view: CallerAccessView
@@ -55,14 +56,15 @@ class WarmWalk {
     const { locked, platforms, trees, followModules, needsLfs, namesClients } = this.#request
     for (const { item, file, reason } of this.#request.notCovered)
       if (item !== undefined) this.#work.recordFailure(item, { outcome: 'failed', reason: `${file}: ${reason}` })
-    const walked = await new ModuleCallWalker(this.#parts, { work: this.#work, follows: followModules, needsLfs }).walk(
-      trees,
-    )
+    const walker = new ModuleCallWalker(this.#parts, { work: this.#work, follows: followModules, needsLfs })
+    const walked = await walker.walk(trees)
     this.#reportOutdatedLocks(walked)
     const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
     await this.#work.each(locks, (lock) => this.#addPackages({ ...lock, platforms, origin: lock }, lock))
     await this.#work.each(this.#choices(walked), (choice) => this.#choose(choice))
     await this.#work.packages(Array.from(this.#packages, ([name, wanted]) => ({ name, ...wanted })))
+    const releases = new Map(Array.from(this.#packages.values(), ({ id }) => [formatReleaseId(id), id]))
+    await warnOfChangedVersions({ releases: releases.values(), modules: walker.used }, this.#work, this.#parts)
   }
 
   /** A root has a tree for each client and each outcome of unknown conditions, so one tree that fits is enough. */

@@ -14,11 +14,12 @@ import type { RepositoryOperations } from '../kinds/repository/repository-operat
 import { checkSentLockFiles } from '../pin/lock-file-check.ts'
 import type { PinSetOperations } from '../pin/pins.ts'
 import { WarmCoverageTracker } from './coverage.ts'
+import type { OriginWarningParts } from './origin-warnings.ts'
 import type { ParsedWarmRequest } from './parsed-warm-request.ts'
 import { addProgramsFromVersionFiles } from './pinned-programs.ts'
 import { ParsedHclMemoryBudget } from './syntax-budget.ts'
 import { WarmVersionResolver } from './version-resolver.ts'
-import { WarmFetcher } from './warm-fetcher.ts'
+import { WarmFetcher, type WarmFetcherParts } from './warm-fetcher.ts'
 import type { WarmItemProcessor } from './warm-item-processor.ts'
 import { WarmDryRunPlanner, type WarmDryRunResult } from './warm-planner.ts'
 import { WarmJobRequest } from './warm-request.ts'
@@ -32,7 +33,7 @@ const CHECK_MS = 5 * 60_000
 /** A dry run ends within one request, for which clients wait. */
 const PLAN_MS = 60_000
 
-export interface CacheWarmerParts {
+export interface CacheWarmerParts extends OriginWarningParts, Pick<WarmFetcherParts, 'eviction'> {
   readonly providers: ProviderService
   readonly modules: ModuleService
   /** Undefined if no git repositories are served. */
@@ -130,6 +131,7 @@ export class CacheWarmer {
     const parsed = await this.#parse(request, job.signal)
     const fetcher = new WarmFetcher(job, { ...this.#parts, audit }, new WarmCoverageTracker(parsed))
     await this.#walk(parsed, fetcher)
+    if (request.pin === undefined) await fetcher.warnIfTrimIsDue()
     await fetcher.failEvictedItems()
     for (const [item, refs] of fetcher.refs.byItem()) job.recordRefs(item, refs)
     job.report(fetcher.coverage.report(fetcher.failures))

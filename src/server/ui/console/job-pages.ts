@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
-import { type Job, type JobItem, JobItemOutcome } from '../../../admin-api/jobs.ts'
+import { type Job, type JobItem, JobItemOutcome, type UncoveredDependency } from '../../../admin-api/jobs.ts'
 import { CATALOG_PAGE_SIZE } from '../../operations/catalog/catalog.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
@@ -64,7 +64,7 @@ ${hasWriteRole(context) && renderSection('Warm the cache', 'Fetches packages bef
   return { title: 'Jobs', tab: 'Jobs', main }
 }
 
-/** One job: its progress, what it did not cover, and its items. */
+/** One job: its progress, what it did not cover, its warnings and its items. */
 export async function renderJobPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url, now } = context
   const job = await operations.jobs.get(jobIdIn(url.searchParams))
@@ -121,7 +121,7 @@ export async function renderJobPage(context: ConsolePageContext): Promise<Render
   const main = html`<div class="head"><div><p class="up"><a href="jobs">Jobs</a></p><h1 class="job">${renderBreakableName(title)}</h1><p class="soft">${describeStart(job, now)}</p></div>
 <div data-live="cancel">${isRunning(job) && hasWriteRole(context) && cancel}</div></div>
 <div data-live="progress">${isRunning(job) ? renderSection(job.state === 'queued' ? 'Queued' : 'Running', '', progress(job, now)) : renderSection('Result', '', html`<p>${result(job)}</p>`)}
-${notCovered(job)}</div>
+${notCovered(job)}${warnings(job)}</div>
 <div data-live="items">${renderSection('Items', '', html`<nav class="filter" aria-label="Items by result">${filters}</nav>${items.length === 0 ? html`<p class="soft">There are no such items.</p>` : list}${renderForwardOnlyPager(url, next)}`)}</div>`
   return { title, tab: 'Jobs', main }
 }
@@ -174,7 +174,13 @@ function progress(job: DeepReadonly<Job>, now: number): HtmlMarkup {
 function result(job: DeepReadonly<Job>): HtmlMarkup {
   if (job.state === 'cancelled') return renderStatusBadge('open', 'Cancelled')
   const [failed, uncovered] = [countJobFailures(job), job.coverage?.notCoveredCount]
-  const gaps = [failed && `${failed} failed`, uncovered && `${uncovered} not covered`].filter(Boolean).join(', ')
+  const warned = job.coverage?.warnings?.length
+  const counts = [
+    failed && `${failed} failed`,
+    uncovered && `${uncovered} not covered`,
+    warned && formatCountWithNoun(warned, 'warning'),
+  ]
+  const gaps = counts.filter(Boolean).join(', ')
   const badge = job.succeeded
     ? renderStatusBadge(gaps ? 'warning' : 'good', 'Succeeded')
     : renderStatusBadge('bad', 'Failed')
@@ -183,12 +189,22 @@ function result(job: DeepReadonly<Job>): HtmlMarkup {
 
 function notCovered({ coverage }: DeepReadonly<Job>): HtmlContent {
   if (!coverage?.notCoveredCount) return false
-  const list = renderHtmlTable('What init needs but this job did not fetch', coverage.notCovered, [
-    { title: 'Where', cell: ({ file, line }) => `${file}${line ? `:${line}` : ''}` },
+  const list = renderFindings('What init needs but this job did not fetch', coverage.notCovered)
+  return renderSection('Not covered', `${coverage.notCovered.length} of ${coverage.notCoveredCount}`, list)
+}
+
+function warnings({ coverage }: DeepReadonly<Job>): HtmlContent {
+  if (coverage?.warnings === undefined) return false
+  const list = renderFindings('Warnings of this job', coverage.warnings)
+  return renderSection('Warnings', 'They do not fail the job.', list)
+}
+
+function renderFindings(caption: string, findings: readonly UncoveredDependency[]): HtmlContent {
+  return renderHtmlTable(caption, findings, [
+    { title: 'Where', cell: ({ file, line }) => `${file || 'The request'}${line ? `:${line}` : ''}` },
     { title: 'Why', cell: ({ reason }) => formatAsSentence(reason) },
     { title: 'What to do', cell: ({ remedy }) => formatAsSentence(remedy) },
   ])
-  return renderSection('Not covered', `${coverage.notCovered.length} of ${coverage.notCoveredCount}`, list)
 }
 
 function jobIdIn(form: URLSearchParams): string {

@@ -1,5 +1,6 @@
 import { html } from 'hono/html'
 import { WarmRequest } from '../../../admin-api/warm.ts'
+import { splitLockFiles } from '../../../terraform/hcl/concatenated-lock-files.ts'
 import { parseWarmList } from '../../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from '../../admin/request-problems.ts'
 import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
@@ -57,6 +58,7 @@ export const warmCacheConsoleAction: ConsoleAction = {
       ...(coverage?.notCovered ?? [])
         .filter(({ item }) => item === undefined)
         .map(({ reason, remedy }) => `Not covered: ${reason}; ${remedy}`),
+      ...(coverage?.warnings ?? []).map(({ reason, remedy }) => `Warning: ${reason}. ${remedy}`),
     ]
     const size =
       unknownSizes === fetch.length
@@ -108,7 +110,7 @@ function readText(text: string): object {
   // As a list, it would be empty. As a lock file, it is rejected with the reason.
   if (isFlattenedLockFile(text)) return { lockFiles: [text] }
   // Only lock files name a provider by its full address in the header of a block.
-  if (/^[ \t]*provider[ \t]+"[^"/\n]+\//m.test(text)) return { lockFiles: [text] }
+  if (/^[ \t]*provider[ \t]+"[^"/\n]+\//m.test(text)) return { lockFiles: splitLockFiles(text) }
   // With the flag `m`, a line would also start at CR or U+2028, and many of those would take quadratic time.
   return /(?:^|\n)[^#\n]*\{/.test(text) ? { configuration: { 'main.tf': text } } : parseWarmList(text, 'line')
 }

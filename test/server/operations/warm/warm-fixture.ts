@@ -195,7 +195,9 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
   const warm = new CacheWarmer({
     sources: { isSealed: () => sealed, canFetch: () => !sealed },
     providers,
+    releases: parts.releases,
     modules,
+    moduleArchives: archives,
     view,
     log,
     now,

@@ -9,7 +9,7 @@ import {
 } from '../../../../terraform/protocol/repository-address.ts'
 import { openCommitConfigFiles, resolveRefToCommit } from '../../../mirror/repositories/commit-files.ts'
 import type { RepositoryParts } from '../../../mirror/repositories/repository-parts.ts'
-import type { IncomingGitBundle } from '../../../upstream/git-repository-store.ts'
+import type { IncomingGitBundle, MovedTag } from '../../../upstream/git-repository-store.ts'
 import type { AuditEffects } from '../../audit/audited-change.ts'
 import type { BackgroundJobItemOutcome } from '../../jobs/job.ts'
 import { readCachedRefs, readIfRepositoryCached } from './cached-refs.ts'
@@ -59,7 +59,7 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
       updates.repeatImport(address, bundle),
     ),
     warm: withResolvedAddress(warmRepository),
-    findOutage: withResolvedAddress(findOutage, { isLookup: true }),
+    getRefStatus: withResolvedAddress(getRefStatus, { isLookup: true }),
     findExportedRefs: findPinnedRefsToExport.bind(undefined, parts),
     readExportRefs: withResolvedAddress(readExportRefs),
     readRefs: withResolvedAddress(readCachedRefs),
@@ -93,15 +93,28 @@ async function purgeRepository(
   return { removed: isCached ? [name] : [], pinned: [], bytes }
 }
 
-/** Why the last update failed, unless the ref cannot move or the mirror is sealed. */
-async function findOutage(
+/** How a cached ref may differ from its origin, as of the last update. */
+interface RefStatus {
+  readonly moved?: MovedTag | undefined
+  /** Why a ref that can move was not updated. A sealed mirror has no outages. */
+  readonly outage?: MirrorError
+  /** The ref can move, and came from a mirror whose own copy is stale. */
+  readonly isStale?: boolean
+}
+
+async function getRefStatus(
   { updates, tags }: RepositoryParts,
   address: RepositoryAddress,
   ref = 'HEAD',
-): Promise<MirrorError | undefined> {
-  const failure = updates.last(address)?.failure
-  if (failure === undefined || failure.is('NOT_CACHED') || isFullCommitId(ref)) return undefined
-  return (await tags.read(address)).has(ref) ? undefined : failure
+): Promise<RefStatus> {
+  const last = updates.last(address)
+  if (last === undefined || isFullCommitId(ref)) return {}
+  const name = ref.replace(/^(?:refs\/)?tags\//, '')
+  const moved = last.moved.find(({ tag }) => tag === ref || tag === name)
+  const { failure, isStale } = last
+  const isBehind = isStale && !failure?.is('NOT_CACHED')
+  if (!isBehind || (await tags.read(address)).has(ref)) return { moved }
+  return failure ? { moved, outage: failure } : { moved, isStale }
 }
 
 /** Caches or updates a repository. If the origin cannot be queried, the cached copy counts, as it does for clients. */

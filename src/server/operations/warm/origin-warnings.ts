@@ -1,0 +1,79 @@
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import type { MirrorError } from '../../../base/errors.ts'
+import {
+  formatModuleVersionId,
+  formatReleaseId,
+  type ModuleVersionId,
+  type ProviderReleaseId,
+} from '../../cache/item-name.ts'
+import type { ModuleArchiveCache } from '../../mirror/modules/module-archive-cache.ts'
+import type { ProviderReleaseCache } from '../../mirror/providers/release-cache.ts'
+import type { MovedTag } from '../../upstream/git-repository-store.ts'
+import type { WarmWarning } from './coverage.ts'
+import type { WarmItemProcessor } from './warm-item-processor.ts'
+
+/* Warnings that clients may get something else from this mirror than from the origin. */
+
+/** How long a job waits for the checks of module sources that are running. */
+const CHECK_MS = 5_000
+
+export interface OriginWarningParts {
+  readonly releases: Pick<ProviderReleaseCache, 'isRepublished'>
+  readonly moduleArchives: Pick<ModuleArchiveCache, 'isRepublished' | 'getFetchStatus' | 'whenChecked'>
+}
+
+/**
+ * Reports what the mirror has noticed about the versions that a walk has used. Queries no origin.
+ * @throws the reason of `work.signal`
+ */
+export async function warnOfChangedVersions(
+  used: { readonly releases: Iterable<ProviderReleaseId>; readonly modules: readonly ModuleVersionId[] },
+  work: WarmItemProcessor,
+  { releases, moduleArchives }: OriginWarningParts,
+): Promise<void> {
+  const { coverage, signal } = work
+  await work.each(used.releases, async (id) => {
+    const name = formatReleaseId(id)
+    if (await releases.isRepublished(id)) coverage.warn(name, describeRepublished(name))
+  })
+  if (used.modules.length === 0) return
+  // Using a cached module starts a check of its source in the background.
+  await awaitUnlessAborted(settledWithin(moduleArchives.whenChecked(), CHECK_MS), signal)
+  await work.each(used.modules, async (id) => {
+    const name = formatModuleVersionId(id)
+    if (await moduleArchives.isRepublished(id)) coverage.warn(name, describeRepublished(name))
+    else if (moduleArchives.getFetchStatus(id).isStale) coverage.warn(name, describeStale(name))
+  })
+}
+
+/** Without a `cause`, the response came from another mirror, which marked it as stale. */
+export function describeStale(item: string, cause?: MirrorError): WarmWarning {
+  if (cause !== undefined) {
+    const reason = `${item} may be outdated: ${cause.message} (${cause.code})`
+    return { reason, remedy: 'Fix the cause, and run warm again.' }
+  }
+  return {
+    reason: `${item} may be outdated: the parent mirror could not confirm it with the origin, and marked it as stale`,
+    remedy: 'Run "terramirror origins" at the parent to find the cause. Then run warm again.',
+  }
+}
+
+export function describeMovedTag(repository: string, { tag, cached, offered }: MovedTag): WarmWarning {
+  const name = `${repository} ${tag}`
+  return {
+    reason: `${name}: the origin has moved this tag to ${offered}, but clients still get its first commit, ${cached}`,
+    remedy: toRemedy(name),
+  }
+}
+
+function describeRepublished(name: string): WarmWarning {
+  return {
+    reason: `${name}: the origin has republished this version, but clients still get the first copy`,
+    remedy: toRemedy(name),
+  }
+}
+
+function toRemedy(name: string): string {
+  return `Ask the publisher why. To take the change, run "terramirror refresh --accept ${name}", and warm again.`
+}

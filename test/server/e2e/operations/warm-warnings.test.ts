@@ -1,0 +1,152 @@
+import { join } from 'node:path'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import type { UncoveredDependency } from '../../../../src/admin-api/jobs.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
+import { GitTestbed, getGitItemName, moveReleaseTag, runAdminCommand } from '../../../fixtures/git-testbed.ts'
+import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../../fixtures/module-client.ts'
+import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+
+const HOUR = 3_600_000
+
+let testbed: GitTestbed
+let mirror: TestMirror
+
+beforeAll(async () => {
+  testbed = await GitTestbed.open()
+  mirror = await testbed.start()
+})
+afterEach(() => testbed.origin.reset())
+afterAll(async () => {
+  await mirror[Symbol.asyncDispose]()
+  await testbed[Symbol.asyncDispose]()
+})
+
+/** Returns the warnings of a strict warm, which must succeed. */
+async function warm(body: object, at = mirror): Promise<UncoveredDependency[]> {
+  const { status, json, text } = await requestAdmin(at, '/warm?strict=true', { method: 'POST', body })
+  expect(status, text).toBeLessThan(300)
+  expect(json.coverage.outdated).toBeUndefined()
+  return json.coverage.warnings ?? []
+}
+
+const warning = (reason: string) => ({ reason: expect.stringContaining(reason) })
+
+/** Runs the command that a remedy names. */
+async function follow([first]: UncoveredDependency[]): Promise<void> {
+  const [, command = ''] = /"terramirror (refresh --accept .*)"/.exec(first?.remedy ?? '') ?? []
+  expect(await runAdminCommand(mirror, ...command.split(' '))).toMatchObject({ code: 0 })
+}
+
+async function publishProvider(name: string, options: { archiveBytes?: number } = {}): Promise<string> {
+  await testbed.origin.publish({ provider: `acme/${name}`, version: '1.0.0', platforms: ['linux_amd64'], ...options })
+  return `${REGISTRY_HOST}/acme/${name}`
+}
+
+function publishModule(name: string, location: string): string {
+  testbed.origin.publishModule({ module: `acme/${name}/aws`, version: '1.0.0', location: getGitItemName(location) })
+  return `${REGISTRY_HOST}/acme/${name}/aws 1.0.0`
+}
+
+test('warns of a republished provider without a request, also after a restart, until it is accepted', async () => {
+  const address = await publishProvider('rebuilt')
+  const body = { providers: [`${address} 1.0.0`] }
+  expect(await warm(body)).toEqual([])
+  await publishProvider('rebuilt')
+  await requestAdmin(mirror, '/refresh', { method: 'POST', body: { address, version: '1.0.0' } })
+  const outage = testbed.origin.fault({}, { status: 503 })
+  const warnings = await warm(body)
+  expect(warnings).toMatchObject([warning(`${address} 1.0.0: the origin has republished`)])
+  expect(outage.hitCount).toBe(0)
+  testbed.origin.reset()
+  await mirror.restart()
+  expect(await warm(body)).toEqual(warnings)
+  expect(await warm({ ...body, dryRun: true })).toEqual(warnings)
+  await follow(warnings)
+  expect(await warm(body)).toEqual([])
+})
+
+test('warns that a due trim may evict the items of a job, unless they are pinned', async () => {
+  await using small = await testbed.start({ archives: { maxSize: '2MB', maxArchiveSize: '2MB' } })
+  const big = await publishProvider('big', { archiveBytes: 1_900_000 })
+  await requestAdmin(small, '/pins/big', { method: 'PUT', body: { items: [big] } })
+  // A trim spares an only copy, so the trim stays due without a race.
+  const address = await publishProvider('tiny')
+  expect(await warm({ providers: [address] }, small)).toEqual([])
+  await publishProvider('tiny')
+  await requestAdmin(small, '/refresh', { method: 'POST', body: { address, version: '1.0.0' } })
+  expect(await warm({ providers: [big] }, small)).toEqual([])
+  const eviction = expect.objectContaining(warning(`may evict 1 unpinned item of this job, such as ${address}`))
+  expect(await warm({ providers: [big, address] }, small)).toContainEqual(eviction)
+  expect(await warm({ providers: [big, address], pin: 'both' }, small)).not.toContainEqual(eviction)
+})
+
+describe.runIf(findGitHttpBackend())('with git', () => {
+  test.each([
+    ['short', 'v1.0.0'],
+    ['full', 'refs/tags/v1.0.0'],
+  ])('warns of a moved release tag at the call that has its %s name, until it is accepted', async (name, ref) => {
+    const repository = await testbed.publish(name)
+    const source = `${getGitItemName(name)}.git`
+    const body = { configuration: { 'main.tf': formatModuleCalls({ m: { source: `${source}?ref=${ref}` } }) } }
+    expect(await warm(body)).toEqual([])
+    const commit = await moveReleaseTag(repository)
+    const warnings = await warm(body)
+    expect(warnings).toMatchObject([{ file: 'main.tf', ...warning(`moved this tag to ${commit}`) }])
+    expect(await warm({ modules: [`${source}?ref=main`] })).toEqual([])
+    await follow(warnings)
+    expect(await warm(body)).toEqual([])
+  })
+
+  test("the warm that notices a registry module's moved tag warns of it, for as long as the tag differs", async () => {
+    const repository = await testbed.publish('retagged')
+    const first = repository.git('rev-parse', 'HEAD')
+    const module = publishModule('retagged', 'retagged.git?ref=v1.0.0')
+    const warmLater = () => {
+      testbed.expire(HOUR)
+      return warm({ modules: [module] })
+    }
+    expect(await warmLater()).toEqual([])
+    await moveReleaseTag(repository)
+    const warnings = await warmLater()
+    expect(warnings).toMatchObject([warning(`${module}: the origin has republished`)])
+    repository.git('tag', '--force', 'v1.0.0', first)
+    expect(await warmLater()).toEqual([])
+    await moveReleaseTag(repository)
+    await warmLater()
+    await mirror.restart()
+    testbed.origin.fault({ kind: 'git' }, { status: 503 })
+    expect(await warmLater()).toEqual(warnings)
+    testbed.origin.reset()
+    await follow(warnings)
+    expect(await warmLater()).toEqual([])
+  })
+
+  test('below a parent whose origin is down, warns of exactly the ranges and branches', async () => {
+    await testbed.publish('behind')
+    const [provider, repository] = [await publishProvider('behind'), getGitItemName('behind')]
+    const tagged = publishModule('tagged', 'behind.git?ref=v1.0.0')
+    const following = publishModule('following', 'behind.git?ref=main')
+    const fixed = { providers: [`${provider} 1.0.0`], modules: [tagged, `${repository} v1.0.0`] }
+    const moving = {
+      providers: [`${provider} ~> 1.0`],
+      modules: [tagged.replace('1.0.0', '~> 1.0'), following, `${repository} main`],
+    }
+    await using child = await testbed.start({
+      parent: { url: mirror.url, caFile: join(mirror.dataDir, 'trust/ca.pem') },
+      git: { [REGISTRY_HOST]: { include: ['**'] } },
+      hosts: {},
+    })
+    expect([await warm(fixed, child), await warm(moving, child)]).toEqual([[], []])
+    testbed.origin.fault({}, { status: 503 })
+    testbed.expire(HOUR)
+    const outdated = (await warm(moving, child)).map(({ reason }) => reason.split(' may be outdated')[0])
+    expect(outdated.sort()).toEqual([...moving.providers, ...moving.modules].sort())
+    expect(await warm(fixed, child)).toEqual([])
+    expect(await warm({ modules: [following] })).toMatchObject([warning(`${following} may be outdated`)])
+    testbed.origin.reset()
+    testbed.expire(HOUR)
+    expect(await warm(moving, child)).toEqual([])
+  })
+})
