@@ -13,6 +13,8 @@ export interface ConfigProblem {
 
 type Issue = z.core.$ZodIssue
 
+const REGISTRY_URL_HINT = `; a registry's URL goes in origins: { registry.acme.example: { url: "http://HOST:PORT" } }`
+
 /** Converts zod's issues, with one problem for each invalid key. */
 export function zodIssuesToConfigProblems(schema: z.core.$ZodType, issues: readonly Issue[]): ConfigProblem[] {
   return issues.flatMap((issue) => describeIssue(schema, issue, []))
@@ -31,7 +33,17 @@ function describeIssue(schema: z.core.$ZodType, issue: Issue, above: SettingPath
     if (branch !== undefined) return branch.flatMap((inner) => describeIssue(schema, inner, path))
   }
   if (issue.code === 'invalid_key') return issue.issues.flatMap((inner) => describeIssue(schema, inner, path))
-  return [{ path, message: formatMessage(issue), namesKey: false }]
+  const hint = mayBeRegistryUrl(issue, path) ? REGISTRY_URL_HINT : ''
+  return [{ path, message: formatMessage(issue) + hint, namesKey: false }]
+}
+
+/** True for the places where people try the URL of their registry first. */
+function mayBeRegistryUrl(issue: Issue, [section, host, setting]: SettingPath): boolean {
+  const isUnexpectedText = issue.code === 'invalid_type' && issue.message.endsWith('received string')
+  if (section === 'upstream') return host === undefined && isUnexpectedText
+  if (section !== 'origins') return false
+  if (setting !== undefined) return setting === 'address'
+  return isUnexpectedText || String(host).includes('://')
 }
 
 /** The branch that was probably meant: its outer form fits, and it has the fewest problems. */
@@ -60,8 +72,8 @@ const valueNames: Readonly<Record<string, string>> = {
 }
 
 /**
- * The message for a key that the schema does not have. It says that the key belongs to another form of its section, or
- * suggests the most similar key in that section.
+ * The message for a key that the schema does not have. It says that the key belongs to another form of its section,
+ * suggests the most similar key in that section, or lists all its keys.
  */
 export function describeUnknownSetting(schema: z.core.$ZodType, path: SettingPath): string {
   const name = formatSettingPath(path)
@@ -70,9 +82,10 @@ export function describeUnknownSetting(schema: z.core.$ZodType, path: SettingPat
     const forms = listSchemaUnionOptions(parent).map((branch) => [...getSchemaProperties(branch).keys()].join(', '))
     return `${name} cannot be combined with the settings next to it; use either { ${forms.filter(Boolean).join(' } or { ')} }`
   }
-  const nearest = findNearestWord(
-    String(path.at(-1)),
-    parent === undefined ? [] : [...getSchemaProperties(parent).keys()],
-  )
-  return `unknown key ${name}${nearest === undefined ? '' : `; did you mean ${JSON.stringify(nearest)}?`}`
+  const valid = parent === undefined ? [] : [...getSchemaProperties(parent).keys()]
+  const nearest = findNearestWord(String(path.at(-1)), valid)
+  if (nearest !== undefined) return `unknown key ${name}; did you mean ${JSON.stringify(nearest)}?`
+  const choices = valid.length === 0 ? '' : `; the valid keys here are ${valid.join(', ')}`
+  const hint = /^(?:upstream\.)?(?:url|registry|registries)$/.test(name) ? REGISTRY_URL_HINT : ''
+  return `unknown key ${name}${choices}${hint}`
 }

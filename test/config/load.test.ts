@@ -188,7 +188,9 @@ describe('unknown keys', () => {
       'config.yaml:4:38: unknown key listen.tls.nmaes; did you mean "names"?',
       'config.yaml:4:11: unknown key listen.prt; did you mean "port"?',
       'config.yaml:3:5: unknown key origins["a.example"].tokn; did you mean "token"?',
-      'config.yaml:5:1: unknown key zzzzzz',
+      expect.stringMatching(
+        /^config.yaml:5:1: unknown key zzzzzz; the valid keys here are listen, .* origins, .* log$/,
+      ),
     ])
   })
 

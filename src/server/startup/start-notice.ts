@@ -33,6 +33,7 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
   ]
   const paragraphs = [
     summary,
+    portLines(origins),
     authLines(config),
     transparentLines(config),
     clientLines(config, server),
@@ -76,6 +77,15 @@ function trustLines({ caFile, caPem }: StartNoticeServerInfo): string[] {
   return [
     `Clients must trust the CA in ${caFile}. Its SHA-256 fingerprint is:`,
     new X509Certificate(caPem).fingerprint256,
+  ]
+}
+
+function portLines(origins: readonly string[]): string[] {
+  const withPort = origins.filter((host) => host.includes(':'))
+  if (withPort.length === 0) return []
+  return [
+    `Clients need a host block for ${withPort.join(', ')}, because a network mirror cannot serve an origin with a port.`,
+    'To avoid that, give the origin a name without a port, and set origins.NAME.url to its URL.',
   ]
 }
 

@@ -22,6 +22,11 @@ describe('the startup notice', () => {
     expect(text.match(/\S+\.pem/g)).toEqual(['/data/transparent/trust/ca.pem'])
   })
 
+  it('says that an origin with a port needs a host block, and points to url', async () => {
+    expect(await notice(['origins=[a.example, b.example:9000]'])).toMatch(/host block for b.example:9000,.*NAME\.url/s)
+    expect(await notice(['origins.a.example.url=http://localhost:9000'])).not.toContain('host block')
+  })
+
   it('fits in 15 lines, even with the notices about authentication and publicUrl', async () => {
     const text = await notice(['auth.anonymous=refuse', 'listen.host=0.0.0.0'])
     expect(text.trimEnd().split('\n').length).toBeLessThanOrEqual(15)
