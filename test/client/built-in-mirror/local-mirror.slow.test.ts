@@ -10,6 +10,7 @@ import { findClients } from '../../clients.ts'
 import { GitTestbed, getGitItemName } from '../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
+import { startForwardProxy } from '../../fixtures/proxy-fixture.ts'
 import { withReadOnlyMount } from '../../packaging/process-isolation.ts'
 import { hasPrograms, prefers, runsAsRoot } from '../../prerequisites.ts'
 import { PROGRAM } from '../../programs.ts'
@@ -78,6 +79,19 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     await laptop.configureBuiltIn(testbed.origin)
     return laptop
   }
+
+  test("installs from an origin's url, without the TF_TOKEN variable of its name", async () => {
+    const { origin } = testbed
+    await using laptop = await TestLaptop.create(first)
+    await using proxy = await startForwardProxy(origin.port, { blockedHosts: [REGISTRY_HOST] })
+    const settings = { url: origin.site, caFile: 'ca.pem' }
+    await laptop.configureBuiltIn(origin, { origins: { [REGISTRY_HOST]: settings } })
+    const env = { TF_TOKEN_registry_example_test: 'secret', https_proxy: `http://127.0.0.1:${proxy.port}` }
+    const cwd = await laptop.project(WIDGET)
+    expect(await laptop.terramirror(['exec', '--', ...init], { cwd, env })).toMatchObject({ code: 0 })
+    expect(origin.count('archive')).toBe(1)
+    expect(origin.requests.filter(({ headers }) => headers.authorization)).toEqual([])
+  })
 
   test('is shared by 8 concurrent runs, which cause only one download', async () => {
     await using laptop = await configured()

@@ -43,6 +43,7 @@ describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin",
 
   test.each([
     ['allowedHosts', { origins: { [REGISTRY_HOST]: { allowedHosts: [] } } }],
+    ['url', { origins: { [REGISTRY_HOST]: { url: 'https://other.example.test' } } }],
     ['an in-house origin', { origins: { 'own.example.test': { filesystem: './none' } } }, 'own.example.test'],
     ['a sealed mirror', { mode: 'sealed' }],
     ['a policy', { policy: { modules: { exclude: [`${REGISTRY_HOST}/acme/*/*`] } } }],

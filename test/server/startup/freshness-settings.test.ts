@@ -23,6 +23,11 @@ test.each([
   expect(await getTimes([PARENT, ...set])).toMatchObject({ ...usual, lists })
 })
 
+test("an origin's freshness.versions changes no other lifetime", async () => {
+  const times = await getTimes(['origins.registry.terraform.io.freshness.versions=10s'])
+  expect(times).toEqual({ ...(await getTimes([])), versionsForMs: 10_000 })
+})
+
 test.each([0, Infinity])('cached metadata of age %d hardly waits for a parent that hangs', async (ageMs) => {
   expect(withGraceForAge(await getTimes([PARENT], { isHanging: true }), ageMs).graceMs).toBeLessThan(500)
 })

@@ -1,5 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { requestModuleVersions } from '../../../fixtures/module-client.ts'
 import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
@@ -28,6 +30,29 @@ async function fetchPlatforms(version: string): Promise<string[]> {
   expect(response.status).toBe(200)
   return Object.keys(response.json().archives)
 }
+
+test("an origin's own freshness.versions applies to its lists and to explain, but not to other origins", async () => {
+  const [usual = '', quick = ''] = origin.hosts
+  const config = { origins: { [quick]: { freshness: { versions: '1m' } } } }
+  await using own = await startMirror({ origin, now: clock.now, config })
+  const publishAndCount = async (host: string, version: string) => {
+    const address = `${host}/${provider}`
+    await origin.publish({ provider: address, version, platforms: ['linux_amd64'] })
+    origin.publishModule({ module: `${address}/aws`, version, location: '/net.zip' })
+    const { modules } = (await requestModuleVersions(own, `${address}/aws`)).json()
+    return [Object.keys((await own.index(address)).json().versions).length, modules[0].versions.length]
+  }
+  const explain = async (host: string) =>
+    (await requestAdmin(own, `/explain?address=${host}/${provider}`)).json.findings
+  const stale = expect.objectContaining({ about: 'list', verdict: 'stale' })
+  for (const host of [usual, quick]) await publishAndCount(host, '1.0.0')
+  expect(await publishAndCount(quick, '1.1.0')).toEqual([1, 1])
+  clock.advance(MINUTE)
+  expect(await explain(quick)).toContainEqual(stale)
+  expect(await explain(usual)).not.toContainEqual(stale)
+  expect(await publishAndCount(quick, '1.2.0')).toEqual([3, 3])
+  expect(await publishAndCount(usual, '1.2.0')).toEqual([1, 1])
+})
 
 describe('negative caching', () => {
   const lifetimes = [undefined, 'public, max-age=604800, immutable']
