@@ -108,7 +108,7 @@ async function findVisiblePackage(
   probe: ProbeOptions,
   context: DoctorContext,
 ): Promise<DoctorSampleProviderPackage | undefined> {
-  for await (const cached of sampleCachedPackagesForDoctor(context.config.dataDir, context.log)) {
+  for await (const cached of sampleCachedPackagesForDoctor(context)) {
     if (!hasPolicies(context)) return cached
     const url = new URL('index.json', getProviderUrl(cached.address, probe))
     const response = await sendDoctorProbeRequest(url, { login: probe.login }, probe.signal)

@@ -5,6 +5,7 @@ import { isIP, type Socket } from 'node:net'
 import { checkServerIdentity, connect as connectTls, type TLSSocket } from 'node:tls'
 import { getErrorMessage } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
+import { getUnbracketedHostname, getUrlHostAndPort, parseHostPort } from '../base/net/host-port.ts'
 import { createProxySelector, type OutboundProxy, type ProxySelector } from '../base/net/proxy.ts'
 import { readConfiguredCaFiles } from '../config/ca-files.ts'
 import type { OriginConfig } from '../config/schema.ts'
@@ -13,7 +14,7 @@ import { createSsrfSafeDialer, type TcpDialer } from '../server/upstream/git/dia
 import { createTlsTrustStore, type TlsTrustStore } from '../server/upstream/tls-trust-store.ts'
 import { lacksSecureRenegotiation } from '../server/upstream/upstream-errors.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
-import { splitHostnameAndPort } from '../terraform/protocol/hostname.ts'
+import type { RegistryServiceName } from '../terraform/protocol/service-discovery.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { toFileFinding } from './files.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
@@ -31,36 +32,71 @@ export interface DoctorExactHostOrigin {
   readonly settings: OriginConfig
 }
 
-/** Tests DNS, address, proxy and TLS in the order in which the mirror connects, and reports the first failure. */
+/** The server that the mirror connects to for an origin. */
+interface OriginServer extends DoctorExactHostOrigin {
+  readonly url: URL
+  /** The setting that says where the server is. Undefined if only the origin's name does. */
+  readonly setting: 'services' | 'url' | 'address' | undefined
+  readonly allowPrivateAddresses: boolean
+}
+
+/**
+ * Tests DNS, address, proxy and TLS in the order in which the mirror connects for `service`, and reports the first
+ * failure.
+ */
 export async function diagnoseOriginConnection(
   origin: DoctorExactHostOrigin,
+  service: RegistryServiceName,
   context: DoctorContext,
   signal: AbortSignal,
 ): Promise<DoctorOriginConnectionResult> {
-  const { hostname } = origin
-  const report = createDoctorFindingFactory(`origin ${hostname}: connection`)
+  const report = createDoctorFindingFactory(`origin ${origin.hostname}: connection`)
   const failed = (finding: DoctorFinding): DoctorOriginConnectionResult => ({ finding, isOpen: false, date: undefined })
-  const url = new URL(`https://${hostname}/`)
-  const proxy = origin.settings.address === undefined ? selectProxies(context).find(url) : undefined
-  const dnsProblem = proxy === undefined ? await findDnsProblem(origin, report) : undefined
+  const server = locateServer(origin, service)
+  const { url, setting } = server
+  const proxy = setting === 'address' ? undefined : selectProxies(context).find(url)
+  // The mirror opens no tunnel for plain http, and most proxies would deny one.
+  if (url.protocol === 'http:' && proxy !== undefined) {
+    const finding = report.skipped(`the proxy ${proxy.url.host} connects to ${url.origin}; the next check tests that`)
+    return { finding, isOpen: true, date: undefined }
+  }
+  const dnsProblem = proxy === undefined ? await findDnsProblem(server, report) : undefined
   if (dnsProblem !== undefined) return failed(dnsProblem)
   const { config } = context
   const pem = await readConfiguredCaFiles(config).catch(getErrorMessage)
   if (typeof pem === 'string') return failed(toFileFinding(pem, context, report))
-  const sections = [origin.settings, config.hosts[hostname], config.upstream]
+  const sections = [origin.settings, config.hosts[url.host], config.upstream]
   const ca = sections.flatMap((section) => pem.get(section?.caFile ?? '') ?? [])
   const roots = createTlsTrustStore(ca, new Map(), config.upstream.allowLegacyTls)
   let socket: Socket
   try {
-    socket = await createOriginDial(origin, context, roots)(url)
+    // The dialer's default port is 443, whatever the scheme.
+    socket = await createOriginDial(server, context, roots)(new URL(`https://${getUrlHostAndPort(url)}/`))
   } catch (error) {
-    return failed(describeConnectError(error, origin, proxy, report))
+    return failed(describeConnectError(error, server, proxy, report))
   }
+  if (url.protocol === 'http:') {
+    const date = await readDate(socket, url, context, signal)
+    return { finding: report.ok(`reached at ${url.origin}, without TLS`), isOpen: true, date }
+  }
+  const at = url.host === origin.hostname ? '' : ` at ${url.origin}`
   const via = proxy === undefined ? '' : ` through the proxy ${proxy.url.host}`
-  const secured = await handshake(socket, { hostname, roots, signal })
-  if ('fault' in secured) return failed(describeTlsError(secured, hostname, report))
-  const date = await readDate(secured.socket, hostname, context, signal)
-  return { finding: report.ok(`reached${via}, and its certificate is trusted`), isOpen: true, date }
+  const secured = await handshake(socket, { url, roots, signal })
+  if ('fault' in secured) return failed(describeTlsError(secured, server, report))
+  const date = await readDate(secured.socket, url, context, signal)
+  return { finding: report.ok(`reached${at}${via}, and its certificate is trusted`), isOpen: true, date }
+}
+
+function locateServer(origin: DoctorExactHostOrigin, service: RegistryServiceName): OriginServer {
+  const { hostname, settings } = origin
+  const override = settings.services[service]
+  const url = new URL(override ?? settings.url ?? `https://${hostname}/`)
+  const isAtUrl = settings.url !== undefined && url.origin === new URL(settings.url).origin
+  const isAtName = getUrlHostAndPort(url) === parseHostPort(hostname)
+  const server = { ...origin, url, allowPrivateAddresses: settings.allowPrivateAddresses || isAtUrl }
+  if (isAtName && settings.address !== undefined) return { ...server, setting: 'address' }
+  if (override !== undefined) return { ...server, setting: 'services' }
+  return { ...server, setting: isAtUrl ? 'url' : undefined }
 }
 
 function selectProxies({ config: { upstream } }: DoctorContext): ProxySelector {
@@ -69,7 +105,7 @@ function selectProxies({ config: { upstream } }: DoctorContext): ProxySelector {
 }
 
 function createOriginDial(
-  { hostname, settings }: DoctorExactHostOrigin,
+  { hostname, settings, allowPrivateAddresses }: OriginServer,
   context: DoctorContext,
   roots: TlsTrustStore,
 ): TcpDialer {
@@ -81,7 +117,7 @@ function createOriginDial(
   return createSsrfSafeDialer({
     hostname,
     address: address || undefined,
-    allowPrivateAddresses: settings.allowPrivateAddresses,
+    allowPrivateAddresses,
     proxies: selectProxies(context),
     roots,
     connectTimeoutMs: context.config.upstream.connectTimeout,
@@ -89,30 +125,33 @@ function createOriginDial(
 }
 
 async function findDnsProblem(
-  { hostname, settings }: DoctorExactHostOrigin,
+  { hostname, url, setting, allowPrivateAddresses }: OriginServer,
   report: DoctorFindingFactory,
 ): Promise<DoctorFinding | undefined> {
-  if (settings.address !== undefined) return undefined
-  const { host } = splitHostnameAndPort(hostname)
+  if (setting === 'address') return undefined
+  const host = getUnbracketedHostname(url)
   try {
     for (const { address } of await lookup(host, { all: true })) {
-      const denial = findBlockedAddressError(host, address, settings.allowPrivateAddresses)
+      const denial = findBlockedAddressError(host, address, allowPrivateAddresses)
       if (denial === undefined) continue
       const remedy =
-        'If that is intended, set allowPrivateAddresses or address for this origin. Otherwise correct the DNS record.'
+        'If that is intended, set allowPrivateAddresses or url for this origin. Otherwise correct the DNS record.'
       return report.problem(`the mirror refuses to connect: ${denial.reason}`, remedy)
     }
     return undefined
   } catch (error) {
     const remedy =
       'Check the spelling in origins, and the DNS server of this machine (in a container: its /etc/resolv.conf); if only a proxy has Internet access, set upstream.proxy.'
-    return report.problem(`the name ${host} cannot be resolved: ${getErrnoCode(error) ?? 'unknown failure'}`, remedy)
+    const elsewhere =
+      setting === undefined ? ` If the registry is not at its name, set origins["${hostname}"].url.` : ''
+    const text = `the name ${host} cannot be resolved: ${getErrnoCode(error) ?? 'unknown failure'}`
+    return report.problem(text, remedy + elsewhere)
   }
 }
 
 function describeConnectError(
   error: unknown,
-  { hostname, settings }: DoctorExactHostOrigin,
+  { hostname, settings, url, setting }: OriginServer,
   proxy: OutboundProxy | undefined,
   report: DoctorFindingFactory,
 ): DoctorFinding {
@@ -126,8 +165,8 @@ function describeConnectError(
   }
   if (proxy !== undefined && status !== undefined) {
     return report.problem(
-      `the proxy ${proxy.url.host} refuses a connection to ${hostname} (${status})`,
-      `Allow ${hostname}:443 on the proxy, or add the host to upstream.noProxy.`,
+      `the proxy ${proxy.url.host} refuses a connection to ${url.host} (${status})`,
+      `Allow ${getUrlHostAndPort(url)} on the proxy, or add the host to upstream.noProxy.`,
     )
   }
   if (proxy !== undefined) {
@@ -136,11 +175,11 @@ function describeConnectError(
       'Check upstream.proxy (or the environment variable HTTPS_PROXY) and that the proxy is running.',
     )
   }
-  const at = settings.address === undefined ? hostname : `address ${settings.address}`
+  const at = setting === 'address' ? `address ${settings.address}` : url.host
   const remedy =
-    settings.address === undefined
+    setting === undefined
       ? 'Check the firewall, and whether a proxy is needed (upstream.proxy).'
-      : `Check origins["${hostname}"].address, and that the registry runs there.`
+      : `Check origins["${hostname}"].${setting}, and that the registry runs there.`
   return report.problem(`${at} does not accept a connection: ${reason}`, remedy)
 }
 
@@ -150,10 +189,10 @@ type HandshakeResult =
 
 async function handshake(
   socket: Socket,
-  { hostname, roots, signal }: { hostname: Hostname; roots: TlsTrustStore; signal: AbortSignal },
+  { url, roots, signal }: { url: URL; roots: TlsTrustStore; signal: AbortSignal },
 ): Promise<HandshakeResult> {
-  const { host } = splitHostnameAndPort(hostname)
-  const secureContext = roots.find(`${host}:443`)
+  const host = getUnbracketedHostname(url)
+  const secureContext = roots.find(getUrlHostAndPort(url))
   const { promise, resolve } = Promise.withResolvers<HandshakeResult>()
   const secure = connectTls({
     socket,
@@ -180,7 +219,7 @@ async function handshake(
 
 function describeTlsError(
   { fault, issuer, reason }: Exclude<HandshakeResult, { socket: TLSSocket }>,
-  hostname: Hostname,
+  { hostname, url }: OriginServer,
   report: DoctorFindingFactory,
 ): DoctorFinding {
   if (lacksSecureRenegotiation(reason)) {
@@ -190,7 +229,7 @@ function describeTlsError(
   if (issuer === undefined) {
     return report.problem(
       `no TLS connection: ${fault === 'error' ? reason : fault}`,
-      'Check that the server speaks TLS, and that no firewall closes the connection.',
+      `Check that the server speaks TLS, and that no firewall closes the connection. For plain http, set origins["${hostname}"].url to an http URL.`,
     )
   }
   if (fault === 'CERT_HAS_EXPIRED' || fault === 'CERT_NOT_YET_VALID') {
@@ -202,7 +241,7 @@ function describeTlsError(
   if (fault === 'ERR_TLS_CERT_ALTNAME_INVALID') {
     return report.problem(
       `its certificate is for other names: ${reason}`,
-      `Check that ${hostname} is the right host, and its address.`,
+      `Check that ${url.host} is the right host, and its address.`,
     )
   }
   const text = `its certificate was issued by ${issuer}, which this machine does not trust (${fault})`
@@ -215,8 +254,8 @@ function describeTlsError(
  * either `Date` plus `Age`, or `Date`. The one that is nearer to our time counts.
  */
 async function readDate(
-  socket: TLSSocket,
-  hostname: Hostname,
+  socket: Socket,
+  { host }: URL,
   { now }: DoctorContext,
   signal: AbortSignal,
 ): Promise<number | undefined> {
@@ -226,7 +265,7 @@ async function readDate(
       createConnection: () => socket,
       method: 'HEAD',
       path: '/.well-known/terraform.json',
-      headers: { host: hostname },
+      headers: { host },
       signal,
     },
     ({ headersDistinct: { date, age } }) => {

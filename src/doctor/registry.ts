@@ -51,7 +51,7 @@ export async function diagnoseRegistryProtocol(
     }
   } catch (error) {
     const mayHaveOnlyModules = provider === undefined && isMirrorError(error) && error.is('NO_PROVIDER_SERVICE')
-    const forModules = mayHaveOnlyModules && (await checkModuleService(inputs, signal))
+    const forModules = mayHaveOnlyModules && (await diagnoseModuleService(inputs, signal))
     if (forModules) return [forModules]
     if (isMirrorError(error) && error.is('PROVIDER_NOT_FOUND')) {
       if (provider === undefined) {
@@ -91,7 +91,7 @@ export function createReleaseQuery(
 }
 
 /** For a registry without providers, such as GitLab's. Undefined if it has no module service either. */
-async function checkModuleService(
+export async function diagnoseModuleService(
   { origin: { hostname, settings }, modules }: DoctorRegistryCheckInputs,
   signal: AbortSignal,
 ): Promise<DoctorFinding | undefined> {
@@ -108,6 +108,19 @@ async function checkModuleService(
     if (![401, 403, 404].includes(status ?? 0)) return report.problem(error.message, getOriginRemedy(error, hostname))
   }
   return report.ok('it responds as a registry that has only modules')
+}
+
+/** Warns if the module service in `services` fails. It can be on another server than the providers. */
+export async function diagnoseModuleOverride(
+  inputs: DoctorRegistryCheckInputs,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> {
+  const { hostname, settings } = inputs.origin
+  if (settings.services['modules.v1'] === undefined) return []
+  const finding = await diagnoseModuleService(inputs, signal)
+  if (finding?.verdict !== 'problem') return []
+  const report = createDoctorFindingFactory(`origin ${hostname}: module`)
+  return [report.warning(finding.text, `Check origins["${hostname}"].services["modules.v1"].`)]
 }
 
 async function checkRelease(
@@ -150,7 +163,8 @@ async function checkRelease(
 const FIREWALL_REMEDY = 'Check that the mirror may reach that host; see "Proxies and firewalls" in docs/origins.md.'
 
 const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {
-  NO_PROVIDER_SERVICE: (host) => `Check that ${host} is the host of a registry, or set its services["providers.v1"].`,
+  NO_PROVIDER_SERVICE: (host) =>
+    `Check that ${host} is the host of a registry, or set its url or services["providers.v1"].`,
   UPSTREAM_INVALID: invalidResponseRemedy,
   UPSTREAM_TLS: () => 'Set caFile to the CA certificate, for this origin or under hosts or upstream.',
   UPSTREAM_REFUSED: () =>

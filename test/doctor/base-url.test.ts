@@ -35,11 +35,15 @@ afterAll(async () => {
   await origin[Symbol.asyncDispose]()
 })
 
-async function examineBehind(proxy: Pick<RewritingProxy, 'caPem'>, baseUrl: string): Promise<DoctorReport> {
+async function examineBehind(
+  proxy: Pick<RewritingProxy, 'caPem'>,
+  baseUrl: string,
+  set: string[] = [],
+): Promise<DoctorReport> {
   const roots = join(mirror.directory, 'front-ca.pem')
   await writeFile(roots, proxy.caPem)
   const file = join(mirror.directory, 'config.yaml')
-  const usual = { file, set: [], cwd: mirror.directory, env: { SSL_CERT_FILE: roots }, isOffline: true, providers: [] }
+  const usual = { file, set, cwd: mirror.directory, env: { SSL_CERT_FILE: roots }, isOffline: true, providers: [] }
   return new DoctorReport(await runDiagnostics({ ...usual, baseUrl: new URL(baseUrl) }))
 }
 
@@ -228,3 +232,12 @@ test.each(['http://127.0.0.1', 'http://localhost', 'https://127.0.0.1'])(
     expect(problem).not.toMatch(/listen\./)
   },
 )
+
+test('doctor does not request a cached provider whose origin was removed', async () => {
+  await using proxy = await startRewritingProxy(mirror.url, () => undefined)
+  const report = await examineBehind(proxy, proxy.url, [
+    'origins=other.example.test',
+    'defaultOrigin=other.example.test',
+  ])
+  expect(report.linesStartingWith('skipped base URL: documents')).toContain('no provider is cached')
+})
