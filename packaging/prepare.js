@@ -3,8 +3,9 @@ import { appendFileSync, existsSync, lstatSync, readdirSync, realpathSync, renam
 import { join } from 'node:path'
 
 /*
- * npm's `prepare` script: builds the program in a clone, and first installs the build tools if npm has not. It is
- * JavaScript, because it starts with the user's Node.js. See docs/internals/adr/0001-node-24-from-npm.md.
+ * npm's `prepare` and `prestart` scripts: builds the program in a clone, and first installs the build tools if npm has
+ * not, as with NODE_ENV=production or --omit=dev. It is JavaScript, because it starts with the user's Node.js.
+ * See docs/internals/adr/0001-node-24-from-npm.md.
  */
 
 const OLDEST_NODE = 24
@@ -63,9 +64,11 @@ function checkNode() {
 
 if (!undoGlobalLink()) {
   const options = '--ignore-scripts --loglevel=error --no-dry-run'
-  if (!existsSync('node_modules')) {
+  if (!existsSync('node_modules/rolldown')) {
     printNotice('installing the build tools, which can take a minute')
-    run(`npm ci ${options} --include=dev --include=optional --no-audit --no-fund`)
+    // `npm ci` deletes the installed packages first, so its failure would break a program that is already built.
+    const install = existsSync('node_modules') ? 'install --no-save' : 'ci'
+    run(`npm ${install} ${options} --include=dev --include=optional --no-audit --no-fund`)
   }
   // npm 10 removes the link to the Node.js that it has installed.
   if (existsSync(`node_modules/node-linux-${process.arch}`) && !existsSync('node_modules/.bin/node'))

@@ -102,7 +102,7 @@ describe.runIf(hasPrograms(...CLIENTS, 'curl', 'git'))('in a fresh clone, for a 
     {
       await using mirror = await startMirror('npm start')
       // This line must come before the build, which prints nothing for seconds.
-      expect(mirror.output).toMatch(/^\n?(> .*\n)*\n?Building the program…\n/)
+      expect(mirror.output).toMatch(/^\n?(> .*\n)*\n?terramirror: building the program\n/)
       expect(await run(withClient(init, 'terraform'))).toContain(`${INSTALLED} (verified checksum)`)
     }
     const requests = origin.requests.length

@@ -1,7 +1,7 @@
 import { execFile, execFileSync, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { chmod, mkdir, mkdtemp, realpath, rm, symlink, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, mkdtemp, readFile, realpath, rm, symlink, writeFile } from 'node:fs/promises'
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, inject, test } from 'vitest'
@@ -126,17 +126,15 @@ test.runIf(hasOldNode)(
 )
 
 describe.runIf(hasOldNode)('installing with Node.js 20', () => {
-  /** Runs our `prepare` script in a project whose only dependency is Node.js 24, and only on Linux. */
+  /** Runs our `prepare` script in a project that has a build tool, and on Linux also Node.js 24. */
   async function install({ os, build = 'true' }: { os: string; build?: string }) {
     const cwd = await mkdtemp(join(directory, 'project-'))
     const node = join(cwd, 'node')
     await mkdir(node)
     await writeFile(join(node, 'package.json'), JSON.stringify({ name: 'node', version: '24.0.0', bin: 'run' }))
     await writeFile(join(node, 'run'), `#!/bin/sh\nexec ${shellQuote(process.execPath)} "$@"\n`)
-    await mkdir(join(cwd, 'node_modules'))
-    const scripts = { prepare: `node ${shellQuote(join(PROJECT_ROOT, 'packaging/prepare.js'))}`, build }
     const dependencies = os === 'linux' ? { node: 'file:node' } : {}
-    await writeFile(join(cwd, 'package.json'), JSON.stringify({ scripts, dependencies }))
+    await writeProject(cwd, { build, dependencies })
     const env = { ...BASE_ENV, PATH: (await environmentWith(INSTALLING_NODE)).PATH }
     return spawnSync('npm', ['install', '--offline', '--no-update-notifier'], { cwd, env, encoding: 'utf8' })
   }
@@ -158,6 +156,35 @@ describe.runIf(hasOldNode)('installing with Node.js 20', () => {
     expect(stderr.replace(/^npm .*\n/gm, '')).toMatch(/\nbroken\n$/)
   })
 })
+
+test.each([
+  'export NODE_ENV=production && npm ci && npm start',
+  'npm ci --omit=dev && npm start',
+  'npm ci --ignore-scripts && npm prune --omit=dev && npm start',
+])('"%s" installs the build tools once, and starts', async (commands) => {
+  const cwd = await mkdtemp(join(directory, 'project-'))
+  await mkdir(join(cwd, 'node_modules'))
+  await writeProject(cwd, { build: 'test -d node_modules/rolldown', dependencies: {} })
+  const env = { ...BASE_ENV, npm_config_offline: 'true', npm_config_update_notifier: 'false' }
+  const script = `npm install --package-lock-only --ignore-scripts && ${commands}`
+  const { stdout, stderr } = await run('sh', ['-c', script], { cwd, env })
+  expect(stderr.match(/installing the build tools/g)).toHaveLength(1)
+  expect(stdout).toMatch(/^started$/m)
+})
+
+/** Writes a project with our `prepare` and `prestart` scripts, whose build tool needs no registry. */
+async function writeProject(
+  cwd: string,
+  { build, dependencies }: { build: string; dependencies: object },
+): Promise<void> {
+  await symlink(join(PROJECT_ROOT, 'packaging'), join(cwd, 'packaging'))
+  await mkdir(join(cwd, 'tool'))
+  await writeFile(join(cwd, 'tool/package.json'), JSON.stringify({ name: 'rolldown', version: '1.0.0' }))
+  const { prepare, prestart } = JSON.parse(await readFile(join(PROJECT_ROOT, 'package.json'), 'utf8')).scripts
+  const scripts = { prepare, prestart, build, start: 'echo started' }
+  const devDependencies = { rolldown: 'file:tool' }
+  await writeFile(join(cwd, 'package.json'), JSON.stringify({ scripts, dependencies, devDependencies }))
+}
 
 /** Returns the path of the clone's tarball. The clone is built only once, whichever test needs it first. */
 function packFile(): Promise<string> {
