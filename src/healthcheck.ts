@@ -7,7 +7,10 @@ import { findLocalHealthzProblem } from './server/startup/health-check.ts'
 /** Undefined for `--help`, usage errors and a repeated `--config`, which need the whole command line. */
 export function parseHealthcheckOptions(args: string[]): ConfigCliOptions | undefined {
   try {
-    const options = { config: { type: 'string', multiple: true }, set: { type: 'string', multiple: true } } as const
+    const options = {
+      config: { type: 'string', short: 'c', multiple: true },
+      set: { type: 'string', multiple: true },
+    } as const
     const { config: [config, ...repeated] = [], set = [] } = parseArgs({ args, options }).values
     if (repeated.length > 0) return undefined
     return config === undefined ? { set } : { config, set }

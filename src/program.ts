@@ -1,3 +1,4 @@
+import type { EventEmitter } from 'node:events'
 import { fileURLToPath } from 'node:url'
 import { Command } from 'commander'
 import { PROJECT_ROOT_URL } from './base/runtime/project-root.ts'
@@ -36,11 +37,11 @@ Examples:
 
 const SERVE_HELP = `
 Examples:
-  terramirror serve --config /etc/terramirror/config.yaml --set listen.port=9443
+  terramirror serve --config /etc/terramirror/config.yaml --port 9443
 `
 
 /** For people who expect an option for each setting. */
-const HOW_TO_SET = 'pass settings like this: --set listen.port=9000'
+const HOW_TO_SET = 'pass settings like this: --set mode=sealed'
 
 /** Printed first when `terramirror` runs without a command, which many people try to see what it offers. */
 const NO_COMMAND =
@@ -48,6 +49,9 @@ const NO_COMMAND =
 
 /** The commands of Terraform and OpenTofu that people try here. Those that we have too, such as `show`, are ours. */
 const TERRAFORM_COMMANDS = ['init', 'plan', 'apply', 'destroy', 'validate', 'get', 'providers', 'test']
+
+/** What other servers call `serve`. By their spelling, these words are closer to unrelated commands. */
+const SERVE_SYNONYMS = ['start', 'run']
 
 interface ProgramParts {
   readonly version: string
@@ -95,7 +99,7 @@ function describeManual(): string {
 
 function addServerCommands(program: Command, serve: ProgramParts['serve']): void {
   const rejectUnknown = (word: string) => program.error(`error: ${explainUnknown(program, word)}`, { exitCode: 2 })
-  addConfigCliOptions(program.command('serve', { isDefault: true }))
+  addListenOptions(addConfigCliOptions(program.command('serve', { isDefault: true })))
     .description('run the mirror (the default command)')
     // Unknown commands end up here, because `serve` is the default.
     .argument('[nothing...]')
@@ -111,7 +115,7 @@ function addServerCommands(program: Command, serve: ProgramParts['serve']): void
   // Otherwise `serve` would complain about the options of `terramirror init -upgrade`.
   program.hook('preSubcommand', () => {
     const [word = ''] = program.args
-    if (suggestExec(word) !== undefined) rejectUnknown(word)
+    if (SERVE_SYNONYMS.includes(word) || suggestExec(word) !== undefined) rejectUnknown(word)
   })
 
   // With --help, an unknown command never reaches `serve`.
@@ -125,16 +129,29 @@ function addServerCommands(program: Command, serve: ProgramParts['serve']): void
     .action(async (options: ConfigCliOptions) => (await import('./healthcheck.ts')).runHealthcheck(options))
 }
 
-/** A setting without its option comes from `npm start --set …`: npm keeps options for itself. */
+/** Each use becomes a `--set` at the same position, so the last value wins, whichever form it has. */
+function addListenOptions(command: Command): Command {
+  // Commander's types omit `emit`.
+  const events = command as Command & EventEmitter
+  for (const key of ['host', 'port']) {
+    command
+      .option(`--${key} <${key}>`, `short for --set listen.${key}=${key.toUpperCase()}`)
+      .on(`option:${key}`, (value) => events.emit('option:set', `listen.${key}=${value}`))
+  }
+  return command
+}
+
+/** A value without its option comes from `npm start --set …`: npm keeps options for itself. */
 function explainUnknown(program: Command, word: string): string {
   if (word.includes('=')) return `'${word}' must follow --set; with npm: npm start -- --set ${word}`
+  if (/^\d+$/.test(word)) return `'${word}' must follow --port; with npm: npm start -- --port ${word}`
   if (program.args[0] === 'serve') return `serve does not accept '${word}'; ${HOW_TO_SET}`
   const names = program.commands.map((command) => command.name())
   if (names.includes(word)) return `the command '${word}' must come before its options`
   const suggestion = suggestExec(word)
   if (suggestion !== undefined)
     return `unknown command '${word}'; to run it through a mirror, use exec:\n  ${suggestion}\n"terramirror --help" lists the commands.`
-  const nearest = findNearestWord(word, names)
+  const nearest = SERVE_SYNONYMS.includes(word) ? 'serve' : findNearestWord(word, names)
   return `unknown command '${word}'; ${nearest === undefined ? `the commands are ${names.join(', ')}` : `did you mean ${nearest}?`}`
 }
 

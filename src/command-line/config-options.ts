@@ -10,7 +10,7 @@ export interface ConfigCliOptions {
 
 export function addConfigCliOptions(command: Command): Command {
   return command
-    .option('--config <file>', 'configuration file; default: config.yaml or config.yml here, if there is one')
+    .option('-c, --config <file>', 'configuration file; default: config.yaml or config.yml here, if there is one')
     .option('--set <key=value>', 'override one setting, e.g. listen.port=9443', collectRepeatedOption, [])
 }
 

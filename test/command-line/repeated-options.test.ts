@@ -38,6 +38,23 @@ test.each(['--set', '--env'])('%s warns if a key is repeated, without the values
   )
 })
 
+test.each([
+  ['serve --port 9000 --host :: -c a', { config: 'a', set: ['listen.port=9000', 'listen.host=::'] }],
+  ['--port=9000 --set mode=sealed', { set: ['listen.port=9000', 'mode=sealed'] }],
+  ['stats -c a', { config: 'a' }],
+])('the short forms in %s stand for --set and --config', async (line, options) => {
+  vi.stubEnv('PORT', '1')
+  expect(await parse(line)).toMatchObject({ stderr: '', options })
+})
+
+test.each(['serve --port 1 --set listen.port=2', 'serve --set listen.port=1 --port 2'])(
+  '%s warns, and applies the values in order',
+  async (line) => {
+    const stderr = expect.stringContaining('--set listen.port takes one value')
+    expect(await parse(line)).toMatchObject({ stderr, options: { set: ['listen.port=1', 'listen.port=2'] } })
+  },
+)
+
 test('an option and its alias count as one option', async () => {
   expect((await parse('client-config --door both --protocol host')).stderr).toContain('--door and --protocol are')
 })

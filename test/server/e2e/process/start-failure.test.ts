@@ -222,8 +222,10 @@ describe('an invalid configuration', () => {
 
 describe('command-line usage', () => {
   test.each([
-    [['serve', '--port', '9000'], /^error: unknown option '--port'\n\(.* --set listen\.port=9000\)\n$/],
-    [['--port', '9000'], /^error: unknown option '--port'\n\(.* --set listen\.port=9000\)\n$/],
+    [['serve', '--mode', 'sealed'], /^error: unknown option '--mode'\n\(.* --set mode=sealed\)\n$/],
+    [['serve', '9000'], /^error: '9000' must follow --port; with npm: npm start -- --port 9000\n$/],
+    [['start'], /^error: unknown command 'start'; did you mean serve\?\n$/],
+    [['run', '--detach'], /^error: unknown command 'run'; did you mean serve\?\n$/],
     [['serve', '--config'], /--config/],
     [['bogus'], /^error: unknown command 'bogus'; the commands are (?=.*serve)(?=.*exec)(?=.*warm)[a-z, -]+\n$/],
     [['init'], /^error: unknown command 'init'; .*\n {2}terramirror exec -- terraform init\n.*--help.*\n$/],
@@ -233,7 +235,7 @@ describe('command-line usage', () => {
     [['purg', '--help'], /^error: unknown command 'purg'; did you mean purge\?\n$/],
     [['--config', 'x.yaml', 'stats'], /^error: the command 'stats' must come before its options\n$/],
     [['--json', 'stats'], /^error: unknown option '--json'\n\(a command must come before its options; /],
-    [['serve', 'extra'], /^error: serve does not accept 'extra'; .* --set listen\.port=9000\n$/],
+    [['serve', 'extra'], /^error: serve does not accept 'extra'; .* --set mode=sealed\n$/],
     [['mode=sealed'], /^error: 'mode=sealed' must follow --set; with npm: npm start -- --set mode=sealed\n$/],
   ])('the arguments %j print a usage error and exit with 2', async (args, expected) => {
     const { code, stdout, stderr } = await run(args)
