@@ -2,6 +2,9 @@ import { isMap, isNode, isPair, isScalar, isSeq, LineCounter, type Node, parseDo
 import { MirrorError } from '../base/errors.ts'
 import type { SettingPath } from './schema-path.ts'
 
+/** Aliases inside anchors multiply, so without a limit, a short file could fill the memory. */
+const MAX_ANCHOR_USES = 1_000
+
 /** A parsed configuration file, with the positions of its keys. */
 export interface ConfigDocument {
   /** Maps, lists and scalars. An empty file is an empty map. */
@@ -62,14 +65,19 @@ function toSettings(document: YamlDocument, name: string): unknown {
 
 function toJs(document: YamlDocument, name: string): unknown {
   try {
-    return document.toJS({ maxAliasCount: 20 })
-  } catch {
-    throw new MirrorError(
-      'CONFIGURATION',
-      `${name}: not valid YAML: an alias has no anchor, or there are too many aliases; a pattern that begins with * needs quotes`,
-      {},
-    )
+    // The library counts the anchor itself too.
+    return document.toJS({ maxAliasCount: MAX_ANCHOR_USES + 1 })
+  } catch (error) {
+    throw new MirrorError('CONFIGURATION', `${name}: ${explainAliasError(String(error))}`, {})
   }
+}
+
+/** These errors of the library have no code. */
+function explainAliasError(message: string): string {
+  if (message.includes('Excessive alias count'))
+    return `an anchor is used more than ${MAX_ANCHOR_USES} times, counting uses through other anchors; repeat its value under a second anchor`
+  if (message.includes('Merge sources')) return 'not valid YAML: << needs a map, or the alias of an earlier map'
+  return 'not valid YAML: an alias has no anchor; a pattern that begins with * needs quotes'
 }
 
 function findOffset(document: YamlDocument, path: SettingPath): number {

@@ -272,8 +272,25 @@ describe('value validation', () => {
     ],
     ['mode: online\nmode: sealed', 'config.yaml:2:1: not valid YAML: duplicate key'],
     ['a: [1', 'not valid YAML'],
+    ['origins: [*.example]', 'an alias has no anchor; a pattern that begins with * needs quotes'],
+    ['listen: { <<: 1 }', '<< needs a map'],
   ])('the configuration %s is rejected with a specific error', async (yaml, message) => {
     expect(await problem({ yaml })).toContain(message)
+  })
+
+  test.each(['*rules', '{ <<: *rules }'])(
+    'an anchor can be used 1000 times as %s, and the error states that limit',
+    async (use) => {
+      const teams = Array.from({ length: 1_000 }, (_, index) => `  team-${index}: ${use}\n`)
+      const yaml = `policies:\n  first: &rules { providers: {} }\n${teams.join('')}`
+      expect(await load({ yaml })).toHaveProperty(['policies', 'team-999', 'providers'])
+      expect(await problem({ yaml: `${yaml}  last: ${use}` })).toContain('an anchor is used more than 1000 times')
+    },
+  )
+
+  test('aliases that multiply are rejected', async () => {
+    const levels = Array.from({ length: 40 }, (_, level) => `a${level + 1}: &a${level + 1} [*a${level}, *a${level}]\n`)
+    expect(await problem({ yaml: `a0: &a0 [x]\n${levels.join('')}` })).toContain('counting uses through other anchors')
   })
 
   test('the error says so if a line is indented with a tab', async () => {

@@ -24,6 +24,7 @@ The configuration file is optional. The mirror reads the file that you pass with
 - Times look like \`500ms\`, \`30s\`, \`5m\`, \`24h\`, \`7d\`, \`2w\` or \`1h30m\`.
 - Unambiguous variants such as \`20gb\`, \`5 min\` and \`INFO\` are also accepted.
 - You can write a single value instead of a list with one entry. \`origins\` can be a plain list of hosts.
+- YAML anchors and \`<<\` share settings. An anchor can be used 1,000 times.
 - For secrets, use \`\${env:NAME}\` to insert an environment variable, or \`\${file:PATH}\` to insert a file without its final line break. Write
   \`$\${\` for a literal \`\${\`.
 - Relative paths are relative to the directory of the configuration file. If there is no file, they are relative to the current directory.
