@@ -8,8 +8,12 @@ export function assertCanPrompt(): void {
   throw cliUsageError('cannot ask for confirmation without a terminal; add --yes')
 }
 
-/** Asks a question on the terminal; only `y` and `yes` are a yes. */
-export async function promptForConfirmation(question: string): Promise<boolean> {
+/**
+ * Asks on the terminal whether to change a mirror; only `y` and `yes` are a yes. It shows the mirror's address, which
+ * may come from a forgotten variable.
+ */
+export async function promptForConfirmation(mirror: string, question: string): Promise<boolean> {
+  process.stderr.write(`Mirror: ${sanitizeForTerminal(mirror)}\n`)
   const terminal = createInterface({ input: process.stdin, output: process.stderr })
   try {
     // Ctrl-D and Ctrl-C count as no. They close the terminal, and the prompt never resolves.

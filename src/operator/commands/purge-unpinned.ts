@@ -38,7 +38,7 @@ export async function purgeUnpinned(
   if (!yes && names.length > 0) {
     // Use standard error, so that the list appears next to the prompt even if the output is redirected.
     printNotice(`these items are not pinned:\n${table.trimEnd()}`)
-    if (!(await promptForConfirmation(`Remove ${amount}? A sealed mirror cannot fetch them again.`)))
+    if (!(await promptForConfirmation(client.name, `Remove ${amount}? A sealed mirror cannot fetch them again.`)))
       throw new CommandError('nothing was removed')
   }
   const result = { dryRun, removed: [] as string[], pinned: plan.pinned, bytes: 0, warnings: plan.warnings }

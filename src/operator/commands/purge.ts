@@ -6,13 +6,9 @@ import { pluralize } from '../../base/plural.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import type { AdminClient } from '../api/client.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
-import {
-  listMatchingCachedItems,
-  type MatchingCachedItems,
-  nothingCachedError,
-  resolveItemArgumentOrigin,
-} from '../cached-items.ts'
+import { listMatchingCachedItems, nothingCachedError, resolveItemArgumentOrigin } from '../cached-items.ts'
 import { warnIfPurgeIgnoresPinSets } from '../damaged-pin-sets.ts'
 import { formatItemArgument, type ItemArgument, parseItemArgument } from '../item-argument.ts'
 import { findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
@@ -90,7 +86,7 @@ async function purge(command: Command, args: readonly string[], options: Options
   if (!yes) assertCanPrompt()
   const client = await createAdminClient(command, options)
   await warnIfPurgeIgnoresPinSets(client)
-  const path = await choosePath(item, options, () => listMatchingCachedItems(client, item))
+  const path = await choosePath(client, item, options)
   const query = { forget: String(forget) }
   const result = await client
     .request({ method: 'DELETE', path, query, schema: PurgeResult, timeoutMs: TIMEOUT_MS })
@@ -118,7 +114,7 @@ async function purgeRepository(command: Command, address: string, options: Optio
   if (!yes) {
     const size = prettyBytes((await findCachedRepository(client, address))?.size ?? 0)
     const also = forget ? ', and forget the commits of its release tags' : ''
-    if (!(await promptForConfirmation(`Remove ${address}, ${size}${also}?`)))
+    if (!(await promptForConfirmation(client.name, `Remove ${address}, ${size}${also}?`)))
       throw new CommandError('nothing was removed')
   }
   const target = { path: ['repositories'], query: { address, forget: String(forget) } }
@@ -129,12 +125,12 @@ async function purgeRepository(command: Command, address: string, options: Optio
 
 /** The path of the request. Gets the user's confirmation, and finds the origin if none was named. */
 async function choosePath(
+  client: AdminClient,
   item: ItemArgument,
   { forget, yes }: Options,
-  find: () => Promise<MatchingCachedItems>,
 ): Promise<readonly string[]> {
   if (yes && item.origin !== undefined) return toApiPath(item, item.origin)
-  const cached = await find()
+  const cached = await listMatchingCachedItems(client, item)
   const isFleet = cached.replica !== undefined
   // One replica does not know from which origins the others have cached the item.
   if (isFleet && item.origin === undefined) {
@@ -152,7 +148,8 @@ async function choosePath(
     ? `${name} from the bucket and all replicas`
     : `${pluralize(items.length, 'item')} of ${name}, ${size}`
   const also = forget ? ', including their checksums and signatures' : ''
-  if (!yes && !(await promptForConfirmation(`Remove ${what}${also}?`))) throw new CommandError('nothing was removed')
+  if (!yes && !(await promptForConfirmation(client.name, `Remove ${what}${also}?`)))
+    throw new CommandError('nothing was removed')
   return toApiPath(item, origin)
 }
 

@@ -57,14 +57,8 @@ async function unpublish(command: Command, args: readonly string[], options: Opt
   else if (!yes) process.stderr.write(sanitizeForTerminal(formatPreview(preview)))
   if (forget && preview.unpublishedAt === null) printNotice(EARLY_FORGET_WARNING)
   const consequence = forget ? 'and allow its number to be used again' : 'so that its number cannot be used again'
-  if (
-    !yes &&
-    !(await promptForConfirmation(
-      `Unpublish ${preview.address} ${preview.version} and delete its files, ${consequence}?`,
-    ))
-  ) {
-    throw new CommandError('nothing was unpublished')
-  }
+  const question = `Unpublish ${preview.address} ${preview.version} and delete its files, ${consequence}?`
+  if (!yes && !(await promptForConfirmation(client.name, question))) throw new CommandError('nothing was unpublished')
   const change = { method: 'POST', query: { ...query, forget: String(forget) }, schema: UnpublishResult } as const
   const result = await client.request({ ...request, ...change }).catch((error: unknown) => {
     if (!(error instanceof AdminApiError) || error.status >= 500)

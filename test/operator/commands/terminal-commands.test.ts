@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { PurgeResult } from '../../../src/admin-api/changes.ts'
-import { CachedPackagePage } from '../../../src/admin-api/inventory.ts'
+import { PurgeResult, PurgeUnpinnedResult } from '../../../src/admin-api/changes.ts'
+import { CachedPackagePage, CachedRepositoryPage } from '../../../src/admin-api/inventory.ts'
 import { Job, JobWithItems } from '../../../src/admin-api/jobs.ts'
+import { UnpublishPreview } from '../../../src/admin-api/publish.ts'
 import { WarmStartedResponse } from '../../../src/admin-api/warm.ts'
 import { isPseudoTerminalAvailable, runInPseudoTerminal } from '../pseudo-terminal.ts'
 import { sampleFailedJobItem, sampleFinishedJob, samplePackage, sampleRunningJob } from '../samples.ts'
@@ -131,5 +132,28 @@ describe.skipIf(!isPseudoTerminalAvailable())('commands on a terminal', () => {
     run.type(keys)
     expect(await run.exitCode).toBe(code)
     expect(methods().includes(route)).toBe(isRemoved)
+  })
+
+  test.each([
+    'purge hashicorp/aws',
+    'purge git::https://git.example/acme/net',
+    'purge --unpinned',
+    'unpublish tf.example/acme/tool 1.0.0',
+  ])('%s names the mirror when it asks', async (line) => {
+    api.respondWith('GET packages', CachedPackagePage, { items: [samplePackage()], next: null })
+    api.respondWith('GET repositories', CachedRepositoryPage, { items: [], next: null })
+    const plan = { dryRun: true, removed: ['x'], pinned: [], bytes: 1, warnings: [] }
+    api.respondWith('POST purge', PurgeUnpinnedResult, plan)
+    const version = { address: 'tf.example/acme/tool', version: '1.0.0', unpublishedAt: null }
+    api.respondWith('GET unpublish', UnpublishPreview, {
+      ...version,
+      copies: [],
+      pins: [],
+      fetches: [],
+      recording: true,
+    })
+    await using run = runInPseudoTerminal([...line.split(' '), ...api.options])
+    await run.waitFor(/\[y\/N\]/)
+    expect(run.screen).toContain(`Mirror: ${api.url}`)
   })
 })
