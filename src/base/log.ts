@@ -1,5 +1,6 @@
 import { type Logger, pino, stdSerializers, symbols } from 'pino'
 import { isMirrorError } from './errors.ts'
+import { escapeToPrintableAscii } from './printable-ascii.ts'
 import { applySourceMapsToStackTrace } from './runtime/source-stack.ts'
 import { formatTerminalRequestLine, type LoggedRequest } from './terminal-request-line.ts'
 
@@ -129,15 +130,25 @@ type LogEntry = Readonly<Record<string, unknown>>
 
 /** A request is one short line. If it failed, its cause and its ID follow in full, each on an indented line. */
 function formatForTerminal(entry: LogEntry, columns: number): string {
+  if (typeof entry.verification === 'string') return formatDownload(entry)
   if (!isRequest(entry)) return formatText(entry)
   const line = `${formatTerminalRequestLine(entry, columns)}\n`
   if (entry.level === 'info') return line
   const { summary, stack } = formatError(entry.err)
   const requester = REQUESTER_FIELDS.filter((key) => key in entry).map((key) => formatPair(key, entry[key]))
   const details = [summary, ['request', entry.requestId, ...requester].join(' '), ...stack.split('\n')]
-  // Untrusted text must not control the terminal. The indentation keeps it from passing for a log line.
-  const safe = details.filter(Boolean).map((text) => `    ${text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]+/gu, ' ')}\n`)
-  return line + safe.join('')
+  return line + details.filter(Boolean).map(formatDetail).join('')
+}
+
+/** The item that the mirror fetched, and below it, how the item was verified. */
+function formatDownload({ time, archive, module, verification }: LogEntry): string {
+  const item = escapeToPrintableAscii(String(archive ?? module))
+  return `${String(time).slice(11, 19)}Z fetched ${item}\n${formatDetail(String(verification))}`
+}
+
+/** Untrusted text must not control the terminal. The indentation keeps it from passing for a log line. */
+function formatDetail(text: string): string {
+  return `    ${text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]+/gu, ' ')}\n`
 }
 
 function isRequest(entry: LogEntry): entry is LogEntry & LoggedRequest {

@@ -205,3 +205,8 @@ describe('a request on a terminal', () => {
     expect(JSON.parse(show({}, 80, 'json').join())).toMatchObject(download)
   })
 })
+
+it.each(['archive', 'module'])('a terminal shows how a fetched %s was verified, without control characters', (kind) => {
+  const text = write('info', { [kind]: 'acme/a 1.0.0', verification: 'signed by\n\u001bAcme' }, 'auto', true)
+  expect(text).toMatch(/^[\d:]{8}Z fetched acme\/a 1\.0\.0\n {4}signed by Acme\n$/)
+})

@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
+import { describeVerificationMethod } from '../../admin-api/authentication-text.ts'
 import { type ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
-import { describeVerificationMethod } from '../authentication-text.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { parseRepositoryArgument } from '../repository.ts'
 

@@ -276,7 +276,9 @@ export class ModuleFetcher {
       return recorder.pack(id, { open, source, subfolder: getServedSubdirectory(location) }, { checkContent, signal })
     }).finally(() => observer.downloading(-1))
     const { revision, digest, size, files } = packed.state
-    log.info({ module: formatModuleVersionId(id), source, revision, digest, size, files }, 'fetched a module')
+    const module = formatModuleVersionId(id)
+    const verification = 'trusted on first use, because modules have no signatures'
+    log.info({ module, source, revision, digest, size, files, verification }, 'fetched a module')
     return packed
   }
 

@@ -1,4 +1,5 @@
 import { LRUCache } from 'lru-cache'
+import { describeVerificationMethod } from '../../../admin-api/authentication-text.ts'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { SingleFlight, type SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
@@ -273,6 +274,8 @@ export class ProviderArchiveCache {
           { hops, progress, signal, rejections: this.#rejections, onOriginRequest },
           this.#parts,
         )
+        const verification = `verified ${describeVerificationMethod(record.authentication)}`
+        this.#parts.log.info({ archive: name, verification }, 'fetched an archive')
         this.#failures.delete(name)
         progress.release(record.digest)
         return record

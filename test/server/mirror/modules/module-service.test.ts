@@ -188,6 +188,7 @@ describe('modules from git repositories', () => {
     expect(await modules.get(unrestrictedView, net, createTestContext())).toMatchObject({ outcome: 'hit' })
     await modules.idle()
     expect([observed, lines.map(({ msg }) => msg)]).toEqual([[], ['fetched a module']])
+    expect(lines).toMatchObject([{ verification: expect.stringContaining('trusted on first use') }])
   })
 
   it("a module's moved tag is reported once with both commits, and the cached commit is still served", async () => {

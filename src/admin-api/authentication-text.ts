@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import type { packageVerificationMethodSchema } from '../admin-api/common.ts'
+import type { packageVerificationMethodSchema } from './common.ts'
 
 /** Describes how a cached item was authenticated: who signed it, when, and any weakness of the key. */
 export function describeVerificationMethod(authentication: z.infer<typeof packageVerificationMethodSchema>): string {
