@@ -119,7 +119,7 @@ function findReason(code: string, { name, isSecure, target }: AdminServerAddress
     }
     return `${name} responds, but not with TLS (${code})`
   }
-  // A TLS server resets a plain request. The mirror's socket never uses TLS, so there a reset means that it stopped.
+  // A TLS server may reset a plain request. The mirror's socket never uses TLS, so there a reset means it stopped.
   if (!isSecure && (code.startsWith('HPE_') || (code === 'ECONNRESET' && !isSocket))) {
     return `${name} does not speak plain http${isSocket ? '' : '; try https'} (${code})`
   }
@@ -151,6 +151,10 @@ export function explainResponseNotFromAdminApi(
   if (SIGN_IN_STATUSES.includes(status)) {
     const advice = `If a reverse proxy there has its own sign-in, exempt ${ADMIN_API_RELATIVE_PATH} from it (oauth2-proxy: --skip-auth-route). Otherwise check the URL, the token and the proxy's log`
     return new CommandError(`the response from ${name} (status ${status}) is not from the mirror. ${advice}`)
+  }
+  const asksForHttps = status === 400 && typeof body === 'string' && /\bhttps\b/i.test(body)
+  if (asksForHttps && !address.isSecure) {
+    return new AdminApiUnreachableError(`${name} does not speak plain http; try https${describeSource(address)}`)
   }
   if (status === 413) {
     return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)

@@ -3,6 +3,7 @@ import { Hono } from 'hono'
 import { getPath } from 'hono/utils/url'
 import { MirrorError } from '../../base/errors.ts'
 import type { CallerAccessProfile } from '../../terraform/protocol/client-profile.ts'
+import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { LoginServiceAdvertiser } from '../access/caller-authenticator.ts'
@@ -110,6 +111,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HonoNodeEnv> {
     base.protocol = 'https:'
     if (!parts.uncompressed && context.req.path.startsWith(UNCOMPRESSED_MIRROR_BASE_PATH))
       throw uncompressedDisabledError(base)
+    if (NETWORK_MIRROR_ROOTS.includes(context.req.path)) throw baseUrlError(context.req.path, base, unrestrictedView)
     throw routeNotFound(context.req.path, base)
   })
   app.onError((error, context) => {
@@ -138,6 +140,11 @@ const PROVIDER_PAGE = /^\/providers((?:\/[^/]+){3})?\/?$/
 /** The paths of base URLs, complete and incomplete. */
 const BASE_URL = /^\/(?:providers(?:-uncompressed)?|v1\/(?:providers|modules)(?:\/[^/]+)?)\/?$/
 
+const NETWORK_MIRROR_ROOTS: readonly string[] = [NETWORK_MIRROR_BASE_PATH, UNCOMPRESSED_MIRROR_BASE_PATH]
+
+/** Where other servers have their health checks. */
+const HEALTH_CHECK_GUESS = /^\/(?:health|ready)\/?$/
+
 /** How each protocol's requests end, and the service that a `host` block must name for it. */
 const REGISTRY_PROTOCOLS = [
   { service: 'modules.v1', base: MODULE_REGISTRY_BASE_PATH, pattern: /^\/v1\/modules\/|\/download$/ },
@@ -149,6 +156,11 @@ function routeNotFound(path: string, root: URL): MirrorError {
   const registry = REGISTRY_PROTOCOLS.find(({ pattern }) => pattern.test(path))
   const base = registry === undefined ? NETWORK_MIRROR_BASE_PATH : `${registry.base}REGISTRY/`
   const baseUrl = new URL(base.slice(1), root).href
+  if (HEALTH_CHECK_GUESS.test(path)) {
+    const message =
+      'nothing is served at this path; the health check is at /healthz, and the readiness check at /readyz'
+    return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
+  }
   const setting =
     registry === undefined
       ? `network_mirror { url = "${baseUrl}" }`
@@ -156,6 +168,16 @@ function routeNotFound(path: string, root: URL): MirrorError {
   const message = `nothing is served at this path; Terraform and OpenTofu reach this mirror with ${setting} (with the trailing slash)`
   const hint = /^\/(?:admin|console)(?:\/|$)/.test(path) ? `. ${ADMIN_PORT_HINT}` : ''
   return new MirrorError('ROUTE_NOT_FOUND', message + hint, { baseUrl })
+}
+
+/** For someone who tries the URL that the mirror printed. The example names no origin that may be private. */
+function baseUrlError(path: string, root: URL, view: CallerAccessView): MirrorError {
+  const baseUrl = new URL(NETWORK_MIRROR_BASE_PATH.slice(1), root).href
+  const registry = Object.values(DEFAULT_REGISTRIES).find((host) => view.allowsOrigin(host))
+  const provider = registry === undefined ? 'REGISTRY/NAMESPACE/TYPE' : `${registry}/hashicorp/random`
+  const example = new URL(`${path.slice(1)}${provider}/index.json`, root)
+  const message = `this is the right URL for network_mirror, but only the paths below it are served; for example, request ${example}`
+  return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
 }
 
 function uncompressedDisabledError(root: URL): MirrorError {

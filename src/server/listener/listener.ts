@@ -6,7 +6,7 @@ import { getKeyExchangeOptions } from '../../base/tls/key-exchange.ts'
 import type { ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
 import { toBindAddress } from '../../config/address-schemas.ts'
 import { ConnectionTracker } from './connections.ts'
-import { type HeaderSizeLimitOptions, rejectMalformedRequests } from './malformed-requests.ts'
+import { type HeaderSizeLimitOptions, rejectMalformedRequests, rejectPlainHttp } from './malformed-requests.ts'
 import { serializePipelinedRequests } from './pipelining.ts'
 import { listenOnPrivateUnixSocket } from './unix-socket.ts'
 
@@ -88,7 +88,7 @@ function createSecureServer(
   let inUse = identity.secureContext()
   const SNICallback: ServerOptions['SNICallback'] = (name, done) => done(null, identity.contextForName?.(name))
   const tls = { ...inUse, ...keyExchange, ...(identity.contextForName && { SNICallback }) }
-  const server = createHttpsServer({ ...http, ...tls }, handle)
+  const server = createHttpsServer({ ...http, ...tls }, handle).on('tlsClientError', rejectPlainHttp)
   const use = (context: typeof inUse): void => {
     if (context !== inUse) server.setSecureContext({ ...context, ...keyExchange })
     inUse = context

@@ -8,6 +8,8 @@ export const MAX_HEADER_BYTES = { usual: 16 * 1024, withJwts: 64 * 1024 }
 const LINGER_MS = 1_000
 /** The statuses that Node.js itself would send; all other parse errors get 400. */
 const STATUSES: Readonly<Record<string, number>> = { HPE_CHUNK_EXTENSIONS_OVERFLOW: 413, ERR_HTTP_REQUEST_TIMEOUT: 408 }
+/** OpenSSL recognizes GET, HEAD, POST and PUT. It takes other methods for an unknown version of TLS. */
+const NOT_TLS_CODES = ['ERR_SSL_HTTP_REQUEST', 'ERR_SSL_WRONG_VERSION_NUMBER']
 
 export interface HeaderSizeLimitOptions {
   /** Whether the larger limit applies to a new connection. Every connection can hold that much memory. Default: no. */
@@ -45,6 +47,13 @@ export function rejectMalformedRequests(
     if (canRespond) socket.write(formatResponse(STATUSES[error.code ?? ''] ?? 400, ''))
     socket.destroy()
   })
+}
+
+/** A `tlsClientError` listener. It tells a client that sent plain HTTP to use https, before the connection closes. */
+export function rejectPlainHttp(error: NodeJS.ErrnoException, socket: Duplex & { _parent?: Duplex }): void {
+  if (!NOT_TLS_CODES.includes(error.code ?? '')) return
+  // The TLS socket is already destroyed. The TCP socket below it stays open until this event has been handled.
+  socket._parent?.write(formatResponse(400, 'this port does not accept plain http; begin the URL with https://\n'))
 }
 
 function formatResponse(status: number, text: string): string {

@@ -189,6 +189,12 @@ describe('the connection to the admin API', () => {
     expect(html.stderr).toContain('is not the admin API of a mirror: it returned status 200')
   })
 
+  test('a 400 that asks for https is reported as the wrong protocol', async () => {
+    await using server = await listen(createServer((_request, response) => response.writeHead(400).end('use HTTPS')))
+    const { code, stderr } = await run(['--server', `http://localhost:${server.port}/`, '--token', STUB_ADMIN_TOKEN])
+    expect([code, stderr]).toEqual([1, expect.stringContaining('does not speak plain http; try https')])
+  })
+
   test("a connection that closes without a response is reported with the server's URL", async () => {
     await using broken = await listen(createServer((request) => request.socket.destroy()))
     const { code, stderr } = await run(['--server', `http://localhost:${broken.port}/`, '--token', STUB_ADMIN_TOKEN])
