@@ -5,7 +5,7 @@ import { snapshotDirectory } from '../client/differential/observations.ts'
 import { type LaptopRunResult, TestLaptop, waitForProcessResult } from '../client/laptop.ts'
 import { findPrograms } from '../clients.ts'
 import { readAdminToken } from '../fixtures/admin-client.ts'
-import { GitTestbed } from '../fixtures/git-testbed.ts'
+import { GitTestbed, getGitItemName } from '../fixtures/git-testbed.ts'
 import { NO_PUBLIC_ROOTS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startForwardProxy } from '../fixtures/proxy-fixture.ts'
 import { startReleaseSite, type TestReleaseSite } from '../fixtures/release-site.ts'
@@ -14,6 +14,7 @@ import { publishNetModule } from '../server/fleet/fleet-fixture.ts'
 import { IN_HOUSE_HOST, writeFileTree } from '../server/in-house/in-house-fixture.ts'
 import type { ScriptRunResult } from './differences.ts'
 import { listScriptSteps, type UpgradeTestScript } from './script.ts'
+import { APP_MODULE_ADDRESS, REGISTRY_MODULE_HCL, REQUIRED_PROVIDER_HCL } from './scripts/checkouts.ts'
 
 /** The programs that scripts may use, besides git and the base tools. */
 export const SCRIPT_EXTERNAL_TOOLS = ['terraform', 'tofu', 'terragrunt', 'curl']
@@ -65,6 +66,7 @@ export async function runScriptWithBothBuilds(script: UpgradeTestScript, builds:
   for (const version of ['1.0.0', '1.1.0']) await stage.origin.publish({ provider: 'acme/widget', version })
   publishNetModule(stage.origin, '1.0.0')
   await stage.publish('net')
+  if (script.steps.includes(APP_MODULE_ADDRESS)) await publishAppModule(stage)
   await site.publish('terraform', '1.9.8')
   const setup = { stage, site, builds }
   const { previous, next } = builds
@@ -75,6 +77,12 @@ export async function runScriptWithBothBuilds(script: UpgradeTestScript, builds:
     after.set('only the mirror', await runScript(script, { commands: previous, mirror: next }, setup))
   }
   return { before, after }
+}
+
+async function publishAppModule(stage: GitTestbed): Promise<void> {
+  await stage.publish('app', { 'main.tf': REQUIRED_PROVIDER_HCL + REGISTRY_MODULE_HCL })
+  const location = `${getGitItemName('app')}.git?ref=v1.0.0`
+  for (const version of ['1.0.0', '1.1.0']) stage.origin.publishModule({ module: 'acme/app/aws', version, location })
 }
 
 async function runScript(script: UpgradeTestScript, programs: Programs, setup: SharedSetup): Promise<ScriptRunResult> {

@@ -5,6 +5,8 @@ import { formatModuleCalls } from '../../fixtures/module-client.ts'
 
 export const WIDGET_PROVIDER_ADDRESS = `${REGISTRY_HOST}/acme/widget`
 export const NET_MODULE_ADDRESS = `${REGISTRY_HOST}/acme/net/aws`
+/** It requires the provider, and calls the module above. */
+export const APP_MODULE_ADDRESS = `${REGISTRY_HOST}/acme/app/aws`
 export const NET_REPOSITORY_ADDRESS = getGitItemName('net')
 
 export const REQUIRED_PROVIDER_HCL = formatRequiredProviders({ widget: '1.0.0' })

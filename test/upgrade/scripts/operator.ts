@@ -6,6 +6,7 @@ import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import type { UpgradeTestScript } from '../script.ts'
 import {
+  APP_MODULE_ADDRESS,
   NET_MODULE_ADDRESS,
   NET_REPOSITORY_ADDRESS,
   REQUIRED_PROVIDER_HCL,
@@ -59,6 +60,36 @@ export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
       admin purge ${WIDGET_PROVIDER_ADDRESS} 1.0.0 --yes --json
       admin purge ${WIDGET_PROVIDER_ADDRESS} 1.0.0 --yes # fails
       admin purge ${NET_REPOSITORY_ADDRESS} --yes --json`,
+  },
+  {
+    name: 'rollback',
+    // Earlier releases need a step from docs/upgrade.md.
+    since: 'f8ed328',
+    files: {
+      ...ROOT_MODULE_FILES,
+      'more.tf': formatModuleCalls({
+        app: { source: APP_MODULE_ADDRESS, version: '1.0.0' },
+        moved: { source: `${BUSY}.git?ref=v1.0.0` },
+      }),
+    },
+    env: 'TERRAMIRROR_CACHE_DIR="$HOME/cache" TF_DATA_DIR="$HOME/installed"',
+    // The second job meets a moved tag, and drops a version from the pin set. An export writes `walks` only for a
+    // module with several versions.
+    steps: `
+      terramirror warm . ${APP_MODULE_ADDRESS}@1.1.0 --local --pin infra --platform ${CURRENT_PLATFORM}
+      cd "$BUSY"; echo '# moved' > main.tf; commit; git tag -f v1.0.0
+      terramirror warm . --local --strict --pin infra --platform ${CURRENT_PLATFORM}
+      terramirror show ${APP_MODULE_ADDRESS} 1.0.0 --local
+      terramirror export ~/first.tar --local --strict
+      terramirror local stop
+      for kind in calls walks; do find ~/cache -path "*/records/$kind/*.json" | grep .; done
+      previous jobs list --local --json | rows id > ~/jobs; test "$(wc -l < ~/jobs)" = 2
+      previous jobs show "$(head -n 1 ~/jobs)" --local --all --json
+      previous pin show infra --local --json
+      previous verify --local --no-repair --json
+      previous export ~/second.tar --local --strict --json
+      previous exec -- terraform init; grep -x '# one' ~/installed/modules/moved/main.tf
+      previous local stop`,
   },
   {
     name: 'air-gap',
@@ -230,6 +261,21 @@ export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
       admin warm --from-file list.txt --lock-file live/.terraform.lock.hcl --platform all --json
       admin pin set live --lock-file live/.terraform.lock.hcl --json
       admin warm ${WIDGET_PROVIDER_ADDRESS}@9.0.0 --json # fails`,
+  },
+  {
+    name: 'warm-terragrunt-stack',
+    since: 'f8ed328',
+    mirror: {},
+    files: {
+      'unit/terragrunt.hcl': '',
+      'unit/main.tf': formatRequiredProviders({ widget: '~> 1.0' }),
+      'live/terragrunt.stack.hcl': 'unit "app" {\n  source = "../unit"\n  path = "app"\n}\n',
+      'live/.terragrunt-stack/app/.terraform.lock.hcl': `provider "${WIDGET_PROVIDER_ADDRESS}" {\n  version = "1.0.0"\n}\n`,
+    },
+    env: 'TERRAMIRROR_ADMIN_URL="$ADMIN"',
+    steps: `
+      terramirror lock live --json
+      terramirror warm ./live --strict --platform ${CURRENT_PLATFORM} --ca-file "$TERRAMIRROR_CA_FILE" --json`,
   },
   {
     name: 'warm-version-range',
