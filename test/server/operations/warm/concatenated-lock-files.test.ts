@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { splitLockFiles } from '../../../src/terraform/hcl/concatenated-lock-files.ts'
-import { parseLockFile } from '../../../src/terraform/hcl/lock-file.ts'
+import { splitLockFiles } from '../../../../src/server/operations/warm/concatenated-lock-files.ts'
+import { parseLockFile } from '../../../../src/terraform/hcl/lock-file.ts'
 
 const header = (client: string) =>
   `# This file is maintained automatically by "${client} init".\n# Manual edits may be lost in future updates.\n`
