@@ -1,7 +1,7 @@
 import { type ErrorCode, getErrorMessage, isMirrorError } from '../base/errors.ts'
 import type { ModuleUpstream } from '../server/upstream/module-upstream.ts'
 import type { ProviderUpstream, UpstreamProviderReleaseQuery } from '../server/upstream/provider-upstream.ts'
-import { findClientByDefaultRegistry } from '../terraform/protocol/default-registry.ts'
+import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import { parseModuleAddress } from '../terraform/protocol/module-address.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
@@ -150,10 +150,11 @@ async function checkRelease(
       )
     }
     const { authentication } = authenticated
+    const note = hostname === DEFAULT_REGISTRIES.tofu ? '' : '; clients need a network_mirror block to install it'
     return report.ok(
       authentication.rule === 'signed-checksums'
         ? `${name} is signed by key ${authentication.signer.keyId}`
-        : `${name} has checksums, and lists no key`,
+        : `${name} has checksums, and lists no key${note}`,
     )
   } catch (error) {
     return report.problem(`${name}: ${getErrorMessage(error)}`, getOriginRemedy(error, hostname))

@@ -108,12 +108,13 @@ export class ChecksumsVerifier {
   }
 
   #assertUnsignedAllowed(published: OriginPlatformMetadata): void {
-    const problem = `the origin lists no signing key for ${published.filename} (${redactUrl(published.documentUrl)})`
+    const problem = `the origin lists no signing key for ${published.filename}`
+    const source = redactUrl(published.documentUrl)
     if (this.#rules.everSigned) {
       const reason = 'this provider was signed before, so it is not accepted unsigned'
       throw new MirrorError(
         'SIGNATURE_REQUIRED',
-        `${problem}, but ${reason}; ask the publisher why the keys are gone`,
+        `${problem} (${source}), but ${reason}; ask the publisher why the keys are gone`,
         {
           reason,
         },
@@ -121,8 +122,9 @@ export class ChecksumsVerifier {
     }
     if (this.#rules.signatures === 'required') {
       const reason = 'this origin requires signatures'
-      const advice = 'to accept its providers by checksum only, set verification.signatures: whenListed for this origin'
-      throw new MirrorError('SIGNATURE_REQUIRED', `${problem}, and ${reason}; ${advice}`, { reason })
+      // The setting comes before the URL, because clients show only the start of a message.
+      const advice = 'set verification.signatures: whenListed for this origin to accept its providers by checksum only'
+      throw new MirrorError('SIGNATURE_REQUIRED', `${problem}; ${advice} (${source})`, { reason })
     }
   }
 

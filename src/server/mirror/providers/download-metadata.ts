@@ -244,7 +244,7 @@ function verificationFilesLostError(id: ProviderReleaseId): MirrorError<'STORAGE
 }
 
 function absentSignatureError(id: ProviderReleaseId): MirrorError<'INVALID_ADDRESS'> {
-  const message = `${formatReleaseId(id)}: the origin links to a signature file that it does not have; tell the publisher`
+  const message = `${formatReleaseId(id)}: the origin links to a signature file that it does not have; tell the publisher, or use a network_mirror block`
   return new MirrorError('INVALID_ADDRESS', message, { input: 'none', reason: 'the origin has no such file' })
 }
 

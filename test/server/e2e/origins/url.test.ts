@@ -2,12 +2,18 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
-import { fetchModuleFiles, requestModuleDownload } from '../../../fixtures/module-client.ts'
+import {
+  expectInitSucceeds,
+  fetchModuleFiles,
+  recommendedCliConfig,
+  requestModuleDownload,
+} from '../../../fixtures/module-client.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { bufferBody } from '../../../fixtures/origin/reply.ts'
 import { publishModuleFiles } from '../../../fixtures/origin/sample-modules.ts'
 import { startForwardProxy } from '../../../fixtures/proxy-fixture.ts'
+import { createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { useFleetS3Server } from '../../fleet/fleet.suite.ts'
 
 const RELEASE = { version: '1.0.0', platforms: ['linux_amd64'] }
@@ -54,13 +60,21 @@ test('discovery runs below the path of url, whose server gets the token and pass
   expect(listLogins(secure)).toEqual(['Bearer secret'])
 })
 
-test('an unsigned provider is rejected until the setting that the error names is made', async () => {
-  await plain.publish({ provider: 'acme/unsigned', ...RELEASE, key: null })
-  await using mirror = await start({ url: plain.site })
-  expect((await download(mirror, 'acme/unsigned')).json().error).toContain('signatures: whenListed')
-  await mirror.reload(configure({ url: plain.site, verification: { signatures: 'whenListed' } }))
-  expect((await download(mirror, 'acme/unsigned')).status).toBe(200)
-})
+test.runIf(terraformAvailable())(
+  'a client installs an unsigned provider with the setting that its error names',
+  async () => {
+    await plain.publish({ provider: 'acme/unsigned', version: '1.0.0', key: null })
+    await using mirror = await start({ url: plain.site })
+    await using workspace = await createWorkspace({
+      providers: { unsigned: { source: `${REGISTRY_HOST}/acme/unsigned` } },
+      cliConfig: recommendedCliConfig(mirror.url),
+      caPem: mirror.caPem,
+    })
+    expect((await workspace.run(['init'])).output).toContain('set verification.signatures: whenListed for this origin')
+    await mirror.reload(configure({ url: plain.site, verification: { signatures: 'whenListed' } }))
+    await expectInitSucceeds(workspace, mirror)
+  },
+)
 
 describe('url opens no other address', () => {
   let mirror: TestMirror
