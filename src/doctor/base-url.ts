@@ -1,6 +1,7 @@
 import { isJsonObject, type JsonObject } from '../base/json.ts'
 import { redactSource } from '../base/redaction.ts'
 import { splitHostnameAndPort } from '../terraform/protocol/hostname.ts'
+import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import type { DoctorAuthCheckInputs } from './access/auth-checks.ts'
 import { probeMirrorAuthRequirement, runDoctorTokenProbe } from './access/token-probe.ts'
@@ -103,12 +104,14 @@ async function checkProviders(probe: ProbeOptions, context: DoctorContext): Prom
   return [metadataOk, await checkArchive(new URL(link, versionUrl), archiveReport, probe.signal)]
 }
 
-/** Skips packages that a policy hides from this caller, because their absence says nothing about the proxy. */
+/** Skips packages of removed origins, and those that a policy hides: their absence says nothing about the proxy. */
 async function findVisiblePackage(
   probe: ProbeOptions,
   context: DoctorContext,
 ): Promise<DoctorSampleProviderPackage | undefined> {
-  for await (const cached of sampleCachedPackagesForDoctor(context)) {
+  const { dataDir, origins } = context.config
+  for await (const cached of sampleCachedPackagesForDoctor(dataDir, context.log)) {
+    if (matchConfiguredOrigin(Object.keys(origins), cached.address.hostname) === undefined) continue
     if (!hasPolicies(context)) return cached
     const url = new URL('index.json', getProviderUrl(cached.address, probe))
     const response = await sendDoctorProbeRequest(url, { login: probe.login }, probe.signal)

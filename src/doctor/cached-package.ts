@@ -1,9 +1,8 @@
+import type { Log } from '../base/log.ts'
 import { DiskRecordStore } from '../server/store/disk/disk-record-store.ts'
 import { DurableDirectoryTree } from '../server/store/disk/durable-directories.ts'
-import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import { findMirroredProgramByHost } from '../terraform/protocol/programs.ts'
 import { type ProviderAddress, parseProviderAddressIfCanonical } from '../terraform/protocol/provider-address.ts'
-import type { DoctorContext } from './doctor-context.ts'
 
 export interface DoctorSampleProviderPackage {
   readonly address: ProviderAddress
@@ -16,22 +15,23 @@ const MAX_PROVIDERS = 50
 
 /** Finds any package in the data directory, of `host` if given. Undefined if there is none. */
 export async function findAnyCachedPackage(
-  context: DoctorContext,
+  dataDir: string,
+  log: Log,
   host?: string,
 ): Promise<DoctorSampleProviderPackage | undefined> {
-  return (await sampleCachedPackagesForDoctor(context, host).next()).value
+  return (await sampleCachedPackagesForDoctor(dataDir, log, host).next()).value
 }
 
-/** Yields one package for each of the first cached providers whose origin is still served. Reads only file names. */
+/** Yields one package for each of the first providers in the data directory. Reads only file names. */
 export async function* sampleCachedPackagesForDoctor(
-  { config: { dataDir, origins }, log }: DoctorContext,
+  dataDir: string,
+  log: Log,
   host?: string,
 ): AsyncGenerator<DoctorSampleProviderPackage, undefined> {
   const records = new DiskRecordStore(new DurableDirectoryTree(dataDir), log)
   const listChildren = (...names: string[]) => records.children(['providers', ...names]).catch(() => [])
   let providerCount = 0
   for (const hostname of host === undefined ? await listChildren() : [host]) {
-    if (matchConfiguredOrigin(Object.keys(origins), hostname) === undefined) continue
     for (const namespace of await listChildren(hostname)) {
       for (const type of await listChildren(hostname, namespace)) {
         const address = parseProviderAddressIfCanonical({ hostname, namespace, type })
