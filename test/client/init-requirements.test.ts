@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import type { ExecSessionSettings } from '../../src/client/exec/session.ts'
 import { ExecTrafficRecorder } from '../../src/client/exec/traffic-recorder.ts'
+import { readDeclaredProviders } from '../../src/client/prepare/declared-providers.ts'
 import { parseInitCommand } from '../../src/client/prepare/init-command.ts'
 import { readFailedInitRequirements } from '../../src/client/prepare/init-requirements.ts'
 import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
@@ -31,6 +32,23 @@ test('an installed provider is not reported as a requirement, except with -upgra
   }
   expect(await listRequirements('terraform', files)).toEqual([])
   expect(await listRequirements('terraform', files, '-upgrade')).toEqual(['registry.terraform.io/hashicorp/aws ~> 5.0'])
+})
+
+test('a computed provider gets its variables from the command line and the environment of init', async () => {
+  const files = {
+    'main.tf': 'terraform {\n  required_providers {\n    p = { source = var.s, version = "1.0.0" }\n  }\n}\n',
+    'variables.tf': 'variable "s" {\n  const = true\n  default = "acme/default"\n}\n',
+  }
+  expect(await listRequirements('terraform', files, '-var', 's=acme/flag')).toEqual([
+    'registry.terraform.io/acme/flag 1.0.0',
+  ])
+  const readDeclared = async (...flags: string[]) => {
+    const argv = ['terraform', `-chdir=${await tempDirectoryWithFiles(files)}`, 'init', ...flags]
+    const init = parseInitCommand('terraform', argv, {})
+    return init && (await readDeclaredProviders(init, { TF_VAR_s: 'acme/env' }))
+  }
+  expect(await readDeclared()).toMatchObject({ addresses: [{ type: 'env' }], mayBeMore: false })
+  expect(await readDeclared('-var-file=prod.tfvars')).toEqual({ addresses: [], mayBeMore: true })
 })
 
 test('OpenTofu requires the version that Terraform locked, but from its own registry', async () => {

@@ -19,9 +19,13 @@ export interface DeclaredProviders {
 }
 
 /** The providers that a root module and its local modules require. The client reports unreadable files. */
-export async function readDeclaredProviders({ directory, client }: ParsedInitCommand): Promise<DeclaredProviders> {
+export async function readDeclaredProviders(
+  init: ParsedInitCommand,
+  env: NodeJS.ProcessEnv,
+): Promise<DeclaredProviders> {
+  const { client } = init
   const scan = createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
-  await scanRootModule({ tree: createLocalSourceTree(directory), path: '' }, scan)
+  await scanRootModule({ tree: createLocalSourceTree(init, env), path: '' }, scan)
   const { providers, calls, problems } = scan.requirements
   return {
     addresses: providers.map(({ source }) => source),
@@ -29,12 +33,15 @@ export async function readDeclaredProviders({ directory, client }: ParsedInitCom
   }
 }
 
-/** The configuration files in and around a directory. `env` has the variables that the client got. */
-export function createLocalSourceTree(directory: string, env: NodeJS.ProcessEnv = {}): SourceTree {
+/** The configuration files in and around the root module. `env` has the variables that the client got. */
+export function createLocalSourceTree({ directory, argv }: ParsedInitCommand, env: NodeJS.ProcessEnv): SourceTree {
+  // Sources and versions may be computed from variables, which may also be on the command line.
+  const args = [env.TF_CLI_ARGS_init ?? '', ...argv.slice(1).map((word) => JSON.stringify(word))].join(' ')
+  const variables = Object.entries({ ...env, TF_CLI_ARGS_init: args })
   return new SourceTree({
     list: async (path) => (await readdir(join(directory, path)).catch(() => undefined))?.filter(getTerraformFileKind),
     read: (path) => tryOrUndefined(() => readSmallRegularFile(join(directory, path))),
-    environment: new Map(Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : [[name, value]]))),
+    environment: new Map(variables.flatMap(([name, value]) => (value === undefined ? [] : [[name, value]]))),
   })
 }
 

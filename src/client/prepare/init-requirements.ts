@@ -60,9 +60,7 @@ export async function readFailedInitRequirements(
   const { client, directory, dataDirectory } = init
   const { env, session } = parts
   const registry = DEFAULT_REGISTRIES[client]
-  // OpenTofu computes sources and versions from variables, which may also be on the command line.
-  const args = [env.TF_CLI_ARGS_init ?? '', ...init.argv.slice(1).map((word) => JSON.stringify(word))].join(' ')
-  const tree = createLocalSourceTree(directory, { ...env, TF_CLI_ARGS_init: args })
+  const tree = createLocalSourceTree(init, env)
   const limit = AbortSignal.any([signal, AbortSignal.timeout(READ_LIMIT_MS)])
   const scan = createRequirementScan({ client, defaultOrigin: registry, signal: limit, key: '' })
   await scanRootModule({ tree, path: '' }, scan)

@@ -164,7 +164,7 @@ async function predictProviderVersions(
   if (lockFile.entries === undefined) throw new Error(`${lockFile.path} is not understood`)
   const locked = lockFile.entries.filter((entry) => !belongsToOtherClient(entry, lockFile, init))
   const binding = init.isUpgrade ? [] : locked
-  const mayChoose = await mayChooseVersions(init, binding, sources)
+  const mayChoose = await mayChooseVersions(init, binding, parts)
   const isWrapped = await mayBeTerraformWrapper(init, env)
   if (mayChoose || binding.length > 0 || init.fromModule) {
     const blocker = sources.findBlocker(env) ?? (isWrapped ? await findWrapperIncompatibility(init, parts) : undefined)
@@ -196,9 +196,9 @@ async function predictProviderVersions(
 async function mayChooseVersions(
   init: ParsedInitCommand,
   binding: readonly LockFileEntry[],
-  sources: ProviderInstallationSources,
+  { sources, env }: ExecTrialInitParts,
 ): Promise<boolean> {
-  const { addresses, mayBeMore } = await readDeclaredProviders(init)
+  const { addresses, mayBeMore } = await readDeclaredProviders(init, env)
   const unlocked = addresses.filter(
     (address) => !binding.some(({ source }) => source === formatLockFileAddress(address)),
   )

@@ -9,7 +9,7 @@ import { joinSourceTreePath, parseHclOrJson } from '../../terraform/hcl/source-t
 
 /**
  * Finds the files for `-var-file`, such as `prod.tfvars` or `env/prod.tfvars`, that set a variable used in one of this
- * root's module sources. We cannot know whether `init` gets such a file, and its values are not sent.
+ * root's sources or versions. We cannot know whether `init` gets such a file, and its values are not sent.
  */
 export function findVarFilesIgnoredByWarm(
   local: ConfinedLocalDirectory,
@@ -23,7 +23,7 @@ export function findVarFilesIgnoredByWarm(
       .map(({ name, line }) => ({
         file,
         line,
-        reason: `a module source or version depends on var.${name}, and its value in this file for -var-file was not used`,
+        reason: `a source or version depends on var.${name}, and its value in this file for -var-file was not used`,
         remedy: `Run warm with --env 'TF_CLI_ARGS=-var ${name}=VALUE' for each value that init gets.`,
       })),
   )

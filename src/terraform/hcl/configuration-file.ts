@@ -11,7 +11,7 @@ import { HclFileError } from './hcl-file-error.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
 import { evaluateHclStringArgument, type RequirementScanProblem } from './requirement-scan.ts'
 import { findUnknownBlocksWithSource } from './unknown-blocks.ts'
-import { HclNotConstantError } from './value.ts'
+import { CatchableHclError, HclNotConstantError, tryEvaluateHcl } from './value.ts'
 
 export interface HclConstantString {
   readonly text: string
@@ -49,7 +49,11 @@ export interface RequiredProviderEntry {
   readonly line: number
   /** The entry is unusable, because part of it is invalid or not a constant. */
   readonly faulty: boolean
+  /** Replaces `source` and `version` if either needs the locals or variables of the module. */
+  readonly expressions?: RequiredProviderExpressions
 }
+
+export type RequiredProviderExpressions = Readonly<Record<'source' | 'version', HclExpressionWithLine | undefined>>
 
 /** A `provider` block. */
 export interface ProviderBlock {
@@ -84,7 +88,7 @@ export interface ModuleCallBlock {
 /** The `ImplicitProviderRequirement.key` of an import into a child module. */
 export const CHILD_MODULE_IMPORT_BLOCK_KEY = 'module'
 
-const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable'] as const
+const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable', 'const'] as const
 const TYPED = { labels: 2 }
 
 /** The blocks that `readFileDeclarations` reads. */
@@ -131,7 +135,7 @@ class DeclarationReader implements Omit<TerraformFileDeclarations, 'warnings'> {
     if (TYPED_BLOCKS.has(type)) this.#readTyped(block)
     else if (type === 'terraform') this.#readSettings(body)
     // Stacks have this block at the top level.
-    else if (type === 'required_providers') this.#readRequirements(block)
+    else if (type === 'required_providers') this.#readRequirements(block, 'stack')
     else if (type === 'provider') this.#readProvider(block)
     else if (type === 'module') this.#readCall(block)
     else if (type === 'symbols') this.libraries.push(block)
@@ -142,7 +146,7 @@ class DeclarationReader implements Omit<TerraformFileDeclarations, 'warnings'> {
   }
 
   #readSettings(body: HclBody): void {
-    for (const each of getBlocksOfType(body, 'required_providers')) this.#readRequirements(each)
+    for (const each of getBlocksOfType(body, 'required_providers')) this.#readRequirements(each, 'module')
     this.hasBackend ||= body.blocks.some(({ type }) => BACKEND_BLOCKS.has(type))
   }
 
@@ -152,11 +156,11 @@ class DeclarationReader implements Omit<TerraformFileDeclarations, 'warnings'> {
     if (name !== undefined) this.variables.set(name, declaration)
   }
 
-  #readRequirements(block: HclBlock): void {
-    for (const [name, item] of block.body.attributes) this.#readRequirement(name, item)
+  #readRequirements(block: HclBlock, owner: 'module' | 'stack'): void {
+    for (const [name, item] of block.body.attributes) this.#readRequirement(name, item, owner)
   }
 
-  #readRequirement(name: string, { value, line }: HclExpressionWithLine): void {
+  #readRequirement(name: string, { value, line }: HclExpressionWithLine, owner: 'module' | 'stack'): void {
     const faults = this.faults.length
     const add = (source: HclConstantString | undefined, version: HclConstantString | undefined) =>
       this.requirements.push({ name, source, version, line, faulty: this.faults.length > faults })
@@ -165,8 +169,13 @@ class DeclarationReader implements Omit<TerraformFileDeclarations, 'warnings'> {
     if (!isExpressionKind(value, 'object'))
       return void add(undefined, this.#readConstantString({ value, line }, version))
     const entries = new Map(value.entries.map((entry) => [String(entry.key), entry]))
-    const source = this.#readConstantString(entries.get('source'), `the source of the provider ${name}`)
-    add(source, this.#readConstantString(entries.get('version'), version))
+    const expressions = { source: entries.get('source'), version: entries.get('version') }
+    if (owner === 'module' && Object.values(expressions).some(needsModuleScope)) {
+      this.requirements.push({ name, source: undefined, version: undefined, line, faulty: false, expressions })
+    } else {
+      const source = this.#readConstantString(expressions.source, `the source of the provider ${name}`)
+      add(source, this.#readConstantString(expressions.version, version))
+    }
     // Checked after `add`, so that a key from a newer client does not invalidate the provider.
     for (const [key, item] of entries) {
       if (REQUIREMENT_KEYS.has(key)) continue
@@ -239,6 +248,12 @@ class DeclarationReader implements Omit<TerraformFileDeclarations, 'warnings'> {
   #addFault(reason: string, line: number): void {
     this.faults.push(new HclFileError(reason, line))
   }
+}
+
+/** False for a constant, and for an expression that fails in any scope. */
+function needsModuleScope(item: HclExpressionWithLine | undefined): boolean {
+  const result = tryEvaluateHcl(() => evaluateHclStringArgument(item, EMPTY_EVALUATION_SCOPE))
+  return result instanceof HclNotConstantError && !(result instanceof CatchableHclError)
 }
 
 /** Returns `aws` and `west` for `aws.west[each.key]`, which JSON and old configurations write as a string. */

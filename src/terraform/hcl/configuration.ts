@@ -9,22 +9,32 @@ import type {
   ModuleCallBlock,
   ProviderBlock,
   RequiredProviderEntry,
+  RequiredProviderExpressions,
   TerraformFileDeclarations,
   VariableDeclaration,
 } from './configuration-file.ts'
 import { CHILD_MODULE_IMPORT_BLOCK_KEY } from './configuration-file.ts'
 import type { HclBlock, HclExpressionWithLine } from './hcl-body.ts'
 import { type ProviderRequirement, ProviderRequirementSet } from './provider-requirements.ts'
-import { parseProviderSource } from './provider-source.ts'
+import { getImpliedProviderSource, parseProviderSource } from './provider-source.ts'
 import { type FileAndLine, hclFileErrorToProblem, type RequirementScanProblem } from './requirement-scan.ts'
 
 /** The merged declarations of all files of one module. Module calls are not followed. */
 export interface ModuleConfiguration extends Pick<TerraformFileDeclarations, 'locals' | 'variables' | 'hasBackend'> {
   readonly providers: readonly ProviderRequirement[]
+  readonly computedProviders: readonly ComputedProvider[]
   readonly calls: readonly WithFile<ModuleCallBlock>[]
   /** The `symbols` blocks. */
   readonly libraries: readonly WithFile<HclBlock>[]
   readonly problems: readonly RequirementScanProblem[]
+}
+
+/** An entry of `required_providers` that is evaluated for each call of its module. */
+export interface ComputedProvider extends FileAndLine {
+  readonly name: string
+  readonly expressions: RequiredProviderExpressions
+  /** The `version` arguments of its `provider` blocks. */
+  readonly blockConstraints: readonly string[]
 }
 
 /** More than any real module has. Further items are reported as one problem, so that results stay small. */
@@ -121,6 +131,7 @@ export class HclModuleFileMerger {
     return {
       ...this.#values,
       providers: this.#limit(providers.list(), 'providers'),
+      computedProviders: this.#limit(this.#listComputedProviders(), 'computed providers'),
       calls: this.#limit([...this.#calls.values()], 'module calls'),
       libraries: this.#limit(this.#libraries, 'symbols blocks'),
       problems: [...this.#problems, ...this.#warnings].slice(0, MAX_PROBLEMS),
@@ -132,11 +143,11 @@ export class HclModuleFileMerger {
     const sources = new Map<string, ProviderAddress | undefined>()
     for (const [name, declarations] of this.#requirements) {
       const explicit = declarations.find(({ source }) => source !== undefined)
-      const faulty = declarations.some((each) => each.faulty)
+      const isUnknown = declarations.some(({ faulty, expressions }) => faulty || expressions !== undefined)
       const first = declarations[0]
       if (first === undefined) continue
       const location = { file: (explicit ?? first).file, line: explicit?.source?.line ?? first.line }
-      const source = faulty
+      const source = isUnknown
         ? undefined
         : this.#orReport(location, () =>
             explicit?.source === undefined
@@ -155,6 +166,24 @@ export class HclModuleFileMerger {
     return sources
   }
 
+  #listComputedProviders(): ComputedProvider[] {
+    const blocks = Map.groupBy(this.#providerBlocks.values(), ({ name }) => name)
+    return [...this.#requirements].flatMap(([name, declarations]) => {
+      const computed = declarations.find(({ expressions }) => expressions !== undefined)
+      if (computed?.expressions === undefined) return []
+      const { file, line, expressions } = computed
+      // Only Terraform 0.12 merges several entries, and it evaluates none.
+      const other = declarations.find((each) => each !== computed)
+      if (other !== undefined) {
+        this.#addProblem(file, line, `Duplicate provider ${name}: it is also required at ${other.file}:${other.line}`)
+        return []
+      }
+      const blockConstraints =
+        blocks.get(name)?.flatMap((each) => this.#constraint(each.file, each.version) ?? []) ?? []
+      return { name, file, line, expressions, blockConstraints }
+    })
+  }
+
   #constraint(file: string, version: HclConstantString | undefined): string | undefined {
     if (version === undefined) return undefined
     const known = this.#orReport({ file, line: version.line }, () => parseVersionConstraint(version.text))
@@ -170,9 +199,8 @@ export class HclModuleFileMerger {
     return items.slice(0, MAX_ITEMS)
   }
 
-  /** `terraform_data` and `terraform_remote_state` are a part of the client. */
   #impliedSource(name: string): ProviderAddress {
-    return parseProviderSource(name === 'terraform' ? 'terraform.io/builtin/terraform' : name, this.#registry)
+    return parseProviderSource(getImpliedProviderSource(name), this.#registry)
   }
 
   #read(file: string, parse: () => TerraformFileDeclarations): TerraformFileDeclarations | undefined {

@@ -95,7 +95,7 @@ export async function validateModuleCode(
     const { problems, calls, called } = scan.requirements
     for (const path of called) used.add(path)
     for (const path of scan.requirements.libraries) libraries.add(path)
-    for (const problem of problems) (problem.kind === 'unknown' ? warnings : errors).add(describe(problem))
+    for (const problem of problems) (mayWork(problem) ? warnings : errors).add(describe(problem))
     for (const { file, line, source } of calls.filter((call) => ABSOLUTE_SOURCE.test(call.source))) {
       errors.add(`${file}:${line} calls ${source}, which clients do not have. Use a relative path inside the module.`)
     }
@@ -157,9 +157,22 @@ function decode(bytes: Buffer): string {
   return isUtf8(bytes) ? text.replaceAll(NOT_UTF8, '?') : text
 }
 
-function describe({ file, line, kind, reason, directory = '', isLibrary }: RequirementScanProblem): string {
+function mayWork({ kind, needsTerraform = false }: RequirementScanProblem): boolean {
+  return kind === 'unknown' || needsTerraform
+}
+
+function describe({
+  file,
+  line,
+  kind,
+  reason,
+  directory = '',
+  isLibrary,
+  needsTerraform,
+}: RequirementScanProblem): string {
   const location = `${file}:${line}`
   const sentence = reason.replace(/\.$/, '')
+  if (needsTerraform) return `${location} needs Terraform 1.17 or newer. ${sentence}.`
   if (kind === 'unknown') return `${location} was not checked: ${sentence}.`
   if (kind !== 'missing') return `${location} is not valid: ${sentence}.`
   return isOutsideModulePackage(directory)

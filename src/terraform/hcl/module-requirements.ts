@@ -3,6 +3,7 @@ import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
+import { scanComputedProviders } from './computed-providers.ts'
 import { HclModuleFileMerger, type ModuleConfiguration } from './configuration.ts'
 import { type ModuleCallBlock, readFileDeclarations, TF_JSON_BLOCK_SCHEMA } from './configuration-file.ts'
 import { EMPTY_EVALUATION_SCOPE, evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
@@ -300,6 +301,7 @@ async function scanConfiguration(
   await detectClientsFromFiles(directory, scan)
   addDeclaredProvidersToScan(configuration, directory.tree, scan)
   const scope = createHclModuleScope(configuration, { directory, root, inputs })
+  await scanComputedProviders(configuration, { tree: directory.tree, scope }, scan)
   for (const block of configuration.libraries) await scanSymbolsBlock(block, directory, scan, [])
   for (const call of configuration.calls) await scanModuleCall(call, { directory, scope, root, chain }, scan)
   return scope

@@ -17,6 +17,7 @@ import {
   HclNotConstantError,
   type HclValue,
   lazyHclValue,
+  OnDemandHclObject,
 } from './value.ts'
 import { VariableTypeConstraint } from './variable-types.ts'
 
@@ -51,7 +52,8 @@ export function createHclModuleScope(
   const scope: HclEvaluationScope = {
     names: createHclObject({
       local: lazyHclValue(() => createLazyHclObject(locals, () => scope)),
-      var: lazyHclValue(() => new Variables(variable)),
+      // Undeclared variables are allowed, because the declaration may be in a file that could not be read.
+      var: lazyHclValue(() => new OnDemandHclObject(variable)),
       path: () =>
         createHclObject({
           module: () => posix.relative(tree.absolute(root), tree.absolute(path)) || '.',
@@ -82,21 +84,5 @@ export function createHclFileFunctions({ tree, path: directory }: SourceDirector
       if (exists === undefined) throw new HclNotConstantError('it looks for a file that is not available')
       return exists
     },
-  }
-}
-
-/** `var`. Undeclared variables are allowed, because the declaration may be in a file that could not be read. */
-class Variables extends Map<string, () => HclValue> {
-  readonly #find: (name: string) => HclValue
-
-  constructor(find: (name: string) => HclValue) {
-    super()
-    this.#find = find
-  }
-
-  override get(name: string): () => HclValue {
-    const member = super.get(name) ?? lazyHclValue(() => this.#find(name))
-    this.set(name, member)
-    return member
   }
 }

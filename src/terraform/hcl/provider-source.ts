@@ -28,6 +28,11 @@ export function parseProviderSource(
   return address
 }
 
+/** The source of a local name that has none. `terraform_data` and `terraform_remote_state` are part of the client. */
+export function getImpliedProviderSource(name: string): string {
+  return name === 'terraform' ? 'terraform.io/builtin/terraform' : name
+}
+
 /** True for a provider that is built into the client: no registry has it. */
 export function isBuiltinProvider({ hostname, namespace }: ProviderAddress): boolean {
   return hostname === 'terraform.io' && namespace === 'builtin'

@@ -37,6 +37,8 @@ export interface RequirementScanProblem extends FileAndLine {
   readonly remedy?: string | undefined
   /** The result may well be complete, so this fails nothing, even with `--strict`. */
   readonly isWarning?: boolean
+  /** Only OpenTofu and versions of Terraform before 1.17 reject the syntax. */
+  readonly needsTerraform?: boolean
   /** The path of the missing directory. */
   readonly directory?: string
   /** The missing directory is called as a symbol library. */

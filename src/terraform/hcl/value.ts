@@ -54,6 +54,22 @@ export function tryEvaluateHcl<T>(compute: () => T): T | HclNotConstantError {
   }
 }
 
+/** An object that calls `find` for any name besides those of its `members`. */
+export class OnDemandHclObject extends Map<string, () => HclValue> {
+  readonly #find: (name: string) => HclValue
+
+  constructor(find: (name: string) => HclValue, members: Iterable<readonly [string, () => HclValue]> = []) {
+    super(members)
+    this.#find = find
+  }
+
+  override get(name: string): () => HclValue {
+    const member = super.get(name) ?? lazyHclValue(() => this.#find(name))
+    this.set(name, member)
+    return member
+  }
+}
+
 export function createHclObject(members: Readonly<Record<string, () => HclValue>>): HclObjectValue {
   return new Map(Object.entries(members))
 }

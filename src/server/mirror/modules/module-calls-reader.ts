@@ -21,6 +21,7 @@ import { readHclFilesFromModuleArchive, UnreadableArchive } from './configuratio
 import { type LfsPointer, LfsPointerFinder } from './lfs-pointers.ts'
 import {
   currentCachedModuleCallsSchema,
+  MODULE_READER_STAMP,
   type ModuleDependencySummary,
   ModuleWalksRecord,
   summarizeModuleDependencies,
@@ -102,7 +103,7 @@ export class ModuleCallsReader {
   /** @throws MirrorError `STORAGE_FAILED` */
   async readWalks(digest: Sha256): Promise<ModuleWalksRecord> {
     const stored = await this.#parts.records.get(['walks', digest])
-    return ModuleWalksRecord.safeParse(stored).data ?? { format: 2, directories: {}, walks: {} }
+    return ModuleWalksRecord.safeParse(stored).data ?? { ...MODULE_READER_STAMP, directories: {}, walks: {} }
   }
 
   /** Never rejects, because the record only saves time. */
@@ -129,7 +130,7 @@ export class ModuleCallsReader {
     if (stored?.subfolder !== subfolder) {
       const files = await this.open(record)
       if (files === undefined) return null
-      stored = { format: 2, subfolder, calls: files && (await this.#summarize(files)) }
+      stored = { ...MODULE_READER_STAMP, subfolder, calls: files && (await this.#summarize(files)) }
       await records.put(['calls', digest], stored)
     }
     this.#known.set(digest, stored)

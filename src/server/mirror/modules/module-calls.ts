@@ -19,16 +19,23 @@ const ModuleDependencySummary = z.object({
 /** The modules and providers that a module depends on, for display. The lists are sorted and have no duplicates. */
 export type ModuleDependencySummary = z.infer<typeof ModuleDependencySummary>
 
+/**
+ * Marks a `calls` or `walks` record as current. Raise `reader` if a change in `terraform/hcl` changes their contents.
+ * `format` must stay, because `verify` in earlier releases rejects any other.
+ */
+export const MODULE_READER_STAMP = { format: 2, reader: 2 } as const
+const stampShape = { format: z.literal(MODULE_READER_STAMP.format), reader: z.literal(MODULE_READER_STAMP.reader) }
+
 /** The calls of the module in `subfolder` of an archive; null if the archive could not be read. */
 export const currentCachedModuleCallsSchema = z.object({
-  format: z.literal(2),
+  ...stampShape,
   subfolder: z.string(),
   calls: ModuleDependencySummary.nullable(),
 })
 
-/** Format 1 is valid but never used: its reader missed calls, so the archive is read again. */
+/** The record of another reader is valid but never used: the archive is read again. */
 export const cachedModuleCallsRecordSchema = z.union([
-  currentCachedModuleCallsSchema,
+  currentCachedModuleCallsSchema.omit({ reader: true }),
   z.object({ format: z.literal(1) }),
 ])
 
@@ -41,16 +48,19 @@ const walkSchema = z.object({
   problems: z.array(z.string()),
 })
 
-/** What transfers have read from an archive. Raise `format` if a change in `terraform/hcl` changes these results. */
+/** What transfers have read from an archive. */
 export const ModuleWalksRecord = z.object({
-  format: z.literal(2),
+  ...stampShape,
   directories: z.record(z.string(), z.array(z.string()).readonly()),
   walks: z.record(z.string(), walkSchema),
 })
 export type ModuleWalksRecord = z.infer<typeof ModuleWalksRecord>
 
-/** Format 1 is valid but never used: its reader missed symbol libraries, so the archive is read again. */
-export const storedModuleWalksSchema = z.union([ModuleWalksRecord, z.object({ format: z.literal(1) })])
+/** As with `calls`, the record of another reader is valid but never used. */
+export const storedModuleWalksSchema = z.union([
+  ModuleWalksRecord.omit({ reader: true }),
+  z.object({ format: z.literal(1) }),
+])
 
 /** Combines the requirements of several directories, each of which can be called on its own. */
 export function summarizeModuleDependencies(entries: readonly InitRequirements[]): ModuleDependencySummary {

@@ -1,6 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it, vi } from 'vitest'
 import { packModuleIntoCacheBlob } from '../../../../src/server/mirror/modules/module-archive.ts'
+import {
+  cachedModuleCallsRecordSchema,
+  storedModuleWalksSchema,
+} from '../../../../src/server/mirror/modules/module-calls.ts'
 import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
 import { parseSha256OrThrow, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
@@ -83,6 +87,28 @@ describe('the dependencies of a cached module', () => {
       { source: 'registry.terraform.io/acme/net/aws', version: null },
     ])
   })
+
+  it.each([{}, { reader: 99 }])(
+    'the records of another reader stay valid, and are replaced in format 2: %j',
+    async (mark) => {
+      const { reader, hold, records } = createReader()
+      const record = await hold({
+        'main.tf': 'locals { v = "5.1.0" }\nterraform {\nrequired_providers {\naws = { version = local.v }\n}\n}\n',
+      })
+      const { digest } = record.state
+      const calls = { format: 2, ...mark, subfolder: '', calls: { modules: [], otherSources: [], providers: [] } }
+      const walks = { format: 2, ...mark, directories: { '//': [''] }, walks: {} }
+      await records.put(['calls', digest], calls)
+      await records.put(['walks', digest], walks)
+      expect(cachedModuleCallsRecordSchema.safeParse(calls).success).toBe(true)
+      expect(storedModuleWalksSchema.safeParse(walks).success).toBe(true)
+
+      expect((await reader.read(record))?.providers).toEqual([{ source: aws, version: '5.1.0' }])
+      expect(await records.get(['calls', digest])).toMatchObject({ format: 2 })
+      const { format, directories } = await reader.readWalks(digest)
+      expect([format, directories]).toEqual([2, {}])
+    },
+  )
 
   it("a module's dependencies include those of its published submodules, with merged constraints", async () => {
     const { reader, hold } = createReader()
