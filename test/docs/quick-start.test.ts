@@ -6,11 +6,12 @@ import { basename, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { stringify } from 'yaml'
+import { parse, stringify } from 'yaml'
 import { findPrograms } from '../clients.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { NO_PUBLIC_ROOTS_ENV } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
+import { publishModuleFiles } from '../fixtures/origin/sample-modules.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
@@ -22,6 +23,13 @@ const REGISTRIES = ['registry.terraform.io', 'registry.opentofu.org']
 const CLIENTS = ['terraform', 'tofu']
 const INSTALLED = 'Installed hashicorp/null v3.2.4'
 const OWN_CONFIGURATION = 'provider_installation {\n  direct {}\n}\n'
+const OWN_PROJECT = `terraform {
+  required_providers {
+    widget = { source = "registry.acme.example/acme/widget" }
+  }
+}
+module "net" { source = "registry.acme.example/acme/net/aws" }
+`
 const START_WITHOUT_BUILD = 'npm start --ignore-scripts'
 
 const opened = new AsyncDisposableStack()
@@ -47,11 +55,14 @@ describe.runIf(hasPrograms(...CLIENTS, 'curl', 'git'))('in a fresh clone, for a 
   beforeEach(async () => {
     home = await createHome()
     await run('git clean -fdxq data example')
+    const settings = { address: origin.address, caFile: '../origin-ca.pem' }
+    await writeConfig({ origins: Object.fromEntries(REGISTRIES.map((host) => [host, settings])) })
   })
   afterAll(() => opened.disposeAsync())
 
   describe('the README', () => {
-    const [start, networkMirror = '', warm = '', sidecar = '', runner = ''] = readDocsCodeBlocks('../README.md', 'sh')
+    const [start, runTests, networkMirror = '', warm = '', sidecar = '', runner = '', ownRegistry = ''] =
+      readDocsCodeBlocks('../README.md', 'sh')
 
     test.each(CLIENTS)('caches a provider with %s and the network mirror', async (client) => {
       await using _mirror = await startMirror(START_WITHOUT_BUILD)
@@ -78,8 +89,25 @@ describe.runIf(hasPrograms(...CLIENTS, 'curl', 'git'))('in a fresh clone, for a 
       expect(listArchives('example/sidecar/data')).toHaveLength(1)
     })
 
+    test('serves a provider and a module from an unsigned registry over plain http, and doctor agrees', async () => {
+      await using registry = await startOrigin({ isPlain: true })
+      await registry.publish({ provider: 'acme/widget', version: '1.0.0', key: null })
+      publishModuleFiles(registry, 'acme/net/aws', '1.0.0', { 'main.tf': '# net\n' })
+      const [settings = ''] = readDocsCodeBlocks('../README.md', 'yaml')
+      await writeConfig(parse(settings.replace('9000', String(registry.port))))
+      await using _mirror = await startMirror(START_WITHOUT_BUILD)
+      for (const client of CLIENTS) {
+        await run('rm -rf ../my-project && mkdir ../my-project')
+        await writeFile(join(directory, 'my-project/main.tf'), OWN_PROJECT)
+        // doctor, the first command, would rightly report the tests' dead proxy and empty CA file.
+        await run(`env -u HTTPS_PROXY -u SSL_CERT_FILE ${withClient(ownRegistry, client)}`)
+        expect(await run('ls ../my-project/.terraform/providers/*/acme/widget')).toBe('1.0.0\n')
+        expect(await run('cat ../my-project/.terraform/modules/net/main.tf')).toBe('# net\n')
+      }
+    })
+
     test('has uses that work again in another order and with the other client, and change only ignored files', async () => {
-      expect(start).toBe('npm ci && npm start\n')
+      expect([start, runTests]).toEqual(['npm ci && npm start\n', 'npm test\n'])
       const status = await run('git status --porcelain')
       await using _mirror = await startMirror(START_WITHOUT_BUILD)
       await using _sidecar = await startMirror(sidecar)
@@ -95,7 +123,7 @@ describe.runIf(hasPrograms(...CLIENTS, 'curl', 'git'))('in a fresh clone, for a 
   })
 
   test('the commands in docs/quick-start.md work as written', async () => {
-    const [, init = ''] = readDocsCodeBlocks('../README.md', 'sh')
+    const [, , init = ''] = readDocsCodeBlocks('../README.md', 'sh')
     const [startSealed = '', again = '', exec = '', ...others] = readDocsCodeBlocks('quick-start.md', 'sh')
     // A separate test runs the commands that this one prints.
     expect(others).toEqual(['npm run origin\n'])
@@ -120,7 +148,7 @@ async function createHome(): Promise<string> {
   return path
 }
 
-/** As after `npm ci`, but with free ports, and with the test origin in place of the public registries. */
+/** As after `npm ci`, but with free ports. */
 async function createClone(): Promise<void> {
   clone = join(directory, "a user's clone")
   const isCloned = (source: string) => source === ROOT || !NOT_CLONED.includes(basename(source))
@@ -130,15 +158,13 @@ async function createClone(): Promise<void> {
     const file = join(clone, 'example', name)
     await writeFile(file, withFreePorts(await readFile(file, 'utf8')))
   }
-  const caFile = join(directory, 'origin-ca.pem')
-  await writeFile(caFile, origin.caPem)
-  const config = {
-    listen: { port: ports[8443] },
-    admin: { listen: { port: ports[8444] } },
-    origins: Object.fromEntries(REGISTRIES.map((host) => [host, { address: origin.address, caFile }])),
-  }
-  await writeFile(join(clone, 'config.yaml'), stringify(config))
+  await writeFile(join(directory, 'origin-ca.pem'), origin.caPem)
   await run('npm run build && git init && git add example')
+}
+
+function writeConfig(settings: object): Promise<void> {
+  const listeners = { listen: { port: ports[8443] }, admin: { listen: { port: ports[8444] } } }
+  return writeFile(join(clone, 'config.yaml'), stringify({ ...listeners, ...settings }))
 }
 
 function withFreePorts(content: string): string {
