@@ -25,6 +25,7 @@ const LARGE = [
   'test/docs/setups/setups.test.ts',
   'test/doctor/cli-config-check.slow.test.ts',
   'test/live/install-through-mirror.slow.test.ts',
+  'test/operator/e2e/strict-warm/strict-warm.test.ts',
   'test/operator/e2e/weekly-transfers/**/*.test.ts',
   'test/server/access/oidc-fault-injection.slow.test.ts',
   'test/server/access/team-isolation.slow.test.ts',
