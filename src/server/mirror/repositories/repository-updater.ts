@@ -14,6 +14,7 @@ import type {
   RepositoryUpdateResult,
 } from '../../upstream/git-repository-store.ts'
 import { repositoryNotServedError } from '../view.ts'
+import type { MovedTagCache } from './moved-tag-cache.ts'
 import type {
   RepositoryFetchRequest,
   RepositorySyncStrategy,
@@ -34,6 +35,7 @@ const MAX_WANTED = 64
 
 export interface RepositoryUpdaterParts extends RepositorySyncStrategyParts {
   readonly source: RepositorySyncStrategy
+  readonly movedTags?: MovedTagCache
   /** Whether the configuration includes a repository. */
   readonly isAllowed: (address: RepositoryAddress) => boolean
   readonly health: RepositoryHealthRecorder
@@ -157,9 +159,9 @@ export class RepositoryUpdater {
 
   /** See `RepositorySyncStrategy.purge`. */
   async purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number> {
-    return await this.#runExclusive(address, () => {
-      this.#last.delete(formatRepositoryAddress(address))
-      return this.#parts.source.purge(address, options)
+    return await this.#runExclusive(address, async () => {
+      await this.#forget(address)
+      return await this.#parts.source.purge(address, options)
     })
   }
 
@@ -171,7 +173,7 @@ export class RepositoryUpdater {
   /** Catches up with what an operator did at another replica. The next client causes an update. */
   async sync(address: RepositoryAddress): Promise<void> {
     await this.#runExclusive(address, async () => {
-      this.#last.delete(formatRepositoryAddress(address))
+      await this.#forget(address)
       await this.#parts.source.sync?.(address)
     })
   }
@@ -191,6 +193,12 @@ export class RepositoryUpdater {
     await this.#repacks.idle()
   }
 
+  async #forget(address: RepositoryAddress): Promise<void> {
+    const name = formatRepositoryAddress(address)
+    this.#last.delete(name)
+    await this.#parts.movedTags?.write(name, [])
+  }
+
   async #runExclusive<T>(address: RepositoryAddress, change: () => Promise<T>): Promise<T> {
     const done = this.#parts.space.use(address, () => this.#serial.run(formatRepositoryAddress(address), change))
     this.#running.add(done)
@@ -201,7 +209,7 @@ export class RepositoryUpdater {
     address: RepositoryAddress,
     run: () => Promise<RepositoryUpdateResult>,
   ): Promise<RepositoryUpdateResult> {
-    const { space, isAllowed, now, log } = this.#parts
+    const { space, movedTags, isAllowed, now, log } = this.#parts
     if (!isAllowed(address)) throw repositoryNotServedError(address)
     const name = formatRepositoryAddress(address)
     return await this.#runExclusive(address, async () => {
@@ -214,12 +222,14 @@ export class RepositoryUpdater {
           overruled: updated.overruled,
           isStale: updated.isStale,
         })
+        await movedTags?.write(name, updated.moved)
         this.#report(name, updated, before)
         this.#repack(address)
         return updated
       } catch (error) {
         const failure = isMirrorError(error) ? error : undefined
-        this.#last.set(name, { ...before, at: now(), failure, isStale: true })
+        const moved = this.last(address)?.moved ?? (await movedTags?.read(name)) ?? []
+        this.#last.set(name, { ...before, moved, at: now(), failure, isStale: true })
         if (!this.#stop.aborted && !failure?.is('NOT_CACHED'))
           log.warn({ repository: name, err: error }, 'could not update a git repository')
         throw error

@@ -109,12 +109,14 @@ async function getRefStatus(
 ): Promise<RefStatus> {
   const last = updates.last(address)
   if (last === undefined || isFullCommitId(ref)) return {}
-  const name = ref.replace(/^(?:refs\/)?tags\//, '')
-  const moved = last.moved.find(({ tag }) => tag === ref || tag === name)
+  const tagNames = [ref, ref.replace(/^(?:refs\/)?tags\//, '')]
+  const moved = last.moved.find(({ tag }) => tagNames.includes(tag))
   const { failure, isStale } = last
   const isBehind = isStale && !failure?.is('NOT_CACHED')
-  if (!isBehind || (await tags.read(address)).has(ref)) return { moved }
-  return failure ? { moved, outage: failure } : { moved, isStale }
+  if (!isBehind) return { moved }
+  const releases = await tags.read(address)
+  if (tagNames.some((tag) => releases.has(tag))) return { moved }
+  return failure ? { outage: failure } : { isStale }
 }
 
 /** Caches or updates a repository. If the origin cannot be queried, the cached copy counts, as it does for clients. */
