@@ -137,6 +137,7 @@ function createProviders(
   })
   const downloads = new DownloadMetadataReader({ ...common, releases, signer: sources.signer, fleet: fleet.releases })
   const details = new ProviderVersionDescriptionCache({ ...lists, ...common, lists: providerLists })
+  const parentUse = config.parent && new ParentUseReporter({ ...common, releases })
   const providers = new ProviderService({
     ...common,
     lists: providerLists,
@@ -146,13 +147,13 @@ function createProviders(
     details,
     usage,
     hits,
-    parentUse: config.parent && new ParentUseReporter({ ...common, releases }),
+    parentUse,
   })
   const maxArchiveBytes = () => config.archives.maxArchiveSize
   const uncompressed = config.archives.uncompressed
     ? new UncompressedArchiveCache({ ...infrastructure, providers, maxArchiveBytes })
     : undefined
-  return { providers, uncompressed, providerLists, releases, replacement, archives }
+  return { providers, uncompressed, providerLists, releases, replacement, archives, parentUse }
 }
 
 function createModules(

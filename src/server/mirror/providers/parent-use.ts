@@ -1,4 +1,5 @@
 import { LRUCache } from 'lru-cache'
+import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import { parseJsonObject } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
@@ -34,6 +35,7 @@ interface ParentUseParts {
  */
 export class ParentUseReporter {
   readonly #parts: ParentUseParts
+  readonly #reports = new SingleFlight<void>()
   readonly #sentAt = new LRUCache<string, number>({ max: 1_000 })
   /** The parent's digest for which each package's release was last checked. */
   readonly #checked = new LRUCache<string, string>({ max: 1_000 })
@@ -51,11 +53,16 @@ export class ParentUseReporter {
     const item = formatPackageId(id)
     if (isFresh(now() - (this.#sentAt.get(item) ?? 0), freshness(hostname).lists?.freshForMs ?? 0)) return
     this.#sentAt.set(item, now())
-    this.#send(id, parent, { ...createInternalRequestContext(), hops }).catch((error: unknown) => {
+    const { done } = this.#reports.run(item, () => this.#send(id, parent, { ...createInternalRequestContext(), hops }))
+    done.catch((error: unknown) => {
       // With progressive delivery, the parent ignores a range, but it has counted the use.
       if (!isMirrorError(error) || !error.is('UPSTREAM_TOO_LARGE'))
         log.warn({ item, err: error }, 'could not tell the parent that a package is in use')
     })
+  }
+
+  idle(): Promise<void> {
+    return this.#reports.idle()
   }
 
   async #send(id: PackageId, parent: ParentMirror, context: RequestContext): Promise<void> {

@@ -312,6 +312,11 @@ export class ProviderReleaseCache {
     return (await onlyCopies?.isReplaced(formatReleaseId(id), Object.values(release?.platforms ?? {}))) === true
   }
 
+  /** Waits until no release is being compared with its origin. */
+  whenChecked(): Promise<void> {
+    return this.#revalidator.whenChecked()
+  }
+
   /** Waits until no origin is being queried. */
   idle(): Promise<void> {
     return this.#revalidator.idle()

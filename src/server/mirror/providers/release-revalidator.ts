@@ -104,6 +104,11 @@ export class ReleaseRevalidator {
     this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
   }
 
+  /** Unlike `idle`, does not wait for deferred fetches. */
+  whenChecked(): Promise<void> {
+    return this.#flights.idle()
+  }
+
   /** Waits until no origin is being queried. */
   async idle(): Promise<void> {
     await this.#confirmations.idle()

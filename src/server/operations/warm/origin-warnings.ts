@@ -8,6 +8,7 @@ import {
   type ProviderReleaseId,
 } from '../../cache/item-name.ts'
 import type { ModuleArchiveCache } from '../../mirror/modules/module-archive-cache.ts'
+import type { ParentUseReporter } from '../../mirror/providers/parent-use.ts'
 import type { ProviderReleaseCache } from '../../mirror/providers/release-cache.ts'
 import type { MovedTag } from '../../upstream/git-repository-store.ts'
 import type { WarmWarning } from './coverage.ts'
@@ -15,11 +16,13 @@ import type { WarmItemProcessor } from './warm-item-processor.ts'
 
 /* Warnings that clients may get something else from this mirror than from the origin. */
 
-/** How long a job waits for the checks of module sources that are running. */
+/** How long a job waits for the comparisons with origins that are already running. */
 const CHECK_MS = 5_000
+const AFTER_PROVIDER = 'regenerate the lock files that have its old hashes, and warm again'
 
 export interface OriginWarningParts {
-  readonly releases: Pick<ProviderReleaseCache, 'isRepublished'>
+  readonly releases: Pick<ProviderReleaseCache, 'isRepublished' | 'whenChecked'>
+  readonly parentUse?: Pick<ParentUseReporter, 'idle'> | undefined
   readonly moduleArchives: Pick<ModuleArchiveCache, 'isRepublished' | 'getFetchStatus' | 'whenChecked'>
 }
 
@@ -30,16 +33,16 @@ export interface OriginWarningParts {
 export async function warnOfChangedVersions(
   used: { readonly releases: Iterable<ProviderReleaseId>; readonly modules: readonly ModuleVersionId[] },
   work: WarmItemProcessor,
-  { releases, moduleArchives }: OriginWarningParts,
+  { releases, moduleArchives, parentUse }: OriginWarningParts,
 ): Promise<void> {
   const { coverage, signal } = work
+  // Using a cached version can start a check in the background.
+  const checks = Promise.all([releases.whenChecked(), moduleArchives.whenChecked(), parentUse?.idle()])
+  await awaitUnlessAborted(settledWithin(checks, CHECK_MS), signal)
   await work.each(used.releases, async (id) => {
     const name = formatReleaseId(id)
-    if (await releases.isRepublished(id)) coverage.warn(name, describeRepublished(name))
+    if (await releases.isRepublished(id)) coverage.warn(name, describeRepublished(name, AFTER_PROVIDER))
   })
-  if (used.modules.length === 0) return
-  // Using a cached module starts a check of its source in the background.
-  await awaitUnlessAborted(settledWithin(moduleArchives.whenChecked(), CHECK_MS), signal)
   await work.each(used.modules, async (id) => {
     const name = formatModuleVersionId(id)
     if (await moduleArchives.isRepublished(id)) coverage.warn(name, describeRepublished(name))
@@ -67,13 +70,13 @@ export function describeMovedTag(repository: string, { tag, cached, offered }: M
   }
 }
 
-function describeRepublished(name: string): WarmWarning {
+function describeRepublished(name: string, next?: string): WarmWarning {
   return {
     reason: `${name}: the origin has republished this version, but clients still get the first copy`,
-    remedy: toRemedy(name),
+    remedy: toRemedy(name, next),
   }
 }
 
-function toRemedy(name: string): string {
-  return `Ask the publisher why. To take the change, run "terramirror refresh --accept ${name}", and warm again.`
+function toRemedy(name: string, next = 'warm again'): string {
+  return `Ask the publisher why. To take the change, run "terramirror refresh --accept ${name}". Then ${next}.`
 }

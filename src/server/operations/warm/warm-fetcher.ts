@@ -1,6 +1,7 @@
 import { isJobItemSuccessful } from '../../../admin-api/job-failure.ts'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { isMirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { pluralize } from '../../../base/plural.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
@@ -28,7 +29,7 @@ const INVENTORY_MS = 5 * 60_000
 const EVICTED =
   'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree, beside pinned items and those that cannot be fetched again: allow more space, or warm fewer items'
 const TRIM_REMEDY =
-  'Items are safe once --pin or pin=NAME has pinned them. Otherwise, allow more space with archives.maxSize or archives.minFree.'
+  'Once they are pinned, warm again to fetch any that were evicted before the pin. Or allow more space with archives.maxSize or archives.minFree, and restart the mirror.'
 /** A module's repository may have a long history. */
 const MODULE_MS = 20 * 60_000
 
@@ -95,11 +96,8 @@ export class WarmFetcher implements WarmItemProcessor {
     const name = formatRepositoryAddress(address)
     this.#job.add([{ item: name }])
     const warm = () => awaitUnlessAborted(repositories.warm(address, this.#parts.audit), this.signal)
-    const settled = this.#job.settled.get(name)
-    // Another replica may have fetched it, and its files can only be read from a copy here.
-    const isNeeded =
-      settled === undefined || (isJobItemSuccessful(settled) && (await repositories.find(address)) === undefined)
-    const outcome = isNeeded ? await runWarmStepOrRecordFailure(this, name, warm) : undefined
+    // A resumed job updates it again, because this process knows neither its outage nor, at another replica, its files.
+    const outcome = this.#failures.has(name) ? undefined : await runWarmStepOrRecordFailure(this, name, warm)
     const copy = await repositories.find(address)
     if (outcome !== undefined)
       await this.#settle(name, outcome === 'done' ? { outcome, bytes: copy?.bytes ?? 0 } : { outcome })
@@ -111,15 +109,7 @@ export class WarmFetcher implements WarmItemProcessor {
     const name = formatModuleVersionId(id)
     this.#job.add([{ item: name }])
     return await runWarmStepOrRecordFailure(this, name, async () => {
-      const settled = this.#job.settled.get(name)
-      // Another replica may have fetched it, and its calls can only be read from a copy here.
-      if (settled === undefined || (isJobItemSuccessful(settled) && (await modules.find(view, id)) === undefined)) {
-        const context = createBackgroundRequestContext(this.signal, MODULE_MS)
-        const { value, outcome, reason } = await modules.get(view, id, context)
-        if (outcome === 'stale') this.coverage.warn(name, describeStale(name, reason))
-        const cached = outcome === 'hit' || outcome === 'stale'
-        await this.#settle(name, cached ? { outcome: 'held' } : { outcome: 'done', bytes: value.size })
-      }
+      if (!this.#failures.has(name)) await this.#fetchModule(id)
       return await modules.find(view, id)
     })
   }
@@ -162,6 +152,23 @@ export class WarmFetcher implements WarmItemProcessor {
     const reason = await this.#parts.findHiddenReason?.(name, { queriesOrigin: true })
     if (!this.#failures.has(name)) this.#cached.add(name)
     this.#job.settle(name, reason === undefined ? result : { ...result, reason })
+  }
+
+  /** As with repositories, a resumed job repeats this for the modules that it has settled. */
+  async #fetchModule(id: ModuleVersionId): Promise<void> {
+    const { modules, view } = this.#parts
+    const name = formatModuleVersionId(id)
+    const context = createBackgroundRequestContext(this.signal, MODULE_MS)
+    try {
+      const { value, outcome, reason } = await modules.get(view, id, context)
+      if (outcome === 'stale') this.coverage.warn(name, describeStale(name, reason))
+      const cached = outcome === 'hit' || outcome === 'stale'
+      await this.#settle(name, cached ? { outcome: 'held' } : { outcome: 'done', bytes: value.size })
+    } catch (error) {
+      // A settled item keeps its outcome, so this failure would go unreported.
+      if (!this.#cached.has(name) || !isMirrorError(error)) throw error
+      this.coverage.warn(name, describeStale(name, error))
+    }
   }
 
   /** If a lock file rejects the package, a callback added to `deferred` decides its outcome later. */

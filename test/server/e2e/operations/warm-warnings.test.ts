@@ -44,6 +44,11 @@ async function publishProvider(name: string, options: { archiveBytes?: number } 
   return `${REGISTRY_HOST}/acme/${name}`
 }
 
+function startChild(): Promise<TestMirror> {
+  const parent = { url: mirror.url, caFile: join(mirror.dataDir, 'trust/ca.pem') }
+  return testbed.start({ parent, git: { [REGISTRY_HOST]: { include: ['**'] } }, hosts: {} })
+}
+
 function publishModule(name: string, location: string): string {
   testbed.origin.publishModule({ module: `acme/${name}/aws`, version: '1.0.0', location: getGitItemName(location) })
   return `${REGISTRY_HOST}/acme/${name}/aws 1.0.0`
@@ -95,6 +100,10 @@ describe.runIf(findGitHttpBackend())('with git', () => {
     const warnings = await warm(body)
     expect(warnings).toMatchObject([{ file: 'main.tf', ...warning(`moved this tag to ${commit}`) }])
     expect(await warm({ modules: [`${source}?ref=main`] })).toEqual([])
+    await mirror.restart()
+    testbed.origin.fault({ kind: 'git' }, { status: 503 })
+    expect(await warm(body)).toEqual(warnings)
+    testbed.origin.reset()
     await follow(warnings)
     expect(await warm(body)).toEqual([])
   })
@@ -123,6 +132,37 @@ describe.runIf(findGitHttpBackend())('with git', () => {
     expect(await warmLater()).toEqual([])
   })
 
+  test('a resumed job still reports the outage of its branches', async () => {
+    await testbed.publish('resumed')
+    const modules = [publishModule('resumed', 'resumed.git?ref=main'), `${getGitItemName('resumed')} main`]
+    await warm({ modules })
+    testbed.expire(HOUR)
+    testbed.origin.fault({ kind: 'git' }, { status: 503 })
+    const { promise: until, resolve: release } = Promise.withResolvers<void>()
+    const download = testbed.origin.fault({ kind: 'archive' }, { until })
+    const body = { modules, providers: [await publishProvider('slow')], strict: true, wait: false }
+    const { id } = (await requestAdmin(mirror, '/warm', { method: 'POST', body })).json
+    await expect.poll(() => download.hitCount).toBeGreaterThan(0)
+    await mirror.restart()
+    release()
+    await requestAdmin(mirror, `/jobs/${id}/events`)
+    expect((await requestAdmin(mirror, `/jobs/${id}`)).json).toMatchObject({
+      succeeded: false,
+      coverage: { outdated: 1, warnings: [warning(`${modules[0]} may be outdated`)] },
+    })
+  })
+
+  test('the warm that notices a provider that its parent has replaced warns of it', async () => {
+    await using child = await startChild()
+    const address = await publishProvider('replaced')
+    const body = { providers: [`${address} 1.0.0`] }
+    expect(await warm(body, child)).toEqual([])
+    await publishProvider('replaced')
+    await requestAdmin(mirror, '/refresh', { method: 'POST', body: { address, version: '1.0.0', accept: true } })
+    testbed.expire(HOUR)
+    expect(await warm(body, child)).toMatchObject([warning('republished')])
+  })
+
   test('below a parent whose origin is down, warns of exactly the ranges and branches', async () => {
     await testbed.publish('behind')
     const [provider, repository] = [await publishProvider('behind'), getGitItemName('behind')]
@@ -133,11 +173,7 @@ describe.runIf(findGitHttpBackend())('with git', () => {
       providers: [`${provider} ~> 1.0`],
       modules: [tagged.replace('1.0.0', '~> 1.0'), following, `${repository} main`],
     }
-    await using child = await testbed.start({
-      parent: { url: mirror.url, caFile: join(mirror.dataDir, 'trust/ca.pem') },
-      git: { [REGISTRY_HOST]: { include: ['**'] } },
-      hosts: {},
-    })
+    await using child = await startChild()
     expect([await warm(fixed, child), await warm(moving, child)]).toEqual([[], []])
     testbed.origin.fault({}, { status: 503 })
     testbed.expire(HOUR)
