@@ -16,8 +16,9 @@ const page = ['admin-api.md', 'warming.md']
   .join('')
 const [setUp = '', ...examples] = [...page.matchAll(/^```sh\n(.*?)^```/gms)].map(([, text = '']) => text)
 const commands = examples
+  .filter((text) => !text.includes('jq '))
   .flatMap((text) => text.replaceAll('\\\n', '').replaceAll('|\n', '|').trim().split('\n'))
-  .filter((line) => !line.startsWith('terramirror ') && !line.includes('jq '))
+  .filter((line) => !line.startsWith('terramirror '))
 const jqScript = examples.filter((text) => text.includes('jq ')).join('')
 
 let origin: TestOrigin

@@ -105,6 +105,7 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     ['{"provider": "acme/alpha"}', 'providers'],
     ['{"modules": {"acme/net/aws": "1.0.0"}}', 'modules'],
     ['{providers: [acme/alpha]}', 'providers'],
+    ["'{providers: [acme/alpha]}'", 'providers'],
     ['providers=acme/alpha', 'providers'],
     ['{"platforms": "linux_amd64"}', 'platforms'],
     ['{"lockFiles": "x"}', 'lockFiles'],

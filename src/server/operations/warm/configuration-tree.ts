@@ -63,6 +63,7 @@ export async function scanRootModulesToWarm(
         optional,
         kind: 'syntax',
         reason: 'this root has no files; list the directories of the root modules in configurationRoots',
+        remedy: 'Correct its path, or send its files.',
       })
     if (named.join() === 'terraform') await reportTofuOnly(tree, path, reading)
     return reading

@@ -4,23 +4,25 @@ import { ROOT_CONFIG_FILE_KINDS } from '../../../terraform/hcl/root-requirements
 import { getSourceTreeParentPath } from '../../../terraform/hcl/source-tree.ts'
 import type { WarmCoverageGap } from './parsed-warm-request.ts'
 
+const REMEDY = 'List the directories of all root modules in configurationRoots. The top directory is "".'
+/** For a Terragrunt stack, the command sends these files of all parent directories, in case a unit includes them. */
+const PARENT_HCL_FILE = /^(?:\.\.\/)+[^/]+\.hcl$/
+
 /**
- * For a request whose only root is the top directory. Warns of each other directory that looks like a root: none of its
- * files of some kind was read. So the lock file of a called module counts, but not a `.tofu` file beside a `.tf` file.
+ * For a request whose only root is the top directory. Warns of each other directory that looks like a root: it has
+ * configuration that nothing calls, or a lock file that was not read.
  */
 export function warnOfUnreadDirectories(sent: Iterable<string>, read: ReadonlySet<string>): WarmCoverageGap[] {
-  return [...Map.groupBy(sent, getSourceTreeParentPath)].flatMap(([directory, paths]) => {
-    // For a Terragrunt stack, the command sends the files of all parent directories, in case a unit includes them.
-    if (directory === '' || posix.basename(directory) === '..') return []
-    const byKind = Map.groupBy(paths, (path) => getTerraformFileKind(posix.basename(path)))
-    const groups = ROOT_CONFIG_FILE_KINDS.map((kind) => byKind.get(kind) ?? [])
-    const [file] = groups.filter((group) => !group.some((path) => read.has(path))).flat()
+  const kindOf = (path: string) => getTerraformFileKind(posix.basename(path))
+  const files = [...sent]
+    .filter((path) => path.includes('/') && !PARENT_HCL_FILE.test(path))
+    .filter((path) => ROOT_CONFIG_FILE_KINDS.some((kind) => kind === kindOf(path)))
+  return [...Map.groupBy(files, getSourceTreeParentPath).values()].flatMap((paths) => {
+    const unread = paths.filter((path) => !read.has(path))
+    const isCalled = unread.length < paths.length
+    const file = isCalled ? unread.find((path) => kindOf(path) === 'lock') : unread[0]
     if (file === undefined) return []
-    return {
-      file,
-      reason: 'this file was not read, because only the top directory is a root by default',
-      remedy: `List all root modules in configurationRoots, as in ["", ${JSON.stringify(directory)}]. The top directory is "".`,
-      isExtra: true,
-    }
+    const reason = 'this file was not read, because only the top directory is a root by default'
+    return { file, reason, remedy: REMEDY, isExtra: true }
   })
 }

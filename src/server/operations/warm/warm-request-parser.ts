@@ -116,7 +116,7 @@ function parseProvider(
   defaultOrigin: Hostname,
 ): ProviderToWarm {
   const { kind, address } = parseItemAddress(source, defaultOrigin)
-  if (kind !== 'provider') throw wrongAddressKindError('provider', source)
+  if (kind !== 'provider') throw wrongAddressKindError('provider', source, '; a module goes into "modules"')
   return {
     address,
     wanted: parseVersionConstraintToWarm(version, 'provider'),
@@ -158,10 +158,10 @@ function distinctModules(modules: readonly (ModuleToWarm | RepositoryToWarm)[]):
   return [...new Map(modules.map((module) => ['wanted' in module ? key(module) : module, module])).values()]
 }
 
-function wrongAddressKindError(what: string, source: string): MirrorError {
+function wrongAddressKindError(what: string, source: string, hint = ''): MirrorError {
   const input = redactInput(source)
   const reason = `expected a ${what}`
-  return new MirrorError('INVALID_ADDRESS', `${reason}: ${JSON.stringify(input)}`, { input, reason })
+  return new MirrorError('INVALID_ADDRESS', `${reason}: ${JSON.stringify(input)}${hint}`, { input, reason })
 }
 
 function invalid(problems: readonly string[]): MirrorError<'REQUEST_INVALID'> {

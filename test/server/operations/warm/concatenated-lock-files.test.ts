@@ -9,10 +9,10 @@ const block = (type: string) => `\nprovider "example.test/acme/${type}" {\n  ver
 
 const lockFile = fc
   .record({
-    start: fc.constantFrom('', '\uFEFF', '# A license\n\n'),
+    start: fc.constantFrom('', '\uFEFF', '# A license\n\n', '/* A license */\n'),
     client: fc.constantFrom('terraform', 'tofu'),
     types: fc.subarray(['a', 'b', 'c']),
-    lineBreak: fc.constantFrom('\n', '\r\n'),
+    lineBreak: fc.constantFrom('\n', '\r\n', ' \n'),
     isTrimmed: fc.boolean(),
   })
   .map(({ start, client, types, lineBreak, isTrimmed }) => {
@@ -35,6 +35,7 @@ test('concatenated lock files lock what each file locks, however they were saved
 test.each([
   ['a license above its header', `# A license\n${header('tofu')}${block('a')}`],
   ['a provider twice, which init rejects', header('terraform') + block('a').repeat(2)],
+  ['an old copy in a comment', `${block('a')}/*\n${header('tofu')}${block('a')}*/\n`],
   ['a flattened copy', block('a') + (header('terraform') + block('b')).replaceAll('\n', ' ')],
 ])('a file with %s stays one file', (_, text) => {
   expect(splitLockFiles(text)).toEqual([text])

@@ -18,6 +18,7 @@ test.each([
   'child/.terraform.lock.hcl',
   'child/example/main.tf',
   '../prod/main.tf',
+  '../main.tf',
 ])('warns that %s was not read, unless the request lists its roots', async (path) => {
   const configuration = { 'main.tf': CALL, 'child/main.tf': '', [path]: '' }
   expect(await listUnread(configuration)).toEqual([path])
@@ -27,6 +28,7 @@ test.each([
 test.each([
   ['a called module', { './main.tf': CALL, 'child\\main.tf': '', 'child/main.tofu': '' }],
   ['the source of a unit', { 'terragrunt.hcl': 'terraform {\n  source = "./child"\n}\n', 'child/main.tf': '' }],
+  ['a called module that is also a unit', { 'main.tf': CALL, 'child/main.tf': '', 'child/terragrunt.hcl': '' }],
   ['files that make no root', { 'main.tf': '', 'docs/README.md': '', 'envs/prod.tfvars': '' }],
   ['the parents of a stack', { 'terragrunt.stack.hcl': '', '../terragrunt.hcl': '' }],
 ])('does not warn of %s', async (_, configuration) => {
