@@ -15,6 +15,8 @@ export interface AllowedUpstreamSources {
   canFetch(host: string): boolean
   /** True if `useHostCredentials` is false for the origin. */
   isPublicOnly?(host: Hostname): boolean
+  /** The origin's `url` setting. Undefined in a sidecar, which ignores it. */
+  urlOf?(host: Hostname): string | undefined
   /** Only a sidecar has it. Undefined for its own in-house origins. */
   readonly parentOf?: ((host: string) => ParentMirror | undefined) | undefined
 }

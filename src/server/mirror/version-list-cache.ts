@@ -91,7 +91,7 @@ const FORCED_INTERVAL_MS = 5_000
 
 /**
  * Caches the version lists of origins. An expired list is refreshed, and served stale if the origin is slow or down. A
- * 404 is cached briefly. An outage is never cached as a 404.
+ * 404 is cached briefly. An outage is never cached as a 404. Changing an origin's `url` expires its lists and 404s.
  */
 export class VersionListCache<Address extends { readonly hostname: Hostname }, List extends OriginVersionList> {
   readonly #parts: VersionListCacheParts
@@ -145,13 +145,15 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
    * @throws MirrorError the origin's error; `UPSTREAM_TIMEOUT`
    */
   async fetch(address: Address, context: RequestContext): Promise<List> {
-    return unwrapList((await this.#revalidator.refresh(this.#key(address), this.#refresh(address, context))).value)
+    return unwrapList(
+      (await this.#revalidator.refresh(this.#refreshKey(address), this.#refresh(address, context))).value,
+    )
   }
 
   /** The cached state of a list. Does not query the origin. */
   async peek(address: Address): Promise<CachedVersionListState<List>> {
-    const key = this.#key(address)
-    const entry = await this.#find(key)
+    const key = this.#refreshKey(address)
+    const entry = await this.#find(address)
     return { found: entry && { at: entry.at, ...entry.found }, failure: this.#revalidator.getLastFailure(key) }
   }
 
@@ -170,8 +172,8 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     { fromMs, isEnough }: { fromMs: number; isEnough: (old: List) => boolean },
   ): Promise<ValueWithCacheOutcome<List>> {
     const { now } = this.#parts
-    const key = this.#key(address)
-    const entry = await this.#find(key)
+    const key = this.#refreshKey(address)
+    const entry = await this.#find(address)
     const { at = 0, found } = entry ?? {}
     const list = found && 'list' in found ? found.list : undefined
     const ageMs = now() - at
@@ -207,6 +209,7 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
   ): Promise<Entry<List>> {
     const { freshness, shutdown, now, log, onBackOff } = this.#parts
     const key = this.#key(address)
+    const url = this.#url(address)
     const signal = AbortSignal.any([createDeadline(freshness().refreshForMs).signal, shutdown, abandoned])
     try {
       const at = now()
@@ -218,14 +221,14 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
         log.warn({ [name]: formatAddress(address), problems }, 'skipped entries in the version list of an origin')
       }
       await this.#parts.onList?.(this.#fetcher.formatAddress(address), list, async () => {
-        const found = (await this.#find(key))?.found
+        const found = (await this.#find(address))?.found
         return found && 'list' in found ? found.list : undefined
       })
-      return await this.#store(address, { at, found: { list } })
+      return await this.#store(address, url, { at, found: { list } })
     } catch (error) {
       // A denial replaces the list, but is never fresh: the next request may have a new token.
       if (isNegativeResponse(error))
-        return await this.#store(address, {
+        return await this.#store(address, url, {
           at: error.code === 'PARENT_DENIED' ? 0 : now(),
           found: { absent: error },
         })
@@ -236,26 +239,28 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     }
   }
 
-  async #store(address: Address, entry: Entry<List>): Promise<Entry<List>> {
+  async #store(address: Address, url: string | undefined, entry: Entry<List>): Promise<Entry<List>> {
     const { at, found } = entry
     const stored = 'list' in found ? { at, value: found.list } : { at, absent: serializeMirrorError(found.absent) }
-    await this.#parts.cache.set(this.#key(address), stored)
+    await this.#parts.cache.set(this.#key(address), { ...stored, ...(url && { url }) })
     this.#fetcher.onChange?.(address)
     await this.#parts.onResponse?.(this.#fetcher.formatAddress(address), found)
     return entry
   }
 
-  async #find(key: string): Promise<Entry<List> | undefined> {
-    const stored = await this.#parts.cache.get(key)
+  async #find(address: Address): Promise<Entry<List> | undefined> {
+    const stored = await this.#parts.cache.get(this.#key(address))
     if (typeof stored !== 'object' || stored === null || !('at' in stored) || typeof stored.at !== 'number') return
+    const isFromFormerUrl = Reflect.get(stored, 'url') !== this.#url(address)
     // A time in the future means that the clock was set back: the entry must not stay fresh until then.
-    const at = stored.at > this.#parts.now() ? 0 : stored.at
+    const at = isFromFormerUrl || stored.at > this.#parts.now() ? 0 : stored.at
     if ('value' in stored) {
       const list = this.#parsed.get(stored) ?? this.#fetcher.parse(stored.value)
       if (list === undefined) return undefined
       this.#parsed.set(stored, list)
       return { at, found: { list } }
     }
+    if (isFromFormerUrl) return undefined
     const absent = 'absent' in stored ? deserializeMirrorError(stored.absent) : undefined
     return isNegativeResponse(absent) ? { at, found: { absent } } : undefined
   }
@@ -268,6 +273,15 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
     if (last !== undefined && isFresh(now - last, FORCED_INTERVAL_MS)) return last
     this.#forcedAt.set(key, now)
     return now
+  }
+
+  #url({ hostname }: Address): string | undefined {
+    return this.#parts.sources?.urlOf?.(hostname)
+  }
+
+  /** A running or failed refresh from a former `url` must not hold up the current one. */
+  #refreshKey(address: Address): string {
+    return `${this.#key(address)} ${this.#url(address) ?? ''}`
   }
 
   #key(address: Address): string {

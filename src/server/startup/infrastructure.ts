@@ -146,6 +146,7 @@ function createSources(
     isSealed,
     canFetch: (host: string) => hasBucket || !isSealed(host),
     isPublicOnly: (host: Hostname) => isPublicOnly(host, findOriginConfig(config.origins, host)),
+    urlOf: (host: Hostname) => (config.parent ? undefined : config.origins[host]?.url),
     parentOf: config.parent && ((host: string) => upstreamsOf(host)?.clients.parent()),
     providers: (host: Hostname) => inHouse.find(host)?.providers ?? upstreamsOf(host)?.providersFor(host),
     modules: (host: Hostname) => inHouse.find(host)?.modules ?? upstreamsOf(host)?.modulesFor(host),

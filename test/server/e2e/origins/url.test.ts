@@ -195,6 +195,34 @@ test.each([
   expect(secure.requests).toEqual([])
 })
 
+test.each(['reload', 'restart'])('a corrected url works at once after a %s', async (step) => {
+  plain.fault({ kind: 'discovery' }, { status: 404 })
+  await using mirror = await start({ url: plain.site })
+  expect((await mirror.index('acme/widget')).status).toBe(404)
+  expect((await requestModuleDownload(mirror, 'acme/net/aws', '1.0.0')).status).toBe(404)
+  await mirror.reload(configure({ url: secure.site }))
+  if (step === 'restart') await mirror.restart()
+  await expectServed(mirror)
+})
+
+test('the list from a former url is served only in an outage, whose back-off ends with its url', async () => {
+  await plain.publish({ provider: 'acme/moved', ...RELEASE })
+  await secure.publish({ provider: 'acme/moved', ...RELEASE, version: '2.0.0' })
+  await using mirror = await start({ url: plain.site })
+  const list = async () => (await mirror.index('acme/moved')).json().versions
+  // The second response is a hit, which the listener caches too.
+  await list()
+  await list()
+  plain.fault({ kind: 'discovery' }, { status: 403 })
+  await mirror.reload(configure({ url: plain.url() }))
+  expect(await list()).toEqual({ '1.0.0': {} })
+  await mirror.reload(configure({ url: secure.site }))
+  expect(await list()).toEqual({ '2.0.0': {} })
+  secure.reset()
+  await list()
+  expect(secure.requests).toEqual([])
+})
+
 test('a public name is served from url, without the credentials in hosts', async () => {
   await using proxy = await startForwardProxy(secure.port)
   const config = {
