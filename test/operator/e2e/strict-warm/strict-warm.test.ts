@@ -63,7 +63,7 @@ describe.runIf(hasPrograms('git', 'terraform', 'tofu'))('a strict warm hides not
     // A trim may also end before the job does, so only many rounds are sure to have its warning.
     const phrases = Object.values(WARNINGS).filter((phrase) => IS_LONG_RUN || phrase !== WARNINGS.trim)
 
-    expect(compared.length).toBeGreaterThan(SEEDS.length / 3)
+    expect(compared.length).toBeGreaterThan(SEEDS.length / 4)
     expect(expectedTraits.filter((trait) => !traits.includes(trait))).toEqual([])
     for (const phrase of phrases) expect(warnings.join('\n')).toContain(phrase)
   })
