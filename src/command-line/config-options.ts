@@ -12,6 +12,17 @@ export function addConfigCliOptions(command: Command): Command {
   return command
     .option('-c, --config <file>', 'configuration file; default: config.yaml or config.yml here, if there is one')
     .option('--set <key=value>', 'override one setting, e.g. listen.port=9443', collectRepeatedOption, [])
+    .configureOutput({ outputError: (message, write) => write(suggestListenSetting(command, message)) })
+}
+
+/** Only `serve` has `--host` and `--port`. For other commands, Commander would suggest an unrelated option. */
+function suggestListenSetting(command: Command, message: string): string {
+  const [rejection, key] = /^error: unknown option '--(host|port)[='].*/.exec(message) ?? []
+  if (key === undefined) return message
+  const setting = `listen.${key}=${key.toUpperCase()}`
+  const usesAdminApi = command.options.some(({ long }) => long === '--server')
+  const advice = usesAdminApi ? `--server URL, or --set admin.${setting}` : `--set ${setting}`
+  return `${rejection}\n(use ${advice})\n`
 }
 
 /**

@@ -3,6 +3,8 @@ import { printNotice } from './terminal/output.ts'
 
 /** Commander has no aliases, so it takes these for options of their own. */
 const ALIASES: Readonly<Record<string, string>> = { door: 'protocol' }
+/** Each use of these is also a `--set`, which has its own warning. */
+const SHORT_FOR_SET = ['host', 'port']
 
 /**
  * Makes `command` and its subcommands warn if a repeated option discards a different value. The warning shows no
@@ -12,6 +14,7 @@ export function warnOfRepeatedOptions(command: Command): void {
   const given: { readonly name: string; readonly key: string; readonly value: unknown }[] = []
   for (const option of command.options) {
     const name = option.name()
+    if (SHORT_FOR_SET.includes(name)) continue
     const takesAssignments = option.flags.endsWith('=value>')
     // Defaults and environment variables do not emit this event.
     command.on(`option:${name}`, (value) => {

@@ -26,6 +26,8 @@ test.each([
   ['list --limit 1 --limit 2', '--limit', { limit: 2 }],
   ['exec --mirror a --mirror b -- true', '--mirror', { mirror: 'b' }],
   ['serve --config a --config b', '--config', { config: 'b' }],
+  ['serve --port 1 --port 2', '--set listen.port', { set: ['listen.port=1', 'listen.port=2'] }],
+  ['serve --host a --host b', '--set listen.host', { set: ['listen.host=a', 'listen.host=b'] }],
   ['client-config --for tofu --for terraform', '--for', { for: 'terraform' }],
 ])('%s warns once, without the values, and uses the last value', async (line, flag, options) => {
   const stderr = `terramirror: warning: ${flag} takes one value, but was repeated with different values; only the last one is used\n`
@@ -54,6 +56,18 @@ test.each(['serve --port 1 --set listen.port=2', 'serve --set listen.port=1 --po
     expect(await parse(line)).toMatchObject({ stderr, options: { set: ['listen.port=1', 'listen.port=2'] } })
   },
 )
+
+test.each([
+  ['client-config --port 9000', 'use --set listen.port=PORT'],
+  ['doctor --port=9000', 'use --set listen.port=PORT'],
+  ['healthcheck --host ::1', 'use --set listen.host=HOST'],
+  ['stats --port 9000', 'use --server URL, or --set admin.listen.port=PORT'],
+  ['client-config --fort', 'Did you mean --for?'],
+])('%s is rejected with the hint "%s"', async (line, hint) => {
+  await expect(parse(line)).rejects.toMatchObject({ code: 'commander.unknownOption' })
+  const message = `error: unknown option '${line.split(' ')[1]}'\n(${hint})\n`
+  expect(process.stderr.write).toHaveBeenCalledExactlyOnceWith(message)
+})
 
 test('an option and its alias count as one option', async () => {
   expect((await parse('client-config --door both --protocol host')).stderr).toContain('--door and --protocol are')
