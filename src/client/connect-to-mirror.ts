@@ -243,6 +243,8 @@ function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string
   const { upstreamStatus } = error.fields
   if (isResponseFromAdminPort(error))
     return "this is the mirror's admin port. Use its port for clients (listen.port, 8443 by default)"
+  if (upstreamStatus === 400 && url.protocol === 'http:')
+    return `${error.message}. If that port uses TLS, try https in --mirror or TERRAMIRROR_URL`
   if (upstreamStatus === 404) return 'the server does not support this command. Check the URL, or upgrade the mirror'
   if (upstreamStatus >= 300 && upstreamStatus < 400) {
     return `${error.message}, a redirect. Check whether the mirror has moved, or is behind a proxy with its own sign-in page`

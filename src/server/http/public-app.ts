@@ -142,6 +142,9 @@ const BASE_URL = /^\/(?:providers(?:-uncompressed)?|v1\/(?:providers|modules)(?:
 
 const NETWORK_MIRROR_ROOTS: readonly string[] = [NETWORK_MIRROR_BASE_PATH, UNCOMPRESSED_MIRROR_BASE_PATH]
 
+/** A network mirror request with only a namespace and a type. Unlike a host, a namespace has no dots. */
+const PROVIDER_WITHOUT_REGISTRY = /^\/providers(?:-uncompressed)?\/[\w-]+\/[\w-]+\/[^/]+\.json$/
+
 /** Where other servers have their health checks. */
 const HEALTH_CHECK_GUESS = /^\/(?:health|ready)\/?$/
 
@@ -159,6 +162,10 @@ function routeNotFound(path: string, root: URL): MirrorError {
   if (HEALTH_CHECK_GUESS.test(path)) {
     const message =
       'nothing is served at this path; the health check is at /healthz, and the readiness check at /readyz'
+    return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
+  }
+  if (PROVIDER_WITHOUT_REGISTRY.test(path)) {
+    const message = `the registry's host is missing from this path; put it before the namespace, as in ${baseUrl}REGISTRY/NAMESPACE/TYPE/index.json`
     return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
   }
   const setting =

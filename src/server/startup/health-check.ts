@@ -22,6 +22,8 @@ export async function findLocalHealthzProblem(config: Config): Promise<string | 
       { signal: AbortSignal.timeout(TIMEOUT_MS) },
     )
     const { statusCode: status } = response.destroy()
+    if (status === 400 && config.listen.tls === 'off')
+      return `${address} port ${port} returned status 400; it may expect https, but listen.tls is off in this configuration`
     return status === 200 ? undefined : `${address} port ${port} returned status ${status}`
   } catch (error) {
     const { code, message, path } = error as NodeJS.ErrnoException

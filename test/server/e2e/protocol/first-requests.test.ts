@@ -1,6 +1,10 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { sendFirstMirrorRequest } from '../../../../src/client/connect-to-mirror.ts'
+import { MirrorConnection } from '../../../../src/client/mirror-connection.ts'
+import { loadConfig } from '../../../../src/config/load.ts'
+import { findLocalHealthzProblem } from '../../../../src/server/startup/health-check.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 
@@ -19,6 +23,19 @@ test.each(['GET', 'POST', 'DELETE'])('a %s over plain http gets a one-line 400 o
     const response = await fetch(url.replace('https:', 'http:'), { method })
     expect([response.status, await response.text()]).toEqual([400, expect.stringMatching(/^.*https:\/\/\n$/)])
   }
+})
+
+test('a command with an http URL for the TLS port is told to use https', async () => {
+  const endpoint = { url: new URL(mirror.url.replace('https:', 'http:')) }
+  using connection = new MirrorConnection(endpoint)
+  await expect(sendFirstMirrorRequest(endpoint, undefined, () => connection.fetchProfile())).rejects.toThrow(
+    'try https',
+  )
+})
+
+test('a health check without TLS at the TLS port names listen.tls', async () => {
+  const set = ['listen.tls=off', `listen.port=${new URL(mirror.url).port}`]
+  expect(await findLocalHealthzProblem(await loadConfig({ set, cwd: '/', env: {} }))).toContain('listen.tls')
 })
 
 test('the mirror survives a plain http client that leaves before the response', async () => {
@@ -41,6 +58,16 @@ test('the example request names no private origin', async () => {
   await using privateOrigin = await startOrigin()
   await using other = await startMirror({ origin: privateOrigin })
   expect((await other.request('/providers/')).json().error).toContain('/providers/REGISTRY/NAMESPACE/TYPE/index.json')
+})
+
+test.each(['index.json', '1.0.0.json'])('the 404 for %s without a registry says that it is missing', async (file) => {
+  const response = await mirror.request(`/providers/acme/hello/${file}`)
+  expect(response.status).toBe(404)
+  expect(response.json()).toMatchObject({
+    code: 'ROUTE_NOT_FOUND',
+    base_url: mirror.baseUrl,
+    error: expect.stringContaining("the registry's host is missing"),
+  })
 })
 
 test.each(['/health', '/ready'])('the 404 at %s names the real path', async (path) => {
