@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { RefreshResult } from '../../admin-api/changes.ts'
+import { pluralize } from '../../base/plural.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
@@ -104,8 +105,8 @@ function summarize(result: RefreshResult): string {
   if (result.isUnknownRef) return 'the repository has no branch or tag with that name'
   if (outcome === 'changed') return 'the origin offers content that differs from the cache'
   if (outcome === 'replaced') return 'replaced by what the origin offers now'
-  const parts = version === null ? 'versions' : 'platforms'
-  if (added.length > 0) return `${added.length} new ${hasGitSourcePrefix(address) ? 'release tags' : parts}`
+  const part = version === null ? 'version' : 'platform'
+  if (added.length > 0) return pluralize(added.length, `new ${hasGitSourcePrefix(address) ? 'release tag' : part}`)
   if (outcome === 'grown') return 'updated'
   if (updatedRefs.length + frozenTags.length === 0) return 'unchanged'
   return version === null ? 'the origin has changed release tags' : 'only other refs have changed'

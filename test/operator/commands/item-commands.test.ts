@@ -245,7 +245,7 @@ describe('terramirror refresh', () => {
     const result = { ...changed, version: null, outcome: 'grown' as const, added: ['1.1.0'], changes: [] }
     api.respondWith('POST refresh', RefreshResult, result)
     expect((await run('refresh', 'acme/widget')).stdout).toBe(
-      'registry.terraform.io/acme/widget: 1 new versions\n  new: 1.1.0\n',
+      'registry.terraform.io/acme/widget: 1 new version\n  new: 1.1.0\n',
     )
   })
 
