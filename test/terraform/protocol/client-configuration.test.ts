@@ -59,7 +59,7 @@ describe('the generated CLI configuration', () => {
 
   test('has both the network_mirror block and host blocks when both protocols are chosen', () => {
     const text = format({ door: 'both' })
-    expect(text).toMatch(/^# With both protocols/)
+    expect(text).toMatch(/^# With both protocols.*\n#.*unsigned providers/)
     expect(text).toContain(`${format({ door: 'mirror' })}\n${format({ door: 'host' })}`)
   })
 
