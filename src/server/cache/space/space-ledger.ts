@@ -68,6 +68,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
   #repositoryBytes = 0
   #usage: DiskSpaceUsage = { used: 0, reserved: 0, unwritten: 0, free: Number.POSITIVE_INFINITY }
   #measured = Promise.withResolvers<void>()
+  readonly #exact = Promise.withResolvers<void>()
   #isKnown = false
   #isMeasured = false
   #createdCount = 0
@@ -130,6 +131,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     if (used < this.#usage.used) this.#progressAt = performance.now()
     this.#usage = { ...this.#usage, used }
     if (isWhole) this.#measured.resolve()
+    if (isExact) this.#exact.resolve()
     this.#isKnown = isWhole
     this.#isMeasured = isExact
     this.reevaluate()
@@ -196,6 +198,8 @@ export class DiskSpaceLedger implements DiskReservationLedger {
 
   /** True if items are being evicted in the background, or will be without another download. Never rejects. */
   async isTrimDue(): Promise<boolean> {
+    // After a start, a trim begins only once the cache has been measured.
+    if (this.limits.maxSize !== undefined) await settledWithin(this.#exact.promise, NO_PROGRESS_TIMEOUT_MS)
     await this.#refresh().catch(this.#parts.onFailure)
     if (this.#damagedPinSets.length > 0) return false
     return this.#evictors.isTrimming || this.#isAboveHighMark()
@@ -381,6 +385,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     this.#queue.reject(reason)
     this.#changes.resolve()
     this.#measured.resolve()
+    this.#exact.resolve()
   }
 
   #inBackground(work: Promise<void>): void {

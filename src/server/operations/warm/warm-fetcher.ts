@@ -126,7 +126,7 @@ export class WarmFetcher implements WarmItemProcessor {
   /** Call this before `failEvictedItems`, so that a trim that ends in between is reported by one of them. */
   async warnIfTrimIsDue(): Promise<void> {
     const { eviction } = this.#parts
-    if (eviction === undefined || !(await eviction.isTrimDue())) return
+    if (eviction === undefined || !(await awaitUnlessAborted(eviction.isTrimDue(), this.signal))) return
     const unpinned = [...this.#cached].filter((name) => !eviction.isPinned(name))
     if (unpinned.length === 0) return
     const reason = `the cache is nearly full and about to be trimmed, which may evict ${pluralize(unpinned.length, 'unpinned item')} of this job, such as ${unpinned[0]}`

@@ -491,3 +491,14 @@ it('a download waits at most 30 seconds in all for a slow one before an only cop
   await vi.advanceTimersByTimeAsync(2_000)
   expect(download.state).toBe('granted')
 })
+
+it.each([
+  [94, false],
+  [96, true],
+])('after a start, whether a trim is due depends on the measured usage of %i percent', async (percent, isDue) => {
+  const disk = new FakeDisk({ maxSize: 100 * MB }, { measured: false })
+  const result = disk.ledger.isTrimDue()
+  await flushEventLoop()
+  disk.store(percent * MB)
+  expect(await result).toBe(isDue)
+})
