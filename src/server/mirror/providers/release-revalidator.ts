@@ -42,6 +42,8 @@ export interface ReleaseRevalidationResult extends ReleaseRecordingResult {
   readonly confirmedAt: number
   /** When the origin's checksums were fetched and matched the record. Undefined after a failure or a change. */
   readonly comparedAt?: number
+  /** The origin's `url` setting at that time. */
+  readonly url?: string | undefined
 }
 
 /** What is kept in memory of the last check with the origin. */
@@ -86,9 +88,10 @@ export class ReleaseRevalidator {
     this.#confirmations = new SingleFlight({ clientWork: parts.clientWork })
   }
 
-  /** The last check since the start. Does not query the origin. */
+  /** The last check since the start, unless `url` has changed. Does not query the origin. */
   find(id: ProviderReleaseId): ReleaseRevalidationResult | undefined {
-    return this.#checks.get(formatReleaseId(id))
+    const check = this.#checks.get(formatReleaseId(id))
+    return check?.url === this.#parts.sources.urlOf?.(id.address.hostname) ? check : undefined
   }
 
   /** Like `find`, also with the last failure. */
@@ -302,7 +305,7 @@ export class ReleaseRevalidator {
   }
 
   #cacheResult(id: ProviderReleaseId, check: ReleaseRevalidationResult): ReleaseRevalidationResult {
-    this.#checks.set(formatReleaseId(id), check)
+    this.#checks.set(formatReleaseId(id), { ...check, url: this.#parts.sources.urlOf?.(id.address.hostname) })
     if (check.failure === undefined) this.#failures.delete(formatReleaseId(id))
     this.#parts.providerStore.epochs.end(formatProviderAddress(id.address))
     this.#parts.fleet.checked(id)

@@ -205,6 +205,14 @@ test.each(['reload', 'restart'])('a corrected url works at once after a %s', asy
   await expectServed(mirror)
 })
 
+test('a package that was missing at a former url is served at once', async () => {
+  plain.fault({ kind: 'download' }, { status: 404 })
+  await using mirror = await start({ url: plain.site })
+  expect((await download(mirror, 'acme/widget')).status).toBe(404)
+  await mirror.reload(configure({ url: secure.site }))
+  await expectServed(mirror)
+})
+
 test('the list from a former url is served only in an outage, whose back-off ends with its url', async () => {
   await plain.publish({ provider: 'acme/moved', ...RELEASE })
   await secure.publish({ provider: 'acme/moved', ...RELEASE, version: '2.0.0' })
