@@ -51,6 +51,8 @@ function findPause(
 export interface AwaitedOriginItem {
   readonly name: string
   readonly hostname: string
+  /** Where the origin is, if not at `hostname`. */
+  readonly url?: string | undefined
 }
 
 /** In a sidecar, the wait is for the parent. */
@@ -59,13 +61,13 @@ export function toAwaitedItem(
   { hostname }: { readonly hostname: Hostname },
   { sources }: { readonly sources?: AllowedUpstreamSources },
 ): AwaitedOriginItem {
-  return { name, hostname: sources?.parentOf?.(hostname)?.host ?? hostname }
+  return { name, hostname: sources?.parentOf?.(hostname)?.host ?? hostname, url: sources?.urlOf?.(hostname) }
 }
 
 /** The origin did not respond within the time that a caller can wait. */
-export function originTimeoutError({ name, hostname }: AwaitedOriginItem): MirrorError<'UPSTREAM_TIMEOUT'> {
+export function originTimeoutError({ name, hostname, url }: AwaitedOriginItem): MirrorError<'UPSTREAM_TIMEOUT'> {
   const message = `${name}: ${hostname} did not respond in time; the request continues, so try again shortly, or raise upstream.metadataTimeout`
-  return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl: `https://${hostname}/` })
+  return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl: url ?? `https://${hostname}/` })
 }
 
 /**

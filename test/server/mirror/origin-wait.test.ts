@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { retryWhileOriginBusy } from '../../../src/server/mirror/origin-wait.ts'
+import { originTimeoutError, retryWhileOriginBusy, toAwaitedItem } from '../../../src/server/mirror/origin-wait.ts'
+import type { Hostname } from '../../../src/terraform/protocol/hostname.ts'
 
 const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/' }
 const slow = () => new MirrorError('UPSTREAM_TIMEOUT', 'slow', fields)
@@ -47,4 +48,13 @@ test("aborting the wait for a rate limit rejects with the signal's reason", asyn
   const result = retryWhileOriginBusy(failing(limited(30_000)), { ...limits, signal: cancelled.signal })
   cancelled.abort(new Error('cancelled'))
   await expect(result).rejects.toThrow('cancelled')
+})
+
+test.each([
+  [undefined, 'https://a.example/'],
+  ['http://localhost:9000/', 'http://localhost:9000/'],
+])('the timeout of an origin whose url is %s names %s', (url, upstreamUrl) => {
+  const sources = { isSealed: () => false, canFetch: () => true, urlOf: () => url }
+  const item = toAwaitedItem('versions', { hostname: 'a.example' as Hostname }, { sources })
+  expect(originTimeoutError(item).fields).toEqual({ host: 'a.example', upstreamUrl })
 })
