@@ -19,7 +19,7 @@ export interface CachedVersionListFindings {
 /** Explains a cached version list, and whether `version` is in it. Times are in milliseconds. */
 export function explainVersionList(
   { found, failure }: CachedVersionListState<OriginVersionList>,
-  version: Version | undefined,
+  { address, version }: { address: string; version: Version | undefined },
   { now, freshForMs }: { now: number; freshForMs: number },
 ): CachedVersionListFindings {
   const failed = failure === undefined ? [] : [errorToExplainFinding({ about: 'origin' }, failure.error, failure.at)]
@@ -27,7 +27,7 @@ export function explainVersionList(
     const text = 'No list of versions is cached: the next request fetches it from the origin.'
     return { listing: 'unknown', isStale: true, findings: [{ about: 'list', verdict: 'missing', text }, ...failed] }
   }
-  const at = new Date(found.at).toISOString()
+  const time = found.at > 0 && { at: new Date(found.at).toISOString() }
   const isStale = now - found.at >= freshForMs || failure !== undefined
   if ('absent' in found) {
     return {
@@ -39,10 +39,20 @@ export function explainVersionList(
   const { versions, problems } = found.list
   const isListed = version !== undefined && versions.some((listed) => listed.version === version)
   const listing: Listing = version === undefined || isListed ? 'listed' : 'notListed'
-  const age = `The list is from ${formatAge(now - found.at)}${isStale ? '; the next request fetches a new one' : ''}.`
+  const age = describeAge(found.at, now, isStale)
   const has = version === undefined ? '' : isListed ? `, including ${version}` : `, but not ${version}`
-  const text = `The origin lists ${pluralize(versions.length, 'version')}${has}. ${age}`
+  const advice = listing === 'notListed' ? ` If the version is new, run \`terramirror refresh ${address}\`.` : ''
+  const text = `The origin lists ${pluralize(versions.length, 'version')}${has}. ${age}${advice}`
   const verdict = listing === 'notListed' ? 'missing' : isStale ? 'stale' : 'ok'
   const rejected = problems.map((problem): ExplainFinding => ({ about: 'list', verdict: 'refused', text: problem }))
-  return { listing, isStale, findings: [{ about: 'list', verdict, text, at }, ...rejected.slice(0, 10), ...failed] }
+  return {
+    listing,
+    isStale,
+    findings: [{ about: 'list', verdict, text, ...time }, ...rejected.slice(0, 10), ...failed],
+  }
+}
+
+function describeAge(at: number, now: number, isStale: boolean): string {
+  const age = at === 0 ? 'has expired' : `is from ${formatAge(now - at)}`
+  return `The list ${age}${isStale ? '; the next request fetches a new one' : ''}.`
 }

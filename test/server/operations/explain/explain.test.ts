@@ -180,6 +180,8 @@ describe('explaining a provider version', () => {
     await parts.providerLists.fetch(widgetProviderAddress, createTestContext())
     expect((await parts.explainWidget('1.0.0')).summary).toMatch(/although its origin does not list it anymore/)
     expect((await parts.explainWidget('9.0.0')).summary).toMatch(/is not available: its origin does not list it/)
+    const { address, findings } = await parts.explainWidget('9.0.0')
+    expect(findings[1]?.text).toContain(`\`terramirror refresh ${address}\``)
   })
 
   it('reports that a version without a cached archive depends on its origin', async () => {
