@@ -68,7 +68,7 @@ export async function diagnoseRegistryProtocol(
         ),
       ]
     }
-    return [report.problem(getErrorMessage(error), getOriginRemedy(error, hostname))]
+    return [report.problem(getErrorMessage(error), findUrlRemedy(error, origin) ?? getOriginRemedy(error, hostname))]
   }
   const found = report.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
   return [found, await checkRelease(inputs, { address, listed }, signal)]
@@ -192,6 +192,17 @@ function isPublic(hostname: Hostname): boolean {
 
 function invalidResponseRemedy(host: string): string {
   return `A sign-in page or a web filter may be responding instead of ${host}. Ask the registry's operators, or set "services" for this origin to skip discovery.`
+}
+
+function findUrlRemedy(error: unknown, { hostname, settings }: DoctorExactHostOrigin): string | undefined {
+  if (settings.url === undefined || !isMirrorError(error)) return undefined
+  const { protocol, pathname } = new URL(settings.url)
+  const key = `origins["${hostname}"].url`
+  const isBadRequest = error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 400
+  if (isBadRequest && protocol === 'http:') return `If that port expects TLS, change ${key} to https.`
+  if (!error.is('NO_PROVIDER_SERVICE')) return undefined
+  if (pathname !== '/') return `Check or remove the path in ${key}: service discovery runs below it.`
+  return `Check that ${key} is the URL of a registry, or set services["providers.v1"].`
 }
 
 export function getOriginRemedy(error: unknown, hostname: Hostname): string {

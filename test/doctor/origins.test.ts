@@ -72,3 +72,13 @@ test('doctor names the setting that keeps the mirror from connecting', async () 
     expect((await examine(settings)).linesStartingWith('problem origin')).toContain(remedy)
   }
 })
+
+test.each([
+  ['/v1', 404, 'Check or remove the path'],
+  ['', 404, '"].url is the URL of a registry'],
+  ['', 400, '"].url to https'],
+])('doctor says how to correct a url with the path %j whose discovery returns %i', async (path, status, remedy) => {
+  await using origin = await startOrigin({ isPlain: true })
+  origin.fault({ kind: 'discovery' }, { status })
+  expect((await examine({ url: origin.site + path })).linesStartingWith('problem origin')).toContain(remedy)
+})
