@@ -1,4 +1,4 @@
-import { isMap, isNode, isPair, isScalar, isSeq, LineCounter, type Node, parseDocument } from 'yaml'
+import { isMap, isNode, isPair, isScalar, isSeq, LineCounter, type Node, parseDocument, visit } from 'yaml'
 import { MirrorError } from '../base/errors.ts'
 import type { SettingPath } from './schema-path.ts'
 
@@ -34,6 +34,7 @@ export function parseConfigDocument(pasted: string, name: string): ConfigDocumen
     const distinct = [...new Set(lines)]
     throw new MirrorError('CONFIGURATION', distinct.join('\n'), { problems: distinct })
   }
+  assertNoCycles(document, formatPosition)
   const settings = toSettings(document, name)
   return { settings, locate: (path) => formatPosition(findOffset(document, path)) }
 }
@@ -56,6 +57,18 @@ function explain(code: string, text: string, offset: number): string {
 }
 
 type YamlDocument = ReturnType<typeof parseDocument>
+
+function assertNoCycles(document: YamlDocument, formatPosition: (offset: number) => string): void {
+  visit(document, {
+    Alias(_, alias, ancestors) {
+      // Resolving walks the whole document, so the names are compared first.
+      const enclosing = ancestors.findLast((node) => isNode(node) && node.anchor === alias.source)
+      if (enclosing === undefined || enclosing !== alias.resolve(document)) return
+      const message = 'this alias is inside its own anchor; replace it with a value'
+      throw new MirrorError('CONFIGURATION', `${formatPosition(startOf(alias))}: ${message}`, {})
+    },
+  })
+}
 
 function toSettings(document: YamlDocument, name: string): unknown {
   const settings = toJs(document, name) ?? {}

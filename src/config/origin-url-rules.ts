@@ -10,15 +10,15 @@ interface Sections {
   readonly hosts: Record<string, z.output<ReturnType<typeof hostCredentialsSchema>>>
 }
 
-/** Reports each `origins.HOST.url` that contradicts another setting, or would expose credentials. */
+/** Reports each `origins.HOST.url` that cannot work, or would expose credentials. */
 export function validateOriginUrls({ origins, hosts }: Sections, report: ReportConfigProblem): void {
-  for (const [host, { url, token, allowHttp, address, filesystem, networkMirror }] of Object.entries(origins)) {
+  for (const [host, { url, token, allowHttp }] of Object.entries(origins)) {
     if (url === undefined) continue
     const reject = (message: string) => report(['origins', host, 'url'], message)
     if (host.startsWith('*.')) reject('applies to one host, not to a pattern; list each registry by its name')
-    for (const [name, value] of Object.entries({ address, filesystem, networkMirror })) {
-      if (value !== undefined) reject(`cannot be combined with ${name}; both say where the origin is`)
-    }
+    if (/[?#]/.test(url)) reject('cannot have a query or fragment, even an empty one; remove the ? or #')
+    const isUnspecified = ['0.0.0.0', '[::]'].includes(new URL(url).hostname)
+    if (isUnspecified) reject('this address is only for listening; use localhost for a registry on this machine')
     const isPublic = findClientByDefaultRegistry(host as Hostname) !== undefined
     if (isPublic && token !== undefined) {
       const risk = "anyone can publish a module that points to that server's private files"

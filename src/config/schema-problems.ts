@@ -73,7 +73,7 @@ const valueNames: Readonly<Record<string, string>> = {
 
 /**
  * The message for a key that the schema does not have. It says that the key belongs to another form of its section,
- * suggests the most similar key in that section, or lists all its keys.
+ * suggests other keys, or lists all keys of that section.
  */
 export function describeUnknownSetting(schema: z.core.$ZodType, path: SettingPath): string {
   const name = formatSettingPath(path)
@@ -83,9 +83,19 @@ export function describeUnknownSetting(schema: z.core.$ZodType, path: SettingPat
     return `${name} cannot be combined with the settings next to it; use either { ${forms.filter(Boolean).join(' } or { ')} }`
   }
   const valid = parent === undefined ? [] : [...getSchemaProperties(parent).keys()]
-  const nearest = findNearestWord(String(path.at(-1)), valid)
-  if (nearest !== undefined) return `unknown key ${name}; did you mean ${JSON.stringify(nearest)}?`
-  const choices = valid.length === 0 ? '' : `; the valid keys here are ${valid.join(', ')}`
   const hint = /^(?:upstream\.)?(?:url|registry|registries)$/.test(name) ? REGISTRY_URL_HINT : ''
+  const guesses = parent === undefined || hint !== '' ? [] : suggestKeys(parent, String(path.at(-1)))
+  if (guesses.length > 0) return `unknown key ${name}; did you mean "${guesses.join('" or "')}"?`
+  const choices = valid.length === 0 ? '' : `; the valid keys here are ${valid.join(', ')}`
   return `unknown key ${name}${choices}${hint}`
+}
+
+/** The same key one level down, then the most similar key of the section itself. */
+function suggestKeys(section: z.core.$ZodType, key: string): string[] {
+  const properties = getSchemaProperties(section)
+  const nested = [...properties]
+    .filter(([, child]) => getSchemaProperties(child).has(key))
+    .map(([name]) => `${name}.${key}`)
+  const nearest = findNearestWord(key, [...properties.keys()])
+  return nearest === undefined ? nested : [...nested, nearest]
 }

@@ -229,6 +229,10 @@ describe('value validation', () => {
       'listen: { tls: { auto: true, certFile: a, keyFile: b } }',
       'use either { auto, names } or { certFile, keyFile, clientCaFile }',
     ],
+    ['port: 1', 'unknown key port; did you mean "listen.port"?'],
+    ['tls: off', 'unknown key tls; did you mean "listen.tls"?'],
+    ['host: localhost', 'unknown key host; did you mean "listen.host" or "hosts"?'],
+    ['admin: { port: 1 }', 'unknown key admin.port; did you mean "listen.port"?'],
     ['admin: { lisen: {} }', 'unknown key admin.lisen; did you mean "listen"?'],
     ['admin: { token: "two words" }', 'admin.token: expected a token of printable ASCII characters without spaces'],
     ['listen: { port: 8444 }', 'admin.listen.port: the same as listen.port'],
@@ -285,6 +289,15 @@ describe('value validation', () => {
       const yaml = `policies:\n  first: &rules { providers: {} }\n${teams.join('')}`
       expect(await load({ yaml })).toHaveProperty(['policies', 'team-999', 'providers'])
       expect(await problem({ yaml: `${yaml}  last: ${use}` })).toContain('an anchor is used more than 1000 times')
+    },
+  )
+
+  test.each(['origins: &a { r.example: *a }', 'origins: &a [[*a]]', 'origins: &a { <<: *a }'])(
+    'an anchor that contains itself is rejected: %s',
+    async (yaml) => {
+      expect(await problem({ yaml })).toContain(
+        `config.yaml:1:${yaml.indexOf('*') + 1}: this alias is inside its own anchor`,
+      )
     },
   )
 

@@ -11,10 +11,7 @@ test.each([
   [origin(HTTP, '*.a.example'), 'not to a pattern'],
   [origin(`${HTTP}, address: "localhost:1"`), 'cannot be combined with address'],
   [origin(`${HTTP}, filesystem: ./own`), 'cannot be combined with filesystem'],
-  [
-    origin(`${HTTP}, networkMirror: "https://b.example", verification: { signatures: whenListed }`),
-    'cannot be combined with networkMirror',
-  ],
+  [origin(`${HTTP}, networkMirror: "http://b.example"`), 'cannot be combined with networkMirror'],
   [origin(`${HTTP}, token: t`), 'set allowHttp: true'],
   [`${origin(HTTP)}hosts: { "localhost:9000": { token: t } }`, 'set allowHttp: true'],
   [`${origin('url: "http://B.example"')}hosts: { "b.example:80": { basic: "u:p" } }`, 'set allowHttp: true'],
@@ -22,6 +19,10 @@ test.each([
   [origin(`${HTTPS}, token: t`, 'registry.terraform.io'), 'use services'],
   [origin(`${HTTP}, token: t, allowHttp: true`, 'Registry.OpenTofu.org:443'), 'use services'],
   [origin('url: "http://u:p@localhost"'), 'without user'],
+  [origin('url: "http://localhost#"'), 'remove the ? or #'],
+  [origin('url: "http://localhost/path?"'), 'remove the ? or #'],
+  [origin('url: "http://0.0.0.0:9000"'), 'use localhost'],
+  [origin('url: "http://[::]:9000"'), 'use localhost'],
   [origin('url: "localhost:9000"'), 'expected an absolute https or http URL'],
 ])('url is rejected in %j', async (yaml, message) => {
   await expect(load(yaml)).rejects.toThrow(message)
