@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
 import type { RevalidationRequest } from '../../base/concurrency/revalidator.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { RequestContext } from './request-context.ts'
 import type { AllowedUpstreamSources } from './upstreams.ts'
@@ -66,8 +67,9 @@ export function toAwaitedItem(
 
 /** The origin did not respond within the time that a caller can wait. */
 export function originTimeoutError({ name, hostname, url }: AwaitedOriginItem): MirrorError<'UPSTREAM_TIMEOUT'> {
+  const upstreamUrl = url === undefined ? `https://${hostname}/` : redactUrl(url)
   const message = `${name}: ${hostname} did not respond in time; the request continues, so try again shortly, or raise upstream.metadataTimeout`
-  return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl: url ?? `https://${hostname}/` })
+  return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl })
 }
 
 /**
