@@ -95,6 +95,11 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     return this.#isMeasured ? this.#usage.used : undefined
   }
 
+  /** True if stored items alone exceed a limit, so that no reservation is granted until one of them is evicted. */
+  get isFull(): boolean {
+    return getBytesOverLimit(getArchiveSpaceLimits(this.limits), { ...this.#usage, reserved: 0, unwritten: 0 }, 0) > 0
+  }
+
   /** Bytes reserved for downloads. */
   get reserved(): number {
     return this.#usage.reserved

@@ -4,10 +4,16 @@ import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { pluralize } from '../../../base/plural.ts'
-import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import {
+  formatRepositoryAddress,
+  hasGitSourcePrefix,
+  type RepositoryAddress,
+} from '../../../terraform/protocol/repository-address.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
+import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import { toPinKey } from '../../cache/pins/pinned-item.ts'
+import type { DiskSpaceLedger } from '../../cache/space/space-ledger.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
@@ -28,8 +34,7 @@ import { WarmedGitRefTracker } from './warmed-refs.ts'
 const INVENTORY_MS = 5 * 60_000
 const EVICTED =
   'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree, beside pinned items and those that cannot be fetched again: allow more space, or warm fewer items'
-const TRIM_REMEDY =
-  'Once they are pinned, warm again to fetch any that were evicted before the pin. Or allow more space with archives.maxSize or archives.minFree, and restart the mirror.'
+const MORE_SPACE = 'Or allow more space with archives.maxSize or archives.minFree, and restart the mirror.'
 /** A module's repository may have a long history. */
 const MODULE_MS = 20 * 60_000
 
@@ -40,7 +45,7 @@ export interface WarmFetcherParts {
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'find' | 'warm'> | undefined
   readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
   /** Undefined if eviction loses nothing. */
-  readonly eviction?: { isTrimDue(): Promise<boolean>; isPinned(name: string): boolean } | undefined
+  readonly eviction?: { readonly ledger: DiskSpaceLedger; readonly pins: PinSetStore } | undefined
   readonly view: CallerAccessView
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
@@ -124,13 +129,20 @@ export class WarmFetcher implements WarmItemProcessor {
   }
 
   /** Call this before `failEvictedItems`, so that a trim that ends in between is reported by one of them. */
-  async warnIfTrimIsDue(): Promise<void> {
+  async warnOfLowSpace({ willPin }: { willPin: boolean }): Promise<void> {
     const { eviction } = this.#parts
-    if (eviction === undefined || !(await awaitUnlessAborted(eviction.isTrimDue(), this.signal))) return
-    const unpinned = [...this.#cached].filter((name) => !eviction.isPinned(name))
-    if (unpinned.length === 0) return
-    const reason = `the cache is nearly full and about to be trimmed, which may evict ${pluralize(unpinned.length, 'unpinned item')} of this job, such as ${unpinned[0]}`
-    this.coverage.add({ file: '', reason, remedy: TRIM_REMEDY, isExtra: true })
+    if (eviction === undefined || !(await awaitUnlessAborted(eviction.ledger.isTrimDue(), this.signal))) return
+    const warn = (reason: string, remedy: string) => this.coverage.add({ file: '', reason, remedy, isExtra: true })
+    const cached = [...this.#cached]
+    const unpinned = willPin ? [] : cached.filter((name) => !eviction.pins.isPinned(name))
+    if (unpinned.length > 0) {
+      const reason = `the cache is nearly full and about to be trimmed, which may evict ${pluralize(unpinned.length, 'unpinned item')} of this job, such as ${unpinned[0]}`
+      warn(reason, `Once they are pinned, warm again to fetch any that were evicted before the pin. ${MORE_SPACE}`)
+    } else if (eviction.ledger.isFull && cached.some(hasGitSourcePrefix)) {
+      const reason =
+        "the cache is full: unless something can be evicted, an export has no room for this job's git repositories"
+      warn(reason, `Delete a pin set that you no longer need. ${MORE_SPACE}`)
+    }
   }
 
   /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */

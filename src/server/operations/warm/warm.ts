@@ -131,7 +131,7 @@ export class CacheWarmer {
     const parsed = await this.#parse(request, job.signal)
     const fetcher = new WarmFetcher(job, { ...this.#parts, audit }, new WarmCoverageTracker(parsed))
     await this.#walk(parsed, fetcher)
-    if (request.pin === undefined) await fetcher.warnIfTrimIsDue()
+    await fetcher.warnOfLowSpace({ willPin: request.pin !== undefined })
     await fetcher.failEvictedItems()
     for (const [item, refs] of fetcher.refs.byItem()) job.recordRefs(item, refs)
     job.report(fetcher.coverage.report(fetcher.failures))

@@ -132,6 +132,15 @@ describe.runIf(findGitHttpBackend())('with git', () => {
     expect(await warmLater()).toEqual([])
   })
 
+  test('warns if pinned items leave no room to export a repository', async () => {
+    await using small = await testbed.start({ archives: { maxSize: '2MB', maxArchiveSize: '2MB' } })
+    await testbed.publish('cramped')
+    const body = { modules: [getGitItemName('cramped')], pin: 'all' }
+    expect(await warm(body, small)).toEqual([])
+    const providers = [await publishProvider('filling', { archiveBytes: 1_970_000 })]
+    expect(await warm({ ...body, providers }, small)).toMatchObject([warning('an export has no room')])
+  })
+
   test('a resumed job still reports the outage of its branches', async () => {
     await testbed.publish('resumed')
     const modules = [publishModule('resumed', 'resumed.git?ref=main'), `${getGitItemName('resumed')} main`]
