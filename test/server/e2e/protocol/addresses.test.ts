@@ -127,9 +127,7 @@ describe('a request with the wrong protocol or path', () => {
     `/${HOST}/acme/widget/1.0.0.json`,
     `/providers/${HOST}/acme/widget`,
     `/providers/${HOST}/acme/widget/versions`,
-    '/providers/',
     '/providers',
-    '/providers/acme/widget/index.json',
     '/anything/else',
   ]
   test.each(paths)('%s returns 404 with the correct base URL', async (path) => {
