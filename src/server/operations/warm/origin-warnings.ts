@@ -1,6 +1,6 @@
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import type { MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import {
   formatModuleVersionId,
   formatReleaseId,
@@ -39,13 +39,20 @@ export async function warnOfChangedVersions(
   // Using a cached version can start a check in the background.
   const checks = Promise.all([releases.whenChecked(), moduleArchives.whenChecked(), parentUse?.idle()])
   await awaitUnlessAborted(settledWithin(checks, CHECK_MS), signal)
+  // An unreadable record must not abort the job, which has yet to report and pin its other items.
+  const orWarn = (name: string, lookup: Promise<boolean>) =>
+    lookup.catch((error: unknown) => {
+      if (!isMirrorError(error)) throw error
+      coverage.warn(name, describeStale(name, error))
+      return false
+    })
   await work.each(used.releases, async (id) => {
     const name = formatReleaseId(id)
-    if (await releases.isRepublished(id)) coverage.warn(name, describeRepublished(name, AFTER_PROVIDER))
+    if (await orWarn(name, releases.isRepublished(id))) coverage.warn(name, describeRepublished(name, AFTER_PROVIDER))
   })
   await work.each(used.modules, async (id) => {
     const name = formatModuleVersionId(id)
-    if (await moduleArchives.isRepublished(id)) coverage.warn(name, describeRepublished(name))
+    if (await orWarn(name, moduleArchives.isRepublished(id))) coverage.warn(name, describeRepublished(name))
     else if (moduleArchives.getFetchStatus(id).isStale) coverage.warn(name, describeStale(name))
   })
 }

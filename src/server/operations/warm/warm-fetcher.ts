@@ -180,6 +180,8 @@ export class WarmFetcher implements WarmItemProcessor {
       // A settled item keeps its outcome, so this failure would go unreported.
       if (!this.#cached.has(name) || !isMirrorError(error)) throw error
       this.coverage.warn(name, describeStale(name, error))
+      // Without a copy, its calls cannot be read, so the step must retry if it can.
+      if ((await modules.find(view, id)) === undefined) throw error
     }
   }
 

@@ -161,6 +161,25 @@ describe.runIf(findGitHttpBackend())('with git', () => {
     })
   })
 
+  test('a resumed job waits out a rate limit for a module that it has to fetch again', async () => {
+    await testbed.publish('limited')
+    const module = publishModule('limited', 'limited.git?ref=v1.0.0')
+    const { promise: until, resolve: release } = Promise.withResolvers<void>()
+    const download = testbed.origin.fault({ kind: 'archive' }, { until })
+    const body = { modules: [module], providers: [await publishProvider('stalled')] }
+    const { id } = (await requestAdmin(mirror, '/warm', { method: 'POST', body })).json
+    await expect.poll(() => download.hitCount).toBeGreaterThan(0)
+    await requestAdmin(mirror, `/modules/${module.replace(' ', '/')}`, { method: 'DELETE' })
+    // Longer than the deadline of one request, so that only the job can wait for it.
+    const limit = testbed.origin.fault({ kind: 'module-download' }, { status: 429, headers: { 'retry-after': '9' } })
+    await mirror.restart()
+    await expect.poll(() => limit.hitCount).toBeGreaterThan(0)
+    testbed.origin.reset()
+    release()
+    await requestAdmin(mirror, `/jobs/${id}/events`)
+    expect((await requestAdmin(mirror, `/jobs/${id}`)).json).toMatchObject({ succeeded: true })
+  })
+
   test('the warm that notices a provider that its parent has replaced warns of it', async () => {
     await using child = await startChild()
     const address = await publishProvider('replaced')
