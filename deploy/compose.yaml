@@ -1,4 +1,4 @@
-# docker compose -f deploy/compose.yaml up -d
+# docker compose -f deploy/compose.yaml up -d --wait --wait-timeout 120
 # https://localhost:8443/ shows how to set up clients. Clients must trust the CA that the mirror creates:
 #   docker compose -f deploy/compose.yaml exec terramirror cat /data/trust/ca.pem > terramirror-ca.pem
 services:
@@ -24,7 +24,8 @@ services:
       - data:/data
       # Reads your own config.yaml if there is one beside this file; keep `listen.host: "::"` and `dataDir: /data`.
       # A directory, because a container does not notice when a mounted file is replaced.
-      # User 65532 must be able to read it.
+      # User 65532 must be able to read it: chmod a+rx deploy
+      # To mount another file into it, first create an empty file of that name beside this one.
       - ./:/etc/terramirror:ro
       # Keep tokens and keys outside deploy/, which is copied into the image.
       # - /srv/terramirror-secrets:/etc/terramirror-secrets:ro
