@@ -39,11 +39,14 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
   moving = false
   /** Runs before the files are returned. */
   beforeOpen: (signal: AbortSignal) => Promise<void> = async () => undefined
+  /** Runs before each other response. */
+  beforeMetadata: (signal: AbortSignal) => Promise<void> = async () => undefined
   opened = 0
   concurrent = 0
   maxConcurrent = 0
 
-  async versions() {
+  async versions(_address: unknown, { signal }: UpstreamRequestContext) {
+    await this.beforeMetadata(signal)
     const versions = ['1.0.0', '2.0.0'].map((version) => ({
       version: parseVersionOrThrow(version),
       spelling: `v${version}`,
@@ -51,7 +54,12 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
     return { versions, problems: [] }
   }
 
-  async locate(): Promise<ModuleDownloadLocation> {
+  async locate(
+    _address: unknown,
+    _spelling: string,
+    { signal }: UpstreamRequestContext,
+  ): Promise<ModuleDownloadLocation> {
+    await this.beforeMetadata(signal)
     return { source: parseRemoteModuleSource(this.location), withOriginToken: false, isArchive: true }
   }
 
@@ -83,7 +91,8 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
     return {}
   }
 
-  async currentCommit() {
+  async currentCommit(_location: unknown, { signal }: UpstreamRequestContext) {
+    await this.beforeMetadata(signal)
     return this.current
   }
 }
@@ -104,6 +113,7 @@ export function moduleHostUnreachableError(): MirrorError {
 export function createModuleTestParts(
   options: {
     filesMs?: number
+    deadlineMs?: number
     records?: RecordStore
     blobs?: BlobStore
     inventory?: CacheInventory
@@ -111,7 +121,8 @@ export function createModuleTestParts(
     isSealed?: boolean
   } = {},
 ) {
-  const { filesMs, isSealed = false } = options
+  const { filesMs, deadlineMs = testFreshness.deadlineMs, isSealed = false } = options
+  const freshness = () => ({ ...testFreshness, deadlineMs })
   const upstream = new ScriptedModuleUpstream()
   const clock = new ManualClock()
   const { log, lines } = createRecordingLog()
@@ -129,7 +140,7 @@ export function createModuleTestParts(
     moduleStore,
     upstreamFor,
     cache,
-    freshness: () => testFreshness,
+    freshness,
     shutdown,
     now,
     log,
@@ -147,7 +158,7 @@ export function createModuleTestParts(
     lists,
     recorder,
     upstreamFor,
-    freshness: () => testFreshness,
+    freshness,
     shutdown,
     observer,
     now,
@@ -163,7 +174,7 @@ export function createModuleTestParts(
     blobs,
     now,
     log,
-    freshness: () => testFreshness,
+    freshness,
   })
   const modules = new ModuleService({ ...single, lists, archives, usage })
   return {

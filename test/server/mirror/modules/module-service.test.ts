@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { withVersionLock } from '../locked-writes.ts'
 import { captureRejection, createTestContext, testFreshness, unrestrictedView } from '../parts-fixture.ts'
@@ -6,6 +7,22 @@ import { createAcmeModuleId, createModuleTestParts, moduleHostUnreachableError }
 const net = createAcmeModuleId('net')
 
 describe('slow module fetches', () => {
+  it("a module is fetched, updated and refreshed even if each request outlasts a client's deadline", async () => {
+    const { modules, archives, upstream, clock, records, blobs } = createModuleTestParts({ deadlineMs: 1 })
+    upstream.beforeMetadata = (signal) => sleep(20, undefined, { signal })
+    for (const commit of ['a'.repeat(40), 'b'.repeat(40)]) {
+      Object.assign(upstream, { moving: true, commit, current: commit, text: commit })
+      clock.advance(testFreshness.freshForMs)
+      await modules.get(unrestrictedView, net, createTestContext())
+      await modules.idle()
+      expect((await archives.find(net))?.state.revision).toMatchObject({ commit })
+    }
+    const withoutList = createModuleTestParts({ deadlineMs: 1, records, blobs })
+    withoutList.upstream.beforeMetadata = upstream.beforeMetadata
+    await withoutList.archives.refetch(net, { hops: [], replace: true })
+    expect(withoutList.upstream.opened).toBe(1)
+  })
+
   it('a slow module fetch returns MODULE_PENDING at the deadline, and finishes in the background', async () => {
     const { modules, upstream } = createModuleTestParts()
     const gate = Promise.withResolvers<void>()
