@@ -63,7 +63,7 @@ const LOGGED: Readonly<Record<string, string>> = {
   'origin-wants-token':
     'WARN … [UPSTREAM_STATUS] the list of versions of private.acme.example/acme/widget returned status 401 … set or check the token of this origin',
   'origin-html':
-    'WARN … [UPSTREAM_INVALID] https://registry.acme.example/v1/providers/acme/origin-html/versions is not a valid provider registry response: expected JSON, found a web page (text/html)',
+    'WARN … [UPSTREAM_INVALID] https://registry.acme.example/v1/providers/acme/origin-html/versions is not a valid registry response: expected JSON, found a web page (text/html)',
   'private-address':
     'WARN … [UPSTREAM_REFUSED] Refused to connect to https://…/widget.zip: … is not a public address, and allowPrivateAddresses is not set',
   'bad-signature':

@@ -39,6 +39,10 @@ describe("parsing a registry's JSON response", () => {
     expect(parse(text)).toEqual(JSON.parse(text))
   })
 
+  it('names no kind of item in its error, which is for providers and modules alike', () => {
+    expect(() => parse('<html>')).toThrow('is not a valid registry response: expected JSON')
+  })
+
   it('rejects JSON with more than a million values', () => {
     expect(() => parse(`[${'{},'.repeat(1_000_000)}0]`)).toThrow('JSON with more than 1000000 values')
   })

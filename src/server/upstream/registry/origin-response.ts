@@ -41,7 +41,7 @@ export function invalidRegistryResponseError(
 ): MirrorError {
   const upstreamUrl = redactUrl(response.url)
   const reason = `expected JSON, found ${found} (${response.mediaType === '' ? 'no media type' : response.mediaType})`
-  const message = `${upstreamUrl} is not a valid provider registry response: ${reason}`
+  const message = `${upstreamUrl} is not a valid registry response: ${reason}`
   return new MirrorError('UPSTREAM_INVALID', message, { host: response.url.host, upstreamUrl, reason }, cause)
 }
 
