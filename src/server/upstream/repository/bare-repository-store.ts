@@ -46,6 +46,7 @@ import {
   mapRefsToObjectIds,
   parseBranchesAndTags,
   parseNonBranchNonTagRefs,
+  parseOriginRefs,
   parseRefsOfCommitsFetchedById,
 } from './refs.ts'
 import { readRefsChangeTime, writeRefsFetchTime } from './refs-date.ts'
@@ -159,7 +160,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
             'it no longer lists any ref, so it may be an error page; if the repository was emptied, purge it',
           )
         const pins = { pinned: getPinnedCommits(address), keepsAllCommits: this.#parts.keepsAllCommits?.() }
-        const remote = { git, url, lost, refs: parseBranchesAndTags(listing), ...pins }
+        const remote = { git, url, lost, refs: parseOriginRefs(listing), ...pins }
         const change = this.#cloneOrUpdate(address, remote, options)
         const updated = { ...(await this.#dropResponsesIfChanged(copy, change)), isStale }
         await writeRefsFetchTime(copy, seenAt)

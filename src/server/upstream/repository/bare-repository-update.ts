@@ -9,6 +9,7 @@ import { flushRepository } from './flush.ts'
 import { findExistingGitObjects, readBranchesAndTags } from './local-git.ts'
 import {
   createRefNameConflictCheck,
+  DETACHED_HEAD_BRANCH,
   findMovedTags,
   findRefsBlockedByReleaseTags,
   type GitBranchesAndTags,
@@ -51,7 +52,9 @@ export async function cloneBareRepository(
   await git.run([...NO_REDIRECTS, 'clone', '--quiet', '--bare', '--template=', '--', url.href, cwd])
   await removeOriginRemote(cwd)
   const refs = await readBranchesAndTags(git, cwd)
-  const updated = await updateFrom(refs, { ...remote, refs }, cwd, options)
+  // The clone is newer than the listing, but lacks a branch that only the mirror has.
+  const offered = remote.refs.branches.has(DETACHED_HEAD_BRANCH) ? remote.refs : refs
+  const updated = await updateFrom(refs, { ...remote, refs: offered }, cwd, options)
   // The bitmap only makes responses faster.
   await git.run(['multi-pack-index', 'write', '--bitmap'], { cwd }).catch(() => options.signal.throwIfAborted())
   await flushRepository(cwd)

@@ -28,6 +28,9 @@ export interface GitRefChanges {
 /** Holds commits that were fetched by their ids, so that bundles have them. Clients do not see these refs. */
 export const FETCHED_BY_ID_REF_PREFIX = 'refs/kept/'
 
+/** Stands for a host's `HEAD` that is at no branch, because exports, pin sets and replicas know only a default branch. */
+export const DETACHED_HEAD_BRANCH = 'terramirror-detached-head'
+
 /** The arguments of git that select the refs of a bundle. */
 export const GIT_BUNDLE_REF_ARGS = ['--branches', '--tags', `--glob=${FETCHED_BY_ID_REF_PREFIX}*`] as const
 
@@ -44,6 +47,16 @@ export function parseBranchesAndTags(text: string): GitBranchesAndTags {
     else tags.set(name, { object: peeled === undefined ? id : (tags.get(name)?.object ?? id), commit: id })
   }
   return { head, branches, tags }
+}
+
+/** Reads the output of `git ls-remote --symref`. Like `git clone`, takes a branch at the commit of a detached `HEAD`. */
+export function parseOriginRefs(text: string): GitBranchesAndTags {
+  const refs = parseBranchesAndTags(text)
+  const [, commit] = /^([0-9a-f]{40,64})\tHEAD$/m.exec(text) ?? []
+  if (refs.head !== undefined || commit === undefined) return refs
+  const candidates = ['master', 'main', ...refs.branches.keys()]
+  const branch = candidates.find((name) => refs.branches.get(name) === commit) ?? DETACHED_HEAD_BRANCH
+  return { ...refs, head: `refs/heads/${branch}`, branches: new Map(refs.branches).set(branch, commit) }
 }
 
 /** Returns the refs by their full names. Reads the same text as `parseBranchesAndTags`. */

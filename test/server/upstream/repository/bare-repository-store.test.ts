@@ -195,3 +195,25 @@ describe.skipIf(findGitHttpBackend() === undefined)('the cached responses of a r
     expect((await subject.listRefs()).text).toBe(before.text)
   })
 })
+
+describe.skipIf(findGitHttpBackend() === undefined)('a detached HEAD at the host', () => {
+  test.for([
+    ['an update', 'refs/heads/topic', 'refs/heads/topic'],
+    ['an update', 'refs/pull/1/head', 'refs/heads/terramirror-detached-head'],
+    ['a clone', 'refs/pull/1/head', 'refs/heads/terramirror-detached-head'],
+  ] as const)('is followed by %s if it is at %s, until it names a branch again', async ([step, at, ref]) => {
+    await using subject = await openStore()
+    const { origin, store } = subject
+    const commit = subject.move(at)
+    origin.git('checkout', '--quiet', '--detach', commit)
+    if (step === 'a clone') await store.delete(ADDRESS)
+    await subject.update()
+    expect((await subject.listRefs()).text).toContain(`${commit} HEAD`)
+    expect(await store.resolve(ADDRESS, undefined, signal)).toMatchObject({ ref, commit })
+
+    origin.git('checkout', '--quiet', 'main')
+    await subject.update()
+    expect(await store.head(ADDRESS, signal)).toBe('refs/heads/main')
+    expect((await subject.listRefs()).text).not.toContain('detached')
+  })
+})
