@@ -1,4 +1,5 @@
 import { readFile, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { isUnfinishedFile } from '../base/files/text-file.ts'
@@ -7,7 +8,7 @@ import type { Config } from './schema.ts'
 
 const POLL_INTERVAL_MS = 500
 
-/** `file` and `completeFile` are changes of the configuration file, and `mount` is a change of a file that it names. */
+/** `file` and `completeFile` are changes of the configuration file, and `mount` is a change of another watched file. */
 export type ReloadCause = 'signal' | 'file' | 'completeFile' | 'mount'
 
 export type FileContents = ReadonlyMap<string, Buffer>
@@ -43,7 +44,11 @@ export class ConfigWatcher {
       const content = Promise.resolve((changed && (changed.get(path) ?? before.get(path))) ?? readFile(path))
       this.#loaded.set(path, content)
       if (isConfig) this.#configPath = path
-      const bytes = await content
+      const bytes = await content.catch(async (error: unknown) => {
+        // A first configuration file may appear under either default name.
+        if (this.path === undefined && isConfig) await this.add([join(dirname(path), 'config.yml')])
+        throw error
+      })
       if (isConfig) this.path = path
       return bytes
     })

@@ -75,3 +75,13 @@ test.each<[string, Files[], string[]]>([
 test('a configuration file that appears after the start applies', async () => {
   expect(await listReloads([{}, {}, { 'config.yaml': CONFIG }], { 'config.yaml': null })).toEqual(['file a1-b1'])
 })
+
+test('a config.yml that appears after the start applies, and so do its edits', async () => {
+  const steps = [{ 'config.yml': CONFIG }, {}, { 'config.yml': CONFIG.replace('-', '+') }]
+  expect(await listReloads(steps, { 'config.yaml': null, 'config.yml': null })).toEqual(['mount a1-b1', 'file a1+b1'])
+})
+
+test("another program's config.yml that appears after the start is tried only once", async () => {
+  const reloads = await listReloads([{ 'config.yml': 'jobs: []' }], { 'config.yaml': null, 'config.yml': null })
+  expect(reloads).toEqual([expect.not.stringContaining('failed')])
+})
