@@ -55,3 +55,10 @@ export function readMirrorPrivateCa({ stateDir, dataDir }: Pick<Config, 'stateDi
     getErrnoCode(error) === 'EACCES' ? readFile(join(dataDir, 'trust', 'ca.pem'), 'utf8') : Promise.reject(error),
   )
 }
+
+/** The file of that CA for clients: the copy that all users can read, unless another program's file has its name. */
+export async function findMirrorCaFile({ stateDir, dataDir }: Pick<Config, 'stateDir' | 'dataDir'>): Promise<string> {
+  const [original, copy] = [join(stateDir, 'tls', 'ca.pem'), join(dataDir, 'trust', 'ca.pem')]
+  const [own, copied] = await Promise.all([original, copy].map((file) => readFile(file, 'utf8').catch(() => undefined)))
+  return own === undefined || own === copied ? copy : original
+}

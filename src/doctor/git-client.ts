@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
-import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
+import { findMirrorCaFile } from '../config/ca-files.ts'
 import { isGitLfsSmudgeEnabled, LIST_LFS_FILTERS_ARGS } from '../terraform/protocol/git-lfs.ts'
 import { listGitUrlPrefixes } from '../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../terraform/protocol/git-version.ts'
@@ -106,7 +106,7 @@ async function findCaFileProblem(
   if (file === '') return hasOwnCa ? 'is not set' : undefined
   const pem = await readFile(file, 'utf8').catch((error: Error) => error)
   if (pem instanceof Error) return `names ${file}, which cannot be read (${getErrnoCode(pem)})`
-  const [own] = await readCertificates(join(getTrustDirectory(config), 'ca.pem'))
+  const [own] = await readCertificates(await findMirrorCaFile(config))
   if (!hasOwnCa || own === undefined) return undefined
   const trusted = parseCertificates(pem)
   if (trusted.some(({ raw }) => raw.equals(own.raw))) return undefined

@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { isIPv6 } from 'node:net'
 import { join } from 'node:path'
@@ -6,11 +5,11 @@ import { gunzipSync } from 'node:zlib'
 import { getErrorMessage, tryOrUndefined } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { type JsonObject, parseJsonObject } from '../base/json.ts'
-import { parseCertificates } from '../base/net/ca-certificates.ts'
+import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
 import { getUnbracketedHostname } from '../base/net/host-port.ts'
 import { isLoopbackUrl } from '../base/net/loopback.ts'
 import { redactSource } from '../base/redaction.ts'
-import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
+import { findMirrorCaFile } from '../config/ca-files.ts'
 import type { Config } from '../config/schema.ts'
 import { stripUrlCredentials, toBasicAuthHeader } from './access/url-credentials.ts'
 import type { DoctorContext } from './doctor-context.ts'
@@ -143,8 +142,9 @@ async function checkTrust(
   // Ignore our CA if the certificate belongs to another mirror.
   const own = caCertificates.filter((each) => chain.some((shown) => shown.checkIssued(each)))
   const name = getUnbracketedHostname(baseUrl)
-  const file = join(getTrustDirectory(config), 'ca.pem')
-  const ca = own.length > 0 && existsSync(file) ? file : 'its CA'
+  const file = await findMirrorCaFile(config)
+  const hasIssuer = (await readCertificates(file)).some((each) => own.some(({ raw }) => raw.equals(each.raw)))
+  const ca = hasIssuer ? file : 'its CA'
   const trustRemedy = `Trust ${ca} on each client's machine; see "Trust the certificate" in docs/client-configuration.md.`
   const requirements = {
     names: [name],

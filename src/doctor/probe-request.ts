@@ -1,6 +1,5 @@
 import { X509Certificate } from 'node:crypto'
 import type { IncomingHttpHeaders } from 'node:http'
-import { join } from 'node:path'
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
 import { urlToHttpOptions } from 'node:url'
 import { readCertificates } from '../base/net/ca-certificates.ts'
@@ -10,7 +9,7 @@ import {
   readResponseBody,
   sendHttpRequest,
 } from '../base/net/http-transport.ts'
-import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
+import { findMirrorCaFile } from '../config/ca-files.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../terraform/protocol/diagnostic-request.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { readGoRootCertificates } from './go-roots.ts'
@@ -104,6 +103,6 @@ export async function createDoctorProbeCredentials(
   { config, env }: DoctorContext,
 ): Promise<DoctorProbeCredentials> {
   const { certificates } = await readGoRootCertificates(env)
-  const own = await readCertificates(join(getTrustDirectory(config), 'ca.pem'))
+  const own = await readCertificates(await findMirrorCaFile(config))
   return { authorization, roots: [...certificates, ...own].map(String) }
 }

@@ -4,6 +4,7 @@ import { chmod, readFile, writeFile } from 'node:fs/promises'
 import { type AddressInfo, createServer } from 'node:net'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
+import { rootCertificates } from 'node:tls'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
@@ -140,6 +141,15 @@ describe('doctor on a healthy mirror', () => {
       expect(findings.linesStartingWith('warning base URL: certificate')).toMatch(
         /private CA .* is not trusted .*Trust \S+ca\.pem on each client's machine/,
       )
+    })
+
+    test("never advises to trust another program's ca.pem", async ({ onTestFinished }) => {
+      const copy = join(mirror.dataDir, 'trust/ca.pem')
+      const own = await readFile(copy)
+      onTestFinished(() => writeFile(copy, own))
+      await writeFile(copy, rootCertificates[0] ?? '')
+      const findings = await examineRunning(undefined, { env: {} })
+      expect(findings.linesStartingWith('warning base URL: certificate')).toMatch(/Trust \S+\/tls\/ca\.pem on/)
     })
 
     test('reports that SSL_CERT_FILE names a missing file', async () => {
