@@ -55,6 +55,11 @@ describe.runIf(hasPrograms('git'))('the git launcher process', () => {
     })
   })
 
+  test('says so if the repository was removed before git could start in it', async () => {
+    const context = { ...NO_REPOSITORY_GIT_CONTEXT, cwd: '/nonexistent/net.git' }
+    await expect(new GitProcessLauncher(LIMITS).start(['version'], context)).rejects.toThrow('was just removed')
+  })
+
   test('stays alive while git runs, exits when idle, and restarts on demand', async () => {
     const { launcher, git, pids } = await setUp()
     await expectToWork(launcher)

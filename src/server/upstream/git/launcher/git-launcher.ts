@@ -1,5 +1,6 @@
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { existsSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { constants, getPriority, setPriority } from 'node:os'
 import type { Readable } from 'node:stream'
@@ -49,7 +50,9 @@ async function launch(id: number, args: readonly string[], { cwd, env }: GitCwdA
     const [[code, signal], stderr] = await Promise.all([once(git, 'exit'), readTail(git.stderr)])
     report({ id, kind: 'exited', code, signal, stderr })
   } catch (error) {
-    report({ id, kind: 'failed', reason: (error as Error).message })
+    // Node.js reports a missing directory as a missing program.
+    const reason = existsSync(cwd) ? (error as Error).message : 'its directory was just removed, probably by a purge'
+    report({ id, kind: 'failed', reason })
   } finally {
     running.delete(id)
   }
