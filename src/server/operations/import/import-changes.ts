@@ -64,7 +64,6 @@ export async function assessImportedRefImpact(
       reason: `${address} ${ref} moved from ${abbreviateCommit(commit)} to ${abbreviateCommit(to)}`,
     })
     const from = [...new Set([commit, beforeGaps.get(ref) ?? commit])]
-    if (isChecked) continue
     for (const finding of await checker.check({ address, ref, from, to })) findings.push({ ...finding, ref })
   }
   return findings

@@ -310,6 +310,18 @@ describe.skipIf(findGitHttpBackend() === undefined)('a branch that moves', () =>
     expect(output).toMatch(/gap: .* \/\/v\/envs\/test .*acme\/vendored/)
   })
 
+  test('a gap names every branch that moves between the same commits', async () => {
+    const repository = await airGap.testbed.publish('twins')
+    let output = ''
+    for (const text of ['# harmless', formatProviderRequirement('twin')]) {
+      await repository.commit({ 'db/main.tf': text })
+      repository.git('branch', '--force', 'stable')
+      await airGap.pin('twins', getGitItemName('twins'))
+      output = (await airGap.transfer('twins')).stdout
+    }
+    expect(new Set(output.match(/(?<=gap: \S+ )\w+(?= at )/g))).toEqual(new Set(['main', 'stable']))
+  })
+
   test('a moved branch is reported with the dependencies and directories that its new commit lacks', async () => {
     const repository = await airGap.testbed.publish('moving', { 'main.tf': '', 'db/main.tf': '', 'old/main.tf': '' })
     const transfer = async () => {
