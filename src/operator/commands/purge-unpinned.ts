@@ -43,7 +43,11 @@ export async function purgeUnpinned(
   }
   const result = { dryRun, removed: [] as string[], pinned: plan.pinned, bytes: 0, warnings: plan.warnings }
   for (let start = 0; start < names.length; start += ITEMS_PER_REQUEST) {
-    const part = await send(client, { ...filters, dryRun, only: names.slice(start, start + ITEMS_PER_REQUEST) })
+    const only = names.slice(start, start + ITEMS_PER_REQUEST)
+    const part = await send(client, { ...filters, dryRun, only }).catch((error: unknown) => {
+      printNotice('the purge failed, but may have removed items that are not shown; "terramirror audit" names them')
+      throw error
+    })
     result.removed.push(...part.removed)
     result.pinned.push(...part.pinned)
     result.bytes += part.bytes

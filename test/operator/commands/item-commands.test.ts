@@ -451,3 +451,12 @@ test("terramirror origins prints each origin's health, last error and next attem
     /^registry\.acme\.example +paused after failures, next attempt in 3 min +never +required .*: it did not answer \(UPSTREAM_TIMEOUT\)$/m,
   )
 })
+
+test('purge --unpinned says where to find what it removed before it failed', async () => {
+  const responses = [{ body: { dryRun: true, removed: ['x', 'y'], pinned: [], bytes: 1, warnings: [] } }]
+  api.route('POST purge', () => responses.shift() ?? { status: 500, body: adminErrorBody('STORAGE_FAILED', 'EIO') })
+  expect(await run('purge', '--unpinned', '--yes')).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/may have removed.*terramirror audit.*EIO/s),
+  })
+})
