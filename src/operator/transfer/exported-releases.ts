@@ -14,6 +14,9 @@ interface Content {
   readonly only?: 'object' | 'commit'
 }
 
+/** A mirror that has imported the previous export rejects what has `changed`. */
+type Comparison = 'accepted' | 'changed' | 'unknown'
+
 /** The parts of an export that an import does not replace, because the first copy wins. */
 export class ExportedReleases {
   /** By `ADDRESS VERSION` or `REPOSITORY`, and then by platform or tag. */
@@ -34,11 +37,11 @@ export class ExportedReleases {
     this.#addVersion(item)
   }
 
-  /** Names each provider version, module version and repository that a mirror with `previous` rejects. */
-  findChanges(previous: ExportedReleases): { name: string; parts: string[] }[] {
+  /** Names each provider version, module version and repository that has parts with this result. */
+  find(result: Comparison, previous: ExportedReleases): { name: string; parts: string[] }[] {
     return [...this.#contents].flatMap(([name, contents]) => {
       const earlier = previous.#contents.get(name)
-      const parts = [...contents].filter(([part, content]) => isChanged(earlier?.get(part), content))
+      const parts = [...contents].filter(([part, content]) => compare(earlier?.get(part), content) === result)
       return parts.length === 0 ? [] : { name, parts: parts.map(([part]) => part).filter(Boolean) }
     })
   }
@@ -65,8 +68,10 @@ export class ExportedReleases {
   }
 }
 
-function isChanged(before: Content | undefined, after: Content): boolean {
-  if (before === undefined || (before.followsBranch ?? after.followsBranch)) return false
-  const isComparable = before.only === undefined || after.only === undefined || before.only === after.only
-  return isComparable && !before.ids.some((id) => after.ids.includes(id))
+function compare(before: Content | undefined, after: Content): Comparison {
+  if (before === undefined || (before.followsBranch ?? after.followsBranch)) return 'accepted'
+  if (before.ids.some((id) => after.ids.includes(id))) return 'accepted'
+  // Only an omitted repository has only commits, and it is omitted because its refs are the same.
+  if (before.only === 'object' && after.only === 'commit') return 'accepted'
+  return before.only === 'commit' && after.only === 'object' ? 'unknown' : 'changed'
 }

@@ -62,20 +62,26 @@ export function warnOfChangedReleases(
 ): AsyncIterable<Uint8Array> {
   const releases = new ExportedReleases()
   const beforeEnd = (): void => {
-    const lines = releases.findChanges(previous.releases).map((change) => describeChange(change, previous.file))
+    const { file } = previous
+    const changed = releases.find('changed', previous.releases).map(formatParts)
+    const unknown = releases.find('unknown', previous.releases).map(formatParts)
+    const lines = [
+      ...unknown.map((tags) => `${tags} cannot be compared with ${file}; an import rejects a tag that has moved since`),
+      ...changed.map((what) => `${what} changed since ${file}, so a mirror that has imported that file will reject it`),
+    ]
     if (lines.length === 0) return
-    if (!strict) lines.push(`a release has changed. ${REMEDIES}`)
+    if (changed.length > 0 && !strict) lines.push(`a release has changed. ${REMEDIES}`)
     printNotice(lines.join('\n'))
     for (const line of lines) warnings.push(line)
-    if (strict) throw new CommandError(`the export was canceled, because a release has changed. ${REMEDIES}`)
+    if (changed.length > 0 && strict)
+      throw new CommandError(`the export was canceled, because a release has changed. ${REMEDIES}`)
   }
   return scanExport(tar, { onItem: (item) => releases.add(item), beforeEnd, invalid })
 }
 
-function describeChange({ name, parts }: { name: string; parts: readonly string[] }, file: string): string {
+function formatParts({ name, parts }: { name: string; parts: readonly string[] }): string {
   const more = parts.length > MAX_NAMED ? ` and ${parts.length - MAX_NAMED} more` : ''
-  const what = `${name} ${parts.slice(0, MAX_NAMED).join(', ')}${more}`.trimEnd()
-  return `${what} changed since ${file}, so a mirror that has imported that file will reject it`
+  return `${name} ${parts.slice(0, MAX_NAMED).join(', ')}${more}`.trimEnd()
 }
 
 function invalid(cause?: unknown): Error {

@@ -1,6 +1,7 @@
-import { existsSync } from 'node:fs'
+import { createReadStream, existsSync } from 'node:fs'
 import { readFile, writeFile } from 'node:fs/promises'
 import { describe, expect, test } from 'vitest'
+import { readPreviousExport, warnOfChangedReleases } from '../../../../src/operator/transfer/previous-export.ts'
 import { getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
@@ -82,5 +83,25 @@ describe.runIf(findGitHttpBackend())('export --after', () => {
     const { code, stderr } = await runAdminCommand(fresh, 'export', unwritten, '--after', full, '--strict')
     expect({ code, isWritten: existsSync(unwritten) }).toEqual({ code: 1, isWritten: false })
     expect(stderr).toMatch(/a release has changed.*purge .* with --forget.*without --strict.*start a new chain/)
+  })
+
+  test('warns of an annotated tag that it cannot compare, without failing --strict', async () => {
+    const { testbed } = airGap
+    const repository = await testbed.publish('unlisted')
+    const other = await testbed.publish('other')
+    const items = ['unlisted', 'other'].map(getGitItemName)
+    const exportChange = async (changed: typeof repository, ...options: string[]) => {
+      changed.git('commit', '--quiet', '--allow-empty', '--message=more')
+      await airGap.run('warm', ...items)
+      return await airGap.export(...options)
+    }
+    const omitting = await exportChange(other, '--after', await exportChange(other))
+    const file = await writeAsOlderRelease(await exportChange(repository, '--after', omitting))
+    const warnings: string[] = []
+    const options = { strict: true, warnings, invalid: () => new Error('invalid') }
+    await Array.fromAsync(
+      warnOfChangedReleases(createReadStream(file), await readPreviousExport(omitting, file), options),
+    )
+    expect(warnings).toEqual([expect.stringContaining('unlisted v1.0.0 cannot be compared')])
   })
 })
