@@ -34,7 +34,7 @@ export function renderClientConfigurationSteps(setup: ClientSetup): HtmlContent 
       withLogin && loginAdvice,
       whichFile,
       hostBlocks,
-      html`<p class="note">If you added the <code>provider_installation</code> block before, remove it. The manual covers <a href="${manual}#host-block">private registries, the <code>cloud</code> backend, and Terragrunt</a>.</p>`,
+      html`<p class="note">If you added the <code>provider_installation</code> block before, remove it. The manual covers <a href="${manual}#host-block">private registries, the <code>cloud</code> backend, and Terragrunt</a>. Read the first plan, because a registry module’s <a href="${setup.baseUrl.href}docs/setups.md#line-endings">line endings</a> can differ.</p>`,
     ]),
     renderStep(['mirror', 'host'], 'Run init', [
       renderClientCode('In your project', (client) => `${client} init\n`),

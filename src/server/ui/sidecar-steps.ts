@@ -25,7 +25,7 @@ export function renderSidecarSteps(setup: SidecarSetup): HtmlContent {
     ]),
     renderStep(['sidecar'], 'Run init', [
       renderClientCode('In the same directory', (client) => `${RUNNER_VARIABLES}${client} -chdir=YOUR_PROJECT init\n`),
-      html`<p class="note">The sidecar writes both files. If the runner has a CLI configuration of its own, <a href="${manual}sidecar-recipes.md#keep-your-own-cli-configuration">keep it with a symbolic link</a>.</p>`,
+      html`<p class="note">The sidecar writes both files. If the runner has a CLI configuration of its own, <a href="${manual}sidecar-recipes.md#keep-your-own-cli-configuration">keep it with a symbolic link</a>. Read the first plan, because a registry module’s <a href="${manual}setups.md#line-endings">line endings</a> can differ.</p>`,
     ]),
   ]
 }
