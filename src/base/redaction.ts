@@ -34,7 +34,10 @@ export function redactSecrets(text: string, mask = '…', values: readonly (stri
 /** What is left of a URL that was split at a space in its password. A host would have a port after its colon. */
 const PASSWORD_START = /(?<=:\/\/)[^/:[]*:(?!\d+(?:[/?#\s]|$)).*/s
 
-/** For input that cannot be parsed: hides everything before its last `@` and after a `?` or `#`, and truncates it. */
+/**
+ * For input that cannot be parsed: hides everything before its last `@` and after a `?` or `#`, and truncates it.
+ * That hides too much if the `@` belongs to a path or a `ref`, which cannot be told from the end of a password.
+ */
 export function redactInput(text: string, length = 80): string {
   // With a `?` before an `@`, either side can be the secret: a password or a query.
   if (text.includes('?') && text.indexOf('?') < text.lastIndexOf('@')) return '…'
