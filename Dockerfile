@@ -49,7 +49,8 @@ WORKDIR /etc/terramirror
 VOLUME ["/data"]
 EXPOSE 8443
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=30s --timeout=5s --start-period=10s --retries=3 \
+# The start period includes the 45 seconds that the lock of a killed container takes to expire.
+HEALTHCHECK --interval=30s --timeout=5s --start-period=60s --retries=3 \
   CMD ["node", "/app/dist/terramirror.js", "healthcheck"]
 ENTRYPOINT ["tini", "-s", "--", "node", "--max-semi-space-size=2", "/app/dist/terramirror.js"]
 CMD ["serve"]

@@ -25,8 +25,11 @@ const PROGRAMS = [
   'src/terraform/hcl/yaml-parser.ts',
 ]
 
-/** `terramirror.ts` runs one of these. */
-const COMMANDS = ['src/main.ts', 'src/healthcheck.ts', 'src/client/exec/exec-client.ts']
+/** One file, because it has no lazy imports. A startup group would import zod from the file that imports the group. */
+const HEALTHCHECK = 'src/healthcheck.ts'
+
+/** The other commands that `terramirror.ts` runs. */
+const COMMANDS = ['src/main.ts', 'src/client/exec/exec-client.ts']
 
 /** `terramirror.ts` leaves state in these for the command, which must therefore not have its own copy. */
 const SHARED_STATE = ['src/base/runtime/inheritance.ts', 'src/base/runtime/service-signals.ts']
@@ -59,7 +62,7 @@ export async function writeProgramBundle(
   directory: string,
   { also = [] }: { also?: readonly string[] } = {},
 ): Promise<BundleContents> {
-  const entries = [...PROGRAMS, ...COMMANDS, ...SHARED_STATE, ...findWorkerFiles(), ...also]
+  const entries = [...PROGRAMS, HEALTHCHECK, ...COMMANDS, ...SHARED_STATE, ...findWorkerFiles(), ...also]
   await rm(directory, { recursive: true, force: true })
   const modules = await Promise.all(entries.map((entry) => writeEntryBundle(entry, entries, directory)))
   for (const [name, source] of Object.entries(SCRIPTS))

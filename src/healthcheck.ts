@@ -1,8 +1,9 @@
 import { parseArgs } from 'node:util'
 import { z } from 'zod'
-import { type ConfigCliOptions, loadConfigFromOptions } from './command-line/config-options.ts'
+import { type ConfigCliOptions, listListenOverrides, loadConfigFromOptions } from './command-line/config-options.ts'
 import { printCommandFailure } from './command-line/report-failure.ts'
 import { findLocalHealthzProblem } from './server/startup/health-check.ts'
+import { readListenOverrides } from './server/startup/listen-overrides.ts'
 
 /** Undefined for `--help`, usage errors and a repeated `--config`, which need the whole command line. */
 export function parseHealthcheckOptions(args: string[]): ConfigCliOptions | undefined {
@@ -24,11 +25,26 @@ export async function runHealthcheck(options: ConfigCliOptions): Promise<void> {
   // Compiling a schema costs more than parsing one document without that.
   z.config({ jitless: true })
   try {
-    const problem = await findLocalHealthzProblem(await loadConfigFromOptions(options))
+    const problem = await findProblem(options)
     if (problem === undefined) return
     process.stderr.write(`terramirror: ${problem}\n`)
   } catch (error) {
     printCommandFailure(error)
   }
   process.exitCode = 1
+}
+
+/** Checks the listener that the options name, or else the one that the running `serve` was given. */
+async function findProblem(options: ConfigCliOptions): Promise<string | undefined> {
+  const files: string[] = []
+  const config = await loadConfigFromOptions(options, { onFile: ({ path }) => files.push(path) })
+  // A pipe cannot be read a second time.
+  const isPipe = options.config !== undefined && files.length === 0
+  if (isPipe || listListenOverrides(options).length > 0) return findLocalHealthzProblem(config)
+  const overrides = await readListenOverrides(config.dataDir, files[0])
+  const set = [...options.set, ...overrides]
+  // An override can name an environment variable that only the server has.
+  const running = overrides.length === 0 ? config : await loadConfigFromOptions({ ...options, set }).catch(() => config)
+  const problem = await findLocalHealthzProblem(running)
+  return problem && `${problem}. If the mirror is running, pass the same --config and --set as to "serve"`
 }

@@ -7,8 +7,9 @@ import { keepOwnCodeFilesOpen } from './base/runtime/own-code-files.ts'
 import { PROJECT_ROOT_URL } from './base/runtime/project-root.ts'
 import { listenForHangup } from './base/runtime/service-signals.ts'
 import { CommandError } from './command-line/command-error.ts'
-import { type ConfigCliOptions, loadConfigFromOptions } from './command-line/config-options.ts'
+import { type ConfigCliOptions, listListenOverrides, loadConfigFromOptions } from './command-line/config-options.ts'
 import { printCommandFailure } from './command-line/report-failure.ts'
+import { isInContainerImage } from './config/image-defaults.ts'
 import { redactConfig } from './config/redact-config.ts'
 import type { Config } from './config/schema.ts'
 import { ConfigWatcher, type FileContents, nextPoll, type ReloadCause } from './config/watch.ts'
@@ -70,6 +71,10 @@ async function serve(options: ConfigCliOptions): Promise<void> {
     version,
     log,
     listWatchedFiles: () => watcher.files,
+    lock: {
+      waitSignal: stopped.signal,
+      serve: { configFile: files[0]?.path, listenOverrides: listListenOverrides(options) },
+    },
     interrupt: stopped.signal,
     onFatal: (error) => {
       log.fatal({ err: error }, 'cannot continue')
@@ -79,7 +84,7 @@ async function serve(options: ConfigCliOptions): Promise<void> {
     if (error !== stopped.signal.reason) throw error
   })
   if (server === undefined) {
-    log.info('stopped; the next start imports the rest of the seed')
+    log.info(config.seed === undefined ? 'stopped' : 'stopped; the next start imports the rest of the seed')
     process.exitCode = await stopping.promise
     return
   }
@@ -91,7 +96,8 @@ async function serve(options: ConfigCliOptions): Promise<void> {
   applyLowMemoryV8Flags()
   void server.checkParent()
   started.resolve(server)
-  process.stdout.write(formatStartNotice(config, server, files[0]?.path ?? options.config))
+  const serverInfo = { ...server, isInImage: isInContainerImage() }
+  process.stdout.write(formatStartNotice(config, serverInfo, files[0]?.path ?? options.config))
   const exitCode = await stopping.promise
   await server.close(STOP_GRACE_MS)
   log.info('stopped')

@@ -35,3 +35,8 @@ export function loadConfigFromOptions(
 ): Promise<Config> {
   return loadConfig({ file, ...loadOptions, set, cwd: process.cwd(), env: process.env })
 }
+
+/** The `--set` values that change the `listen` section. */
+export function listListenOverrides({ set }: ConfigCliOptions): string[] {
+  return set.filter((override) => /^listen[.=]/.test(override))
+}

@@ -11,6 +11,10 @@ const IMAGE_CONFIG_DIRECTORY = '/etc/terramirror'
 /** A copy of the image's `config.yaml` that such a mount does not hide. Only the image has it. */
 const IMAGE_DEFAULTS_FILE = '/etc/terramirror-defaults.yaml'
 
+export function isInContainerImage(): boolean {
+  return existsSync(IMAGE_DEFAULTS_FILE)
+}
+
 /**
  * The settings for a directory without a configuration file. Undefined except in the image's own directory.
  * @throws MirrorError `CONFIGURATION`

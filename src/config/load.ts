@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { readFile, stat } from 'node:fs/promises'
+import { access, constants, readFile, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
 import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
@@ -9,7 +9,7 @@ import { isProxyUrl } from './address-schemas.ts'
 import { reportAuthWarnings } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findMirrorConfigFile, listDefaultMirrorConfigFiles } from './config-file.ts'
-import { readImageDefaults } from './image-defaults.ts'
+import { isInContainerImage, readImageDefaults } from './image-defaults.ts'
 import { interpolatePlaceholders, listUnexpandedShellVariables } from './interpolation.ts'
 import { applySettingOverride, parseSettingOverride, type SettingOverride } from './overrides.ts'
 import { listSettingsOverriddenByParent, withParentFreshness } from './parent-settings.ts'
@@ -181,9 +181,21 @@ async function openDocument({
       onWarning?.(`there is no ${path}, so the image's defaults apply, which have no auth and no policy`)
       return { document, directory: cwd }
     }
+    if (getErrnoCode(error) === 'EACCES') await assertDirectoryAccessible(dirname(path))
     const message = `configuration file ${relative(cwd, path) || path} cannot be read (${getErrnoCodeOrUnknown(error)})`
     throw new MirrorError('CONFIGURATION', message, {}, error)
   }
+}
+
+/** In a directory that this user cannot enter, even a file that does not exist fails with `EACCES`. */
+async function assertDirectoryAccessible(directory: string): Promise<void> {
+  const errno = await access(directory, constants.X_OK).catch(getErrnoCode)
+  if (errno !== 'EACCES') return
+  const remedy = isInContainerImage()
+    ? 'on the host, run "chmod a+rx" on the directory that is mounted there'
+    : 'give that user access to the directory and its parents, or run this as another user'
+  const message = `uid ${process.geteuid?.()} cannot look for a configuration file in the directory ${directory} (EACCES); ${remedy}`
+  throw new MirrorError('CONFIGURATION', message, {})
 }
 
 function assertNoProblems(problems: readonly ConfigProblem[], locate: (path: SettingPath) => string): void {

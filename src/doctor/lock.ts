@@ -2,10 +2,9 @@ import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/data-directory-lock.ts'
 import {
+  canCheckLockHolder,
   createDirectoryLockHolder,
-  isLockFromCopiedDirectory,
   isLockHolderAlive,
-  isLockHolderLocal,
   parseLockHolder,
 } from '../base/files/lock-holder.ts'
 import { findLockDirectory } from '../server/store/disk/lock-directory.ts'
@@ -28,7 +27,7 @@ export async function readDataDirLockState(dataDir: string): Promise<DataDirLock
   if (holder === undefined) return { kind: 'stale', holder: `an unknown process (${file} is damaged)` }
   const name = `process ${holder.pid} on ${holder.hostname}, since ${holder.since}`
   const thisProcess = await createDirectoryLockHolder('', directory)
-  if (isLockHolderLocal(holder, thisProcess) && !isLockFromCopiedDirectory(holder, thisProcess))
+  if (canCheckLockHolder(holder, thisProcess))
     return { kind: (await isLockHolderAlive(holder, thisProcess)) ? 'running' : 'stale', holder: name }
   return { kind: Date.now() - stats.mtimeMs > DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS ? 'stale' : 'elsewhere', holder: name }
 }

@@ -21,7 +21,8 @@ export async function diagnosePublicListener(
   if (!isRunning) return [await diagnosePortAvailable({ check: 'listener', key: 'listen', host, port })]
   const problem = await findLocalHealthzProblem(config)
   if (problem === undefined) return [report.ok(`the mirror responds on ${host} port ${port}`)]
-  const remedy = 'If the configuration has changed since the start, restart the mirror. Otherwise see its log.'
+  const remedy =
+    'If "serve" got --port or --set, pass those settings here with --set. If the configuration has changed since the start, restart the mirror. Otherwise see its log.'
   return [report.problem(`the mirror is running, but ${problem}`, remedy)]
 }
 

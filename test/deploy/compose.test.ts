@@ -84,7 +84,7 @@ it('the deployment files use the version in package.json', () => {
   expect(terramirror.image).toBe(`terramirror:${version}`)
   expect(fleet.services.terramirror.image).toBe(terramirror.image)
   expect(sidecar.services.terramirror.image).toBe(terramirror.image)
-  expect(read('../docs/sidecar-recipes.md')).toContain(terramirror.image)
+  expect(new Set(read('../docs/sidecar-recipes.md').match(/terramirror:\d\S+/g))).toEqual(new Set([terramirror.image]))
   expect(parse(read('helm/terramirror/Chart.yaml'))).toMatchObject({ version, appVersion: version })
   for (const directory of ['base', 'overlays/ci-sidecar', 'sidecar/job']) {
     const kustomization = parse(

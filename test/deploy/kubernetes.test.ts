@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
+import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../../src/base/files/data-directory-lock.ts'
 import {
   DEPLOY_DIRECTORY,
   findSchemaViolations,
@@ -33,6 +34,8 @@ function checkMirror(container: KubernetesResource, pod: KubernetesResource): vo
   expect(container.image).toMatch(/^registry\.example\/terramirror:\d+\.\d+\.\d+$/)
   expect(container.readinessProbe.httpGet).toEqual({ path: '/readyz', port: 'https', scheme: 'HTTPS' })
   expect(container.startupProbe.httpGet).toEqual({ path: '/readyz', port: 'https', scheme: 'HTTPS' })
+  const { periodSeconds, failureThreshold } = container.startupProbe
+  expect(periodSeconds * failureThreshold * 1000).toBeGreaterThan(DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS)
   expect(container.livenessProbe.httpGet).toEqual({ path: '/healthz', port: 'https', scheme: 'HTTPS' })
   expect(container.resources.limits.memory).toBeDefined()
   expect(

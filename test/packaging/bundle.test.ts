@@ -287,13 +287,25 @@ describe('healthcheck', () => {
     }
   })
 
+  test('follows the listen options of the running serve, unless it has its own', async () => {
+    const script = `exec "$@" --port ${await freePort()} --set listen.tls=off`
+    await using mirror = await spawnMirror({ origin, program: ['sh', '-c', script, 'sh', process.execPath, main] })
+    const config = join(mirror.directory, 'config.yaml')
+    expect(await check(config)).toEqual({ code: 0, stderr: '' })
+    expect(await check(config, '--set', `listen.port=${await freePort()}`)).toMatchObject({ code: 1 })
+    await mirror.kill()
+    expect(await check(config)).toEqual({ code: 1, stderr: expect.stringContaining('the same --config and --set') })
+  })
+
   test('loads neither the other commands nor the server', async () => {
     const settings = ['--set', 'listen.tls=off', '--set', `listen.port=${await freePort()}`]
     const { sources, stderr } = await traceLoading([main, 'healthcheck', ...settings])
     expect(stderr).toContain('does not respond: ECONNREFUSED')
     expect(listLibraries(sources)).toEqual(new Set(['zod', 'yaml', 'semver', 'fastest-levenshtein']))
-    expect(sources.match(/src\/(?:server|client|operator|doctor|gateway)\/.*/g)).toEqual([
+    expect(sources.match(/src\/(?:server|client|operator|doctor|gateway)\/.*/g)?.sort()).toEqual([
       'src/server/startup/health-check.ts',
+      'src/server/startup/listen-overrides.ts',
+      'src/server/store/disk/lock-directory.ts',
     ])
   })
 

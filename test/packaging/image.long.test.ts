@@ -1,6 +1,6 @@
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -12,6 +12,7 @@ import { readDocsCodeBlocks } from '../docs/guide.ts'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { hasPrograms } from '../prerequisites.ts'
+import { shellQuote } from '../programs.ts'
 import { type BuiltImage, buildImage } from './image-build.ts'
 import { ARBITRARY_UID, canUseMountNamespaces } from './process-isolation.ts'
 
@@ -66,7 +67,7 @@ describe.runIf(canBuild)('the container image, built from a clone with umask 077
     return volume
   }
 
-  /** Starts the container of the `docker run` among these commands, and then runs each `docker exec`. */
+  /** Starts the container of the `docker run` among these commands, and runs the others without a pause. */
   async function followManual(commands: string) {
     const { User, Entrypoint, Cmd } = image.config
     const [, args] = /^docker run .* terramirror(?: (.+))?$/m.exec(commands) ?? expect.unreachable(commands)
@@ -74,28 +75,24 @@ describe.runIf(canBuild)('the container image, built from a clone with umask 077
     const child = spawn('unshare', ['--mount', '--net', '--pid', '--fork', '--kill-child', ...command])
     onTestFinished(() => void child.kill('SIGKILL'))
     const log = text(child.stderr)
-    let banner = ''
-    for await (const chunk of child.stdout) {
-      banner += chunk
-      if (banner.includes('setup page')) break
-    }
-    if (!banner.includes('setup page')) expect.unreachable(await log)
-    const [pid = ''] = (await readFile(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8')).split(' ')
+    const banner = text(child.stdout)
+    const readPid = async () => (await readFile(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8')).trim()
+    // `docker run -d` returns as soon as the entry point runs.
+    await expect.poll(async () => readFile(`/proc/${await readPid()}/comm`, 'utf8')).toBe('tini\n')
+    const pid = await readPid()
     // Changing the user cancels --kill-child.
     onTestFinished(() => void (child.exitCode === null && process.kill(Number(pid), 'SIGKILL')))
     const enter = async (...words: string[]) =>
       (await run('nsenter', ['--target', pid, '--net', ...words], { cwd: directory })).stdout
-    const exec = (...words: string[]) => enter('--mount', '--pid', '--root', ...asUser(User, '/'), ...words)
-    const outputs: string[] = []
-    for (const [, words = '', file] of commands.matchAll(/^docker exec mirror (.+?)(?: > (\S+))?$/gm)) {
-      const output = await exec(...words.split(' '))
-      if (file === undefined) outputs.push(output)
-      else await writeFile(join(directory, file), output)
-    }
+    const inContainer = ['--mount', '--pid', '--root', ...asUser(User, '/')]
+    const exec = (...words: string[]) => enter(...inContainer, ...words)
+    const dockerExec = ['nsenter', '--target', pid, ...inContainer].map(shellQuote).join(' ')
+    const docker = `docker() { if [ "$1" = exec ]; then ${dockerExec} "\${@:3}"; fi; }`
+    const output = await enter('bash', '-ec', `${docker}\n${commands}`)
     // Like a published port, this address does not reach a listener on 127.0.0.1.
     const options = ['-fsS', '--noproxy', '*', '--connect-to', '::127.0.0.2:', '--cacert', 'terramirror-ca.pem']
     const curl = (...words: string[]) => enter('curl', ...options, ...words)
-    return { child, pid: Number(pid), banner, log, outputs, exec, curl }
+    return { child, pid: Number(pid), banner, log, output, exec, curl }
   }
 
   test('contains the application and public CA certificates, but no build tools', async () => {
@@ -150,9 +147,8 @@ describe.runIf(canBuild)('the container image, built from a clone with umask 077
   })
 
   test("runs the manual's commands as PID 1 on a read-only root, is healthy, and stops on SIGTERM", async () => {
-    const { child, pid, banner, log, outputs, exec, curl } = await followManual(USUAL_COMMANDS)
-    expect(banner).toContain('https://localhost:8443/providers/')
-    expect(outputs).toEqual([expect.stringMatching(/^packages +0/m)])
+    const { child, pid, banner, log, output, exec, curl } = await followManual(USUAL_COMMANDS)
+    expect(output).toMatch(/^packages +0/m)
     expect(await curl('https://localhost:8443/install.sh')).toMatch(/^#!/)
     expect(await curl('https://localhost:8443/docs/install.md')).toContain('Container image')
     await expect(curl('https://localhost:8444/console/')).rejects.toMatchObject({ code: 7 })
@@ -162,14 +158,15 @@ describe.runIf(canBuild)('the container image, built from a clone with umask 077
     expect(bundle.match(/BEGIN CERTIFICATE/g)?.length).toBeGreaterThan(100)
     process.kill(pid, 'SIGTERM')
     expect(await once(child, 'exit')).toEqual([0, null])
+    expect(await banner).toContain('https://localhost:8443/providers/')
     expect(await log).toContain('"msg":"stopped"')
   })
 
   test('serves the console and the admin API to the host if it is started as the manual says', async () => {
     const commands = USUAL_COMMANDS.replace(/^docker run .*/m, ADMIN_COMMANDS)
-    const { outputs, exec, curl } = await followManual(commands)
+    const { output, exec, curl } = await followManual(commands)
     expect(await curl('--no-fail', '--location', 'https://localhost:8444/console/')).toContain('<form')
-    const token = ['--header', `Authorization: Bearer ${outputs[0]?.trim()}`]
+    const token = ['--header', `Authorization: Bearer ${output.split('\n')[0]}`]
     expect(JSON.parse(await curl(...token, 'https://localhost:8444/admin/api/v1/jobs'))).toMatchObject({ items: [] })
     await exec(...image.config.Healthcheck.Test.slice(1))
   })

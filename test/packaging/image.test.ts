@@ -21,6 +21,7 @@ import { parse } from 'yaml'
 import manifest from '../../package.json' with { type: 'json' }
 import { writeApplicationDirectory } from '../../packaging/application.ts'
 import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../../src/base/files/data-directory-lock.ts'
 import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../../src/base/runtime/bundled-node.ts'
 import { MIRROR_PROCESS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
@@ -70,6 +71,11 @@ describe('the Dockerfile', () => {
     const env = { PATH: bin.path, 'a-b': 'kept' }
     const output = execFileSync('terramirror', ['explain', 'a  b'], { env, encoding: 'utf8' })
     expect(output).toBe(`${SERVER_NODE_FLAGS.join(' ')} explain a  b kept\n`)
+  })
+
+  test("has a start period that outlasts a killed container's lock", () => {
+    const [, seconds] = /--start-period=(\d+)s/.exec(lastStage) ?? []
+    expect(Number(seconds) * 1000).toBeGreaterThan(DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS)
   })
 
   test('has the memory settings of npm start', () => {

@@ -5,8 +5,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { MirrorError } from '../errors.ts'
 import type { Log } from '../log.ts'
 import {
+  canCheckLockHolder,
   createDirectoryLockHolder,
-  isLockFromCopiedDirectory,
   isLockHolderAlive,
   isLockHolderLocal,
   type LockHolder,
@@ -22,10 +22,19 @@ export const INCOMPLETE_LOCK_TIMEOUT_MS = 2000
 /** A takeover needs milliseconds. After this time, its process was killed. */
 const TAKEOVER_MS = 5000
 const RETRY_DELAY_MS = 50
+const EXPIRY_POLL_MS = 250
+/** Reached only if the last heartbeat is in the future by this machine's clock. */
+const MAX_EXPIRY_WAIT_MS = 2 * DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS
 const MAX_ATTEMPTS = 300
 const DIRECTORY_LABELS = { dataDir: 'data directory', stateDir: 'state directory' } as const
 
-export interface DataDirectoryLockOptions {
+/** The options that only `serve` sets. */
+export interface ServeLockOptions extends Pick<LockHolder, 'serve'> {
+  /** If given, a lock whose holder may be gone is waited for, until this signal aborts. */
+  readonly waitSignal?: AbortSignal
+}
+
+export interface DataDirectoryLockOptions extends ServeLockOptions {
   /** Absolute. */
   readonly directory: string
   /** The setting that names the directory. */
@@ -39,6 +48,7 @@ export interface DataDirectoryLockOptions {
 
 interface LockSnapshot {
   readonly text: string
+  readonly mtimeMs: number
   readonly ageMs: number
 }
 
@@ -65,12 +75,13 @@ export class DataDirectoryLock implements AsyncDisposable {
 
   /**
    * Takes the lock. The caller disposes of it to release it.
-   * @throws MirrorError `CONFIGURATION` if another process has it; plain system errors otherwise.
+   * @throws MirrorError `CONFIGURATION` if another process has it; the reason of `waitSignal`; plain system errors
    */
   static async acquire(options: DataDirectoryLockOptions): Promise<DataDirectoryLock> {
     const file = join(options.directory, 'lock')
     const thisProcess = await createDirectoryLockHolder(randomUUID(), options.directory)
-    const text = `${JSON.stringify(thisProcess, null, 2)}\n`
+    const text = `${JSON.stringify({ ...thisProcess, serve: options.serve }, null, 2)}\n`
+    if (options.waitSignal !== undefined) await waitForExpiry(file, thisProcess, options)
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       await createLock(file, text)
       const seen = await readLock(file)
@@ -159,31 +170,66 @@ async function readLock(file: string): Promise<LockSnapshot | undefined> {
   const text = await fallbackIfFileMissing(readFile(file, 'utf8'), undefined)
   const stats = await fallbackIfFileMissing(stat(file), undefined)
   if (text === undefined || stats === undefined) return undefined
-  return { text, ageMs: Date.now() - stats.mtimeMs }
+  return { text, mtimeMs: stats.mtimeMs, ageMs: Date.now() - stats.mtimeMs }
+}
+
+/**
+ * Waits until a lock expires, is released or changes hands, if only its heartbeat can show whether the holder runs.
+ * @throws MirrorError `CONFIGURATION` at the first heartbeat; the reason of `waitSignal`
+ */
+async function waitForExpiry(file: string, thisProcess: LockHolder, options: DataDirectoryLockOptions): Promise<void> {
+  const { key, log, waitSignal } = options
+  const first = await readLock(file)
+  if (first === undefined || hasExpired(first)) return
+  const holder = parseLockHolder(first.text)
+  if (holder === undefined || canCheckLockHolder(holder, thisProcess)) return
+  const waitMs = Math.min(DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS - first.ageMs, MAX_EXPIRY_WAIT_MS)
+  log.warn(
+    { lock: file },
+    `process ${holder.pid} on ${holder.hostname} has locked the ${DIRECTORY_LABELS[key]}, but may be gone; waiting up to ${Math.ceil(waitMs / 1000)} seconds for its lock to expire`,
+  )
+  const end = performance.now() + MAX_EXPIRY_WAIT_MS
+  while (performance.now() < end) {
+    await delay(EXPIRY_POLL_MS)
+    waitSignal?.throwIfAborted()
+    const seen = await readLock(file)
+    if (seen?.text !== first.text || hasExpired(seen)) return
+    if (seen.mtimeMs !== first.mtimeMs) throw createInUseError(holder, options)
+  }
+}
+
+function hasExpired({ ageMs }: LockSnapshot): boolean {
+  return ageMs > DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS
 }
 
 /** @throws MirrorError `CONFIGURATION` if the holder is still running. */
 async function isStale(
   seen: LockSnapshot,
   thisProcess: LockHolder,
-  { directory, key }: DataDirectoryLockOptions,
+  options: DataDirectoryLockOptions,
 ): Promise<boolean> {
   const holder = parseLockHolder(seen.text)
   if (holder === undefined) return seen.ageMs > INCOMPLETE_LOCK_TIMEOUT_MS
-  const isLocal = isLockHolderLocal(holder, thisProcess)
-  // The lock was copied, and its heartbeats go to the original directory. A share mounted twice looks the same.
-  const isCopy = isLocal && isLockFromCopiedDirectory(holder, thisProcess)
-  const hasTimedOut = seen.ageMs > DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS
-  if (isLocal && !isCopy ? !(await isLockHolderAlive(holder, thisProcess)) : hasTimedOut) return true
-  const who = `process ${holder.pid} on ${holder.hostname} has been writing to it since ${holder.since}`
+  if (canCheckLockHolder(holder, thisProcess)) {
+    if (await isLockHolderAlive(holder, thisProcess)) throw createInUseError(holder, options)
+    return true
+  }
+  if (hasExpired(seen)) return true
   const again = `start again in ${DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS / 1000} seconds`
-  const advice = isCopy
+  const advice = isLockHolderLocal(holder, thisProcess)
     ? `If this directory is a copy of that process's directory, delete the lock file, or ${again}`
-    : isLocal
-      ? `Stop that process, or choose another ${key}`
-      : `If that machine is gone, ${again}`
+    : `If that machine is gone, ${again}`
+  throw createInUseError(holder, options, advice)
+}
+
+function createInUseError(
+  holder: LockHolder,
+  { directory, key }: DataDirectoryLockOptions,
+  advice = `Stop that process, or choose another ${key}`,
+): MirrorError {
+  const who = `process ${holder.pid} on ${holder.hostname} has been writing to it since ${holder.since}`
   const message = `Only one process may write to a ${DIRECTORY_LABELS[key]}, and ${who} (lock file ${join(directory, 'lock')}). ${advice}.`
-  throw new MirrorError('CONFIGURATION', message, { key, isInUse: true })
+  return new MirrorError('CONFIGURATION', message, { key, isInUse: true })
 }
 
 /**

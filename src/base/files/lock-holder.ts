@@ -18,6 +18,8 @@ const lockHolderSchema = z.object({
   processStart: z.string().optional(),
   /** Device and inode of the directory. If they differ from the real ones, the directory is a copy. */
   folder: z.string().optional(),
+  /** How `serve` was started, so that `healthcheck` finds its listener. */
+  serve: z.object({ configFile: z.string().optional(), listenOverrides: z.array(z.string()) }).optional(),
 })
 export type LockHolder = z.infer<typeof lockHolderSchema>
 
@@ -61,9 +63,13 @@ export async function isLockHolderAlive(holder: LockHolder, thisProcess: LockHol
   return holder.pid !== thisProcess.pid
 }
 
-/** True if the lock came with a copy of another directory. */
-export function isLockFromCopiedDirectory(holder: LockHolder, thisProcess: LockHolder): boolean {
-  return holder.folder !== undefined && holder.folder !== thisProcess.folder
+/**
+ * True if `isLockHolderAlive` tells whether the directory is in use. It does not for another machine's lock, or for
+ * one that came with a copy of a directory. A share that is mounted twice looks like such a copy.
+ */
+export function canCheckLockHolder(holder: LockHolder, thisProcess: LockHolder): boolean {
+  const isCopy = holder.folder !== undefined && holder.folder !== thisProcess.folder
+  return isLockHolderLocal(holder, thisProcess) && !isCopy
 }
 
 async function getDirectoryId(directory: string): Promise<string> {

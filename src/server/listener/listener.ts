@@ -164,7 +164,7 @@ function listenError(
     EADDRINUSE: isTransparent
       ? `something else listens there; stop it, or set ${key}.host to another address`
       : `another process listens there; stop it or set ${key}.port${without}. A second mirror on one machine needs its own listen.port and admin.listen.port`,
-    EACCES: `this user may not listen there; ${isTransparent ? `set the sysctl net.ipv4.ip_unprivileged_port_start to ${port}` : 'use a port from 1024 up'}`,
+    EACCES: `this user may not listen there; ${isTransparent ? `set the sysctl net.ipv4.ip_unprivileged_port_start to ${port}` : 'use a port from 1024 up, or under systemd see docs/operations.md#port-443'}`,
     EADDRNOTAVAIL: `this machine has no such address; set ${key}.host`,
   }
   const reason = reasons[error.code ?? ''] ?? error.message

@@ -28,7 +28,10 @@ export async function findLocalHealthzProblem(config: Config): Promise<string | 
   } catch (error) {
     const { code, message, path } = error as NodeJS.ErrnoException
     // The certificate file is unreadable, so no request was sent.
-    if (code === 'EACCES') return `cannot check: this user may not read ${path}; run this as the user of the mirror`
+    if (path !== undefined) {
+      if (code === 'EACCES') return `cannot check: this user may not read ${path}; run this as the user of the mirror`
+      return `the certificate ${path} cannot be read (${code})`
+    }
     // This is expected with `clientCaFile`, and it happens only after the server has presented our own certificate.
     if (code === 'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED') return undefined
     if (code === 'EPROTO') return `${address} port ${port} responds, but not with TLS`

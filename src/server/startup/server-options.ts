@@ -1,4 +1,5 @@
 import type { MirrorError } from '../../base/errors.ts'
+import type { ServeLockOptions } from '../../base/files/data-directory-lock.ts'
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { BlobStore } from '../store/blob-store.ts'
@@ -22,6 +23,8 @@ export interface ServerOptions {
    * Tests wait longer.
    */
   readonly staleAfterMs?: () => number | undefined
+  /** For the locks of the data and state directories. */
+  readonly lock?: ServeLockOptions
   /** Ends a start that is still importing its seed. */
   readonly interrupt?: AbortSignal
   /** Called if the server cannot continue: the caller should close it and exit. */

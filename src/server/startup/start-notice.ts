@@ -16,6 +16,8 @@ export interface StartNoticeServerInfo {
   readonly caPem?: string | undefined
   /** URL of the admin API; undefined if it is off. */
   readonly adminUrl: string | undefined
+  /** Whether it runs in our container image. */
+  readonly isInImage?: boolean
 }
 
 /**
@@ -33,6 +35,7 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
   ]
   const paragraphs = [
     summary,
+    loopbackLines(config, server),
     portLines(origins),
     authLines(config),
     transparentLines(config),
@@ -43,6 +46,15 @@ export function formatStartNotice(config: Config, server: StartNoticeServerInfo,
     .filter((lines) => lines.length > 0)
     .map((lines) => `${lines.join('\n')}\n`)
     .join('\n')
+}
+
+function loopbackLines({ listen, clientConfigDir }: Config, { isInImage }: StartNoticeServerInfo): string[] {
+  const isSidecar = clientConfigDir !== undefined
+  if (!isInImage || isSidecar || !isLocalhostName(listen.host)) return []
+  return [
+    `Warning: listen.host is ${listen.host}, so a published port of this container does not reach the mirror.`,
+    `Set listen.host to "::", unless your clients or your reverse proxy share the container's network.`,
+  ]
 }
 
 function clientLines(config: Config, server: StartNoticeServerInfo): string[] {

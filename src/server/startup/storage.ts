@@ -45,14 +45,14 @@ interface StorageParts extends ServerOptions {
  * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
  */
 export async function openServerDiskStorage(parts: StorageParts, opened: AsyncDisposableStack) {
-  const { config, metrics, onFatal, now, log } = parts
+  const { config, metrics, lock, onFatal, now, log } = parts
   const { dataDir, stateDir } = config
   const dataDirectory = opened.use(
-    await openDataDirectory({ dataDir, log, onLost: () => onFatal?.(lostDirectory(dataDir)) }),
+    await openDataDirectory({ dataDir, log, lock, onLost: () => onFatal?.(lostDirectory(dataDir)) }),
   )
   const lockDir = await findStateLock(config)
   const state: InstanceStateStore = opened.use(
-    await openServerStateDirectory({ stateDir, log, lockDir, onLost: () => onFatal?.(lostDirectory(stateDir)) }),
+    await openServerStateDirectory({ stateDir, log, lock, lockDir, onLost: () => onFatal?.(lostDirectory(stateDir)) }),
   )
   for (const problem of await Promise.all([dataDir, stateDir].map(findCrossDeviceProblem))) {
     if (problem !== undefined) log.warn(`${problem}. ${CROSS_DEVICE_REMEDY}`)

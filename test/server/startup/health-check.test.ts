@@ -37,3 +37,11 @@ test('the health check reports an error status or a failed connection, with the 
   mirror.use(http.get(HEALTH, () => HttpResponse.error()))
   expect(await check()).toMatch(/^127\.0\.0\.1 port 1 does not respond/)
 })
+
+test.each([
+  ['dataDir=/absent', '/absent/state/tls/ca.pem'],
+  ['listen.tls={ certFile: /absent.crt, keyFile: /absent.key }', '/absent.crt'],
+])('with %s, the health check names the missing certificate instead of the port', async (setting, file) => {
+  const config = await loadConfig({ set: [setting], cwd: '/', env: {} })
+  expect(await findLocalHealthzProblem(config)).toBe(`the certificate ${file} cannot be read (ENOENT)`)
+})

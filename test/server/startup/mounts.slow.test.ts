@@ -130,6 +130,18 @@ describe.runIf(canUseMountNamespaces)('files that are mounted by themselves', ()
 describe.runIf(canUseMountNamespaces)("a directory that is mounted over the image's", () => {
   const printConfig = `${QUOTED_PROGRAM} config --json`
 
+  test('one that the user cannot enter is named in the error, with the remedy', async () => {
+    const script = `chmod 0 .; setpriv --bounding-set=-all ${printConfig}`
+    const { status, stderr } = await runInContainer(await createHostDirectory({}), MOUNT_DIRECTORY, script)
+    expect(stderr).toMatch(/the directory \/etc\/terramirror \(EACCES\); on the host, run "chmod a\+rx"/)
+    expect(status).toBe(1)
+  })
+
+  test('a mirror that listens on loopback warns that it cannot be reached', async () => {
+    const { output } = await startContainer(await createHostDirectory({}), MOUNT_DIRECTORY)
+    await expect.poll(output).toContain('Warning: listen.host is 127.0.0.1')
+  })
+
   test("an empty one leaves the image's settings in effect, with a warning", async () => {
     const { stdout, stderr } = await runInContainer(await createHostDirectory({}), MOUNT_DIRECTORY, printConfig)
     expect(JSON.parse(stdout)).toMatchObject({ listen: { host: '::' }, dataDir: '/data' })

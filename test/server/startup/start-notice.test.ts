@@ -27,6 +27,15 @@ describe('the startup notice', () => {
     expect(await notice(['origins.a.example.url=http://localhost:9000'])).not.toContain('host block')
   })
 
+  it('warns of a loopback address only in the image, and not for a sidecar', async () => {
+    const inImage = { isInImage: true }
+    for (const host of ['127.0.0.1', 'localhost', '::1'])
+      expect(await notice([`listen.host=${host}`], inImage)).toContain(`listen.host is ${host}`)
+    expect(await notice([])).not.toContain('listen.host')
+    expect(await notice(['listen.host=0.0.0.0'], inImage)).not.toContain('listen.host')
+    expect(await notice(['listen.tls=off', 'clientConfigDir=/client'], inImage)).not.toContain('listen.host')
+  })
+
   it('fits in 15 lines, even with the notices about authentication and publicUrl', async () => {
     const text = await notice(['auth.anonymous=refuse', 'listen.host=0.0.0.0'])
     expect(text.trimEnd().split('\n').length).toBeLessThanOrEqual(15)

@@ -4,7 +4,7 @@ import { readdir, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { pino } from 'pino'
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { DataDirectoryLock } from '../../../src/base/files/data-directory-lock.ts'
 import { createDirectoryLockHolder, type LockHolder } from '../../../src/base/files/lock-holder.ts'
 import { spawnDataDirectoryProcess } from './child-process.ts'
@@ -24,6 +24,7 @@ afterEach(() => temp[Symbol.asyncDispose]())
 interface AcquireOptions {
   readonly onLost?: () => void
   readonly heartbeatMs?: number
+  readonly waitSignal?: AbortSignal
 }
 
 function acquire(options: AcquireOptions = {}): Promise<DataDirectoryLock> {
@@ -109,6 +110,38 @@ test("another machine's lock expires 45 seconds after its last heartbeat", async
     await writeLock(elsewhere, 50_000)
     await using _lock = await acquire()
   }
+})
+
+describe.each<[string, Partial<LockHolder>]>([
+  ['another container', { hostname: 'other' }],
+  ['an earlier boot', { bootId: 'earlier' }],
+  ['a directory that was copied', { folder: '1:1' }],
+])('a start that waits for the lock of %s', (_, holder) => {
+  async function acquireWhile(happen: (stop: AbortController) => unknown): Promise<void> {
+    await writeLock(holder, 2000)
+    const stop = new AbortController()
+    const waiting = expect.poll(() => lines[0]?.msg).toMatch(/waiting up to \d+ seconds/)
+    const [lock] = await Promise.all([acquire({ waitSignal: stop.signal }), waiting.then(() => happen(stop))])
+    await lock[Symbol.asyncDispose]()
+  }
+
+  test('gets it when it expires', () => expect(acquireWhile(() => utimes(file, 0, 0))).resolves.toBeUndefined())
+
+  test('gets it when it is released', () => expect(acquireWhile(() => rm(file))).resolves.toBeUndefined())
+
+  test('fails at the first heartbeat', async () => {
+    await expect(acquireWhile(() => utimes(file, new Date(), new Date()))).rejects.toThrow('Stop that process')
+  })
+
+  test('fails if another process takes it first', async () => {
+    await expect(acquireWhile(() => writeLock({ hostname: 'third' }))).rejects.toEqual(inUseError)
+  })
+})
+
+test('a start does not wait for a holder that runs on this machine', async () => {
+  await writeLock({})
+  await expect(acquire({ waitSignal: new AbortController().signal })).rejects.toEqual(inUseError)
+  expect(lines).toEqual([])
 })
 
 test('a truncated or empty lock file does not block the directory', async () => {

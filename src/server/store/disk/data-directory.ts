@@ -1,7 +1,7 @@
 import { readFile, rm, statfs } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { DataDirectoryLock } from '../../../base/files/data-directory-lock.ts'
+import { DataDirectoryLock, type ServeLockOptions } from '../../../base/files/data-directory-lock.ts'
 import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 import type { BlobStore } from '../blob-store.ts'
@@ -29,6 +29,7 @@ export interface DataDirectoryOptions {
   /** Created if it does not exist, with its parents. */
   readonly dataDir: string
   readonly log: Log
+  readonly lock?: ServeLockOptions | undefined
   /** Called once if another process takes over the directory. Then this process must stop writing. */
   readonly onLost?: (() => void) | undefined
 }
@@ -93,7 +94,7 @@ export async function openDataDirectory(options: DataDirectoryOptions): Promise<
     const reserve = new StartupDiskReserve(lockDir, ['inventory.ndjson'])
     await directories.ensure(directories.tmp)
     const lock = await reserve.use(() =>
-      DataDirectoryLock.acquire({ directory: lockDir, key: 'dataDir', log, onLost: options.onLost }),
+      DataDirectoryLock.acquire({ ...options.lock, directory: lockDir, key: 'dataDir', log, onLost: options.onLost }),
     )
     try {
       if (isNew) await writeFileDurably(directories, join(dataDir, 'format'), `${DATA_FORMAT_VERSION}\n`)

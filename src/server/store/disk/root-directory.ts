@@ -1,5 +1,5 @@
 import type { Stats } from 'node:fs'
-import { mkdir, stat } from 'node:fs/promises'
+import { mkdir, realpath, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { fsyncDirectory } from '../../../base/files/replace-file.ts'
@@ -47,7 +47,8 @@ export async function explainStorageRootError(
   const { found, stats } = await nearest(path)
   const owner = `mode 0${(stats.mode & 0o7777).toString(8)}, owner ${stats.uid}:${stats.gid}`
   const where = found === path ? owner : `${found} has ${owner}`
-  const message = `Cannot write ${name} ${path} as uid ${process.geteuid?.() ?? 'unknown'}, ${where}: ${getErrnoCode(cause)}. ${remedy}, or choose another ${key}.`
+  const advice = remedy === changeOwner ? await explainOwnerChange(found) : remedy
+  const message = `Cannot write ${name} ${path} as uid ${process.geteuid?.() ?? 'unknown'}, ${where}: ${getErrnoCode(cause)}. ${advice}, or choose another ${key}.`
   return new MirrorError('CONFIGURATION', message, { key }, cause)
 }
 
@@ -61,6 +62,15 @@ const remedies: Readonly<Record<string, string>> = {
   ENOTDIR: moveAway,
   EEXIST: moveAway,
   ENOENT: 'No directory can be created there',
+}
+
+/** systemd can map the owners in a unit's `StateDirectory`, so the uid of this process may be the wrong one to set. */
+async function explainOwnerChange(directory: string): Promise<string> {
+  const unitDirectory = process.env.STATE_DIRECTORY
+  if (!unitDirectory) return changeOwner
+  const resolveLinks = (path: string) => realpath(path).catch(() => path)
+  const isInside = (await resolveLinks(directory)).startsWith(`${await resolveLinks(unitDirectory)}/`)
+  return isInside ? `Run "chown -R --reference=${unitDirectory}/ ${directory}" as root` : changeOwner
 }
 
 async function isDirectory(path: string): Promise<boolean> {

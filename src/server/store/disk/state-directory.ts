@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { chmod, stat } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { DataDirectoryLock } from '../../../base/files/data-directory-lock.ts'
+import { DataDirectoryLock, type ServeLockOptions } from '../../../base/files/data-directory-lock.ts'
 import { findForeignFile } from '../../../base/files/foreign-files.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
@@ -30,6 +30,7 @@ export interface ServerStateDirectoryOptions {
   readonly log: Log
   /** The directory to lock, by default `stateDir` itself. False if the caller has the lock already. */
   readonly lockDir?: string | false
+  readonly lock?: ServeLockOptions | undefined
   /** Called once if another process takes over the directory. Then this process must stop writing. */
   readonly onLost?: (() => void) | undefined
 }
@@ -67,7 +68,9 @@ export async function openServerStateDirectory(
       const directory = findLockDirectory(lockDir)
       const reserve = new StartupDiskReserve(directory)
       opened.defer(() => reserve.allocate())
-      const lock = await reserve.use(() => DataDirectoryLock.acquire({ directory, key: 'stateDir', log, onLost }))
+      const lock = await reserve.use(() =>
+        DataDirectoryLock.acquire({ ...options.lock, directory, key: 'stateDir', log, onLost }),
+      )
       opened.defer(() => withStorageErrors('release', stateDir, () => lock[Symbol.asyncDispose]()))
     }
     for (const directory of subdirectories) await directories.ensure(directory)

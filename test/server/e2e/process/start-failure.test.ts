@@ -1,11 +1,11 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { chmod, cp, mkdir, mkdtemp, mkdtempDisposable, readFile, rm, writeFile } from 'node:fs/promises'
+import { chmod, cp, mkdir, mkdtemp, mkdtempDisposable, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { stringify } from 'yaml'
 import { MIRROR_PROCESS_ENV, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
@@ -38,14 +38,15 @@ async function run(
   args: readonly string[],
   {
     uid,
+    env,
     node = process.execPath,
     program = PROGRAM_ENTRY_POINT,
-  }: { uid?: number; node?: string; program?: string } = {},
+  }: { uid?: number; env?: NodeJS.ProcessEnv; node?: string; program?: string } = {},
 ): Promise<Run> {
   const child = spawn(node, [program, ...args], {
     cwd: directory,
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: MIRROR_PROCESS_ENV,
+    env: { ...MIRROR_PROCESS_ENV, ...env },
     timeout: 30_000,
     ...(uid === undefined ? {} : { uid, gid: uid }),
   })
@@ -94,7 +95,32 @@ test('a second mirror that shares only the state directory also fails to start',
   expect(first.child.exitCode).toBeNull()
 })
 
+test.each(['dataDir', 'stateDir'])("SIGTERM ends the wait for another container's lock on %s", async (key) => {
+  const locked = await mkdtemp(join(directory, 'locked-'))
+  const lock = JSON.stringify({ pid: 7, hostname: 'old-container', since: '', token: '' })
+  await writeFile(join(locked, 'lock'), lock)
+  const args = [PROGRAM_ENTRY_POINT, 'serve', '--config', await writeConfig({ [key]: locked })]
+  const child = spawn(process.execPath, args, { env: MIRROR_PROCESS_ENV })
+  onTestFinished(() => void child.kill('SIGKILL'))
+  let log = ''
+  child.stderr.on('data', (chunk) => (log += chunk))
+  await expect.poll(() => log).toMatch(/old-container .* waiting up to/)
+  child.kill('SIGTERM')
+  expect(await once(child, 'close')).toEqual([0, null])
+  expect(await readFile(join(locked, 'lock'), 'utf8')).toBe(lock)
+})
+
 describe('data directory permissions', () => {
+  test.runIf(runsAsRoot())("under systemd, the error advises copying the owner of the unit's directory", async () => {
+    const [unitDirectory, dataDir] = [join(directory, 'unit'), join(directory, 'private/data')]
+    await mkdir(dataDir, { recursive: true, mode: 0o755 })
+    await chmod(dirname(dataDir), 0o755)
+    await symlink('private', unitDirectory)
+    await writeConfig({ dataDir })
+    const result = await run(['serve'], { uid: 65_534, env: { STATE_DIRECTORY: unitDirectory } })
+    assertOneLine(result, `chown -R --reference=${unitDirectory}/ ${dataDir}`)
+  })
+
   test('startup fails with the path and UID if the data directory is below a regular file', async () => {
     await writeFile(join(directory, 'a-file'), 'in the way')
     await writeConfig({ dataDir: './a-file/data' })
