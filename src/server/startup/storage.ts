@@ -135,6 +135,7 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     blobs,
     hasher: new PackageHasher(),
     isOnDemand: (parts.config.seed ?? parts.config.parent) !== undefined && !parts.config.archives.uncompressed,
+    hasParent: parts.config.parent !== undefined,
     isInUse: (digest) => holds.isHeld(digest),
     log,
   })

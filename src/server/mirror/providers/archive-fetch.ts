@@ -107,7 +107,8 @@ export async function verifyAndStoreArchive(
   await replication.freeze()
   const record = await recordArchive(id, { published, size }, parts)
   if (record === undefined) return undefined
-  if (!findMirroredProgramByHost(id.address.hostname)) hashes.ensure(published.digest, published.statedHashes, name)
+  if (!findMirroredProgramByHost(id.address.hostname))
+    hashes.ensureAfterDownload(published.digest, published.statedHashes, name)
   replication.publishInBackground()
   return record
 }

@@ -28,6 +28,7 @@ export class PackageHashCache {
   readonly #known = new LRUCache<string, Promise<PackageHashRecord | undefined>>(maxEntries(20_000))
   readonly #running = new Map<string, Promise<void>>()
   readonly #isOnDemand: boolean
+  readonly #hasParent: boolean
   readonly #isInUse: ((digest: Sha256) => boolean) | undefined
   /** Computations that no one waits for, each with the function that ends its delay. */
   readonly #delayed = new Map<Sha256, () => void>()
@@ -39,10 +40,12 @@ export class PackageHashCache {
     hasher: ZipHasher
     /** Makes `ensure` skip an archive unless there is a declared `h1:` to check. */
     isOnDemand?: boolean
+    hasParent?: boolean
     isInUse?: (digest: Sha256) => boolean
     log: Log
   }) {
     this.#isOnDemand = parts.isOnDemand ?? false
+    this.#hasParent = parts.hasParent ?? false
     this.#isInUse = parts.isInUse
     this.#records = parts.records
     this.#blobs = parts.blobs
@@ -62,6 +65,15 @@ export class PackageHashCache {
   ensure(digest: Sha256, declared: readonly PackageHash[], name: string): void {
     const claimed = declared.filter((hash) => hash.startsWith('h1:'))
     if (!this.#isOnDemand || claimed.length > 0) this.#start(digest, claimed, name)
+  }
+
+  /**
+   * Like `ensure`, but a sidecar leaves the check to the next metadata request. Its parent checks the declared hashes
+   * too, its client already has them, and most sidecars never see another client.
+   */
+  ensureAfterDownload(digest: Sha256, declared: readonly PackageHash[], name: string): void {
+    const isDeferred = this.#isOnDemand && this.#hasParent
+    if (!isDeferred) this.ensure(digest, declared, name)
   }
 
   #start(digest: Sha256, claimed: readonly PackageHash[], name: string): void {

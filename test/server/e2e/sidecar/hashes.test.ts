@@ -41,6 +41,11 @@ async function listPlatformsWithH1(mirror: TestMirror, userAgent = 'Terraform/1.
   return PLATFORMS.filter((platform) => String(archives[platform].hashes).includes('h1:'))
 }
 
+async function countComputedHashes(mirror: TestMirror): Promise<number> {
+  const { stdout } = await runAdminCommand(mirror, 'list', '--json')
+  return new Set(stdout.match(/h1:[^"]+/g)).size
+}
+
 test.each(['seed', 'parent'] as const)('with a %s, only the h1 that a client requests is computed', async (source) => {
   await using sidecar = await testbed.start(sources[source])
   for (const platform of PLATFORMS) await install(sidecar, 'plain', platform)
@@ -60,8 +65,19 @@ test('with uncompressed archives, every h1 of a seed is computed', async () => {
   await expect.poll(() => listPlatformsWithH1(sidecar)).toEqual(PLATFORMS)
 })
 
-test("a sidecar checks the h1 in its parent's packages field", async () => {
+test("a sidecar checks the h1 in its parent's packages field only when it serves the field again", async () => {
   await using sidecar = await testbed.start(sources.parent)
   await install(sidecar, 'stated', 'linux_amd64')
-  await expect.poll(async () => (await runAdminCommand(sidecar, 'list', '--json')).stdout).toContain('h1:')
+  // Archives are hashed in order, so an earlier computation would end before this one.
+  await install(sidecar, 'plain', 'linux_amd64')
+  await sidecar.request(`${BASE_PATH}/plain/1.0.0/hashes/linux_amd64`)
+  expect(await countComputedHashes(sidecar)).toBe(1)
+  await install(sidecar, 'stated', 'linux_amd64')
+  await expect.poll(() => countComputedHashes(sidecar)).toBe(2)
+})
+
+test('with uncompressed archives, a sidecar computes the h1 right after the download', async () => {
+  await using sidecar = await testbed.start({ ...sources.parent, archives: { uncompressed: true } })
+  await install(sidecar, 'plain', 'linux_amd64')
+  await expect.poll(() => countComputedHashes(sidecar)).toBe(1)
 })
