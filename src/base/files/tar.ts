@@ -22,7 +22,7 @@ export interface TarInputFile {
  * Adds a file to a tar without time or owner, so that equal files give equal bytes. Add one file at a time.
  * @throws any error of `content`
  */
-export async function addTarFile(tar: Pack, { content, ...file }: TarInputFile): Promise<void> {
+async function addTarFile(tar: Pack, { content, ...file }: TarInputFile): Promise<void> {
   const packed = Promise.withResolvers<void>()
   packed.promise.catch(() => undefined)
   const entry = tar.entry({ ...file, mtime: NO_TIME, uid: 0, gid: 0 }, (error) =>
@@ -57,6 +57,7 @@ export interface TarEntry {
   /** False for directories, links and all else. */
   readonly isFile: boolean
   readonly isDirectory: boolean
+  readonly mode: number
   readonly size: number
   /** Can only be read before the next entry is requested. Unread bytes are skipped. */
   readonly content: AsyncIterableIterator<Uint8Array>
@@ -145,9 +146,9 @@ export function padToTarBlocks(size: number): number {
   return Math.ceil(size / TAR_BLOCK_BYTES) * TAR_BLOCK_BYTES
 }
 
-function describe({ name, type, size = 0 }: Header): Omit<TarEntry, 'content'> {
+function describe({ name, type, mode, size = 0 }: Header): Omit<TarEntry, 'content'> {
   const isDirectory = type === 'directory'
-  return { name, isFile: type === 'file', isDirectory, size: isDirectory ? 0 : size }
+  return { name, isFile: type === 'file', isDirectory, mode, size: isDirectory ? 0 : size }
 }
 
 /** Hides `return` of the iterator: if the reader of one file stopped early, it would end the whole archive. */

@@ -115,7 +115,7 @@ export function createExportImportOperations(
 function createImporters(
   mirror: AssembledMirror,
   impactReporter: ImportImpactReporter,
-  { inPlace, audit, onBaseline }: Pick<ImportOptions, 'inPlace' | 'audit' | 'onBaseline'>,
+  { inPlace, audit, isSeed, onBaseline }: Pick<ImportOptions, 'inPlace' | 'audit' | 'isSeed' | 'onBaseline'>,
 ) {
   const { config, inHouse, access, git } = mirror
   const beforeVersion = async (item: ItemVersion): Promise<void> => {
@@ -128,6 +128,7 @@ function createImporters(
     ...mirror,
     audit,
     beforeVersion,
+    isSeed,
     onBaseline,
     repositories: git && {
       async import(address, bundle) {

@@ -67,8 +67,12 @@ export async function createMirrorUseCases(infrastructure: MirrorInfrastructure,
       ...modules,
       upstreamFor: sources.modules,
       sharedModules: fleet?.modules,
-      openPackedModule: (packed, signal) =>
-        unpackModulePackedByOtherMirror(packed, { workspaces, limits: getModuleSizeLimits(config) }, signal),
+      openPackedModule: ({ isSeed, ...packed }, signal) =>
+        unpackModulePackedByOtherMirror(
+          packed,
+          { workspaces, limits: getModuleSizeLimits(config), isFromMirror: isSeed },
+          signal,
+        ),
     }),
   }
   if (seedArchives !== undefined) seedArchives.mirror = { kinds, sources }

@@ -8,6 +8,10 @@ export interface ModuleFileTreeEntry {
   read(): AsyncIterable<Uint8Array>
 }
 
+export function getPackedFileMode({ executable }: Pick<ModuleFileTreeEntry, 'executable'>): number {
+  return executable ? 0o755 : 0o644
+}
+
 /** Identifies the state of a source that the files came from. */
 export type ModuleCommitOrDigest =
   | {
@@ -33,6 +37,8 @@ export interface ModuleFileTree extends AsyncDisposable {
   readonly files: ReadonlyMap<string, ModuleFileTreeEntry>
   /** What was left out and why, for the log. */
   readonly notes: readonly string[]
+  /** The `.tar.gz` that the files came in, if packing them would give the same tar. */
+  readonly packed?: { readonly tarDigest: string; read(): AsyncIterable<Uint8Array> } | undefined
 }
 
 export interface ModuleSizeLimits {

@@ -40,17 +40,17 @@ export class UnpackSpoolFile {
     const offset = this.#size
     for await (const bytes of content) {
       this.#size += bytes.length
-      this.#assertWithinLimits()
+      assertUnpackedSize(this.#size, this.#packedBytes, this.#limits)
       await writeAllBytes(this.#handle, bytes, this.#size - bytes.length)
     }
     return { offset, size: this.#size - offset }
   }
+}
 
-  #assertWithinLimits(): void {
-    const { unpackedBytes } = this.#limits
-    if (this.#size > unpackedBytes) throw invalidModuleError(`it unpacks to more than ${unpackedBytes} bytes`)
-    if (isDecompressionBomb(this.#size, this.#packedBytes)) {
-      throw invalidModuleError(`it unpacks to more than ${MAX_COMPRESSION_RATIO} times its size`)
-    }
+/** @throws MirrorError `MODULE_INVALID` if an archive of `packedBytes` must not unpack to `size` bytes */
+export function assertUnpackedSize(size: number, packedBytes: number, { unpackedBytes }: ModuleUnpackLimits): void {
+  if (size > unpackedBytes) throw invalidModuleError(`it unpacks to more than ${unpackedBytes} bytes`)
+  if (isDecompressionBomb(size, packedBytes)) {
+    throw invalidModuleError(`it unpacks to more than ${MAX_COMPRESSION_RATIO} times its size`)
   }
 }

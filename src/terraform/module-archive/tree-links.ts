@@ -76,7 +76,8 @@ export function invalidModuleError(reason: string, cause?: unknown): MirrorError
 }
 
 function insert<C>(root: Directory<C>, entry: FileOrLinkEntry<C>): void {
-  const names = splitPath(entry.path)
+  assertModulePath(entry.path)
+  const names = entry.path.split('/').filter((name) => name !== '' && name !== '.')
   const name = names.pop()
   if (name === undefined || name === '.git' || names.includes('.git')) return
   let directory = root
@@ -112,12 +113,11 @@ function directoryAt<C>(parent: Directory<C>, name: string, path: string): Direc
   return found.children
 }
 
-function splitPath(path: string): string[] {
-  const names = path.split('/').filter((name) => name !== '' && name !== '.')
+/** @throws MirrorError `MODULE_INVALID` if the path is too long, or leaves the tree */
+export function assertModulePath(path: string): void {
   // A backslash separates names on Windows, so clients reject `..\` on every system.
   if (path.includes('\0') || path.length > MAX_PATH_LENGTH || path.split(/[/\\]/).includes('..'))
     throw invalidModuleError(`${quote(path)} is not a path inside it`)
-  return names
 }
 
 /** The names from the root to the target. Undefined if the target leaves the tree. */

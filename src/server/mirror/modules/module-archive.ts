@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
 import { setImmediate } from 'node:timers/promises'
 import { Gzip } from 'fflate'
-import { pack as createPack, type Pack } from 'tar-stream'
-import { addTarFile } from '../../../base/files/tar.ts'
+import { packTar, type TarInputFile } from '../../../base/files/tar.ts'
+import { getPackedFileMode } from '../../../terraform/module-archive/module-tree.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
 import type { ModuleFileTree } from '../../upstream/module-upstream.ts'
 
@@ -19,25 +19,36 @@ const CHUNK_BYTES = 64 * 1024
 /**
  * Packs a module's files into `blob` as a `.tar.gz` that is reproducible on every machine. The tar is sorted, has no
  * times or owners, and uses only modes 644 and 755. The compressor is a pinned JavaScript library, because zlib's
- * output depends on its build and on the CPU (ADR 8).
+ * output depends on its build and on the CPU (ADR 8). A tree that is already packed is copied.
  * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; any error from reading the tree
  */
 export async function packModuleIntoCacheBlob(
-  tree: Pick<ModuleFileTree, 'files'>,
+  tree: Pick<ModuleFileTree, 'files' | 'packed'>,
   blob: Pick<IncomingBlob, 'append'>,
   signal: AbortSignal,
 ): Promise<ModuleTarDigestAndUnpackedSize> {
-  const tar = createPack()
-  const feeding = feed(tar, tree.files, signal)
-  // The loop below reads the tar and fails with this error.
-  feeding.catch((error: unknown) => tar.destroy(error instanceof Error ? error : new Error(String(error))))
+  const unpackedBytes = [...tree.files.values()].reduce((sum, { size }) => sum + size, 0)
+  if (tree.packed === undefined) return { tarDigest: await compress(tree.files, blob, signal), unpackedBytes }
+  for await (const bytes of tree.packed.read()) {
+    signal.throwIfAborted()
+    await blob.append(bytes)
+  }
+  return { tarDigest: tree.packed.tarDigest, unpackedBytes }
+}
+
+/** Returns the digest of the tar. */
+async function compress(
+  files: ModuleFileTree['files'],
+  blob: Pick<IncomingBlob, 'append'>,
+  signal: AbortSignal,
+): Promise<string> {
   const hash = createHash('sha256')
   const packed: Uint8Array[] = []
   const gzip = new Gzip({ level: 6, mtime: 0 }, (bytes) => packed.push(bytes))
   const flush = async (): Promise<void> => {
     for (const bytes of packed.splice(0)) await blob.append(bytes)
   }
-  for await (const chunk of toFixedSizeChunks(tar as AsyncIterable<Uint8Array>)) {
+  for await (const chunk of toFixedSizeChunks(packTar(toTarFiles(files, signal)))) {
     hash.update(chunk)
     gzip.push(chunk)
     await flush()
@@ -46,18 +57,14 @@ export async function packModuleIntoCacheBlob(
   }
   gzip.push(new Uint8Array(0), true)
   await flush()
-  return { tarDigest: hash.digest('hex'), unpackedBytes: await feeding }
+  return hash.digest('hex')
 }
 
-async function feed(tar: Pack, files: ModuleFileTree['files'], signal: AbortSignal): Promise<number> {
-  let total = 0
+function* toTarFiles(files: ModuleFileTree['files'], signal: AbortSignal): Generator<TarInputFile> {
   for (const [name, file] of files) {
     signal.throwIfAborted()
-    await addTarFile(tar, { name, size: file.size, mode: file.executable ? 0o755 : 0o644, content: file.read() })
-    total += file.size
+    yield { name, size: file.size, mode: getPackedFileMode(file), content: file.read() }
   }
-  tar.finalize()
-  return total
 }
 
 async function* toFixedSizeChunks(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {

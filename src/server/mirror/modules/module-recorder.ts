@@ -79,7 +79,9 @@ export class ModuleRecorder {
     const { packModuleIntoCacheBlob } = await import('./module-archive.ts')
     const { revision } = tree
     const files = withEscapedCopy(tree.files, subfolder)
-    const { tarDigest, unpackedBytes } = await packModuleIntoCacheBlob({ files }, incoming, signal)
+    const hasCopies = [...files].some(([path, file]) => file !== tree.files.get(path))
+    const packed = hasCopies ? undefined : tree.packed
+    const { tarDigest, unpackedBytes } = await packModuleIntoCacheBlob({ files, packed }, incoming, signal)
     checkContent({ tarDigest, digest: incoming.digest(), revision })
     await using held = new AsyncDisposableStack()
     held.use(await holds.hold(incoming.digest(), 'recording'))

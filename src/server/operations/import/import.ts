@@ -8,13 +8,12 @@ import type { CallerAccessView } from '../../mirror/view.ts'
 import { assertExportBlobIntact, type ExportEntry, invalidExportError } from '../../store/export-entry.ts'
 import type { AuditEffects } from '../audit/audited-change.ts'
 import { type OmittedItem, type ParsedExportItem, parseExportEntries } from '../kinds/exported-item.ts'
-import type { GapBaselineListener } from '../kinds/gap-baseline.ts'
-import type { OperationsByItemKind } from '../kinds/kind.ts'
+import type { OperationsByItemKind, SeedImportOptions } from '../kinds/kind.ts'
 import { createGitBundleImportReader } from '../kinds/repository/bundle-record.ts'
 import type { RepositoryOperations } from '../kinds/repository/repository-operations.ts'
 import { toJobItemFailure } from '../warm/outcomes.ts'
 
-export interface CacheImporterParts {
+export interface CacheImporterParts extends SeedImportOptions {
   readonly kinds: OperationsByItemKind
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'import'> | undefined
@@ -23,8 +22,6 @@ export interface CacheImporterParts {
   readonly lacksReleaseDate?: (item: ItemVersion) => Promise<boolean>
   readonly audit?: AuditEffects | undefined
   readonly onOmitted?: (items: readonly OmittedItem[], only?: (address: string) => boolean) => void
-  /** Gets each state of a module's branch that is older than the cached one. */
-  readonly onBaseline?: GapBaselineListener | undefined
   /**
    * Called before a version is cached.
    * @throws MirrorError why it must not be cached here
@@ -69,9 +66,9 @@ export class CacheImporter {
     signal: AbortSignal,
     only?: (address: string, name?: string) => boolean,
   ): Promise<ImportItemResult[]> {
-    const { kinds, repositories, unpack, onBaseline, concurrency = 1 } = this.#parts
+    const { kinds, repositories, unpack, isSeed, onBaseline, concurrency = 1 } = this.#parts
     const readers = [
-      ...Object.values(kinds).map((kind) => kind.createImportReader(view, signal, onBaseline)),
+      ...Object.values(kinds).map((kind) => kind.createImportReader(view, signal, { isSeed, onBaseline })),
       createGitBundleImportReader(repositories),
     ]
     const results: Promise<ImportItemResult>[] = []

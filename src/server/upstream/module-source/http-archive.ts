@@ -13,10 +13,10 @@ import type { HttpArchiveSource } from '../../../terraform/protocol/module-sourc
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
-import { type ReceivedModuleArchive, unpackModuleTree } from './unpacked-tree.ts'
+import { type ModuleUnpackParts, type ReceivedModuleArchive, unpackModuleTree } from './unpacked-tree.ts'
 import type { TempWorkspaceFactory } from './workspace.ts'
 
-export interface HttpModuleArchiveParts {
+export interface HttpModuleArchiveParts extends Pick<ModuleUnpackParts, 'isFromMirror'> {
   readonly client: OriginClient
   readonly workspaces: TempWorkspaceFactory
   readonly limits: ModuleSizeLimits
@@ -34,13 +34,13 @@ const CUT_OFF =
  */
 export async function fetchUpstreamHttpModuleArchive(
   source: HttpArchiveSource,
-  { client, workspaces, limits }: HttpModuleArchiveParts,
+  { client, workspaces, limits, isFromMirror }: HttpModuleArchiveParts,
   request: UpstreamRequestContext & { readonly trusted: boolean },
 ): Promise<ModuleFileTree> {
   const stripTopDirectory = source.subfolder.split('/', 1)[0] === '*'
   return await unpackModuleTree(
     (path) => download(source, path, { client, maxBytes: limits.downloadBytes, request }),
-    { workspaces, limits, declaredFormat: source.format, stripTopDirectory },
+    { workspaces, limits, declaredFormat: source.format, stripTopDirectory, isFromMirror },
     request.signal,
   )
 }
@@ -70,7 +70,7 @@ async function download(
     position += chunk.bytes.length
     for (const hash of hashes) hash.update(chunk.bytes)
   }
-  const [sha256, actual] = hashes.map((hash) => hash.digest('hex'))
+  const [sha256, actual = sha256] = hashes.map((hash) => hash.digest('hex'))
   if (expected !== undefined && actual !== expected.hex) throw checksumMismatchError(source.url, expected, actual ?? '')
   // The end of a chunked or encoded body proves nothing, because a proxy completes both for whatever it has received.
   const isWhole = expected !== undefined || archive.size !== undefined
@@ -108,7 +108,8 @@ async function findExpectedDigest(
 }
 
 function startHashes(expected: ModuleArchiveChecksum | undefined): Hash[] {
-  return ['sha256', ...(expected === undefined ? [] : [expected.algorithm])].map((algorithm) => createHash(algorithm))
+  const algorithms = new Set(['sha256', expected?.algorithm ?? 'sha256'])
+  return [...algorithms].map((algorithm) => createHash(algorithm))
 }
 
 function checksumMismatchError(

@@ -1,19 +1,14 @@
-import type { ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import type { ModuleFileTree } from '../../../terraform/module-archive/module-tree.ts'
 import type { ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import type { RemoteModuleSource } from '../../../terraform/protocol/module-source.ts'
 import type { GitFetcher } from '../git/git-fetcher.ts'
-import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
-import { fetchUpstreamHttpModuleArchive } from './http-archive.ts'
+import { fetchUpstreamHttpModuleArchive, type HttpModuleArchiveParts } from './http-archive.ts'
 import { followTerraformGetRedirects } from './terraform-get-redirects.ts'
-import type { TempWorkspaceFactory } from './workspace.ts'
 
 /** The caller closes all of these. */
-export interface ModuleSourceFetcherParts {
-  readonly client: OriginClient
+export interface ModuleSourceFetcherParts extends HttpModuleArchiveParts {
   readonly git: GitFetcher
-  readonly workspaces: TempWorkspaceFactory
-  readonly limits: ModuleSizeLimits
 }
 
 /** Fetches the files of modules from where an origin says they are: git repositories and archives. */

@@ -1,9 +1,8 @@
 import { open } from 'node:fs/promises'
-import type { ModuleFileTree, ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import type { ModuleFileTree } from '../../../terraform/module-archive/module-tree.ts'
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
 import { invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
-import { type ReceivedModuleArchive, unpackModuleTree } from './unpacked-tree.ts'
-import type { TempWorkspaceFactory } from './workspace.ts'
+import { type ModuleUnpackParts, type ReceivedModuleArchive, unpackModuleTree } from './unpacked-tree.ts'
 
 /** A module archive that a mirror made, and the revision that its record names. */
 export interface MirrorPackedModule extends ReceivedModuleArchive {
@@ -18,7 +17,7 @@ export interface MirrorPackedModule extends ReceivedModuleArchive {
  */
 export async function unpackModulePackedByOtherMirror(
   { bytes, ...received }: MirrorPackedModule,
-  parts: { readonly workspaces: TempWorkspaceFactory; readonly limits: ModuleSizeLimits },
+  parts: Pick<ModuleUnpackParts, 'workspaces' | 'limits' | 'isFromMirror'>,
   signal: AbortSignal,
 ): Promise<ModuleFileTree> {
   const writeTo = async (path: string): Promise<ReceivedModuleArchive> => {

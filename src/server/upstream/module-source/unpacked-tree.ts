@@ -1,5 +1,6 @@
 import { type FileHandle, open } from 'node:fs/promises'
 import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { MirrorError } from '../../../base/errors.ts'
 import type {
   ModuleCommitOrDigest,
@@ -7,12 +8,7 @@ import type {
   ModuleFileTreeEntry,
   ModuleSizeLimits,
 } from '../../../terraform/module-archive/module-tree.ts'
-import type { UnpackSpoolFileOffset } from '../../../terraform/module-archive/spool.ts'
-import {
-  type LinkFreeModuleFile,
-  type LinkFreeModuleTree,
-  resolveModuleTreeLinks,
-} from '../../../terraform/module-archive/tree-links.ts'
+import { resolveModuleTreeLinks } from '../../../terraform/module-archive/tree-links.ts'
 import { unpackModuleInWorker } from '../../../terraform/module-archive/unpack-thread.ts'
 import type { ArchiveFormat } from '../../../terraform/protocol/module-source.ts'
 import type { TempWorkspace, TempWorkspaceFactory } from './workspace.ts'
@@ -26,6 +22,8 @@ export interface ModuleUnpackParts {
   readonly declaredFormat: ArchiveFormat | undefined
   /** All files are in one top directory, which is left out of their paths. */
   readonly stripTopDirectory: boolean
+  /** The archive is from a parent or a seed. If it is as mirrors pack it, it is unpacked only when a file is read. */
+  readonly isFromMirror?: boolean | undefined
 }
 
 export interface ReceivedModuleArchive {
@@ -40,7 +38,7 @@ export interface ReceivedModuleArchive {
  */
 export async function unpackModuleTree(
   fetchTo: (path: string) => Promise<ReceivedModuleArchive>,
-  { workspaces, limits, declaredFormat, stripTopDirectory }: ModuleUnpackParts,
+  { workspaces, limits, declaredFormat, stripTopDirectory, isFromMirror }: ModuleUnpackParts,
   signal: AbortSignal,
 ): Promise<ModuleFileTree> {
   await using opened = new AsyncDisposableStack()
@@ -49,48 +47,57 @@ export async function unpackModuleTree(
     const path = join(workspace.path, 'archive')
     const spoolPath = join(workspace.path, 'spool')
     const { revision, cutOffError } = await fetchTo(path)
-    const { entries, lacksEndMarker } = await unpackModuleInWorker({ path, spoolPath, declaredFormat, limits }, signal)
+    const scanned = isFromMirror ? await scan(path, limits, signal) : undefined
+    const unpack = () => unpackModuleInWorker({ path, spoolPath, declaredFormat, limits }, signal)
+    const { entries, lacksEndMarker } = scanned ?? (await unpack())
     if (lacksEndMarker && cutOffError) throw cutOffError()
     const layout = resolveModuleTreeLinks(entries, { limits, stripTopDirectory })
-    const spool = opened.use(await open(spoolPath, 'r'))
-    return new UnpackedTree(revision, layout, { workspace, spool, resources: opened.move() })
+
+    const archive = opened.use(new LazyFile(workspace, () => open(path, 'r')))
+    const spool = opened.use(
+      new LazyFile(workspace, async () => {
+        if (scanned) await unpack()
+        return await open(spoolPath, 'r')
+      }),
+    )
+    const files = new Map<string, ModuleFileTreeEntry>()
+    for (const [name, { size, executable, content }] of layout.files)
+      files.set(name, { size, executable, read: () => spool.read(content.offset, size) })
+    // False if a name was normalized, left out, repeated or out of order.
+    const hasSamePaths = isDeepStrictEqual(
+      [...files.keys()],
+      entries.map((entry) => entry.path),
+    )
+    const packed =
+      scanned && hasSamePaths ? { tarDigest: scanned.tarDigest, read: () => archive.read(0, scanned.size) } : undefined
+    const resources = opened.move()
+    return { revision, files, notes: layout.notes, packed, [Symbol.asyncDispose]: () => resources.disposeAsync() }
   })
 }
 
-interface UnpackedTreeParts {
-  readonly workspace: TempWorkspace
-  readonly spool: FileHandle
-  readonly resources: AsyncDisposableStack
+async function scan(path: string, limits: ModuleSizeLimits, signal: AbortSignal) {
+  // Only a sidecar loads this code.
+  const { scanPackedModule } = await import('../../../terraform/module-archive/scan-packed.ts')
+  return await scanPackedModule(path, limits, signal)
 }
 
-class UnpackedTree implements ModuleFileTree {
-  readonly revision: ModuleCommitOrDigest
-  readonly files: ReadonlyMap<string, ModuleFileTreeEntry>
-  readonly notes: readonly string[]
-  readonly #parts: UnpackedTreeParts
+/** A file in a workspace that is opened when it is first read. */
+class LazyFile implements AsyncDisposable {
+  readonly #workspace: TempWorkspace
+  readonly #open: () => Promise<FileHandle>
+  #opening: Promise<FileHandle> | undefined
 
-  constructor(
-    revision: ModuleCommitOrDigest,
-    layout: LinkFreeModuleTree<UnpackSpoolFileOffset>,
-    parts: UnpackedTreeParts,
-  ) {
-    this.revision = revision
-    this.notes = layout.notes
-    this.#parts = parts
-    this.files = new Map(
-      [...layout.files].map(([path, file]) => [path, { ...file, read: () => this.#read(file) }] as const),
-    )
+  constructor(workspace: TempWorkspace, openFile: () => Promise<FileHandle>) {
+    this.#workspace = workspace
+    this.#open = openFile
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.#parts.resources[Symbol.asyncDispose]()
-  }
-
-  async *#read({ size, content }: LinkFreeModuleFile<UnpackSpoolFileOffset>): AsyncGenerator<Uint8Array> {
-    const { spool, workspace } = this.#parts
+  async *read(offset: number, size: number): AsyncGenerator<Uint8Array> {
+    this.#opening ??= this.#workspace.run(this.#open)
+    const file = await this.#opening
     for (let done = 0; done < size; ) {
       const buffer = Buffer.allocUnsafe(Math.min(READ_BYTES, size - done))
-      const { bytesRead } = await workspace.run(() => spool.read(buffer, 0, buffer.length, content.offset + done))
+      const { bytesRead } = await this.#workspace.run(() => file.read(buffer, 0, buffer.length, offset + done))
       if (bytesRead === 0) {
         throw new MirrorError('STORAGE_FAILED', 'a temporary file became shorter while it was read', {
           operation: 'read',
@@ -99,5 +106,10 @@ class UnpackedTree implements ModuleFileTree {
       yield buffer.subarray(0, bytesRead)
       done += bytesRead
     }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const file = await this.#opening?.catch(() => undefined)
+    await file?.close()
   }
 }

@@ -34,7 +34,7 @@ export function createModuleOperations(parts: ModuleOperationsParts): ItemKindOp
   return {
     at: (address) => createAddressOperations(address, parts),
     describe: (items, usageOf) => readModuleListingRows(parts, items, usageOf),
-    createImportReader: (view, signal, onBaseline) => createModuleImportReader({ view, signal, onBaseline }, parts),
+    createImportReader: (view, signal, options) => createModuleImportReader({ view, signal, ...options }, parts),
   }
 }
 
