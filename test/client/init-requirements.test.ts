@@ -7,9 +7,10 @@ import { readFailedInitRequirements } from '../../src/client/prepare/init-requir
 import { CURRENT_PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
 import type { TerraformOrTofu } from '../../src/terraform/protocol/client-configuration.ts'
 import { stubOf } from '../fixtures/stub.ts'
-import { type FileContentsByPath, tempDirectoryWithFiles } from '../server/in-house/in-house-fixture.ts'
+import { type FileContentsByPath, tempDirectoryWithFiles, writeFileTree } from '../server/in-house/in-house-fixture.ts'
 
 const MAIN = { 'main.tf': 'terraform {\n  required_providers {\n    aws = { version = "~> 5.0" }\n  }\n}\n' }
+const INSTALLED = { [`.terraform/providers/registry.terraform.io/hashicorp/aws/5.1.0/${CURRENT_PLATFORM}/program`]: '' }
 
 const settings = stubOf<ExecSessionSettings>({ url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'] })
 const session = { settings, loadResult: async () => undefined }
@@ -25,11 +26,8 @@ async function listRequirements(
   return requirements?.map(({ address, version }) => `${address} ${version}`) ?? []
 }
 
-test('an installed provider is not reported as a requirement, except with -upgrade', async () => {
-  const files = {
-    ...MAIN,
-    [`.terraform/providers/registry.terraform.io/hashicorp/aws/5.1.0/${CURRENT_PLATFORM}/program`]: '',
-  }
+test('an installed provider that may come from elsewhere is not reported as a requirement, except with -upgrade', async () => {
+  const files = { ...MAIN, ...INSTALLED }
   expect(await listRequirements('terraform', files)).toEqual([])
   expect(await listRequirements('terraform', files, '-upgrade')).toEqual(['registry.terraform.io/hashicorp/aws ~> 5.0'])
 })
@@ -82,15 +80,20 @@ test('without modules.json, a module that a test calls is found by its key', asy
 test.each([
   ['only from the mirror is', '', 1],
   ['from a filesystem mirror is not', 'provider_installation {\n  filesystem_mirror { path = "/p" }\n}\n', 0],
-])('a provider that comes %s reported along with a missing module', async (_, installation, count) => {
-  const service = `"providers.v1" = "${settings.url}v1/providers/registry.terraform.io/"`
-  const rc = `host "registry.terraform.io" {\n  services = { ${service} }\n}\n${installation}`
-  const directory = await tempDirectoryWithFiles({ ...MAIN, 'net.tf': call('net', 'acme/net/aws'), rc })
-  const init = parseInitCommand('terraform', ['terraform', `-chdir=${directory}`, 'init'], {})
-  const env = { TF_CLI_CONFIG_FILE: `${directory}/rc`, XDG_DATA_DIRS: directory }
-  const requirements = init && (await readFailedInitRequirements(init, { env, session }, new AbortController().signal))
-  expect(requirements?.[0]?.next).toHaveLength(count)
-})
+])(
+  'a provider that comes %s reported if it is installed, and along with a missing module',
+  async (_, installation, count) => {
+    const service = `"providers.v1" = "${settings.url}v1/providers/registry.terraform.io/"`
+    const rc = `host "registry.terraform.io" {\n  services = { ${service} }\n}\n${installation}`
+    const directory = await tempDirectoryWithFiles({ ...MAIN, 'net.tf': call('net', 'acme/net/aws'), rc })
+    const init = parseInitCommand('terraform', ['terraform', `-chdir=${directory}`, 'init'], {})
+    const env = { TF_CLI_CONFIG_FILE: `${directory}/rc`, XDG_DATA_DIRS: directory }
+    const read = async () => init && readFailedInitRequirements(init, { env, session }, new AbortController().signal)
+    expect((await read())?.[0]?.next).toHaveLength(count)
+    await writeFileTree(directory, INSTALLED)
+    expect((await read())?.slice(1)).toHaveLength(count)
+  },
+)
 
 test("the summary omits the 404 of the client's name suggestion lookup once the cause is explained", () => {
   const traffic = new ExecTrafficRecorder('the mirror')

@@ -85,8 +85,9 @@ export async function readFailedInitRequirements(
   }
   // The client may have got these elsewhere, such as from a filesystem mirror. A hash is checked only after unpacking.
   const present = init.isUpgrade ? [] : await listInstalledProviders(init.dataDirectory)
-  const providers = (init.installsProviders ? listProviders(scan.requirements) : []).filter(
-    (requirement) => requirement.hashes?.length || !present.some((each) => fulfills(each, requirement)),
+  const { settled = [], providers = [] } = Object.groupBy(
+    init.installsProviders ? listProviders(scan.requirements) : [],
+    (needed) => (needed.hashes?.length || !present.some((each) => fulfills(each, needed)) ? 'providers' : 'settled'),
   )
   const locate = (requirement: ExecFailedInitRequirement): ExecFailedInitRequirement => ({
     ...requirement,
@@ -100,10 +101,12 @@ export async function readFailedInitRequirements(
       (findClientByDefaultRegistry(parseFullItemAddress(address).address.hostname) ?? client) === client,
   )
   const next = modules.length === 0 ? [] : await filterProvidersNeedingMirror(own.map(locate), init, parts)
-  return [...modules.map((requirement) => ({ ...requirement, next })), ...providers].map(locate)
+  // An installed version must still be in its source's list, from which a ban removes it.
+  const listed = await filterProvidersNeedingMirror(settled, init, parts)
+  return [...modules.map((requirement) => ({ ...requirement, next })), ...providers, ...listed].map(locate)
 }
 
-/** Filters providers that a client has not requested yet down to those that it can get only from the mirror. */
+/** Filters providers down to those that the client can get only from the mirror. */
 export async function filterProvidersNeedingMirror(
   providers: readonly ExecFailedInitRequirement[],
   init: ParsedInitCommand,
