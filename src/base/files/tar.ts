@@ -63,17 +63,27 @@ export interface TarEntry {
   readonly content: AsyncIterableIterator<Uint8Array>
 }
 
-/** @throws any error of `archive`; `toError(cause)` if it is damaged, incomplete or not a tar */
+/**
+ * Calls `onEndMarker` if a block of zeros follows the last entry. Without one, the tar may be cut off between files.
+ * @throws any error of `archive`; `toError(cause)` if it is damaged, incomplete or not a tar
+ */
 export async function* readTarEntries(
   archive: AsyncIterable<Uint8Array>,
   toError: (cause: unknown) => Error,
+  onEndMarker?: () => void,
 ): AsyncGenerator<TarEntry, void, undefined> {
   const extract = createExtract()
   let sourceError: unknown
+  const ends = { input: 0, nonZero: 0, entry: 0 }
   const reading = pipeline(
     async function* () {
       try {
-        yield* archive
+        for await (const chunk of archive) {
+          const last = chunk.findLastIndex((byte) => byte !== 0)
+          if (last >= 0) ends.nonZero = ends.input + last + 1
+          ends.input += chunk.length
+          yield chunk
+        }
       } catch (error) {
         // Thrown later, because it would discard complete entries that wait to be read.
         sourceError = error
@@ -86,11 +96,13 @@ export async function* readTarEntries(
   try {
     for await (const entry of extract) {
       const content = withMappedErrors(entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>, mapError)
+      ends.entry = entry.offset + TAR_BLOCK_BYTES + describe(entry.header).size
       yield { ...describe(entry.header), content }
       while ((await content.next()).done !== true);
     }
     await reading
     if (sourceError !== undefined) throw sourceError
+    if (ends.input - Math.max(ends.entry, ends.nonZero) >= TAR_BLOCK_BYTES) onEndMarker?.()
   } catch (error) {
     throw mapError(error)
   } finally {

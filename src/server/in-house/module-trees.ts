@@ -78,7 +78,7 @@ export function openInHouseModuleDirectory(
   return toModule({ files: new Map(readable), notes, [Symbol.asyncDispose]: async () => undefined })
 }
 
-const CUT_OFF =
+export const UPLOAD_CUT_OFF =
   'the tar has no end marker, so it may be cut off. Send it again. If it is whole, send it with a Content-Length'
 
 /**
@@ -93,7 +93,7 @@ export async function openInHouseModuleArchive(
   { mayBeCutOff = false } = {},
 ): Promise<CleanedInHouseModuleTree> {
   const bytes = { [Symbol.asyncIterator]: () => read()[Symbol.asyncIterator]() }
-  const cutOffError = mayBeCutOff ? () => invalidModuleError(CUT_OFF) : undefined
+  const cutOffError = mayBeCutOff ? () => invalidModuleError(UPLOAD_CUT_OFF) : undefined
   await using opened = new AsyncDisposableStack()
   const tree = opened.use(
     await unpackModulePackedByOtherMirror(

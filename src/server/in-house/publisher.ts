@@ -22,8 +22,8 @@ import { findReleasePlatformProblems } from '../../terraform/protocol/release-pl
 import { compareVersionPrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleFileTree } from '../upstream/module-upstream.ts'
 import { InHouseDirectory } from './in-house-directory.ts'
-import { type InHouseModuleUnpackingParts, openInHouseModuleArchive } from './module-trees.ts'
-import { readInHouseProviderReleases } from './provider-files.ts'
+import { type InHouseModuleUnpackingParts, openInHouseModuleArchive, UPLOAD_CUT_OFF } from './module-trees.ts'
+import { parseChecksumsForVersion, readInHouseProviderReleases } from './provider-files.ts'
 import {
   findBrokenModuleSymlinks,
   findInHouseReleaseProblems,
@@ -98,7 +98,7 @@ type Staging = PublishUpload & { readonly path: string }
 
 async function publishProvider(address: ProviderAddress, upload: Staging, parts: PublisherParts) {
   const { store, keys, limits } = parts
-  await receiveFiles(upload, limits.downloadBytes)
+  const { names, hasEndMarker } = await receiveFiles(upload, limits.downloadBytes)
   const problems: InHouseFileProblem[] = []
   const directory = new InHouseDirectory(upload.path, (problem) => problems.push(problem))
   const files = await directory.list('')
@@ -133,7 +133,13 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
       const subject = { address: formatItemAddress(upload.item), version }
       throw versionExists(subject, `the stored copy has no valid signature for the origin's "keys" (${fault})`)
     },
-    add: () => store.addProvider(address, release, paths),
+    async add() {
+      // Checked last, because an upload that equals the published version is whole too.
+      const listed = release.sums && parseChecksumsForVersion(release.sums, version)
+      const hasAllListed = listed?.keys().every((name) => names.has(name))
+      if (!upload.hasLength && !hasEndMarker && !hasAllListed) throw invalid([`body: ${UPLOAD_CUT_OFF}`])
+      return await store.addProvider(address, release, paths)
+    },
   })
   return {
     ...result,
@@ -219,11 +225,13 @@ function addOnce(
 }
 
 /** Extracts a tar into the upload's directory. Only release file names are accepted, so no path can escape it. */
-async function receiveFiles({ body, path }: Staging, maxFileBytes: number): Promise<void> {
+async function receiveFiles({ body, path }: Staging, maxFileBytes: number) {
   const names = new Set<string>()
   let bytes = 0
+  let hasEndMarker = false
   const damaged = () => invalid(['body: it is damaged, incomplete, or not a tar file'])
-  for await (const { name: written, isFile, isDirectory, size, content } of readTarEntries(body, damaged)) {
+  const entries = readTarEntries(body, damaged, () => (hasEndMarker = true))
+  for await (const { name: written, isFile, isDirectory, size, content } of entries) {
     if (isDirectory) continue
     const name = written.replace(/^\.\//, '')
     const quoted = JSON.stringify(name.slice(0, 200))
@@ -240,6 +248,7 @@ async function receiveFiles({ body, path }: Staging, maxFileBytes: number): Prom
     }
     await writeFile(join(path, name), { [Symbol.asyncIterator]: () => content })
   }
+  return { names, hasEndMarker }
 }
 
 async function packageDigests({ packages }: InHouseProviderRelease): Promise<InHouseVersionDigests> {

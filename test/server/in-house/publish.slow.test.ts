@@ -258,6 +258,32 @@ test('a module that is uploaded as a tar without an end marker is published only
   expect(await upload('1.1.0', tar.subarray(0, 1_024), { 'content-length': '1024' })).toBe(200)
 })
 
+test('a provider upload is published only if an end marker, a length or its SHA256SUMS shows that it is whole', async () => {
+  await using mirror = await startInHouseMirror(await tempDirectoryWithFiles())
+  const upload = async (body: Buffer, header: Record<string, string> = { 'transfer-encoding': 'chunked' }) => {
+    const request = await beginUpload(mirror, `address=${IN_HOUSE_PROVIDER}`)
+    const [response] = await once(request.setHeaders(new Headers(header)).end(body), 'response')
+    return response.resume().statusCode
+  }
+  const bare = await tarOf(await buildReleaseFiles('1.0.0'))
+  for (let end = 512; end < bare.length - 512; end += 512) expect(await upload(bare.subarray(0, end))).toBe(400)
+  expect(await upload(bare.subarray(0, -512))).toBe(200)
+  expect(await upload(bare.subarray(0, -1_024)), 'the same as what is published').toBe(200)
+
+  const manifest = '{"metadata":{"protocol_versions":["6.0"]}}'
+  const files = { ...(await buildReleaseFiles('1.1.0')), 'terraform-provider-tool_1.1.0_manifest.json': manifest }
+  const sums = Object.entries(files).map(([name, content]) => `${hash('sha256', content)}  ${name}\n`)
+  const listed = (await tarOf({ 'terraform-provider-tool_1.1.0_SHA256SUMS': sums.join(''), ...files })).subarray(
+    0,
+    -1_024,
+  )
+  for (let end = 512; end < listed.length; end += 512) expect(await upload(listed.subarray(0, end))).toBe(400)
+  expect(await upload(listed)).toBe(200)
+
+  const sized = (await tarOf(await buildReleaseFiles('1.2.0'))).subarray(0, -1_024)
+  expect(await upload(sized, { 'content-length': String(sized.length) })).toBe(200)
+})
+
 test('a published module keeps its paths, even if all files are in one top-level directory', async () => {
   await using mirror = await startInHouseMirror(await tempDirectoryWithFiles())
   const files = { 'aws/eks/main.tf': '# eks', 'aws/vpc/main.tf': '# vpc' }
