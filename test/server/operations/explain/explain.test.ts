@@ -90,6 +90,14 @@ describe('explaining a provider', () => {
     })
   })
 
+  it('does not say of a provider that the parent may hide that it does not exist', async () => {
+    const parts = await createExplainer()
+    await captureRejection(parts.providerLists.list(widgetProviderAddress, createTestContext()))
+    Object.assign(parts.sources, { parentOf: () => ({ host: 'parent.example.test' }) })
+    for (const version of [undefined, '1.0.0'])
+      expect((await parts.explainWidget(version)).summary).toContain('is not served until the parent lists it')
+  })
+
   it('reports that a provider does not exist at its origin', async () => {
     const parts = await createExplainer()
     await captureRejection(parts.providerLists.list(widgetProviderAddress, createTestContext()))
