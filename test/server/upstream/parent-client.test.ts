@@ -135,3 +135,14 @@ describe.runIf(hasPrograms('git')).concurrent.for(['an archive', 'a repository']
     expect(await countDownloads(reply)).toBe(2)
   })
 })
+
+test.each([401, 404])(
+  "the parent's %i for an archive keeps its code, and only a 401 names the token",
+  async (status) => {
+    await using server = await startRecordingServer((_, response) => void response.writeHead(status).end())
+    await using client = await createTestOriginClient(server, { retries: 0 })
+    const parent = new ParentMirrorClient(PARENT_URL, client, undefined)
+    const error = await parent.openArchive(archiveRequest(`${PARENT_URL}item.zip`)).catch((cause) => cause)
+    expect([error.code, error.message.includes('set parent.tokenFile')]).toEqual(['UPSTREAM_STATUS', status === 401])
+  },
+)

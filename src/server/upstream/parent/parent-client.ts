@@ -40,6 +40,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
   readonly #url: string
   readonly #client: OriginClient
   readonly #token: RotatingTokenFile | undefined
+  readonly #tokenAdvice: string
   #hangsUntil = 0
   #responseCount = 0
   #probing: Promise<boolean> | undefined
@@ -50,6 +51,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     this.#url = url
     this.#client = client
     this.#token = token
+    this.#tokenAdvice = token ? 'check the token in parent.tokenFile' : 'set parent.tokenFile'
   }
 
   get isHanging(): boolean {
@@ -105,6 +107,8 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
       } catch (error) {
         if (!signal.aborted && isWaitCutOff(error) && (await sleep(DOWNLOAD_PAUSE_MS).then(() => this.#probe(signal))))
           continue
+        if (isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 401)
+          throw new MirrorError(error.code, `${error.message}; ${this.#tokenAdvice}`, error.fields)
         if (!limit.signal.aborted) throw error
         const message = `the parent ${this.host} did not finish its download within ${DOWNLOAD_MINUTES} minutes; check its log, or warm the item there`
         throw new MirrorError('UPSTREAM_TIMEOUT', message, { host: this.host })
@@ -150,8 +154,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
       return new MirrorError('UPSTREAM_UNREACHABLE', message, toUpstreamErrorFields(url))
     }
     if (status === 401 || status === 403) {
-      const advice = this.#token ? 'check the token in parent.tokenFile' : 'set parent.tokenFile'
-      const message = `the parent ${url.host} denied this sidecar with status ${status}${detail}; ${advice}`
+      const message = `the parent ${url.host} denied this sidecar with status ${status}${detail}; ${this.#tokenAdvice}`
       return new MirrorError('PARENT_DENIED', message, fields)
     }
     const notFoundCode = PARENT_404_CODES.find((each) => each === code)
