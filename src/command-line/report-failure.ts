@@ -5,7 +5,10 @@ import { CommandError } from './command-error.ts'
 import { sanitizeForTerminal } from './terminal/sanitize.ts'
 
 /** Prints the message of our own errors, and the stack of any other error. */
-export function printCommandFailure(error: unknown): void {
+export function printCommandFailure(cause: unknown): void {
+  const { syscall, code } = (cause ?? {}) as NodeJS.ErrnoException
+  const isDeleted = syscall === 'uv_cwd' && code === 'ENOENT'
+  const error = isDeleted ? new CommandError('the current directory no longer exists; change to another one') : cause
   const isOurs = isMirrorError(error) || error instanceof CommandError
   const lines = isOurs
     ? sanitizeForTerminal(error.message).split('\n')

@@ -42,6 +42,14 @@ async function shell(line: string): Promise<{ code: number; stdout: string; stde
   return { code: Number(code), stdout, stderr }
 }
 
+test.each(['list', 'config'])('"%s" says in one line that the current directory was deleted', async (name) => {
+  const { code, stderr } = await shell(`cd "$(mktemp -d)" && rmdir "$PWD" && terramirror ${name}`)
+  expect([code, stderr]).toEqual([
+    1,
+    expect.stringMatching(/^terramirror: the current directory no longer exists.*\n$/),
+  ])
+})
+
 describe('standard output', () => {
   test.each(['', '--json'])('"list --all %s | head" exits with 0 when the pipe closes early', async (json) => {
     const file = join(api.directory, 'code')
