@@ -36,6 +36,7 @@ const jobColumns: readonly TextTableColumn<Job>[] = [
   { title: 'BYTES', align: 'right', cell: ({ progress }) => prettyBytes(progress.bytes) },
   { title: 'FAILED', align: 'right', cell: (job) => String(countFailedJobItems(job)) },
   { title: 'RESULT', cell: (job) => formatVerdict(job) ?? '' },
+  { title: 'SUBJECT', cell: ({ subject }) => subject ?? '' },
 ]
 
 const itemColumns: readonly TextTableColumn<JobItem>[] = [
@@ -98,6 +99,8 @@ function formatJob(job: Job): string {
   const { id, kind, state, reason, createdAt, startedAt, finishedAt, progress } = job
   return formatTerminalLabeledValues([
     ['job', `${id}, ${kind}, ${state}`],
+    ['subject', job.subject],
+    ['operator', job.startedBy ?? undefined],
     ['result', formatVerdict(job)],
     ['reason', reason],
     ['created', createdAt],

@@ -259,6 +259,14 @@ describe('terramirror jobs', () => {
     expect(json(await run('jobs', '--json')).items).toHaveLength(1)
   })
 
+  test('"jobs" says what each job is for, and "jobs show" also who started it', async () => {
+    const job = sampleFinishedJob({ done: 1 }, { subject: 'hashicorp/aws', startedBy: 'ada' })
+    stubJob(job, [])
+    api.route('GET jobs', () => ({ body: { items: [job], next: null } }))
+    expect((await run('jobs')).stdout).toMatch(/RESULT +SUBJECT\n.* succeeded +hashicorp\/aws\n$/)
+    expect((await run('jobs', 'show', 'job-1')).stdout).toMatch(/^subject +hashicorp\/aws\noperator +ada$/m)
+  })
+
   test('"jobs show" prints a job and its items, and every page with --all', async () => {
     api.route('GET jobs/job-1', ({ query }) => ({
       body: JobWithItems.parse({
