@@ -93,6 +93,8 @@ function formatResult(result: RefreshResult): string {
       'Nothing was replaced. Ask the publisher why it changed. If the change is intended, run this again with --accept.',
     )
   }
+  if (outcome === 'replaced')
+    lines.push('If a seed has the old copy, start a new chain: export without --after, and delete its older files.')
   if (frozenTags.length > 0)
     lines.push(
       `Release tags do not follow their origin. To accept a change: terramirror refresh ${address} TAG --accept`,

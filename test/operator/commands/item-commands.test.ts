@@ -232,6 +232,15 @@ describe('terramirror refresh', () => {
     expect(api.requests.at(-1)?.body).toMatchObject({ accept: true })
   })
 
+  test.each(['replaced', 'unchanged'] as const)(
+    'advises a new chain of exports only after a replacement: %s',
+    async (outcome) => {
+      api.respondWith('POST refresh', RefreshResult, { ...changed, outcome })
+      const { stdout } = await run('refresh', 'acme/widget@1.0.0', '--accept')
+      expect(stdout.includes('new chain')).toBe(outcome === 'replaced')
+    },
+  )
+
   test('accepts a git repository and a tag as arguments', async () => {
     const address = 'git::https://github.com/acme/net'
     const result = { address, version: 'v1.0.0', outcome: 'replaced' as const, added: ['commit abc'], changes: [] }
