@@ -30,7 +30,7 @@ export function resolveOriginFromRequestHost(incoming: IncomingMessage, parts: O
 }
 
 /** Proxies drop and replace ports, so an in-house origin matches on any port. */
-function findOriginByHost(
+export function findOriginByHost(
   host: string,
   origins: ReturnType<OriginFromRequestHostParts['origins']>,
 ): Hostname | undefined {

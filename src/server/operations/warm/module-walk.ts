@@ -15,6 +15,7 @@ import {
 import { joinSourceTreePath, type SourceDirectory } from '../../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { findMirroredRepository } from '../../../terraform/protocol/git-rules.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
@@ -53,6 +54,8 @@ export interface ModuleCallWalkerParts {
     | undefined
   /** True for a host name under which clients reach this mirror. */
   readonly isOwnHost?: (host: string) => boolean
+  /** The origin that serves the modules of a host, which may be this mirror itself. */
+  readonly resolveOrigin?: (host: Hostname) => Hostname
 }
 
 /** One call to visit. Like clients, the walk visits every call, because arguments can change what a module calls. */
@@ -300,9 +303,14 @@ export class ModuleCallWalker {
   ): Step[] {
     const found = resolveModuleCallTarget({ source, version }, DEFAULT_REGISTRIES[caller.reading.client])
     if ('outcome' in found) return this.#fail(nameRedactedSource(redactSource(source), origin), origin, found)
-    const target = 'wanted' in found ? found : this.#route(found, source, origin)
+    const target = 'wanted' in found ? this.#atOrigin(found) : this.#route(found, source, origin)
     if (follow !== undefined) return [{ ...caller, target, origin, follow }]
     return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: scanModuleOrLibrary }]
+  }
+
+  #atOrigin({ address, ...module }: ModuleToWarm): ModuleToWarm {
+    const hostname = this.#parts.resolveOrigin?.(address.hostname) ?? address.hostname
+    return { ...module, address: { ...address, hostname } }
   }
 
   /** Returns the repository that git gets from this mirror for a source. Reports a source that bypasses the mirror. */

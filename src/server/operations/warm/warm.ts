@@ -43,6 +43,7 @@ export interface CacheWarmerParts extends OriginWarningParts, Pick<WarmFetcherPa
   readonly defaultOrigin: Hostname
   /** True for a host name under which clients reach this mirror. */
   readonly isOwnHost?: (host: string) => boolean
+  readonly resolveOrigin?: (host: Hostname) => Hostname
   readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
   /** Items that it hides are not warmed. */
   readonly view: CallerAccessView
