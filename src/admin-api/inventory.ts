@@ -178,7 +178,12 @@ function published<T extends z.ZodType>(row: T) {
   }
 }
 
-export const CachedRepositoryPage = createPaginatedSchema(CachedRepository).extend({ replica, indexedAt })
+export const CachedRepositoryPage = createPaginatedSchema(CachedRepository).extend({
+  replica,
+  indexedAt,
+  /** The git hosts that are configured or have a cached repository. Not for a fleet's bucket. */
+  hosts: z.array(z.string()).optional(),
+})
 export const CachedPackagePage = createPaginatedSchema(CachedPackage).extend({
   replica,
   indexedAt,

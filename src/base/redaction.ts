@@ -73,6 +73,7 @@ const PATHS_WITH_AT = [
   // A directory of a repository.
   /(\.git\/\/[^@?]*)@/,
 ]
+const SCHEME = /^(?:[a-z\d]{2,5}::)?[a-z][\w+]*:\/\//i
 const QUERY = /^([^?#/]*\/[^?#]*)\?[\w.-]+=.*/s
 
 /** Whether an `@` past the host could end a password with an unescaped `/`, `?` or `#`. */
@@ -92,6 +93,18 @@ export function redactSource(text: string, format: (url: URL) => string = redact
   if (url === null || (!scheme && /^\/*(?!\/)[^/]*@/.test(address)))
     return getter + scheme + hideRandom(redactInput(rest, MAX_SOURCE))
   return getter + (scheme ? format(url) : redactSecrets(rest.replace(/[?#].*/s, ''))).slice(0, MAX_SOURCE)
+}
+
+/** True if a source's port and the start of its path could be a password, as in `ci:123/word@host`. */
+export function mayReadPasswordAsPort(source: string): boolean {
+  const [, path = ''] = /^[^/]*:\d*\/(.*)/s.exec(source.replace(SCHEME, '')) ?? []
+  return /^[^?\s]*@|^[^@]*@.*\//s.test(path)
+}
+
+/** Like `redactSource`, for a source whose apparent host may be a user name. */
+export function redactUnknownSource(source: string): string {
+  if (!mayReadPasswordAsPort(source)) return redactSource(source)
+  return (SCHEME.exec(source)?.[0] ?? '') + hideRandom(redactInput(source, MAX_SOURCE))
 }
 
 function hideRandom(url: string): string {

@@ -6,7 +6,7 @@ import { ADDRESS_SYNTAX_BY_ITEM_KIND } from '../terraform/protocol/item-address.
 import type { AdminClient, AdminListPage, AdminQueryParams } from './api/client.ts'
 import { MirrorTooOldError } from './api/errors.ts'
 import { formatItemArgument, type ItemArgument, joinItemArguments, parseItemArgument } from './item-argument.ts'
-import { parseRepositoryWithoutRef } from './repository.ts'
+import { checkRepositoryArgument, parseRepositoryWithoutRef } from './repository.ts'
 
 /** The cached items that match an argument. `replica` is set if they cover only one replica of a fleet. */
 export interface MatchingCachedItems {
@@ -119,6 +119,7 @@ export async function resolveItemNamePrefix(
   args: readonly string[],
   { inFleet = false, published = false } = {},
 ): Promise<string> {
+  await checkRepositoryArgument(client, args)
   const text = joinItemArguments(args).trim()
   const repository = /[/:]$/.test(text) ? undefined : parseRepositoryWithoutRef(args)
   if (repository !== undefined) return `${repository} `

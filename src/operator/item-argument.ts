@@ -31,7 +31,9 @@ export const PLACEHOLDER_REGISTRY_HOST = parseHostname('registry.terraform.io')
  * @throws CommandError (usage)
  */
 export function parseItemArgument(args: readonly string[]): ItemArgument {
-  const [address = '', version, platform, ...rest] = joinItemArguments(args).split(/\s+/)
+  const text = joinItemArguments(args)
+  // A URL stays whole, so that the error hides its password.
+  const [address = '', version, platform, ...rest] = /:\/\/.*@/.test(text) ? [text] : text.split(/\s+/)
   if (rest.length > 0)
     throw cliUsageError(`expected ADDRESS [VERSION [PLATFORM]], but got ${rest.length + 3} arguments`)
   const item = { ...parseAddress(address), ...(version === undefined ? {} : { version }) }

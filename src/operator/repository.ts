@@ -1,6 +1,7 @@
 import { type CachedRepository, CachedRepositoryPage } from '../admin-api/inventory.ts'
 import { cliUsageError, parseOrThrowUsageError } from '../command-line/command-error.ts'
 import {
+  assertUnambiguous,
   formatRepositoryAddress,
   hasGitSourcePrefix,
   parseRepositoryFromGitSource,
@@ -30,7 +31,8 @@ export function parseRepositoryArgument(
 export function parseRepositoryWithoutRef(args: readonly string[]): string | undefined {
   const named = parseRepositoryArgument(args)
   if (named?.version === undefined) return named?.address
-  throw cliUsageError(`a git repository is one item with all its refs; write ${named.address}`)
+  const remedy = args.some((arg) => arg.includes('@')) ? 'leave out the ref' : `write ${named.address}`
+  throw cliUsageError(`a git repository is one item with all its refs; ${remedy}`)
 }
 
 /**
@@ -44,4 +46,14 @@ export async function findCachedRepository(
 ): Promise<CachedRepository | undefined> {
   return (await client.request({ path: ['repositories'], query: { address, scope }, schema: CachedRepositoryPage }))
     .items[0]
+}
+
+/** Call this before a parsed name is sent or shown, because a password is no longer recognizable in it. */
+export function checkRepositoryArgument(client: AdminClient, args: readonly string[]): Promise<void> {
+  return assertUnambiguous(args.join(' '), () => listGitHosts(client))
+}
+
+/** Undefined for an older mirror. */
+async function listGitHosts(client: AdminClient): Promise<string[] | undefined> {
+  return (await client.request({ path: ['repositories'], query: { limit: 1 }, schema: CachedRepositoryPage })).hosts
 }

@@ -5,7 +5,7 @@ import { cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
-import { parseRepositoryArgument } from '../repository.ts'
+import { checkRepositoryArgument, parseRepositoryArgument } from '../repository.ts'
 
 interface Options extends AdminCommandOptions {
   readonly policy?: string
@@ -33,6 +33,7 @@ export function defineExplainCommand(command: Command): void {
 async function explain(command: Command, args: readonly string[], options: Options): Promise<void> {
   const query = { ...(parseRepositoryArgument(args) ?? parseAddressAndVersion(args)), policy: options.policy }
   const client = await createAdminClient(command, options)
+  await checkRepositoryArgument(client, args)
   const explanation = await client.request({ path: ['explain'], query, schema: ExplainResult })
   await (options.json ? printJson(explanation) : print(formatExplanation(explanation)))
 }

@@ -13,7 +13,7 @@ import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '..
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { readLockFileOptions } from '../lock-file-option.ts'
 import { printPaginatedList } from '../paginated-list.ts'
-import { parseRepositoryWithoutRef } from '../repository.ts'
+import { checkRepositoryArgument, parseRepositoryWithoutRef } from '../repository.ts'
 
 interface SetOptions extends AdminCommandOptions {
   readonly lockFile: readonly string[]
@@ -72,6 +72,7 @@ async function setPins(
     jobs,
   }
   const client = await createAdminClient(command, options)
+  for (const item of items) await checkRepositoryArgument(client, [item])
   const set = await client.request({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
   await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
   warnIfPinSetIncomplete(set)

@@ -11,7 +11,7 @@ import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '..
 import { listMatchingCachedItems, nothingCachedError, resolveItemArgumentOrigin } from '../cached-items.ts'
 import { warnIfPurgeIgnoresPinSets } from '../damaged-pin-sets.ts'
 import { formatItemArgument, type ItemArgument, parseItemArgument } from '../item-argument.ts'
-import { findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
+import { checkRepositoryArgument, findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
 import { isUncachedInHouseItemError } from '../uncached-items.ts'
 import { purgeUnpinned } from './purge-unpinned.ts'
 
@@ -77,7 +77,9 @@ async function purge(command: Command, args: readonly string[], options: Options
     const prefix = unpinned
       ? args.join(' ')
       : (parseRepositoryWithoutRef(args) ?? formatItemArgument(parseItemArgument(args)))
-    return await purgeUnpinned(await createAdminClient(command, options), { prefix, unusedFor }, options)
+    const client = await createAdminClient(command, options)
+    await checkRepositoryArgument(client, args)
+    return await purgeUnpinned(client, { prefix, unusedFor }, options)
   }
   const repository = parseRepositoryWithoutRef(args)
   if (repository !== undefined) return await purgeRepository(command, repository, options)
@@ -110,6 +112,7 @@ async function purgeRepository(command: Command, address: string, options: Optio
   const { forget, yes, json } = options
   if (!yes) assertCanPrompt()
   const client = await createAdminClient(command, options)
+  await checkRepositoryArgument(client, command.args)
   await warnIfPurgeIgnoresPinSets(client)
   if (!yes) {
     const size = prettyBytes((await findCachedRepository(client, address))?.size ?? 0)

@@ -6,7 +6,7 @@ import { print, printJson } from '../../command-line/terminal/output.ts'
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
-import { parseRepositoryArgument } from '../repository.ts'
+import { checkRepositoryArgument, parseRepositoryArgument } from '../repository.ts'
 import { warmUncachedInHouseItemAndRetry } from '../uncached-items.ts'
 
 /** Includes all retries against a slow origin. */
@@ -46,6 +46,7 @@ async function refresh(command: Command, args: readonly string[], options: Optio
   if (accept && version === undefined) throw cliUsageError('--accept is for one version; name it')
   const body = { address, ...(version === undefined ? {} : { version }), accept }
   const client = await createAdminClient(command, options)
+  await checkRepositoryArgument(client, args)
   const send = () =>
     client.request({
       method: 'POST',

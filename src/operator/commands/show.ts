@@ -9,7 +9,7 @@ import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { listMatchingCachedItems, nothingCachedError, toItemJsonRow } from '../cached-items.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
-import { findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
+import { checkRepositoryArgument, findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
 import { createFleetCliOption, type FleetCliOption, getFleetScopeParam } from './fleet-option.ts'
 
 const EXAMPLES = [
@@ -60,11 +60,9 @@ async function showRepository(
   name: string,
   options: AdminCommandOptions & FleetCliOption,
 ): Promise<void> {
-  const cached = await findCachedRepository(
-    await createAdminClient(command, options),
-    name,
-    getFleetScopeParam(options),
-  )
+  const client = await createAdminClient(command, options)
+  await checkRepositoryArgument(client, command.args)
+  const cached = await findCachedRepository(client, name, getFleetScopeParam(options))
   if (cached === undefined) throw new CommandError(`nothing is cached for ${name}; terramirror explain has the details`)
   await (options.json ? printJson({ items: [cached], next: null }) : print(formatRepository(cached)))
 }

@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { z } from 'zod'
 import { WantedList } from '../../admin-api/wanted.ts'
+import { redactInput } from '../../base/redaction.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
@@ -27,7 +28,7 @@ export function defineWantedCommand(command: Command): void {
       const unknown = dismissed.find((line) => !list.items.some((item) => item.line === line))
       if (unknown !== undefined) {
         throw new CommandError(
-          `${JSON.stringify(unknown)} is not on the wanted list, so nothing was dismissed. Pass a whole line of "terramirror wanted", in quotes.`,
+          `${JSON.stringify(redactInput(unknown, 600))} is not on the wanted list, so nothing was dismissed. Pass a whole line of "terramirror wanted", in quotes.`,
         )
       }
       if (dismissed.length > 0) list.items = list.items.filter(({ line }) => dismissed.includes(line))

@@ -11,6 +11,7 @@ interface NamedItem {
 export function splitVersionFromAddress<T extends NamedItem>(named: T): T {
   if (named.version !== undefined) return named
   const isRepository = hasGitSourcePrefix(named.address)
+  if (!isRepository && named.address.includes('://')) return named
   const [, address = named.address, written] =
     /^(\S+)\s+(\S+)$/.exec(replaceVersionAtSignWithSpace(named.address)) ?? []
   const version = written ?? (isRepository ? tryOrUndefined(() => parseRepositoryModuleCall(address))?.ref : undefined)

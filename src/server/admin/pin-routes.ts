@@ -2,6 +2,7 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PinRequest, PinSet, PinSetName, PinSetPage } from '../../admin-api/changes.ts'
 import { paginationQuerySchema } from '../../admin-api/common.ts'
+import { assertUnambiguous } from '../../terraform/protocol/repository-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import { toPaginatedResponse, toPaginationOptions } from './paging.ts'
@@ -51,7 +52,8 @@ const unpin = defineAdminRoute({
 })
 
 /** Pin sets: `/pins`. */
-export function createPinRoutes({ pins }: Pick<AdminOperations, 'pins'>): OpenAPIHono<AdminHonoEnv> {
+export function createPinRoutes(parts: Pick<AdminOperations, 'pins' | 'repositories'>): OpenAPIHono<AdminHonoEnv> {
+  const { pins, repositories } = parts
   const routes = createEmptyAdminRouter()
   routes.openapi(listPins, async (context) => {
     const { damaged = [], ...page } = await pins.list(toPaginationOptions(context.req.valid('query')))
@@ -66,6 +68,7 @@ export function createPinRoutes({ pins }: Pick<AdminOperations, 'pins'>): OpenAP
   routes.openapi(pin, async (context) => {
     const { name } = context.req.valid('param')
     await context.var.change.begin(name)
+    for (const item of context.req.valid('json').items) await assertUnambiguous(item, repositories.listHosts)
     return context.json(asMutable<PinSet>(await pins.put(name, context.req.valid('json'), context.var.change)), 200)
   })
   routes.openapi(unpin, async (context) => {

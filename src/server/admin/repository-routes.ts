@@ -2,7 +2,11 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult } from '../../admin-api/changes.ts'
 import { type CachedRepository, CachedRepositoryListQuery, CachedRepositoryPage } from '../../admin-api/inventory.ts'
-import { formatRepositoryAddress, parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
+import {
+  assertUnambiguous,
+  formatRepositoryAddress,
+  parseRepositoryFromGitSource,
+} from '../../terraform/protocol/repository-address.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import type { AdminOperations } from './operations.ts'
 import { toFleetInventoryPageResponse, toPaginatedResponse, toPaginationOptions } from './paging.ts'
@@ -38,20 +42,23 @@ export function createRepositoryRoutes({
   const routes = createEmptyAdminRouter()
   routes.openapi(list, async (context) => {
     const { scope, cursor, limit, ...filters } = context.req.valid('query')
+    await assertUnambiguous(filters.address ?? '', repositories.listHosts)
     const query = { ...filters, ...toPaginationOptions({ cursor, limit }) }
     if (scope === 'fleet' && fleet !== undefined)
       return context.json(
         toFleetInventoryPageResponse(await fleet.listRepositories(query, context.req.raw.signal)),
         200,
       )
+    const hosts = await repositories.listHosts()
     const page = await repositories.list(query)
     return context.json(
-      { ...toPaginatedResponse<CachedRepository>(page), ...(replica !== undefined && { replica }) },
+      { ...toPaginatedResponse<CachedRepository>(page), hosts, ...(replica !== undefined && { replica }) },
       200,
     )
   })
   routes.openapi(purge, async (context) => {
     const { address: name, forget } = context.req.valid('query')
+    await assertUnambiguous(name, repositories.listHosts)
     const address = parseRepositoryFromGitSource(name)
     const options = { forget: forget === 'true', audit: context.var.change }
     await options.audit.begin(formatRepositoryAddress(address), { forget: options.forget })

@@ -1,6 +1,6 @@
 import { MirrorError, parseOrUndefined } from '../../base/errors.ts'
 import { percentDecode } from '../../base/net/basic-auth.ts'
-import { redactInput, redactSource } from '../../base/redaction.ts'
+import { mayReadPasswordAsPort, redactInput, redactSource } from '../../base/redaction.ts'
 import { parseRemoteModuleSource } from './module-source.ts'
 
 export interface RepositoryAddress {
@@ -22,6 +22,7 @@ const MAX_SEGMENT_LENGTH = 180
 /** A host becomes the name of a directory. */
 const HOST = /^[A-Za-z0-9[][\w.:\]-]{0,179}$/
 const MAX_SEGMENTS = 20
+const CREDENTIALS_REMEDY = 'leave out the credentials, or write an @ in the path as %40'
 /** The path of Azure DevOps over ssh: `v3/ORGANIZATION/PROJECT/NAME`. */
 const AZURE_SSH_PATH = /^v3\/([^/]+)\/([^/]+)\/([^/]+)$/
 
@@ -129,14 +130,26 @@ export function parseRepositoryFromGitSource(text: string): RepositoryAddress {
   const call = hasGitSourcePrefix(text) ? parseRepositoryModuleCall(text) : undefined
   if (call === undefined) throw invalid(text, 'expected git::https://HOST/OWNER/NAME')
   // With a slash in a token, the token's start would be the host, and its end would be shown as a name.
-  if (!call.address.host.includes('.') && mayReadCredentialsAsName(text))
-    throw invalid(text, 'leave out the credentials, or write an @ in the path as %40')
+  if (!call.address.host.includes('.') && mayReadCredentialsAsName(text)) throw invalid(text, CREDENTIALS_REMEDY)
   return call.address
 }
 
 /** True if the host and path that a source seems to have may be credentials with an unescaped slash. */
 export function mayReadCredentialsAsName(source: string): boolean {
   return redactSource(source.replace(/\?(?:ref|depth|sshkey)=.*/s, '')).includes('://…')
+}
+
+/**
+ * Rejects a `git::` name that may be misread credentials, unless the mirror knows its host. A ref may follow the name.
+ * @throws MirrorError `INVALID_ADDRESS`
+ */
+export async function assertUnambiguous(text: string, listHosts: () => Promise<string[] | undefined>): Promise<void> {
+  const [source = ''] = text.trim().split(/\s/)
+  const isAmbiguous =
+    hasGitSourcePrefix(source) && (mayReadCredentialsAsName(source) || mayReadPasswordAsPort(text.trim()))
+  if (!isAmbiguous) return
+  const host = parseRepositoryModuleCall(source)?.address.host ?? ''
+  if ((await listHosts())?.includes(host) === false) throw invalid(text.trim(), CREDENTIALS_REMEDY)
 }
 
 /** `git::https://github.com/acme/net`, as in module sources. */

@@ -146,6 +146,7 @@ export function createStubAdminOperations(): AdminOperations & { readonly calls:
       listModules: async (query) => recordCall('stock.listModules', { items: [sampleCachedModule] }, query),
     },
     repositories: {
+      listHosts: async () => [],
       list: async (query) => recordCall('repositories.list', { items: [] }, query),
       purge: async (address, { forget }) =>
         recordCall('repositories.purge', { removed: ['x'], pinned: [], bytes: 100 }, address, { forget }),

@@ -7,6 +7,7 @@ import {
 } from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform, parsePlatform } from '../../../terraform/protocol/platform.ts'
 import {
+  assertUnambiguous,
   formatRepositoryAddress,
   parseRepositoryFromGitSource,
   parseRepositoryModuleCall,
@@ -65,6 +66,10 @@ export function createFailedInitDiagnosisRoutes(
     const { fields } = recordMatchedRoute(context)
     const { repository = '', ref = '' } = context.req.query()
     const address = parseRepositoryFromGitSource(repository)
+    await assertUnambiguous(repository, async () => {
+      const served = await parts.repositories?.find(getCallerAccessView(context), address).catch(() => undefined)
+      return served ? [served.host] : []
+    })
     // `warm` would reject a whole list for one ref that is not valid in a source.
     if (
       !PLAIN_REF.test(ref) ||

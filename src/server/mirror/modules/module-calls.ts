@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { isMirrorError } from '../../../base/errors.ts'
-import { redactSource } from '../../../base/redaction.ts'
+import { redactUnknownSource } from '../../../base/redaction.ts'
 import type { InitRequirements } from '../../../terraform/hcl/requirement-scan.ts'
 import { formatModuleSource, parseModuleSource } from '../../../terraform/protocol/module-source.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -68,7 +68,7 @@ export function summarizeModuleDependencies(entries: readonly InitRequirements[]
   const otherSources = new Set<string>()
   for (const { source, version } of entries.flatMap(({ calls }) => calls)) {
     const address = findRegistrySource(source)
-    if (address === undefined) otherSources.add(redactSource(source))
+    if (address === undefined) otherSources.add(redactUnknownSource(source))
     else modules.push({ source: address, version: version ?? null })
   }
   // All directories of one configuration use the same version of a provider.

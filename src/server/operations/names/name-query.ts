@@ -14,7 +14,8 @@ export interface ItemNameSearchTerm {
 export function parseItemNameSearchTerm(text: string): ItemNameSearchTerm {
   const [, source = '', version] = /^(\S*?)(?:(?:\s+|@(?=v?\d[^/:]*$))(.*))?$/s.exec(text.trim()) ?? []
   const name = normalizeAddressForSearch(source)
-  return { name, path: stripAddressHost(name), version }
+  // The second word may be the rest of a password.
+  return { name, path: stripAddressHost(name), version: version?.replace(/^.*@/s, '…@') }
 }
 
 /** `host/path` in lowercase, for a full address and for all spellings of a git URL. */

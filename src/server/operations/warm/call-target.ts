@@ -1,5 +1,5 @@
 import { isMirrorError } from '../../../base/errors.ts'
-import { redactSource } from '../../../base/redaction.ts'
+import { redactUnknownSource } from '../../../base/redaction.ts'
 import type { RemoteModuleCall } from '../../../terraform/hcl/requirement-scan.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { parseModuleSource, parseRegistrySource } from '../../../terraform/protocol/module-source.ts'
@@ -41,7 +41,7 @@ export function parseRepositoryToWarm(source: string): RepositoryToWarm | undefi
   return (
     call && {
       ...call,
-      source: redactSource(source),
+      source: redactUnknownSource(source),
       ...(/[?&]depth=0*[1-9]\d*(?:&|$)/.test(source) && { isShallow: true }),
     }
   )

@@ -3,7 +3,7 @@ import { LRUCache } from 'lru-cache'
 import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import { getOrCompute } from '../../../base/get-or-compute.ts'
-import { redactSource } from '../../../base/redaction.ts'
+import { redactSource, redactUnknownSource } from '../../../base/redaction.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { CIRCULAR_MODULE_CALL_PROBLEM, scanModuleOrLibrary } from '../../../terraform/hcl/module-requirements.ts'
 import {
@@ -302,7 +302,7 @@ export class ModuleCallWalker {
     caller: Caller,
   ): Step[] {
     const found = resolveModuleCallTarget({ source, version }, DEFAULT_REGISTRIES[caller.reading.client])
-    if ('outcome' in found) return this.#fail(nameRedactedSource(redactSource(source), origin), origin, found)
+    if ('outcome' in found) return this.#fail(nameRedactedSource(redactUnknownSource(source), origin), origin, found)
     const target = 'wanted' in found ? this.#atOrigin(found) : this.#route(found, source, origin)
     if (follow !== undefined) return [{ ...caller, target, origin, follow }]
     return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: scanModuleOrLibrary }]
@@ -317,7 +317,7 @@ export class ModuleCallWalker {
   #route(repository: RepositoryToWarm, source: string, { file, line, isExtra }: RequirementLocation): RepositoryToWarm {
     const hosts = this.#parts.repositories?.hosts() ?? {}
     const address = findMirroredRepository(hosts, source)
-    if (address !== undefined) return { ...repository, address }
+    if (address !== undefined) return { ...repository, address, source: redactSource(source) }
     const { host } = repository.address
     if (Object.hasOwn(hosts, host)) {
       // The user name is not shown, because it may be a token.
@@ -363,9 +363,9 @@ function nameOf(target: Step['target']): string {
   return `${formatRepositoryAddress(address)} ${ref}${subfolder ? ` //${subfolder}` : ''}`
 }
 
-/** Sources that are hidden completely would otherwise become one item. */
+/** Sources whose start is hidden could otherwise become one item. */
 function nameRedactedSource(source: string, { file, line }: RequirementLocation): string {
-  return file === '' ? source : source.replace(/(?<=^|::|:\/\/)…$/, () => `… (${file}:${line})`)
+  return file === '' ? source : source.replace(/(?<=^|::|:\/\/)….*/, (shown) => `${shown} (${file}:${line})`)
 }
 
 function keyOf(target: Step['target']): string {

@@ -7,6 +7,7 @@ import {
 } from '../../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import {
+  assertUnambiguous,
   formatRepositoryAddress,
   hasGitSourcePrefix,
   parseRepositoryFromGitSource,
@@ -44,9 +45,10 @@ export function parseConsoleItemId({ defaultOrigin }: ConsolePageContext, text: 
  * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`, `OVERLOADED`
  */
 export async function readConsoleItemFromForm(
-  { catalog, defaultOrigin }: ConsolePageContext,
+  { catalog, defaultOrigin, operations }: ConsolePageContext,
   form: URLSearchParams,
 ): Promise<ConsoleItem> {
+  await assertUnambiguous(form.get('q') ?? '', operations.repositories.listHosts)
   const { kind, address, version } = parse((form.get('q') ?? '').trim(), defaultOrigin as Hostname)
   const found = await catalog.find(OPERATOR_CATALOG_PERMISSIONS, kind, address)
   if (found === 'counting')
@@ -70,7 +72,8 @@ function parse(text: string, defaultOrigin: Hostname): ConsoleItemId {
     const address = formatRepositoryAddress(parseRepositoryFromGitSource(text.replace(/\s.*/s, '')))
     return { kind: 'repository', address, version: undefined }
   }
-  const [name = '', version] = text.split(/[@\s]+/)
+  // A URL stays whole, so that the error hides its password.
+  const [name = '', version] = text.includes('://') ? [text] : text.split(/[@\s]+/)
   const item = parseItemAddress(name, defaultOrigin)
   const address = formatItemAddress(item)
   return {
