@@ -1,5 +1,7 @@
 import { type CachedRepository, CachedRepositoryPage } from '../admin-api/inventory.ts'
 import { cliUsageError, parseOrThrowUsageError } from '../command-line/command-error.ts'
+import { printNotice } from '../command-line/terminal/output.ts'
+import { addressIncludesHost } from '../terraform/protocol/item-address.ts'
 import {
   assertUnambiguous,
   formatRepositoryAddress,
@@ -51,6 +53,14 @@ export async function findCachedRepository(
 /** Call this before a parsed name is sent or shown, because a password is no longer recognizable in it. */
 export function checkRepositoryArgument(client: AdminClient, args: readonly string[]): Promise<void> {
   return assertUnambiguous(args.join(' '), () => listGitHosts(client))
+}
+
+/** For an item that was not found: without `git::`, a repository's name reads as a provider or module. */
+export async function suggestRepository(client: AdminClient, name: string): Promise<void> {
+  if (hasGitSourcePrefix(name) || !addressIncludesHost(name)) return
+  const hosts = await listGitHosts(client).catch(() => undefined)
+  if (hosts?.some((host) => name.startsWith(`${host}/`)))
+    printNotice(`if you mean the git repository, write git::https://${name}`)
 }
 
 /** Undefined for an older mirror. */

@@ -5,7 +5,7 @@ import { cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
-import { checkRepositoryArgument, parseRepositoryArgument } from '../repository.ts'
+import { checkRepositoryArgument, parseRepositoryArgument, suggestRepository } from '../repository.ts'
 
 interface Options extends AdminCommandOptions {
   readonly policy?: string
@@ -36,6 +36,8 @@ async function explain(command: Command, args: readonly string[], options: Optio
   await checkRepositoryArgument(client, args)
   const explanation = await client.request({ path: ['explain'], query, schema: ExplainResult })
   await (options.json ? printJson(explanation) : print(formatExplanation(explanation)))
+  if (explanation.findings.some(({ code }) => code === 'ORIGIN_NOT_ALLOWED'))
+    await suggestRepository(client, query.address)
 }
 
 function parseAddressAndVersion(args: readonly string[]): { address: string; version: string | undefined } {

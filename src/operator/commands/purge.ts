@@ -7,11 +7,17 @@ import { CommandError, cliUsageError } from '../../command-line/command-error.ts
 import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import type { AdminClient } from '../api/client.ts'
+import { AdminApiError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { listMatchingCachedItems, nothingCachedError, resolveItemArgumentOrigin } from '../cached-items.ts'
 import { warnIfPurgeIgnoresPinSets } from '../damaged-pin-sets.ts'
 import { formatItemArgument, type ItemArgument, parseItemArgument } from '../item-argument.ts'
-import { checkRepositoryArgument, findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
+import {
+  checkRepositoryArgument,
+  findCachedRepository,
+  parseRepositoryWithoutRef,
+  suggestRepository,
+} from '../repository.ts'
 import { isUncachedInHouseItemError } from '../uncached-items.ts'
 import { purgeUnpinned } from './purge-unpinned.ts'
 
@@ -93,7 +99,9 @@ async function purge(command: Command, args: readonly string[], options: Options
   const result = await client
     .request({ method: 'DELETE', path, query, schema: PurgeResult, timeoutMs: TIMEOUT_MS })
     .catch(async (error: unknown) => {
-      if (!(await isUncachedInHouseItemError(client, item, error))) throw error
+      if (await isUncachedInHouseItemError(client, item, error)) return
+      if (error instanceof AdminApiError) await suggestRepository(client, [item.origin, ...item.path].join('/'))
+      throw error
     })
   if (result === undefined) {
     printNotice(
@@ -143,6 +151,7 @@ async function choosePath(
   }
   const origin = item.origin ?? resolveItemArgumentOrigin(item, cached)
   const { items } = cached
+  if (items.length === 0) await suggestRepository(client, [origin, ...item.path].join('/'))
   // Checksums and signatures may remain even if no archive is cached.
   if (items.length === 0 && !forget && !isFleet) throw nothingCachedError(item)
   const size = prettyBytes(items.reduce((sum, { size }) => sum + size, 0))

@@ -4,9 +4,10 @@ import { pluralize } from '../../base/plural.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
+import { AdminApiError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
-import { checkRepositoryArgument, parseRepositoryArgument } from '../repository.ts'
+import { checkRepositoryArgument, parseRepositoryArgument, suggestRepository } from '../repository.ts'
 import { warmUncachedInHouseItemAndRetry } from '../uncached-items.ts'
 
 /** Includes all retries against a slow origin. */
@@ -57,7 +58,10 @@ async function refresh(command: Command, args: readonly string[], options: Optio
       ...(hasGitSourcePrefix(address) && !json ? {} : { alsoStatus: 409 }),
       timeoutMs: TIMEOUT_MS,
     })
-  const result = await warmUncachedInHouseItemAndRetry(client, args, send)
+  const result = await warmUncachedInHouseItemAndRetry(client, args, send).catch(async (error: unknown) => {
+    if (error instanceof AdminApiError) await suggestRepository(client, address)
+    throw error
+  })
   await (json ? printJson(result) : print(formatResult(result)))
   if (result.outcome === 'changed') process.exitCode = 1
 }
