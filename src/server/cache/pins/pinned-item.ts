@@ -25,6 +25,7 @@ export function normalizePinnedItemName(text: string): string {
     if (version !== undefined) throw invalidItemError(text, 'a git repository is pinned as a whole')
     return formatRepositoryAddress(parseRepositoryFromGitSource(address))
   }
+  if (address.includes('://')) throw invalidItemError(text, 'a git repository is git::https://HOST/PATH')
   const item = parseFullItemAddress(address)
   if (rest.length > 0 || (platform !== undefined && !ADDRESS_SYNTAX_BY_ITEM_KIND[item.kind].hasPlatforms))
     throw invalidItemError(text, 'it has too many parts')
