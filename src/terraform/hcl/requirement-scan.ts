@@ -70,6 +70,8 @@ export class InitRequirements {
   readonly providers: (ProviderRequirement & RequirementLocation)[] = []
   readonly locked: (LockedProvider & RequirementLocation)[] = []
   readonly calls: RemoteModuleCall[] = []
+  /** A lock file was scanned without its module, so any of its entries may be required. */
+  isLockFileOnly?: boolean
   /** Other runs of `init`, which choose their own provider versions. They share the fields below with this run. */
   readonly separate: InitRequirements[] = []
   readonly problems: (RequirementScanProblem & RequirementLocation)[] = []

@@ -11,6 +11,7 @@ import { bufferBody } from '../../fixtures/origin/reply.ts'
 import { publishSampleModules } from '../../fixtures/origin/sample-modules.ts'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { tempDirectoryWithFiles } from '../../server/in-house/in-house-fixture.ts'
 import { createTempDirectory } from '../../server/store/temp-directory.ts'
 
 const [terragrunt] = findPrograms('terragrunt')
@@ -74,4 +75,56 @@ test('warm --for tofu also fetches a tfr:/// module from the OpenTofu registry, 
     const { stdout } = await runAdminCommand(mirror, 'list', '--modules')
     expect([terraform, tofu].map((each) => stdout.includes(`${each}/acme/net/aws`))).toEqual([true, host === tofu])
   }
+})
+
+test.each([
+  ['the mirror', 'mirror.example.test', undefined, 0],
+  ['another port of the mirror', 'mirror.example.test:9000', undefined, 1],
+  ['an in-house origin', 'mirror.example.test', 'mirror.example.test', 1],
+  ['an in-house origin on another port', 'mirror.example.test', 'mirror.example.test:8443', 1],
+])(
+  'warm uses the default origin only where Terragrunt would: a tfr:// source at %s',
+  async (_, host, inHouse, code) => {
+    await using origin = await startOrigin()
+    const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from('# net\n') })))
+    origin.page(REGISTRY_HOST, '/net.zip', { status: 200, headers: {}, body })
+    origin.publishModule({ module: 'acme/net/aws', version: '1.0.0', location: `https://${REGISTRY_HOST}/net.zip` })
+    await using root = await createTempDirectory()
+    await using releases = await createTempDirectory()
+    await writeFile(join(root.path, 'terragrunt.hcl'), unit(host))
+    const origins = { [REGISTRY_HOST]: {}, ...(inHouse && { [inHouse]: { filesystem: releases.path } }) }
+    const config = { defaultOrigin: REGISTRY_HOST, publicUrl: 'https://mirror.example.test/', origins }
+    await using mirror = await startMirror({ origin, config })
+    expect(await runAdminCommand(mirror, 'warm', root.path, '--strict')).toMatchObject({ code })
+  },
+)
+
+test("warm --for fetches the other registry's versions of a lock file that Terragrunt may delete, and only warns if that fails", async () => {
+  const host = 'registry.terraform.io'
+  await using origin = await startOrigin({ hosts: [host, 'registry.opentofu.org'] })
+  for (const version of ['1.0.0', '2.0.0']) await origin.publish({ provider: `${host}/acme/a`, version })
+  origin.fault({ provider: 'acme/down' }, { status: 500 })
+  const lock = (type: string) => `provider "${host}/acme/${type}" {\n  version = "1.0.0"\n}\n`
+  const root = await tempDirectoryWithFiles({
+    'terragrunt.stack.hcl': 'stack "s" {\n  source = "./stacks/s"\n  path = "s"\n}\n',
+    'stacks/s/terragrunt.stack.hcl': 'unit "app" {\n  source = "./app"\n  path = "app"\n}\n',
+    'stacks/s/app/terragrunt.hcl': '',
+    'stacks/s/app/main.tf': `terraform {\n  required_providers {\n    a = { source = "${host}/acme/a" }\n  }\n}\n`,
+    'stacks/s/.terragrunt-stack/app/.terraform.lock.hcl': ['a', 'gone', 'down'].map(lock).join(''),
+  })
+  await using mirror = await startMirror({ origin, config: { upstream: { retries: 0 } } })
+  const { code, stdout, stderr } = await runAdminCommand(
+    mirror,
+    'warm',
+    root,
+    '--strict',
+    '--for',
+    'tofu',
+    '--pin',
+    'p',
+  )
+  expect(code, stdout + stderr).toBe(0)
+  expect(stderr).not.toContain('incomplete')
+  expect((await runAdminCommand(mirror, 'list', '--json')).stdout).toContain(`${host}/acme/a 1.0.0`)
+  expect(stdout).toMatch(/acme\/down.*UPSTREAM_STATUS/)
 })

@@ -30,6 +30,7 @@ export class CallTreeProviders {
     string,
     { address: ProviderAddress; constraints: Set<string>; origin: RequirementLocation }
   >()
+  #isLockFileOnly = false
 
   constructor(client: TerraformOrTofu, isRoot: boolean) {
     this.#client = client
@@ -37,7 +38,8 @@ export class CallTreeProviders {
   }
 
   /** Adds the requirements of directories that are always used together. */
-  add({ providers, locked }: InitRequirements): void {
+  add({ providers, locked, isLockFileOnly = false }: InitRequirements): void {
+    this.#isLockFileOnly ||= isLockFileOnly
     this.#written.push(...locked)
     for (const [name, group] of Map.groupBy(providers, ({ source }) => formatProviderAddress(source))) {
       const together = [...new Set(group.flatMap(({ constraint }) => constraint ?? []))].join(', ')
@@ -62,7 +64,10 @@ export class CallTreeProviders {
     const isRequired = (address: ProviderAddress) => this.#required.has(formatProviderAddress(address))
     const isOwn = ({ hostname }: ProviderAddress) =>
       (findClientByDefaultRegistry(hostname) ?? this.#client) === this.#client
-    const written = this.#written.filter(({ address }) => !isClientCertain || isOwn(address) || isRequired(address))
+    const written = this.#written.flatMap((lock) => {
+      if (!isClientCertain || isOwn(lock.address) || isRequired(lock.address)) return lock
+      return this.#isLockFileOnly ? { ...lock, optional: true, isExtra: true } : []
+    })
     const carried = (this.#client === 'tofu' ? deriveOpenTofuLockEntries(this.#written) : []).filter(
       ({ address }) => isRequired(address) || !isRequired({ ...address, hostname: DEFAULT_REGISTRIES.terraform }),
     )

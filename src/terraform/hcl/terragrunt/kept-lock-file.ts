@@ -51,7 +51,9 @@ export async function keepLockFile(
   // Terragrunt deletes a file that it has copied with a nested stack, but keeps one that it has downloaded.
   if (mayBeEmptied || !isOfCheckout) {
     const directory = { ...lockFile, path: getSourceTreeParentPath(lockFile.path) }
-    scanLockFile(directory, forkRequirementScan(scan))
+    const alone = forkRequirementScan(scan)
+    alone.requirements.isLockFileOnly = true
+    scanLockFile(directory, alone)
     return unit
   }
   const { tree, path } = unit
