@@ -28,7 +28,7 @@ export interface GitRefChanges {
 /** Holds commits that were fetched by their ids, so that bundles have them. Clients do not see these refs. */
 export const FETCHED_BY_ID_REF_PREFIX = 'refs/kept/'
 
-/** Stands for a host's `HEAD` that is at no branch, because exports, pin sets and replicas know only a default branch. */
+/** Stands for a host's `HEAD` that is at no branch, because exports and pin sets know only a default branch. */
 export const DETACHED_HEAD_BRANCH = 'terramirror-detached-head'
 
 /** The arguments of git that select the refs of a bundle. */
@@ -49,7 +49,7 @@ export function parseBranchesAndTags(text: string): GitBranchesAndTags {
   return { head, branches, tags }
 }
 
-/** Reads the output of `git ls-remote --symref`. Like `git clone`, takes a branch at the commit of a detached `HEAD`. */
+/** Reads the output of `git ls-remote --symref`. Like `git clone`, looks for a branch at a detached `HEAD`. */
 export function parseOriginRefs(text: string): GitBranchesAndTags {
   const refs = parseBranchesAndTags(text)
   const [, commit] = /^([0-9a-f]{40,64})\tHEAD$/m.exec(text) ?? []
