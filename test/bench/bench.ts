@@ -16,6 +16,7 @@ import { measureMemoryWithManyClients } from './many-clients-memory.ts'
 import { measureManyRootModules } from './many-roots.ts'
 import { measureMemory } from './memory.ts'
 import { measureMetadataThroughput, measureTokenAuthOverhead } from './metadata-throughput.ts'
+import { measureNewSidecar } from './new-sidecar.ts'
 import { measureOriginRequests, measurePlainInit } from './plain-init.ts'
 import {
   describeMachine,
@@ -68,6 +69,7 @@ const SECTIONS: Readonly<
   token: { tools: ['wrk', 'taskset'], measure: measureTokenAuthOverhead },
   clients: { tools: [], measure: measureMemoryWithManyClients },
   morning: { tools: ['taskset', 'git', 'fcgiwrap'], measure: measureConcurrentInits },
+  sidecar: { tools: ['git', 'fcgiwrap'], measure: measureNewSidecar },
 }
 
 try {

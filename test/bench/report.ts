@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { cpus, release, totalmem } from 'node:os'
 import { type BenchReportRow, type BenchReportSection, getRowMeasurement } from './row.ts'
-import { formatSizingGuide } from './sizing.ts'
+import { formatSidecarSizing, formatSizingGuide } from './sizing.ts'
 import { type BenchToolName, resolveToolPath } from './tools.ts'
 
 const MARKER = '<!-- The rest of this page is written by `npm run bench -- --write`, from test/bench/report.ts. -->\n'
@@ -122,9 +122,11 @@ export function replacePerformanceSummary(page: string, sections: readonly Bench
     )
     return medians.length === 0 ? [] : `${introduction}\n| case | median |\n|---|---|\n${medians.join('')}`
   })
-  return [page.split(MARKER)[0] + MARKER, SUMMARY, ...tables, ...titled('A morning of CI').map(formatSizingGuide)].join(
-    '\n',
-  )
+  const sizing = [
+    ...titled('A morning of CI').map(formatSizingGuide),
+    ...titled('A new sidecar').map(formatSidecarSizing),
+  ]
+  return [page.split(MARKER)[0] + MARKER, SUMMARY, ...tables, ...sizing].join('\n')
 }
 
 /** The page with all figures, in Markdown. */

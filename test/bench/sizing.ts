@@ -9,6 +9,7 @@ const CHECKS_PER_MINUTE = 6
 const EXAMPLE_REPOSITORIES = 50
 const MEMORY_MARGIN = 1.25
 const MEMORY_STEP_MIB = 64
+const SIDECAR_MILLICORES = 100
 
 /**
  * Which machine serves how many runners, in Markdown.
@@ -50,9 +51,20 @@ ${exampleCheckCores.toFixed(1)} cores. Repositories cost more if they change oft
 One process can use only one core for TLS, although git runs on the others too. To use more cores, add [replicas](high-availability.md) or a reverse proxy that
 terminates TLS. Each process needs ${memory} MiB for 200 concurrent \`init\`s. Add room for the kernel's socket buffers, and for the most used archives in the
 page cache. To handle large repositories and peaks of admin requests too, [allow 1 GiB](limits.md#memory) for each process.
+`
+}
 
-**A sidecar** for one runner needs about ${roundToTwoDigits(providersMs)} ms of CPU time for each cached \`init\`, or ${roundToTwoDigits(withGitMs)} ms with git modules, so a request of 100m and 256 MiB is enough.
-The manifests set the limit at 1 GiB, because git and module unpacking need more memory for large repositories. See also [disk](cache.md#disk).
+/**
+ * What one runner's sidecar needs, in Markdown.
+ * @throws Error if the section lacks a figure
+ */
+export function formatSidecarSizing(sidecar: BenchReportSection): string {
+  const figure = (row: string): number => Number.parseFloat(getRowMeasurement(sidecar, row))
+  const cpuSeconds = figure('whole job, CPU time')
+  return `**A sidecar** in a new pod has an empty cache. It needs about ${cpuSeconds} s of CPU time and ${figure('peak memory')} MB to start and serve [one job](internals/performance-figures.md#a-new-sidecar)
+with ${getRowMeasurement(sidecar, 'downloads of one job')}. The manifests request ${SIDECAR_MILLICORES}m and 256 MiB, which is enough if the node has idle CPU.
+Limited to ${SIDECAR_MILLICORES}m, that work would take ${roundToTwoDigits((1_000 * cpuSeconds) / SIDECAR_MILLICORES)} s, so set no CPU limit, and request more on busy nodes.
+The memory limit is 1 GiB, because git and module unpacking need more memory for large repositories. See also [disk](cache.md#disk).
 `
 }
 
