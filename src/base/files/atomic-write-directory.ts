@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import { chmod, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { MirrorError } from '../errors.ts'
+import { getErrorMessage, MirrorError } from '../errors.ts'
 import { ignoreUnsupportedChmod } from '../runtime/file-mode.ts'
 import { fsyncDirectory, writeDurably } from './replace-file.ts'
-import { getErrnoCode, getErrnoCodeOrUnknown } from './storage-error.ts'
+import { getErrnoCode } from './storage-error.ts'
 
 /** What `write` appends to the name of a file until that is complete. */
 const TEMPORARY_SUFFIX = /\.[0-9a-f]{12}\.tmp$/
@@ -80,7 +80,7 @@ export class AtomicWriteDirectory {
 
   #withStorageErrors<T>(operation: string, work: () => Promise<T>): Promise<T> {
     return work().catch((error: unknown) => {
-      const code = getErrnoCodeOrUnknown(error)
+      const code = getErrnoCode(error) ?? getErrorMessage(error)
       const isFull = code === 'ENOSPC' || code === 'EDQUOT'
       const message = `cannot ${operation} (${code}); ${this.#content} kept there`
       throw new MirrorError(isFull ? 'STORAGE_FULL' : 'STORAGE_FAILED', message, { operation }, error)

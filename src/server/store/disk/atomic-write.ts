@@ -1,5 +1,5 @@
 import { dirname } from 'node:path'
-import { fsyncDirectory, renameWithWindowsRetries } from '../../../base/files/replace-file.ts'
+import { fsyncDirectory, replaceFile } from '../../../base/files/replace-file.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
 import { TempFile } from './temp-file.ts'
 
@@ -19,7 +19,7 @@ export async function writeFileDurably(
 
 /** Renames a file durably, and replaces an existing one. Creates parent directories. Throws plain system errors. */
 export async function moveFileDurably(directories: DurableDirectoryTree, from: string, to: string): Promise<void> {
-  await directories.within(dirname(to), () => renameWithWindowsRetries(from, to))
+  await directories.within(dirname(to), () => replaceFile(from, to))
   await fsyncDirectory(dirname(to))
   await fsyncDirectory(dirname(from))
 }

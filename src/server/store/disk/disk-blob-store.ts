@@ -1,9 +1,11 @@
+import { randomUUID } from 'node:crypto'
 import type { BigIntStats } from 'node:fs'
-import { type FileHandle, open, readdir, rm, stat } from 'node:fs/promises'
+import { type FileHandle, open, readdir, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { LRUCache } from 'lru-cache'
+import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { fsyncDirectory } from '../../../base/files/replace-file.ts'
+import { deleteOpenFile, fsyncDirectory } from '../../../base/files/replace-file.ts'
 import {
   fallbackIfFileMissing,
   getErrnoCode,
@@ -37,6 +39,8 @@ export class DiskBlobStore implements BlobStore {
   readonly #root: string
   /** Blobs whose names this process has synced. Saves a sync when many releases store the same keys. */
   readonly #durable = new LRUCache<string, true>(maxEntries(10_000))
+  /** By digest, so that a blob never replaces its equal, which may be open. */
+  readonly #commits = new KeyedMutex()
 
   constructor(directories: DurableDirectoryTree) {
     this.#directories = directories
@@ -118,7 +122,8 @@ export class DiskBlobStore implements BlobStore {
   async delete(digest: string): Promise<void> {
     if (!isSha256Hex(digest)) return
     const path = this.#path(digest)
-    await withStorageErrors('delete', path, () => fallbackIfFileMissing(rm(path), undefined))
+    const trash = join(this.#directories.tmp, randomUUID())
+    await withStorageErrors('delete', path, () => fallbackIfFileMissing(deleteOpenFile(path, trash), undefined))
   }
 
   async *list(prefix = ''): AsyncIterable<BlobStat> {
@@ -139,8 +144,11 @@ export class DiskBlobStore implements BlobStore {
   }
 
   async #commitFile(file: GrowingFile, digest: string, size: number): Promise<BlobStat> {
+    using _lock = await this.#commits.lock(digest)
     const existing = await this.#findComplete(digest, size)
     if (existing !== undefined) return existing
+    const hasDamagedCopy = (await this.stat(digest)) !== undefined
+    if (hasDamagedCopy) await this.delete(digest)
     const path = this.#path(digest)
     await file.publish(path, 0o444)
     this.#durable.set(digest, true)

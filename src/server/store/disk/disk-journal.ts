@@ -1,5 +1,6 @@
 import type { FileHandle } from 'node:fs/promises'
 import { MirrorError } from '../../../base/errors.ts'
+import { deleteSpare, replaceOpenFile } from '../../../base/files/replace-file.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
 import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
@@ -56,12 +57,13 @@ export class DiskJournal implements SeekableJournal {
   }
 
   /**
-   * Opens the journal. Writes nothing yet.
+   * Opens the journal, and cleans up after a killed replacement. Creates no file yet.
    * @throws MirrorError `STORAGE_FAILED`
    */
   static async open(options: DiskJournalOptions): Promise<DiskJournal> {
     const size = await withStorageErrors('read', options.path, async () => {
       await using handle = await openJournalFileToRead(options.path)
+      await deleteSpare(options.path)
       return handle === undefined ? 0 : await findEnd(handle)
     })
     return new DiskJournal(options, size)
@@ -239,8 +241,9 @@ export class DiskJournal implements SeekableJournal {
     await using temp = await TempFile.open(this.#directories)
     for await (const chunk of toChunks(entries)) await temp.write(chunk)
     const size = temp.size
-    await temp.publish(this.#path, this.#directories.modes.file)
     await this.#closeFile()
+    // A search or a log shipper may still be reading the old file.
+    await temp.publish(this.#path, this.#directories.modes.file, replaceOpenFile)
     this.#size = size
     this.#hasFailedWrite = false
   }

@@ -1,7 +1,12 @@
-import { readdir, rm, stat } from 'node:fs/promises'
+import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
-import { fsyncDirectory } from '../../../base/files/replace-file.ts'
+import {
+  deleteReplaceableFile,
+  fsyncDirectory,
+  restoreSpare,
+  withoutSpareSuffix,
+} from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { Log } from '../../../base/log.ts'
 import type { JournalDurability, PositionedEntry, SeekableJournal } from '../journal.ts'
@@ -54,13 +59,15 @@ export class DiskJournalStore {
     const entries = await withStorageErrors('list', this.#directory, () =>
       fallbackIfFileMissing(readdir(this.#directory, { withFileTypes: true }), []),
     )
+    const files = new Set(entries.filter((entry) => entry.isFile()).map((entry) => withoutSpareSuffix(entry.name)))
     const names: string[] = []
-    for (const entry of entries) {
-      const name = entry.name.slice(0, -EXTENSION.length)
-      if (!entry.isFile() || !entry.name.endsWith(EXTENSION) || !isStateStoreJournalName(name)) continue
-      const stats = await withStorageErrors('read', this.#path(name), () =>
-        fallbackIfFileMissing(stat(this.#path(name)), undefined),
-      )
+    for (const file of files) {
+      const name = file.slice(0, -EXTENSION.length)
+      if (!file.endsWith(EXTENSION) || !isStateStoreJournalName(name)) continue
+      const stats = await withStorageErrors('read', this.#path(name), async () => {
+        await restoreSpare(this.#path(name))
+        return await fallbackIfFileMissing(stat(this.#path(name)), undefined)
+      })
       if (stats !== undefined && stats.size > 0) names.push(name)
     }
     return names.sort()
@@ -73,9 +80,9 @@ export class DiskJournalStore {
   async delete(name: string): Promise<void> {
     assertStateStoreJournalName(name)
     if (this.#open.has(name)) throw new Error(`the journal ${name} is open`)
-    await withStorageErrors('delete', this.#path(name), () =>
-      fallbackIfFileMissing(this.#removeDurably(name), undefined),
-    )
+    await withStorageErrors('delete', this.#path(name), async () => {
+      if (await deleteReplaceableFile(this.#path(name))) await fsyncDirectory(this.#directory)
+    })
   }
 
   /** Closes all journals. Callers that still have one open can no longer append. */
@@ -101,11 +108,6 @@ export class DiskJournalStore {
     if (opened.shares > 0 || this.#open.get(name) !== opened) return
     this.#open.delete(name)
     await journal?.[Symbol.asyncDispose]()
-  }
-
-  async #removeDurably(name: string): Promise<void> {
-    await rm(this.#path(name))
-    await fsyncDirectory(this.#directory)
   }
 
   #path(name: string): string {

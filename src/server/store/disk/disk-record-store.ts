@@ -1,9 +1,13 @@
-import { readFile as readFileWithCallback } from 'node:fs'
-import { readdir, rm } from 'node:fs/promises'
+import { readdir } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
-import { promisify } from 'node:util'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
-import { fsyncDirectory } from '../../../base/files/replace-file.ts'
+import {
+  deleteReplaceableFile,
+  deleteSpare,
+  fsyncDirectory,
+  readReplaceableFile,
+  withoutSpareSuffix,
+} from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
@@ -12,9 +16,6 @@ import { moveFileDurably, writeFileDurably } from './atomic-write.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
 import { pruneQuarantine } from './quarantine.ts'
 import { decodeRecordName, recordDirectoryPath, recordFilePath } from './record-path.ts'
-
-/** For small files, this takes less than half the time of `readFile` from `node:fs/promises`. */
-const readFile = promisify(readFileWithCallback)
 
 /**
  * Stores records as JSON files in a data directory: `records/<name>/<name>.json`. A record is next to the directory of
@@ -45,20 +46,19 @@ export class DiskRecordStore implements RecordStore {
     const path = this.#path(key)
     const text: string | undefined = JSON.stringify(document, null, 2)
     if (text === undefined) throw new TypeError('a record is a JSON value')
-    await this.#serial.run(path, () =>
-      withStorageErrors('write', path, () => writeFileDurably(this.#directories, path, `${text}\n`)),
-    )
+    const write = async () => {
+      await writeFileDurably(this.#directories, path, `${text}\n`)
+      await deleteSpare(path)
+    }
+    await this.#serial.run(path, () => withStorageErrors('write', path, write))
   }
 
   async delete(key: RecordKey): Promise<void> {
     const path = this.#path(key)
     const removeDurably = async () => {
-      await rm(path)
-      await fsyncDirectory(dirname(path))
+      if (await deleteReplaceableFile(path)) await fsyncDirectory(dirname(path))
     }
-    await this.#serial.run(path, () =>
-      withStorageErrors('delete', path, () => fallbackIfFileMissing(removeDurably(), undefined)),
-    )
+    await this.#serial.run(path, () => withStorageErrors('delete', path, removeDurably))
   }
 
   async children(prefix: RecordKey): Promise<string[]> {
@@ -73,7 +73,7 @@ export class DiskRecordStore implements RecordStore {
   }
 
   async #read(path: string): Promise<string | undefined> {
-    return withStorageErrors('read', path, () => fallbackIfFileMissing(readFile(path, 'utf8'), undefined))
+    return withStorageErrors('read', path, () => readReplaceableFile(path))
   }
 
   /** Reads again, because a `put` may have replaced the record since. */
@@ -103,7 +103,8 @@ async function listNames(directory: string, head: string): Promise<string[]> {
   for (const entry of await fallbackIfFileMissing(readdir(directory, { withFileTypes: true }), [])) {
     const path = join(directory, entry.name)
     if (entry.isFile()) {
-      if (entry.name.endsWith('.json')) names.push(head + entry.name.slice(0, -'.json'.length))
+      const file = withoutSpareSuffix(entry.name)
+      if (file.endsWith('.json')) names.push(head + file.slice(0, -'.json'.length))
     } else if (!entry.isDirectory()) {
     } else if (entry.name.endsWith('%')) {
       names.push(...(await listNames(path, head + entry.name.slice(0, -1))))
@@ -117,7 +118,7 @@ async function listNames(directory: string, head: string): Promise<string[]> {
 /** False for empty directories, which remain after deletions and crashes. */
 async function leadsToRecord(directory: string): Promise<boolean> {
   const entries = await fallbackIfFileMissing(readdir(directory, { withFileTypes: true }), [])
-  if (entries.some((entry) => entry.isFile() && entry.name.endsWith('.json'))) return true
+  if (entries.some((entry) => entry.isFile() && withoutSpareSuffix(entry.name).endsWith('.json'))) return true
   for (const entry of entries) {
     if (entry.isDirectory() && (await leadsToRecord(join(directory, entry.name)))) return true
   }

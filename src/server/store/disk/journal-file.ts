@@ -1,6 +1,6 @@
 import { constants, type FileHandle, open, stat, unlink } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { fsyncDirectory } from '../../../base/files/replace-file.ts'
+import { fsyncDirectory, restoreSpare } from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing, getErrnoCode } from '../../../base/files/storage-error.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
 
@@ -17,6 +17,7 @@ const WRITE_FLAGS = constants.O_RDWR | (process.platform === 'win32' ? 0 : const
 
 /** Undefined if the file is missing, or is empty and unreadable. The caller closes it. */
 export async function openJournalFileToRead(path: string): Promise<FileHandle | undefined> {
+  await restoreSpare(path)
   try {
     return await fallbackIfFileMissing(open(path, 'r'), undefined)
   } catch (error) {
@@ -27,6 +28,7 @@ export async function openJournalFileToRead(path: string): Promise<FileHandle | 
 
 /** Creates the file if it is missing, and replaces it if it is empty and unwritable. The caller closes it. */
 export async function openJournalFileToWrite(directories: DurableDirectoryTree, path: string): Promise<FileHandle> {
+  await restoreSpare(path)
   const directory = dirname(path)
   const openOrCreate = () =>
     directories.within(directory, () => open(path, WRITE_FLAGS | constants.O_CREAT, directories.modes.file))

@@ -1,6 +1,6 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { EventEmitter } from 'node:events'
-import { readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { readdir, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import {
   type KeyvStorageCapability,
@@ -9,8 +9,9 @@ import {
   keyvStorageCapability,
 } from 'keyv'
 import { z } from 'zod'
-import { renameWithWindowsRetries } from '../../../base/files/replace-file.ts'
-import { fallbackIfFileMissing, getErrnoCode } from '../../../base/files/storage-error.ts'
+import { deleteReplaceableFile, readReplaceableFile, replaceFile } from '../../../base/files/replace-file.ts'
+import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
+import { parseJson } from '../../../base/json.ts'
 import type { MetadataStorageAdapter } from '../keyv-metadata-cache.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
 
@@ -52,7 +53,7 @@ export class KeyvFileAdapter extends EventEmitter implements MetadataStorageAdap
     const text = JSON.stringify({ key, value, expires })
     try {
       await this.#directories.within(this.#directories.tmp, () => writeFile(temp, text, { flag: 'wx', mode: 0o640 }))
-      await this.#directories.within(dirname(path), () => renameWithWindowsRetries(temp, path))
+      await this.#directories.within(dirname(path), () => replaceFile(temp, path))
     } catch (error) {
       await rm(temp, { force: true }).catch(() => undefined)
       throw error
@@ -65,10 +66,7 @@ export class KeyvFileAdapter extends EventEmitter implements MetadataStorageAdap
   }
 
   async delete(key: string): Promise<boolean> {
-    return fallbackIfFileMissing(
-      rm(this.#path(key)).then(() => true),
-      false,
-    )
+    return await deleteReplaceableFile(this.#path(key))
   }
 
   async clear(): Promise<void> {
@@ -94,14 +92,11 @@ export class KeyvFileAdapter extends EventEmitter implements MetadataStorageAdap
   }
 
   async #read(path: string): Promise<Entry | undefined> {
-    try {
-      const entry = Entry.safeParse(JSON.parse(await readFile(path, 'utf8')))
-      if (!entry.success || (entry.data.expires ?? Number.POSITIVE_INFINITY) <= Date.now()) return undefined
-      return entry.data
-    } catch (error) {
-      if (getErrnoCode(error) === 'ENOENT' || error instanceof SyntaxError) return undefined
-      throw error
-    }
+    const text = await readReplaceableFile(path)
+    if (text === undefined) return undefined
+    const entry = Entry.safeParse(parseJson(text))
+    if (!entry.success || (entry.data.expires ?? Number.POSITIVE_INFINITY) <= Date.now()) return undefined
+    return entry.data
   }
 
   #path(key: string): string {

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { open, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { fsyncDirectory, renameWithWindowsRetries } from '../../../base/files/replace-file.ts'
+import { fsyncDirectory, replaceFile } from '../../../base/files/replace-file.ts'
 import { ignoreUnsupportedChmod } from '../../../base/runtime/file-mode.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
 import { RefCountedFileHandle } from './ref-counted-file-handle.ts'
@@ -55,13 +55,13 @@ export class TempFile implements AsyncDisposable {
     return this.#open().share()
   }
 
-  /** Syncs the content, then renames the file durably. Replaces an existing file atomically. */
-  async publish(destination: string, mode: number): Promise<void> {
+  /** Syncs the content, then renames the file durably, over any existing file. */
+  async publish(destination: string, mode: number, replace = replaceFile): Promise<void> {
     const { handle } = this.#open()
     const directory = dirname(destination)
     await handle.chmod(mode).catch(ignoreUnsupportedChmod)
     await handle.sync()
-    await this.#directories.within(directory, () => renameWithWindowsRetries(this.path, destination))
+    await this.#directories.within(directory, () => replace(this.path, destination))
     await fsyncDirectory(directory)
     await this.#close()
   }

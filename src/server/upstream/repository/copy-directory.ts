@@ -1,5 +1,6 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { withoutSpareSuffix } from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import { LAST_IMPORT_FILE } from './last-import.ts'
 import { REFS_DATE_FILE } from './refs-date.ts'
@@ -22,7 +23,7 @@ export async function isForeignDirectory(directory: string): Promise<boolean> {
   )
   if (names.includes(REFS_DATE_FILE) || names.includes(LAST_IMPORT_FILE)) return false
   // Copies from older releases have neither file.
-  return names.some((name) => !OWN_NAMES.has(name.replace(TEMPORARY_SUFFIX, '')))
+  return names.some((name) => !OWN_NAMES.has(withoutSpareSuffix(name).replace(TEMPORARY_SUFFIX, '')))
 }
 
 /** The relative paths of our copies below a directory, including incomplete ones. Leaves out what cannot be read. */

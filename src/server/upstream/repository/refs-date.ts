@@ -1,6 +1,11 @@
-import { readFile, rm, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fsyncDirectory, writeDurably } from '../../../base/files/replace-file.ts'
+import {
+  deleteReplaceableFile,
+  fsyncDirectory,
+  readReplaceableFile,
+  writeDurably,
+} from '../../../base/files/replace-file.ts'
 
 export const REFS_DATE_FILE = 'refs-seen-at'
 
@@ -9,7 +14,7 @@ export const REFS_DATE_FILE = 'refs-seen-at'
  * without that date, or from an older release.
  */
 export async function readRefsFetchTime(copy: string): Promise<number | undefined> {
-  return Number(await readFile(join(copy, REFS_DATE_FILE), 'utf8').catch(() => '')) || undefined
+  return Number(await readReplaceableFile(join(copy, REFS_DATE_FILE)).catch(() => '')) || undefined
 }
 
 /** When a ref or the default branch of the copy last changed. Undefined if it never had refs. */
@@ -34,7 +39,7 @@ export async function isBundleOlderThanRepository(
 /** Keeps the date as it is, because the clock of an air-gapped server can be far from that of the exporting mirror. */
 export async function writeRefsFetchTime(copy: string, seenAt: number | undefined): Promise<void> {
   const file = join(copy, REFS_DATE_FILE)
-  const forget = () => rm(file, { force: true }).then(() => fsyncDirectory(copy))
+  const forget = () => deleteReplaceableFile(file).then(() => fsyncDirectory(copy))
   const write = () => writeDurably(file, String(seenAt), { partial: `${file}.lock` })
   // A full disk must not fail an update that has succeeded.
   await (seenAt === undefined ? forget() : write().catch(forget))
