@@ -30,6 +30,7 @@ import { BareRepositoryCleaner } from './bare-repository-cleaner.ts'
 import { cloneBareRepository, type GitRemoteWithRefs, updateBareRepository } from './bare-repository-update.ts'
 import { importGitBundle, repeatGitBundleImport } from './bundle-import.ts'
 import { createGitBundle, planGitBundle, translateGitBundleErrors, unpackGitBundle } from './bundles.ts'
+import { restoreRefs } from './change-refs.ts'
 import { openCommitTree } from './commit-tree.ts'
 import { findRepositories, isForeignDirectory } from './copy-directory.ts'
 import {
@@ -94,7 +95,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
   readonly #damageChecker = new RepositoryDamageChecker()
   /** Commits that an origin did not have, so that not every update requests them again. */
   readonly #lost = new LRUCache<string, Set<string>>({ ...maxEntries(10_000), ttl: 60 * 60_000 })
-  /** Copies whose required directories were recently ensured. */
+  /** Copies whose refs and required directories were recently ensured. */
   readonly #completed = new LRUCache<string, true>({ ...maxEntries(10_000), ttl: 60_000 })
 
   constructor(parts: BareRepositoryStoreParts) {
@@ -132,8 +133,10 @@ export class BareRepositoryStore implements GitRepositoryStore {
 
   async has(address: RepositoryAddress): Promise<boolean> {
     const copy = this.#getDirectory(address)
+    const isCompleted = this.#completed.has(copy)
+    if (!isCompleted && (await readInodeNumber(copy)) !== undefined) await restoreRefs(copy)
     if ((await readInodeNumber(join(copy, 'HEAD'))) === undefined) return false
-    if (!this.#completed.has(copy)) {
+    if (!isCompleted) {
       if (await isForeignDirectory(copy)) return false
       // Not recursive, which would bring back a copy that was just deleted.
       for (const name of REQUIRED_DIRECTORIES) await mkdir(join(copy, name)).catch(() => undefined)
@@ -302,6 +305,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
       return result
     } catch (error) {
       this.#responses.invalidate(copy)
+      this.#completed.delete(copy)
       throw error
     }
   }

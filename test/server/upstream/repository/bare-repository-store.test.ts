@@ -1,5 +1,5 @@
 import { createReadStream } from 'node:fs'
-import { cp, mkdtempDisposable, readdir, readFile, rm, symlink, utimes } from 'node:fs/promises'
+import { cp, mkdtempDisposable, open, readdir, readFile, rm, symlink, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
@@ -15,6 +15,7 @@ import { computeStreamSha256 } from '../../../../src/terraform/protocol/package-
 import { parseRepositoryAddress } from '../../../../src/terraform/protocol/repository-address.ts'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { imitateSmb } from '../../../fixtures/smb.ts'
 import { stubOf } from '../../../fixtures/stub.ts'
 
 const ADDRESS = parseRepositoryAddress('git.example', 'net')
@@ -76,9 +77,9 @@ async function openStore({ isMirror = false } = {}) {
       return await listRefs()
     },
     update: (wanted?: string[]) => store.update(ADDRESS, { ...OPTIONS, wanted }),
-    async failUpdateAt(command: string, wanted?: string[]): Promise<void> {
-      failingCommand = command
-      await expect(store.update(ADDRESS, { ...OPTIONS, wanted })).rejects.toThrow(GitFailed)
+    async failUpdateAt(argument: string): Promise<void> {
+      failingCommand = argument
+      await expect(store.update(ADDRESS, OPTIONS)).rejects.toThrow(GitFailed)
     },
     async importOrigin(): Promise<void> {
       const file = join(top, 'bundle')
@@ -165,21 +166,19 @@ describe.skipIf(findGitHttpBackend() === undefined)('the cached responses of a r
     ['a purge', ({ store, update }) => store.delete(ADDRESS).then(() => update())],
     ['a repair by a clone', ({ copy, update }) => rm(join(copy, 'HEAD')).then(() => update())],
     ['a repair by an import', ({ copy, importOrigin }) => rm(join(copy, 'HEAD')).then(importOrigin)],
-    ['an update that fails after it has moved a ref', ({ failUpdateAt }) => failUpdateAt('pack-refs')],
+    [
+      'an update that fails after it has moved a ref',
+      ({ origin, failUpdateAt }) => {
+        origin.git('symbolic-ref', 'HEAD', 'refs/heads/topic')
+        return failUpdateAt('refs/heads/topic')
+      },
+    ],
   ])('end with %s', async ([, act]) => {
     await using subject = await openStore()
     await subject.listRefsWithFixedDate()
     const commit = subject.move('refs/heads/topic')
     await act(subject)
     expect((await subject.listRefsWithFixedDate()).text).toContain(`${commit} refs/heads/topic`)
-  })
-
-  test('end if the fetch of a pull request fails after it has written the ref', async () => {
-    await using subject = await openStore()
-    await subject.listRefsWithFixedDate()
-    const commit = subject.move('refs/pull/7/head')
-    await subject.failUpdateAt('pack-refs', ['refs/pull/7/head'])
-    expect((await subject.listRefsWithFixedDate()).text).toContain(`${commit} refs/pull/7/head`)
   })
 
   test('end when an operator restores the copy from a backup', async () => {
@@ -215,5 +214,51 @@ describe.skipIf(findGitHttpBackend() === undefined)('a detached HEAD at the host
     await subject.update()
     expect(await store.head(ADDRESS, signal)).toBe('refs/heads/main')
     expect((await subject.listRefs()).text).not.toContain('detached')
+  })
+})
+
+describe.skipIf(findGitHttpBackend() === undefined)('a change of refs', () => {
+  test('has no effect if git fails halfway', async () => {
+    await using subject = await openStore()
+    const before = await subject.listRefs()
+    subject.origin.git('update-ref', '-d', 'refs/tags/latest')
+    subject.move('refs/heads/topic')
+    await subject.failUpdateAt('pack-refs')
+    expect((await subject.listRefs()).text).toBe(before.text)
+  })
+
+  test('keeps or moves the loose refs that an older release has left', async () => {
+    await using subject = await openStore()
+    const first = subject.origin.git('rev-parse', 'HEAD')
+    for (const ref of ['refs/heads/topic', 'refs/tags/v1.0.0']) await writeFile(join(subject.copy, ref), `${first}\n`)
+    const second = subject.move('refs/heads/topic')
+    await subject.update()
+    const { text } = await subject.listRefs()
+    expect(text).toContain(`${second} refs/heads/topic`)
+    expect(text).toContain(`${first} refs/tags/v1.0.0`)
+  })
+
+  test('succeeds on an SMB share while clients have the list of refs open', async () => {
+    await using subject = await openStore()
+    using _smb = imitateSmb()
+    await using clients = new AsyncDisposableStack()
+    for (const ref of ['refs/heads/one', 'refs/heads/two']) {
+      clients.use(await open(join(subject.copy, 'packed-refs')))
+      const commit = subject.move(ref)
+      await subject.update()
+      expect((await subject.listRefs()).text).toContain(`${commit} ${ref}`)
+    }
+  })
+
+  test('loses no ref if an SMB share goes away in the middle', async () => {
+    await using subject = await openStore()
+    using smb = imitateSmb()
+    const before = await subject.listRefs()
+    subject.move('refs/heads/topic')
+    smb.renamesLeft = 1
+    await expect(subject.update()).rejects.toThrow('EIO')
+    smb.renamesLeft = Number.POSITIVE_INFINITY
+    expect(await subject.store.has(ADDRESS)).toBe(true)
+    expect((await subject.listRefs()).text).toBe(before.text)
   })
 })

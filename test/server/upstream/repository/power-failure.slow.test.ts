@@ -112,8 +112,6 @@ test.for(['with', 'without'])('every finished change survives a power failure, %
 test('a power failure during a change of refs leaves no empty file', async (context) => {
   await using subject = await openStore(context)
   const { origin, disk } = subject
-  const [, major, minor] = /(\d+)\.(\d+)/.exec(origin.git('version')) ?? []
-  context.skip(!prefers('git 2.36', Number(major) > 2 || Number(minor) >= 36))
   origin.git('branch', 'old')
   await subject.importOrigin()
   const local = createLocalGitRunner(disk, signal)
@@ -127,7 +125,11 @@ test('a power failure during a change of refs leaves no empty file', async (cont
     return output
   }
   const written = new Map([['refs/tags/new', origin.git('rev-parse', 'HEAD')]])
-  await changeRefs({ ...local, run }, join(disk, COPY), { removed: ['refs/heads/old'], written })
+  await changeRefs({ ...local, run }, join(disk, COPY), {
+    removed: ['refs/heads/old'],
+    written,
+    head: 'refs/heads/next',
+  })
   expect(empty).toEqual([])
   expect((await subject.readAfterPowerFailure())['packed-refs']).toMatch(/heads\/main\n\w+ refs\/tags\/new/)
 })
