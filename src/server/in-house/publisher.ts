@@ -136,7 +136,7 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     async add() {
       // Checked last, because an upload that equals the published version is whole too.
       const listed = release.sums && parseChecksumsForVersion(release.sums, version)
-      const hasAllListed = listed?.keys().every((name) => names.has(name))
+      const hasAllListed = listed && [...listed.keys()].every((name) => names.has(name))
       if (!upload.hasLength && !hasEndMarker && !hasAllListed) throw invalid([`body: ${UPLOAD_CUT_OFF}`])
       return await store.addProvider(address, release, paths)
     },
