@@ -243,6 +243,7 @@ function verificationFilesLostError(id: ProviderReleaseId): MirrorError<'STORAGE
   return new MirrorError('STORAGE_FAILED', message, { operation: 'read' })
 }
 
+/** OpenTofu fails at the origin too. The code is a poor fit, but it is released, and scripts may match it. */
 function absentSignatureError(id: ProviderReleaseId): MirrorError<'INVALID_ADDRESS'> {
   const message = `${formatReleaseId(id)}: the origin links to a signature file that it does not have; tell the publisher, or use a network_mirror block`
   return new MirrorError('INVALID_ADDRESS', message, { input: 'none', reason: 'the origin has no such file' })

@@ -16,6 +16,10 @@ export const GIT_DISK_FULL_PATTERN = /no space left on device|disk quota exceede
 /** Git got status 401, and had no password to send. Its own words are about a prompt, which nobody could see. */
 const NO_LOGIN = /could not read (?:user|pass)/i
 
+/**
+ * Leaves out what Gitea and GitLab say over ssh about a missing repository, which is therefore `UPSTREAM_INVALID`. As
+ * "not found" it would be cached, and fail an `init` right after the repository is created.
+ */
 const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
 
 /** Gitea, Gerrit and Azure DevOps name a repository without quotes. */
