@@ -1,4 +1,4 @@
-import { matchesGlob } from './glob.ts'
+import { intersectGlobs, matchesGlob } from './glob.ts'
 import {
   decodeAndCaseFoldRepositoryPath,
   gitSshPathPrefixToHttps,
@@ -16,6 +16,15 @@ export function matchesRepositoryPatterns(
   return patterns.some((pattern) =>
     matchesGlob(decodeAndCaseFoldRepositoryPath(pattern, options), decodeAndCaseFoldRepositoryPath(path, options)),
   )
+}
+
+/** The parts of a host's pattern that match one of `allowed`, which start with a host as in a policy. */
+export function narrowRepositoryGlob(pattern: string, host: string, allowed: readonly string[]): string[] {
+  const whole = decodeAndCaseFoldRepositoryPath(`${host}/${pattern}`)
+  const parts = allowed.flatMap((other) => intersectGlobs(whole, decodeAndCaseFoldRepositoryPath(other)))
+  // Git compares URL prefixes literally, so the operator's spelling matters.
+  if (parts.includes(whole)) return [pattern]
+  return parts.map((part) => part.slice(host.length + 1).replaceAll(/[%"\\\p{Cc}]/gu, encodeURIComponent))
 }
 
 /** The part of a pattern that is below a path with a final slash. Undefined if there is none. */

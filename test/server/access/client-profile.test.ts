@@ -1,4 +1,8 @@
+import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { CallerAccessProfile } from '../../../src/terraform/protocol/client-profile.ts'
+import { matchesGlob } from '../../../src/terraform/protocol/glob.ts'
+import { matchesRepositoryPatterns } from '../../../src/terraform/protocol/repository-patterns.ts'
 import { startMirror } from '../../fixtures/mirror-fixture.ts'
 import { NO_UPSTREAM_ORIGIN } from '../in-house/in-house-fixture.ts'
 
@@ -29,3 +33,60 @@ test.each([
     expect((await mirror.request('/v1/client')).json().git[host].aliases).toEqual(aliases.slice(0, 1 + shown.length))
   },
 )
+
+const HOST = 'git.example.com'
+
+/** The patterns of each host in the profile of a caller who has the policy `own`. */
+async function fetchPatterns(hosts: Record<string, string[]>, policy: object, own: object = {}) {
+  const config = {
+    mode: 'sealed',
+    origins: { 'a.example': {} },
+    git: Object.fromEntries(Object.entries(hosts).map(([host, include]) => [host, { include }])),
+    policy,
+    policies: { own: { git: own }, other: { git: { include: ['*/a/secret'] } } },
+    auth: { anonymous: 'own' },
+  }
+  await using mirror = await startMirror({ origin: NO_UPSTREAM_ORIGIN, config })
+  const { git } = CallerAccessProfile.parse((await mirror.request('/v1/client')).json())
+  return (host: string) => git[host]?.include ?? []
+}
+
+test.each([
+  ['acme/*', { git: { include: ['*/acme/net'] } }, ['acme/net']],
+  ['acme/*', { git: { include: [`${HOST}/*/tf-*`, 'other.example/acme/*'] } }, ['acme/tf-*']],
+  ['Acme/My%20Net*', { git: { include: ['*/acme/**', '*/acme/my net'] } }, ['Acme/My%20Net*']],
+  ['acme/*', { git: { include: ['*/*/a%22%2541'] } }, ['acme/a%22%2541']],
+  ['acme/**', { git: { exclude: ['*/acme/*'] } }, ['acme/**']],
+  ['acme/**', { git: { exclude: ['*/acme/*', '*/acme/*/**'] } }, []],
+  ['acme/*', { git: { include: ['*/acme/net'] }, enforce: false }, ['acme/*']],
+])('for the repositories %s and the policy %j, the client profile has %j', async (pattern, policy, expected) => {
+  expect((await fetchPatterns({ [HOST]: [pattern] }, policy))(HOST)).toEqual(expected)
+})
+
+test('for any patterns, the client profile covers all that the caller may fetch, and only what is included', async () => {
+  const segment = fc.constantFrom('a', 'b', '*', '**', 'a*', '*b', 'a**', '**b')
+  const glob = fc.array(segment, { minLength: 2, maxLength: 3 }).map((segments) => segments.join('/'))
+  const globs = fc.record({ served: glob, global: fc.oneof(fc.constant('**'), glob), own: glob, excluded: glob })
+  // Each case has its own host, so that one mirror is enough.
+  const cases = fc.sample(globs, 150).map((each, index) => ({ ...each, host: `git${index}.example` }))
+  const rules = (key: 'global' | 'own' | 'excluded') => cases.map((each) => `${each.host}/${each[key]}`)
+  const patternsOf = await fetchPatterns(
+    Object.fromEntries(cases.map(({ host, served }) => [host, [served]])),
+    { git: { include: rules('global') } },
+    { include: rules('own'), exclude: rules('excluded') },
+  )
+  const listPaths = (depth: number): string[] =>
+    depth === 0
+      ? []
+      : ['a', 'b', 'ab', 'c'].flatMap((name) => [name, ...listPaths(depth - 1).map((rest) => `${name}/${rest}`)])
+  const paths = listPaths(4)
+  for (const { host, excluded, ...included } of cases) {
+    const wrong = paths.filter((path) => {
+      const isCovered = matchesRepositoryPatterns(patternsOf(host), { host, path })
+      const isIncluded = Object.values(included).every((pattern) => matchesGlob(pattern, path))
+      return isCovered ? !isIncluded : isIncluded && !matchesGlob(excluded, path)
+    })
+    expect(wrong, JSON.stringify({ ...included, excluded })).toEqual([])
+    expect(patternsOf(host).join()).not.toContain('secret')
+  }
+})

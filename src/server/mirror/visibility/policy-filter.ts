@@ -8,6 +8,7 @@ import {
 } from '../../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { narrowRepositoryGlob } from '../../../terraform/protocol/repository-patterns.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   findExactVersionInConstraint,
@@ -145,6 +146,15 @@ export class PolicyFilter implements CallerPolicyFilter {
     const violations = this.evaluateRepository(address)
     this.#parts.report.requested(formatRepositoryAddress(address), violations)
     return !violations.some(isViolationEnforced)
+  }
+
+  narrowRepositories(host: string, patterns: readonly string[]): readonly string[] {
+    let narrowed = patterns
+    for (const { git } of this.#policies.filter(isPolicyEnforced)) {
+      const allowed = git?.include
+      if (allowed) narrowed = [...new Set(narrowed.flatMap((pattern) => narrowRepositoryGlob(pattern, host, allowed)))]
+    }
+    return narrowed
   }
 
   allowsAddress(item: ItemAddress): boolean {
