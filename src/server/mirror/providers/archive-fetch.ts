@@ -77,11 +77,14 @@ export async function fetchAndCacheArchive(
   // A signed URL may have expired, or the release was replaced. Without an error, the new one is already recorded.
   if (first.error !== undefined) {
     fetch.progress.abandon(first.error)
-    log.warn(
-      { archive: formatPackageId(id), err: first.error },
-      'an archive does not match its metadata; fetching both again',
-    )
-    await releases.refresh(id, createMetadataContext(fetch, parts))
+    const fields = { archive: formatPackageId(id), err: first.error }
+    if (isVerificationError(first.error)) {
+      log.warn(fields, 'an archive does not match its metadata; fetching both again')
+      await releases.refresh(id, createMetadataContext(fetch, parts))
+    } else {
+      log.warn(fields, 'could not download an archive; fetching its URL again')
+      await releases.renewArchiveUrl(id, createMetadataContext(fetch, parts))
+    }
   }
   const second = await tryDownload(id, await resolvePackage(id, fetch, parts), { ...fetch, previous: first }, parts)
   if (second.record === undefined) throw releaseKeepsChanging(id)

@@ -77,6 +77,8 @@ export class ProviderReleaseCache {
   readonly #revalidator: ReleaseRevalidator
   /** When the origin last failed to replace the derived metadata of each release. */
   readonly #unconfirmedAt = new LRUCache<string, number>({ max: 1_000 })
+  /** When a failed download of each package last caused a `refresh`. */
+  readonly #refreshedAt = new LRUCache<string, number>({ max: 1_000 })
   /** By origin. Its files can hang while its lists are healthy. */
   readonly #hangs: HangTracker
 
@@ -228,6 +230,23 @@ export class ProviderReleaseCache {
    */
   refresh(id: ProviderReleaseId, context: RequestContext): Promise<ValueWithCacheOutcome<ReleaseWithPlatformStatus>> {
     return this.#waitForResponse(id, this.#revalidator.startCheck(id, { context, platformMetadata: 'all' }), context)
+  }
+
+  /**
+   * Like `refresh`, after a failed download. If the failure repeats, it fetches only this package's metadata.
+   * @throws the same errors as `get`
+   */
+  async renewArchiveUrl(id: PackageId, context: RequestContext): Promise<void> {
+    const { freshness, now } = this.#parts
+    const name = formatPackageId(id)
+    const isRepeated = isFresh(now() - (this.#refreshedAt.get(name) ?? 0), freshness().freshForMs)
+    // A program has no metadata for single platforms.
+    if (isRepeated && !findMirroredProgramByHost(id.address.hostname)) {
+      await this.#revalidator.confirm(id, context, context.deadline.remainingMs())
+    } else {
+      await this.refresh(id, context)
+      this.#refreshedAt.set(name, now())
+    }
   }
 
   /**

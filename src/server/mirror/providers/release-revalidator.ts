@@ -175,16 +175,21 @@ export class ReleaseRevalidator {
   }
 
   /**
-   * Replaces a package's derived metadata with the origin's own, unless the origin is slow or down.
+   * Replaces a package's derived or outdated metadata with the origin's own, unless the origin is down or takes longer
+   * than `waitMs`, by default the grace period.
    * @throws MirrorError `UPSTREAM_TIMEOUT` if the origin contradicts it, and the full check then times out
    */
-  async confirm(id: PackageId, context: RequestContext): Promise<ReleaseWithPlatformStatus | undefined> {
+  async confirm(
+    id: PackageId,
+    context: RequestContext,
+    waitMs?: number,
+  ): Promise<ReleaseWithPlatformStatus | undefined> {
     const { done, ageMs } = this.#confirmations.run(
       formatPackageId(id),
       (_, abandoned) => this.#confirm(id, { hops: context.hops, abandoned }),
       context.cancelSignal,
     )
-    if (!(await settledWithin(done, this.#getGraceMs(id, context, ageMs)))) return undefined
+    if (!(await settledWithin(done, waitMs ?? this.#getGraceMs(id, context, ageMs)))) return undefined
     const known = await done.catch((error: unknown) => (isMirrorError(error) ? undefined : Promise.reject(error)))
     if (known !== 'contradicted') return known
     // Only the other platforms' metadata shows whether the fault affects one platform or the whole release.

@@ -242,6 +242,18 @@ describe('expired download URLs', () => {
     expect((await open(parts, darwin)).text).toBe('1.0.0 darwin_arm64 generation 1')
   })
 
+  it.each([1, 2])(
+    'a URL that expired during a block is replaced by that of generation %i, even slowly',
+    async (generation) => {
+      const parts = await published()
+      expireLinks(parts, () => '?new')
+      await captureRejection(open(parts))
+      await parts.upstream.publish('1.0.0', { link: '?new', generation })
+      parts.upstream.beforeRelease = () => new Promise((resolve) => setTimeout(resolve, 2 * testFreshness.graceMs))
+      expect((await open(parts)).text).toBe(`1.0.0 linux_amd64 generation ${generation}`)
+    },
+  )
+
   it("a download URL that keeps failing is reported with the origin's HTTP status", async () => {
     const parts = await published()
     expireLinks(parts, () => '?never')

@@ -126,6 +126,21 @@ test.each([404, 503])('download metadata that fails with %i is not requested aga
   expect(counts()).not.toEqual(before)
 })
 
+test.each([401, 403, 404, 410])(
+  'an archive that keeps failing with %i costs three requests each time',
+  async (status) => {
+    await publish()
+    origin.fault({ kind: 'archive' }, { status })
+    await mirror.archive(provider, version, MAC)
+    const before = counts()
+    expect((await mirror.archive(provider, version, MAC)).status).toBe(502)
+    expect(counts().map((count, index) => count - (before[index] ?? 0))).toEqual([0, 1, 0, 0, 2])
+    expect(mirror.logText).not.toContain('does not match')
+    origin.reset()
+    await init(MAC)
+  },
+)
+
 test('warming all platforms of a known release leaves out one that the origin lacks', async () => {
   await cached()
   origin.fault({ kind: 'download', platform: MAC }, { status: 404 })
