@@ -101,6 +101,8 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
   readonly #parsed = new WeakMap<object, List>()
   /** When each list was last refreshed because a version was missing. */
   readonly #forcedAt = new LRUCache<string, number>(maxEntries(5_000))
+  /** 404s that replace nothing. Clients can request any name, and nothing would delete its file. */
+  readonly #notFound = new LRUCache<string, object>(maxEntries(5_000))
 
   constructor(parts: VersionListCacheParts, fetcher: VersionListFetcher<Address, List>) {
     this.#parts = parts
@@ -242,14 +244,25 @@ export class VersionListCache<Address extends { readonly hostname: Hostname }, L
   async #store(address: Address, url: string | undefined, entry: Entry<List>): Promise<Entry<List>> {
     const { at, found } = entry
     const stored = 'list' in found ? { at, value: found.list } : { at, absent: serializeMirrorError(found.absent) }
-    await this.#parts.cache.set(this.#key(address), { ...stored, ...(url && { url }) })
+    const { cache } = this.#parts
+    const key = this.#key(address)
+    const value = { ...stored, ...(url && { url }) }
+    // A parent's denial must survive a restart, because it applies to cached items too.
+    const isOrigin404 = 'absent' in found && !isRejectedByParent(found.absent)
+    if (isOrigin404 && (await cache.get(key)) === undefined) {
+      this.#notFound.set(key, value)
+    } else {
+      this.#notFound.delete(key)
+      await cache.set(key, value)
+    }
     this.#fetcher.onChange?.(address)
     await this.#parts.onResponse?.(this.#fetcher.formatAddress(address), found)
     return entry
   }
 
   async #find(address: Address): Promise<Entry<List> | undefined> {
-    const stored = await this.#parts.cache.get(this.#key(address))
+    const key = this.#key(address)
+    const stored = this.#notFound.get(key) ?? (await this.#parts.cache.get(key))
     if (typeof stored !== 'object' || stored === null || !('at' in stored) || typeof stored.at !== 'number') return
     const isFromFormerUrl = Reflect.get(stored, 'url') !== this.#url(address)
     // A time in the future means that the clock was set back: the entry must not stay fresh until then.

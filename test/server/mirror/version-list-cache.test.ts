@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
+import { MirrorError } from '../../../src/base/errors.ts'
 import type { ValueWithCacheOutcome } from '../../../src/server/mirror/request-context.ts'
 import { type OriginVersionList, VersionListCache } from '../../../src/server/mirror/version-list-cache.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
@@ -242,12 +243,12 @@ describe('an uncached version list', () => {
 })
 
 describe('a 404 from the origin', () => {
-  it('a 404 for a version list is cached briefly, also across a restart', async () => {
+  it('a 404 for a version list is cached briefly', async () => {
     const lists = createLists()
     respondNotFound()
     expect(await captureRejection(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
     clock.advance(testFreshness.notFoundForMs - 1)
-    expect(await captureRejection(get(createLists()))).toMatchObject({
+    expect(await captureRejection(get(lists))).toMatchObject({
       code: 'PROVIDER_NOT_FOUND',
       message: 'registry.example.test/acme/widget: 404',
       fields: { address: 'registry.example.test/acme/widget', upstreamStatus: 404 },
@@ -256,7 +257,30 @@ describe('a 404 from the origin', () => {
     clock.advance(1)
     origin = async () => 'published since'
     expect(await get(lists)).toEqual({ value: 'published since', outcome: 'miss' })
+    expect(await get(lists)).toMatchObject({ value: 'published since', outcome: 'hit' })
   })
+
+  it.each([
+    { code: 'PROVIDER_NOT_FOUND', fields: {}, hadList: false, isStored: false },
+    { code: 'NO_PROVIDER_SERVICE', fields: {}, hadList: false, isStored: false },
+    { code: 'PROVIDER_NOT_FOUND', fields: {}, hadList: true, isStored: true },
+    { code: 'PROVIDER_NOT_FOUND', fields: { isFromParent: true }, hadList: false, isStored: true },
+    { code: 'PARENT_DENIED', fields: { isFromParent: true }, hadList: false, isStored: true },
+  ] as const)(
+    'is stored only if it replaces a list or comes from a parent: %j',
+    async ({ code, fields, hadList, isStored }) => {
+      const lists = createLists()
+      if (hadList) await get(lists)
+      origin = () => Promise.reject(new MirrorError(code, 'no', { address: 'acme/widget', ...fields }))
+      for (let round = 0; round < 2; round++) {
+        clock.advance(testFreshness.freshForMs)
+        expect(await captureRejection(get(lists))).toMatchObject({ code })
+      }
+      if (isStored)
+        expect(await createLists().peek(widgetProviderAddress)).toMatchObject({ found: { absent: { code } } })
+      else expect(await cache.get(KEY)).toBeUndefined()
+    },
+  )
 
   it('a 404 from the origin replaces an expired version list, which is not served stale', async () => {
     const lists = createLists()
