@@ -277,6 +277,8 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     await requestAdmin(mirror, `/jobs/${(await requestAdmin(mirror, '/jobs')).json.items[0].id}`, { method: 'DELETE' })
     expect(JSON.parse((await ended).body)).toMatchObject({ code: 'WARM_FAILED', state: 'cancelled' })
     expect((await requestAdmin(mirror, '/pins/cancelled')).status).toBe(404)
+    const [last] = (await requestAdmin(mirror, '/audit?action=pin')).json.items
+    expect(last).toMatchObject({ result: 'failed', code: 'JOB_CANCELLED' })
   })
 
   test('a waiting request fails when the mirror stops, and the job pins after the restart', async () => {

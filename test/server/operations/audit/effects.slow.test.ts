@@ -71,6 +71,18 @@ test('an export has one entry, with its versions and the SHA-256 of what was sen
   ])
 })
 
+test.each([
+  ['succeeds', ['one'], ['done']],
+  ['caches nothing', ['none'], ['failed', 'done']],
+  ['caches only a part', ['one', 'none'], ['failed', 'done']],
+])('a search for pins shows the result of a job that %s', async (_, names, results) => {
+  await using mirror = await startMirror({ origin })
+  const providers = names.map((name) => `${HOST}/acme/${name}`)
+  const { json: job } = await post(mirror, '/warm?wait=true&pin=infra', { providers })
+  const entry = { who: 'admin-token', target: `infra: at the end of job ${job.id}` }
+  expect(await readAudit(mirror, 'action=pin')).toMatchObject(results.map((result) => ({ ...entry, result })))
+})
+
 test('a purge that a pin prevents is recorded as such', async () => {
   await using mirror = await startMirror({ origin })
   await post(mirror, '/warm?pin=infra', toWarmBody(ALL.slice(0, 1)))
