@@ -33,7 +33,7 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
     })
     this.#requests = new Counter({
       name: 'terramirror_upstream_requests_total',
-      help: 'Requests sent to origins, by host and HTTP status ("error" if there was no response). Git requests are not counted.',
+      help: 'Requests sent to origins, by host and HTTP status ("error" if there was no response). Git requests, and those that the mirror cancels before a response, are not counted.',
       labelNames: ['host', 'status'],
       registers,
     })

@@ -17,7 +17,7 @@ import {
   getResponseMediaType,
   type StreamingOriginResponse,
 } from './response.ts'
-import { AttemptFailed, invalidUpstreamResponseError, toUpstreamError } from './upstream-errors.ts'
+import { AttemptFailed, invalidUpstreamResponseError, isCanceled, toUpstreamError } from './upstream-errors.ts'
 
 /** The signature parameters of S3, Google Cloud Storage, CloudFront and Azure Blob Storage. */
 const PRESIGNED = /[?&](?:X-Amz-Signature|X-Goog-Signature|Signature|sig)=/i
@@ -151,7 +151,7 @@ async function sendOnce(
     body.once('close', () => rules.observer.sending(url.host, -1))
     return { url, status: statusCode, headers, body }
   } catch (error) {
-    rules.observer.responded(url.host, 'error', performance.now() - started)
+    if (!isCanceled(signal)) rules.observer.responded(url.host, 'error', performance.now() - started)
     rules.observer.sending(url.host, -1)
     throw toUpstreamError(error, { url, signal })
   }

@@ -96,10 +96,17 @@ export function abortedUpstreamRequestError({ url, signal }: UpstreamErrorContex
   const reason: unknown = signal.reason
   if (isMirrorError(reason)) return reason
   const fields = toUpstreamErrorFields(url)
-  const isDeadline = reason instanceof DOMException && reason.name === 'TimeoutError'
-  const why = isDeadline ? 'did not respond completely within the time limit' : 'was abandoned before it responded'
+  const why = isCanceled(signal)
+    ? 'was abandoned before it responded'
+    : 'did not respond completely within the time limit'
   const last = cause instanceof AttemptFailed ? ` (previous attempt: ${cause.message})` : ''
   return new MirrorError('UPSTREAM_TIMEOUT', `${fields.upstreamUrl} ${why}${last}`, fields, cause ?? reason)
+}
+
+/** True if the mirror no longer wants a response. Unlike an expired time limit, that says nothing about the origin. */
+export function isCanceled({ aborted, reason }: AbortSignal): boolean {
+  const isDeadline = reason instanceof DOMException && reason.name === 'TimeoutError'
+  return aborted && !isDeadline
 }
 
 /** Host and redacted URL: the fields that most upstream errors share. */

@@ -103,6 +103,10 @@ describe('origin health', () => {
   it("a shutdown or an internal error does not change an origin's health", () => {
     const recorder = states.getRecorder('registry.example.test')
     recorder.failed(new MirrorError('SHUTTING_DOWN', 'stopping', {}))
+    recorder.failed(new MirrorError('JOB_CANCELLED', 'canceled', { job: '1' }))
+    recorder.failed(new MirrorError('OVERLOADED', 'busy', { limit: 'memory' }))
+    recorder.failed(new MirrorError('STORAGE_FULL', 'full', { operation: 'fetch' }))
+    recorder.failed(new MirrorError('GIT_UNAVAILABLE', 'no git', { reason: 'killed' }))
     recorder.failed(new Error('a bug'))
     expect(registry()).toMatchObject({ health: 'unknown', lastError: null })
   })

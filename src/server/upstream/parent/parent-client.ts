@@ -97,7 +97,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
   async awaitDownload<T>(download: (signal: AbortSignal) => Promise<T>, cancel: AbortSignal): Promise<T> {
     // Not `AbortSignal.timeout`, which would also cut off the body of an archive that is already arriving.
     const limit = new AbortController()
-    const timer = setTimeout(() => limit.abort(), DOWNLOAD_MINUTES * 60_000)
+    const timer = setTimeout(() => limit.abort(new DOMException('', 'TimeoutError')), DOWNLOAD_MINUTES * 60_000)
     using _timer = { [Symbol.dispose]: () => clearTimeout(timer) }
     const signal = AbortSignal.any([cancel, limit.signal])
     for (;;) {
