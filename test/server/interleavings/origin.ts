@@ -65,11 +65,11 @@ export class InMemoryOrigin {
       openArchive: (file, request) => unlessHidden(file.archiveUrl, () => providers.openArchive(file, request)),
     }
     const module: ModuleUpstream = {
-      versions: async () => list(await modules.versions()),
+      versions: async (...request) => list(await modules.versions(...request)),
       details: async () => ({}),
-      locate(_, spelling) {
+      locate(address, spelling, request) {
         modules.location = `https://files.example.test/${spelling}.tar.gz//sub`
-        return modules.locate()
+        return modules.locate(address, spelling, request)
       },
       open: (location, request) => unlessHidden(String(location.source.url), () => modules.open(location, request)),
       currentCommit: async () => undefined,
