@@ -309,6 +309,8 @@ export const MirrorStatistics = z.object({
   accessWarnings: z.array(z.string()).optional(),
   /** The pin sets whose records cannot be read, and which protect nothing. Missing if there are none. */
   damagedPinSets: z.array(z.string()).optional(),
+  /** Why the mirror could not read the records of all cached items since its start. Missing otherwise. */
+  inventoryError: z.string().optional(),
   /** True if the mirror has `trustedExportKeys`, and missing otherwise. */
   requiresSignedImports: z.boolean().optional(),
 })

@@ -2,6 +2,7 @@ import { lstat, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { z } from 'zod'
+import { MirrorStatistics } from '../admin-api/inventory.ts'
 import { getErrorMessage } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { sendHttpRequest } from '../base/net/http-transport.ts'
@@ -12,13 +13,14 @@ import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
 import { diagnosePortAvailable } from './public-listener.ts'
 
+const CacheStatsSchema = MirrorStatistics.pick({ damagedPinSets: true, inventoryError: true })
 const ReloadStatsSchema = z.object({
   reload: z.object({ at: z.string(), error: z.string().nullable(), needsRestart: z.array(z.string()) }),
 })
 
 /**
- * Checks that the admin API requires and accepts its token, and reports the last reload. If the mirror is stopped,
- * checks that the admin API could listen.
+ * Checks that the admin API requires and accepts its token, and reports what the mirror says about itself. If the
+ * mirror is stopped, checks that the admin API could listen.
  */
 export async function diagnoseAdminListener(
   context: DoctorContext,
@@ -63,6 +65,7 @@ async function checkWhileRunning(
       const response = await sendHttpRequest(target, { headers, signal })
       return { status: response.statusCode, body: await json(response).catch(() => undefined) }
     }
+    // This leaves a denied request in the audit log and the metrics.
     const withoutToken = await request()
     const withToken = await request({ authorization: `Bearer ${token}` })
     if (withoutToken.status !== 401) {
@@ -71,8 +74,10 @@ async function checkWhileRunning(
         'Stop the process that listens there, or set admin.listen.port.',
       )
     }
-    if (withToken.status !== 401)
-      return [report.ok(`it responds on ${location}, and only with the token`), ...checkLastReload(withToken.body)]
+    if (withToken.status !== 401) {
+      const responds = report.ok(`it responds on ${location}, and only with the token`)
+      return [responds, ...checkLastReload(withToken.body), ...checkCache(withToken.body)]
+    }
     const source =
       configured === undefined
         ? file
@@ -105,6 +110,21 @@ async function checkSocketDirectory(path: string, report: DoctorFindingFactory):
   const found = await lstat(path).catch(() => undefined)
   if (found === undefined || found.isSocket()) return undefined
   return report.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
+}
+
+/** Reports the unreadable records that the `/stats` response names. */
+function checkCache(statistics: unknown): DoctorFinding[] {
+  const report = createDoctorFindingFactory('cache')
+  const { damagedPinSets = [], inventoryError } = CacheStatsSchema.safeParse(statistics).data ?? {}
+  const findings = damagedPinSets.map((name) =>
+    report.warning(
+      `the pin set "${name}" is damaged, so nothing is evicted`,
+      'Replace it with "terramirror pin set", or use "terramirror pin delete".',
+    ),
+  )
+  if (inventoryError !== undefined)
+    findings.push(report.warning(inventoryError, 'Check the owner and mode of that path. The mirror keeps retrying.'))
+  return findings
 }
 
 /** Reports the last reload from the `/stats` response. Empty if there has been no reload. */

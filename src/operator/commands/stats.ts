@@ -43,6 +43,7 @@ function formatStatistics(statistics: MirrorStatistics): string {
     ['last reload', statistics.reload && formatReload(statistics.reload)],
     ['needs restart', statistics.reload?.needsRestart],
     ['damaged pin sets', statistics.damagedPinSets],
+    ['inventory error', statistics.inventoryError],
     ['packages', cached(packages)],
     ['modules', cached(modules)],
     ['repositories', statistics.repositories && cached(statistics.repositories)],

@@ -199,6 +199,8 @@ export class SeedImporter {
 
   #warnOfUnchecked(err: unknown, signal: AbortSignal): undefined {
     signal.throwIfAborted()
+    // Nothing would repeat the check once the records can be read.
+    if (err === this.#parts.inventory.failure) throw err
     this.#parts.log.warn({ err }, UNCHECKED)
   }
 }

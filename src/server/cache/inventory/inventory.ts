@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
+import { getErrorMessage, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { detectItemKind, type ItemKind } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
@@ -39,9 +40,12 @@ export class CacheInventory {
   /** While loading or reconciling: the names that have changed meanwhile. Their entries are already up to date. */
   #changed: Set<string> | undefined = new Set()
   #newVerificationFiles: Set<Sha256> | undefined = new Set()
-  readonly #complete = Promise.withResolvers<void>()
-  readonly #reconciled = Promise.withResolvers<void>()
+  /** Both resolve at the latest when the first comparison with the records has ended, even if it failed. */
+  readonly #loaded = Promise.withResolvers<void>()
+  readonly #compared = Promise.withResolvers<void>()
   #isComplete = false
+  #isReconciled = false
+  #failure: { readonly error: MirrorError; readonly retry: () => Promise<void> } | undefined
   #records: readonly ItemRecordStore[] = []
   #starting: Promise<void> | undefined
   #reconciling: Promise<void> | undefined
@@ -59,20 +63,32 @@ export class CacheInventory {
     return this.#isComplete
   }
 
-  /**
-   * Resolves when `isComplete` becomes true.
-   * @throws the reason of `signal`, if that comes first
-   */
-  whenComplete(signal?: AbortSignal): Promise<void> {
-    return awaitUnlessAborted(this.#complete.promise, signal)
+  /** True once the inventory has been compared with all records. */
+  get isReconciled(): boolean {
+    return this.#isReconciled
+  }
+
+  /** Why the inventory is not reconciled, if an attempt has failed. */
+  get failure(): MirrorError | undefined {
+    return this.#failure?.error
   }
 
   /**
-   * Resolves when the inventory has been compared with all records.
-   * @throws the reason of `signal`, if it aborts first
+   * Resolves when `isComplete` becomes true.
+   * @throws the same errors as `whenReconciled`
    */
-  whenReconciled(signal?: AbortSignal): Promise<void> {
-    return awaitUnlessAborted(this.#reconciled.promise, signal)
+  async whenComplete(signal?: AbortSignal): Promise<void> {
+    await awaitUnlessAborted(this.#loaded.promise, signal)
+    if (!this.#isComplete) await this.whenReconciled(signal)
+  }
+
+  /**
+   * Resolves when `isReconciled` becomes true. After a failure it tries again, because the cause may have ended.
+   * @throws `failure`; the reason of `signal`, if it aborts first
+   */
+  async whenReconciled(signal?: AbortSignal): Promise<void> {
+    await awaitUnlessAborted(this.#compared.promise, signal)
+    if (this.#failure) await awaitUnlessAborted(this.#failure.retry(), signal)
   }
 
   get(name: string): CachedItem | undefined {
@@ -171,7 +187,7 @@ export class CacheInventory {
 
   /** Waits until the copy is saved. Abort the signal of `start` first, and close the journal afterwards. */
   async close(): Promise<void> {
-    await this.#starting
+    await Promise.allSettled([this.#starting, this.#reconciling])
     await this.#journal.settle()
   }
 
@@ -184,7 +200,7 @@ export class CacheInventory {
     if (loaded) this.#setComplete()
     for (;;) {
       try {
-        await this.reconcile(signal)
+        await this.#reconcileOrKeepFailure(signal)
         return
       } catch (error) {
         if (signal.aborted) return
@@ -193,6 +209,19 @@ export class CacheInventory {
       await delay(RETRY_MS, undefined, { signal, ref: false }).catch(() => undefined)
       if (signal.aborted) return
     }
+  }
+
+  /** An unreadable record is never skipped, because its blobs would count as orphans. */
+  async #reconcileOrKeepFailure(signal: AbortSignal): Promise<void> {
+    await this.reconcile(signal).catch((cause: unknown) => {
+      signal.throwIfAborted()
+      const message = `the mirror cannot tell what it has cached until its user can read all records. ${getErrorMessage(cause)}`
+      const error = new MirrorError('STORAGE_FAILED', message, { operation: 'read' }, cause)
+      this.#failure = { error, retry: () => this.#reconcileOrKeepFailure(signal) }
+      this.#loaded.resolve()
+      this.#compared.resolve()
+      throw error
+    })
   }
 
   async #reconcile(signal: AbortSignal): Promise<void> {
@@ -243,13 +272,15 @@ export class CacheInventory {
     }
     const mustSave = !this.#isComplete || differences > 0 || this.#journal.changes > MIN_CHANGES_AT_START
     this.#setComplete()
-    this.#reconciled.resolve()
+    this.#isReconciled = true
+    this.#failure = undefined
+    this.#compared.resolve()
     if (mustSave) await this.#journal.compact()
   }
 
   #setComplete(): void {
     this.#isComplete = true
-    this.#complete.resolve()
+    this.#loaded.resolve()
   }
 
   /** True if the journal had a complete snapshot. */

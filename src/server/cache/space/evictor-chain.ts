@@ -6,6 +6,8 @@ export interface EvictionResult {
   readonly mayFreeMore: boolean
   /** Set while it is not known yet which archives were used least recently. */
   readonly isLoading?: boolean
+  /** Why loading cannot finish. */
+  readonly failure?: Error
   /** The bytes that pin sets protect. */
   readonly pinned: number
 }

@@ -32,7 +32,7 @@ export interface LastUsedTimes {
 }
 
 export interface CacheEvictorParts {
-  readonly inventory: Pick<CacheInventory, 'all' | 'ownersOf' | 'isComplete' | 'whenReconciled'>
+  readonly inventory: Pick<CacheInventory, 'all' | 'ownersOf' | 'isComplete' | 'isReconciled' | 'failure'>
   readonly usage: LastUsedTimes
   readonly pins: Pick<PinSetStore, 'isPinned'>
   readonly removal: Pick<ItemRemover, 'remove'>
@@ -56,19 +56,11 @@ export class CacheEvictor {
   #lastScan: EvictionScanResult = { candidates: [], isBusy: false, pinned: 0 }
   #nextScanAt = Number.NEGATIVE_INFINITY
   #sweptAt = Number.NEGATIVE_INFINITY
-  #isReconciled = false
   /** How often a candidate turned out to be an only copy. */
   #spared = 0
 
   constructor(parts: CacheEvictorParts) {
     this.#parts = parts
-    const { inventory, shutdown } = parts
-    inventory.whenReconciled(shutdown).then(
-      () => {
-        this.#isReconciled = true
-      },
-      () => undefined,
-    )
   }
 
   /**
@@ -76,6 +68,8 @@ export class CacheEvictor {
    */
   async evict({ urgent, bytes = 1 }: { urgent: boolean; bytes?: number }): Promise<EvictionResult> {
     const swept = urgent ? 0 : await this.#sweep()
+    const { isComplete, failure } = this.#parts.inventory
+    if (!isComplete && failure) return { freed: 0, mayFreeMore: false, pinned: 0, isLoading: true, failure }
     // Until all usage times are loaded, this could evict the most recently used item.
     if (!this.#isReady) return { freed: swept, mayFreeMore: true, pinned: 0, isLoading: true }
     const freed = swept > 0 ? swept : await this.#mutex.run(() => this.#evictNext(bytes))
@@ -111,8 +105,8 @@ export class CacheEvictor {
   }
 
   async #sweep(): Promise<number> {
-    const { orphans, shutdown, log } = this.#parts
-    if (!this.#isReconciled || performance.now() - this.#sweptAt < SWEEP_EVERY_MS) return 0
+    const { inventory, orphans, shutdown, log } = this.#parts
+    if (!inventory.isReconciled || performance.now() - this.#sweptAt < SWEEP_EVERY_MS) return 0
     this.#sweptAt = performance.now()
     try {
       return await orphans.run(shutdown)

@@ -9,7 +9,9 @@ export function cacheFullError(
   { used, reserved, free }: DiskSpaceUsage,
   pinned: number,
   damagedPinSets: readonly string[],
+  inventoryFailure?: Error,
 ): MirrorError<'STORAGE_FULL'> {
+  if (inventoryFailure) return storageFullError(`No space can be freed, because ${inventoryFailure.message}`)
   const facts = [
     ...(maxSize === undefined
       ? []

@@ -315,7 +315,8 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     if (head !== this.#queue.head) return
     if (this.#fits(head)) return this.#grant(head)
     const usedBefore = this.#usage.used
-    const { freed, mayFreeMore, pinned } = await this.#evictors.evict({ urgent: true, bytes: head.bytes - head.freed })
+    const eviction = await this.#evictors.evict({ urgent: true, bytes: head.bytes - head.freed })
+    const { freed, mayFreeMore, pinned, failure } = eviction
     if (freed > 0) this.#progressAt = performance.now()
     // Small files free more than their size, because they take whole blocks.
     head.freed += Math.max(freed, usedBefore - this.#usage.used)
@@ -328,7 +329,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
       this.#overLimit = head.reservation
       return this.#grant(head)
     }
-    const full = cacheFullError(this.limits, this.#usage, pinned, this.#damagedPinSets)
+    const full = cacheFullError(this.limits, this.#usage, pinned, this.#damagedPinSets, failure)
     const othersRun = this.#openCount > this.#queue.size
     if (mayFreeMore || othersRun) this.#mayFreeMoreAt = performance.now()
     if (await this.#evictOnlyCopies(head, mayFreeMore || othersRun)) return

@@ -41,6 +41,11 @@ export async function* streamItemsForExport(
   }
 }
 
+/** @throws MirrorError `STORAGE_FAILED`, which could not be explained once the export is streaming */
+export async function assertRecordsReadable({ kinds }: ExportContentParts, items: readonly { id: ItemVersion }[]) {
+  for (const { id } of items) await dispatchByItemKind(kinds, id).export(id, { isFirst: true })
+}
+
 /** Refetches an evicted or lost archive, with its checksums and signatures. */
 async function restoreItem(parts: ExportContentParts, id: ItemVersion, signal: AbortSignal) {
   const { restorer } = parts

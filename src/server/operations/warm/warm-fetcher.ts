@@ -43,7 +43,7 @@ export interface WarmFetcherParts {
   readonly modules: Pick<ModuleService, 'get' | 'find'>
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'find' | 'warm'> | undefined
-  readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
+  readonly inventory: Pick<CacheInventory, 'has' | 'isReconciled' | 'whenReconciled'>
   /** Undefined if eviction loses nothing. */
   readonly eviction?: { readonly ledger: DiskSpaceLedger; readonly pins: PinSetStore } | undefined
   readonly view: CallerAccessView
@@ -153,7 +153,8 @@ export class WarmFetcher implements WarmItemProcessor {
       [...this.#cached].filter((name) => !inventory.has(name) && !copies.has(toPinKey(name)))
     if (listMissing().length === 0) return
     // Only an inventory that was compared with the records can tell what is missing. Unreadable records prevent that.
-    if (!(await settledWithin(inventory.whenReconciled(this.signal), INVENTORY_MS)) || this.signal.aborted) return
+    await settledWithin(inventory.whenReconciled(this.signal), INVENTORY_MS)
+    if (!inventory.isReconciled || this.signal.aborted) return
     for (const name of listMissing()) {
       this.#job.markLost(name, EVICTED)
       this.#failures.set(name, { outcome: 'failed', reason: EVICTED })

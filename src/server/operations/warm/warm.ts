@@ -44,7 +44,7 @@ export interface CacheWarmerParts extends OriginWarningParts, Pick<WarmFetcherPa
   /** True for a host name under which clients reach this mirror. */
   readonly isOwnHost?: (host: string) => boolean
   readonly resolveOrigin?: (host: Hostname) => Hostname
-  readonly inventory: Pick<CacheInventory, 'has' | 'whenReconciled'>
+  readonly inventory: Pick<CacheInventory, 'has' | 'isReconciled' | 'whenReconciled'>
   /** Items that it hides are not warmed. */
   readonly view: CallerAccessView
   /** What clients see under the current global policy. */

@@ -1,8 +1,8 @@
 import { mkdir, utimes, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { expect } from 'vitest'
-import { runDiagnostics } from '../../../../src/doctor/diagnostics.ts'
 import type { GitTestbed } from '../../../fixtures/git-testbed.ts'
+import { runDoctorCheck } from '../../../fixtures/mirror-doctor.ts'
 import { type InProcessTestMirror, prepareMirrorDirectory, startMirror } from '../../../fixtures/mirror-fixture.ts'
 
 export type SeedFiles = Record<string, Buffer | string>
@@ -34,18 +34,6 @@ export async function prepareSeededMirror(testbed: GitTestbed, files: SeedFiles,
       await mirror.reload(settings)
       await expect.poll(() => mirror.logText).toMatch(/the seed is imported|could not import the seed/)
     },
-    async doctor() {
-      const findings = await runDiagnostics({
-        file: join(directory, 'config.yaml'),
-        set: [],
-        cwd: directory,
-        env: {},
-        isOffline: true,
-        providers: [],
-      })
-      return findings
-        .flatMap(({ check, verdict, text, remedy }) => (check === 'seed' ? `${verdict}: ${text} ${remedy}` : []))
-        .join('\n')
-    },
+    doctor: () => runDoctorCheck(directory, 'seed'),
   }
 }

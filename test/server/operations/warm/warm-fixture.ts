@@ -205,6 +205,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
     ...(options.planLimitMs === undefined ? {} : { planLimitMs: options.planLimitMs }),
     inventory: {
       has: (name) => options.isGone?.(name) !== true,
+      isReconciled: true,
       whenReconciled: async () => undefined,
     },
     calls,
