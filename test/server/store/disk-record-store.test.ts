@@ -1,4 +1,4 @@
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
@@ -30,6 +30,13 @@ test('record names that differ only in case do not collide on a case-insensitive
   await store.put(['rc'], 2)
   const names = (await readdir(join(directory.path, 'records'))).map((name) => name.toLowerCase())
   expect(new Set(names).size).toBe(2)
+})
+
+test('a record that is a symbolic link is listed at every level', async () => {
+  await store.put(['target'], 1)
+  await mkdir(join(directory.path, 'records', 'a'))
+  await symlink('../target.json', join(directory.path, 'records', 'a', 'b.json'))
+  expect([await store.children([]), await store.children(['a'])]).toEqual([['a', 'target'], ['b']])
 })
 
 test('a name that ends in .json does not collide with another record', async () => {

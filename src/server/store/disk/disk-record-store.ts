@@ -1,3 +1,4 @@
+import type { Dirent } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { dirname, join, relative } from 'node:path'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
@@ -63,7 +64,7 @@ export class DiskRecordStore implements RecordStore {
 
   async children(prefix: RecordKey): Promise<string[]> {
     const directory = prefix.length === 0 ? this.#root : join(this.#root, recordDirectoryPath(prefix))
-    const encoded = await withStorageErrors('list', directory, () => listNames(directory, ''))
+    const encoded = await listNames(directory, '')
     const names = new Set(encoded.map(decodeRecordName).filter((name) => name !== undefined))
     return [...names].sort()
   }
@@ -100,11 +101,10 @@ export class DiskRecordStore implements RecordStore {
  */
 async function listNames(directory: string, head: string): Promise<string[]> {
   const names: string[] = []
-  for (const entry of await fallbackIfFileMissing(readdir(directory, { withFileTypes: true }), [])) {
+  for (const entry of await listEntries(directory)) {
     const path = join(directory, entry.name)
-    if (entry.isFile()) {
-      const file = withoutSpareSuffix(entry.name)
-      if (file.endsWith('.json')) names.push(head + file.slice(0, -'.json'.length))
+    if (isRecordFile(entry)) {
+      names.push(head + withoutSpareSuffix(entry.name).slice(0, -'.json'.length))
     } else if (!entry.isDirectory()) {
     } else if (entry.name.endsWith('%')) {
       names.push(...(await listNames(path, head + entry.name.slice(0, -1))))
@@ -115,10 +115,20 @@ async function listNames(directory: string, head: string): Promise<string[]> {
   return names
 }
 
+function listEntries(directory: string): Promise<Dirent[]> {
+  const list = () => fallbackIfFileMissing(readdir(directory, { withFileTypes: true }), [])
+  return withStorageErrors('list', directory, list)
+}
+
+/** A symbolic link counts, because `get` follows it. */
+function isRecordFile(entry: Dirent): boolean {
+  return (entry.isFile() || entry.isSymbolicLink()) && withoutSpareSuffix(entry.name).endsWith('.json')
+}
+
 /** False for empty directories, which remain after deletions and crashes. */
 async function leadsToRecord(directory: string): Promise<boolean> {
-  const entries = await fallbackIfFileMissing(readdir(directory, { withFileTypes: true }), [])
-  if (entries.some((entry) => entry.isFile() && withoutSpareSuffix(entry.name).endsWith('.json'))) return true
+  const entries = await listEntries(directory)
+  if (entries.some(isRecordFile)) return true
   for (const entry of entries) {
     if (entry.isDirectory() && (await leadsToRecord(join(directory, entry.name)))) return true
   }

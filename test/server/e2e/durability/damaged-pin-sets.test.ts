@@ -1,9 +1,11 @@
 import { randomBytes } from 'node:crypto'
-import { truncate } from 'node:fs/promises'
+import { rename, rm, symlink, truncate } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
+import { freePort } from '../../../fixtures/free-port.ts'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
+import { runDoctorCheck } from '../../../fixtures/mirror-doctor.ts'
 import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
@@ -58,6 +60,26 @@ test.each([
   expect(await mirror.metrics()).toContain('\nterramirror_damaged_pin_sets 0\n')
   await mirror.restart()
   expect(await listDamaged(mirror)).toBeUndefined()
+})
+
+test('doctor warns of a damaged pin set', async () => {
+  await using mirror = await testbed.start({ admin: { listen: { port: await freePort() } } })
+  await run(mirror, 'pin', 'set', 'production', `${ACME}/old`)
+  await damageAndRestart(mirror)
+  expect(await runDoctorCheck(mirror.directory, 'cache')).toMatch(new RegExp(`^warning: ${REPORT.source}`))
+})
+
+test('a pin set whose record is a symbolic link is loaded, and is damaged once the link dangles', async () => {
+  await using mirror = await testbed.start()
+  await run(mirror, 'pin', 'set', 'production', `${ACME}/old`)
+  const target = testbed.newPath()
+  await rename(recordFile(mirror), target)
+  await symlink(target, recordFile(mirror))
+  await mirror.restart()
+  expect(await run(mirror, 'pin', 'list')).toContain('production')
+  await rm(target)
+  await mirror.restart()
+  expect(await listDamaged(mirror)).toEqual(['production'])
 })
 
 test('a client that a policy restricts does not learn the name of a damaged pin set, but the log has it', async () => {
