@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
+import { isMirrorError } from '../../base/errors.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { createPinSetRecord, PinSetRecord, type PinSetUpdateFunction } from '../cache/pins/pinned-set.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
@@ -18,12 +19,15 @@ export class SharedPinStore implements ChangeFeedFollower {
   readonly #store: FleetStore
   readonly #sets: PinSetStore
   readonly #serial = new KeyedMutex()
-  #etags = new Map<string, string>()
+  readonly #startedWithCopies: boolean
+  /** Undefined until all sets have been read once. */
+  #etags: Map<string, string> | undefined
 
   /** Keeps `sets` up to date. */
   constructor(store: FleetStore, sets: PinSetStore) {
     this.#store = store
     this.#sets = sets
+    this.#startedWithCopies = sets.list().length > 0
     store.changes.follow('pins', this)
   }
 
@@ -40,19 +44,20 @@ export class SharedPinStore implements ChangeFeedFollower {
 
   /** Deletes a set at all replicas, even a damaged one. Returns false if it does not exist. */
   async delete(name: string): Promise<boolean> {
-    let isDamagedInBucket = false
-    await this.changed(name).catch((error: unknown) => {
-      skipInvalidBucketRecord(error)
-      isDamagedInBucket = true
-    })
+    await this.changed(name).catch(skipInvalidBucketRecord)
     const isKnown = this.#sets.get(name) !== undefined || this.#sets.damaged.includes(name)
-    if (!isKnown && !isDamagedInBucket) return false
+    if (!isKnown) return false
     await this.#replace(name, () => null)
     return true
   }
 
-  /** Applies the latest changes if the bucket responds quickly, so that operators see their changes at any replica. */
-  async catchUp(): Promise<void> {
+  /**
+   * Applies the latest changes if the bucket responds quickly, so that operators see their changes at any replica. The
+   * first read must succeed, unless this replica has a copy of the set `name`, or by default of any set.
+   */
+  async catchUp(name?: string): Promise<void> {
+    const hasCopy = name === undefined ? this.#startedWithCopies : this.#sets.get(name) !== undefined
+    if (this.#etags === undefined && !hasCopy) await this.#store.retryPolicy.retryWithin(() => this.changedAll())
     await this.#store.retryPolicy.tryOnce(() => this.#store.changes.poll())
   }
 
@@ -70,8 +75,9 @@ export class SharedPinStore implements ChangeFeedFollower {
   /** Reads the records that have changed or vanished since the last call. */
   async changedAll(): Promise<void> {
     const etags = await this.#list()
-    for (const name of new Set([...etags.keys(), ...this.#sets.list().map(({ name }) => name)])) {
-      if (!etags.has(name) || etags.get(name) !== this.#etags.get(name))
+    const copies = this.#sets.list().map(({ name }) => name)
+    for (const name of new Set([...etags.keys(), ...copies, ...this.#sets.damagedInBucket])) {
+      if (!etags.has(name) || etags.get(name) !== this.#etags?.get(name))
         await this.changed(name).catch(skipInvalidBucketRecord)
     }
     this.#etags = etags
@@ -79,7 +85,7 @@ export class SharedPinStore implements ChangeFeedFollower {
 
   /** Reads every set, before a removal. An invalid set is an error, because it could protect any item. */
   async readAll(): Promise<void> {
-    for (const name of (await this.#list()).keys()) await this.changed(name)
+    for (const name of [...(await this.#list()).keys(), ...this.#sets.damagedInBucket]) await this.changed(name)
   }
 
   /** True if this replica knows a pin of the item, and the bucket still has that pin. */
@@ -98,9 +104,13 @@ export class SharedPinStore implements ChangeFeedFollower {
 
   #update(name: string, change: SharedChange, options: { repair: boolean }): Promise<void> {
     return this.#serial.run(name, async () => {
-      const set = await this.#store.records.update(['pins', name], SharedSetSchema, change, options)
+      const set = await this.#store.records.update(['pins', name], SharedSetSchema, change, options).catch((error) => {
+        if (isMirrorError(error) && error.is('BUCKET_RECORD_INVALID')) this.#sets.damagedInBucket.add(name)
+        throw error
+      })
       if (set === null) await this.#sets.delete(name)
       else if (set !== undefined && !isDeepStrictEqual(set, this.#sets.get(name))) await this.#sets.save(set)
+      this.#sets.damagedInBucket.delete(name)
     })
   }
 }

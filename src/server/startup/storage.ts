@@ -202,7 +202,7 @@ function createSpace(
     blobs: wrapBlobs?.(dataDirectory.blobs) ?? dataDirectory.blobs,
     limits: keepsAll ? { maxSize: undefined, minFree: undefined } : { maxSize, minFree },
     diskFree: () => dataDirectory.freeBytes(),
-    damagedPinSets: () => pins.damaged,
+    damagedPinSets: () => pins.damagedOnDisk,
     metadataCache: dataDirectory.metadata,
     shutdown,
     log,

@@ -19,6 +19,7 @@ import { WIDGET_PROVIDER } from './fleet-fixture.ts'
 
 const openFleet = useFleetS3Server('memory')
 const PURGE = `/packages/${REGISTRY_HOST}/${WIDGET_PROVIDER}`
+const PINNED = { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`] }
 
 test("a version list includes versions cached by another replica, even if the origin's list lacks them", async () => {
   await using fleet = await openFleet()
@@ -91,6 +92,46 @@ test('a pin set of which no replica has an intact copy can be deleted', async ()
   await fleet.overwrite('pins/base.json', '{}')
   await expectAdminSuccess(replica, 'DELETE /pins/base')
   expect((await expectAdminSuccess(replica, `DELETE ${PURGE}`)).removed).toHaveLength(1)
+})
+
+test.each(['replaced', 'deleted', 'removed from the bucket'])(
+  'an invalid pin set that only the bucket has is reported until it is %s',
+  async (remedy) => {
+    await using fleet = await openFleet()
+    const other = await fleet.start()
+    await expectAdminSuccess(other, 'PUT /pins/intact', PINNED)
+    await fleet.overwrite('pins/base.json', '{}')
+    const replica = await fleet.start()
+    const listDamaged = async () => (await expectAdminSuccess(replica, 'GET /pins')).damaged
+    expect(await listDamaged()).toEqual(['base'])
+    expect(await replica.metrics()).toContain('\nterramirror_damaged_pin_sets 1\n')
+    expect((await requestAdmin(replica, '/pins/base')).json.error).toContain('is damaged')
+    if (remedy === 'replaced') await expectAdminSuccess(other, 'PUT /pins/base', PINNED)
+    else if (remedy === 'deleted') await expectAdminSuccess(other, 'DELETE /pins/base')
+    else {
+      await fleet.bucket.delete('pins/base.json')
+      await cacheWidgetInBucket(fleet, replica, '1.0.0')
+      await requestAdmin(replica, PURGE, { method: 'DELETE' })
+    }
+    await expect.poll(listDamaged).toBeUndefined()
+  },
+)
+
+test('a replica that cannot read the pin sets shows its copies, and calls no other set missing', async () => {
+  await using fleet = await openFleet()
+  const [holder, empty] = [await fleet.start(), await fleet.start()]
+  const outage = (request: string) => (request.includes('format') ? undefined : 503)
+  empty.link.fault = outage
+  await empty.restart()
+  await expectAdminSuccess(holder, 'PUT /pins/base', PINNED)
+  holder.link.fault = outage
+  await holder.restart()
+  const unknown = [requestAdmin(empty, '/pins'), requestAdmin(empty, '/pins/base'), requestAdmin(holder, '/pins/new')]
+  for (const { json } of await Promise.all(unknown)) expect(json.code).toBe('BUCKET_UNAVAILABLE')
+  expect((await expectAdminSuccess(holder, 'GET /pins')).items).toMatchObject([{ name: 'base' }])
+  await expectAdminSuccess(holder, 'GET /pins/base')
+  empty.link.fault = () => undefined
+  await expect.poll(async () => (await requestAdmin(empty, '/pins')).json.items).toMatchObject([{ name: 'base' }])
 })
 
 test('a running replica fills an emptied bucket again', async () => {

@@ -33,6 +33,8 @@ export interface PinSetStoreParts {
  * release whose files must not change is called frozen, not pinned.)
  */
 export class PinSetStore {
+  /** In a fleet, the sets that are invalid in the bucket, and of which this replica has no copy. */
+  readonly damagedInBucket = new Set<string>()
   readonly #parts: PinSetStoreParts
   readonly #sets = new Map<string, PinSetRecord>()
   readonly #damaged = new Set<string>()
@@ -60,6 +62,11 @@ export class PinSetStore {
    * any item, so nothing may be evicted.
    */
   get damaged(): string[] {
+    return [...new Set([...this.#damaged, ...this.damagedInBucket])].sort()
+  }
+
+  /** Only these sets stop eviction from the data directory. For the others, the bucket keeps all items. */
+  get damagedOnDisk(): string[] {
     return [...this.#damaged].sort()
   }
 
@@ -92,7 +99,7 @@ export class PinSetStore {
   /** Says why `get` has no set of this name. */
   notFoundError(name: string): MirrorError<'ITEM_NOT_FOUND'> {
     const item = name.slice(0, 100)
-    const message = this.#damaged.has(name)
+    const message = this.damaged.includes(name)
       ? describeDamagedPinSet(name)
       : `there is no pin set ${JSON.stringify(item)}`
     return new MirrorError('ITEM_NOT_FOUND', message, { item })

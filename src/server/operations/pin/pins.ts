@@ -40,7 +40,7 @@ const UPSTREAM_ERROR = /^(?:UPSTREAM_|PARENT_DENIED|CHECKSUMS_INVALID|SIGNATURE_
 export interface PinSetOperationsParts {
   readonly sets: PinSetStore
   /** With other replicas, sets are changed here, and `catchUp` brings `sets` up to date. */
-  readonly fleet?: (Pick<PinSetStore, 'put' | 'delete'> & { catchUp(): Promise<void> }) | undefined
+  readonly fleet?: (Pick<PinSetStore, 'put' | 'delete'> & { catchUp(name?: string): Promise<void> }) | undefined
   readonly inventory: { all(): Iterable<Pick<CachedItem, 'name' | 'size'>>; whenComplete(): Promise<void> }
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all'> | undefined
@@ -81,9 +81,9 @@ export class PinSetOperations {
     return rest.length > some.length && last !== undefined ? { ...page, next: last.name } : page
   }
 
-  /** @throws MirrorError `ITEM_NOT_FOUND` */
+  /** @throws MirrorError `ITEM_NOT_FOUND`, `BUCKET_*` */
   async get(name: string): Promise<DeepReadonly<PinSet>> {
-    await this.#parts.fleet?.catchUp()
+    await this.#parts.fleet?.catchUp(name)
     const set = this.#parts.sets.get(name)
     if (set === undefined) throw this.#parts.sets.notFoundError(name)
     return await this.#describeSet(set)
@@ -163,8 +163,9 @@ export class PinSetOperations {
 
   /** Stops an export from treating an outdated set as complete. Returns false if there is no such set or no reason. */
   async #markIncomplete(name: string, incomplete: string | undefined): Promise<boolean> {
-    await this.#parts.fleet?.catchUp()
-    if (incomplete === undefined || this.#parts.sets.get(name) === undefined) return false
+    if (incomplete === undefined) return false
+    await this.#parts.fleet?.catchUp(name)
+    if (this.#parts.sets.get(name) === undefined) return false
     await this.#change(name, undefined, (before) => ({ items: [], ...before, incomplete, dropped: undefined }))
     return true
   }
