@@ -45,7 +45,9 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
     if (findings.length === 0) notes.push(report.skipped(`could not look for omitted items: ${getErrorMessage(error)}`))
     return []
   })
-  const lost = gaps.filter((name) => !skipsSeedItem(config, name.replace(/ .*/, '')))
+  // Cached and purged items count too, because the next pod will lack them.
+  const banned = new Set(record.banned)
+  const lost = gaps.filter((name) => !banned.has(name) && !skipsSeedItem(config, name.replace(/ .*/, '')))
   const more = lost.length > MAX_NAMED ? ` and ${lost.length - MAX_NAMED} more` : ''
   if (lost.length > 0)
     notes.push(
@@ -84,7 +86,7 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
   ]
 }
 
-/** The gaps that the mirror found when it last read the seed. */
+/** The gaps that the mirror found at its last check. */
 function describeGaps({ gaps }: SeedImportRecord): DoctorFinding[] {
   const named = gaps.slice(0, MAX_GAPS).map((reason) => report.warning(`gap: ${reason}`, CLOSE_GAP))
   if (gaps.length <= MAX_GAPS) return named

@@ -2,6 +2,7 @@ import { X509Certificate } from 'node:crypto'
 import { Gauge, type Registry } from 'prom-client'
 
 export class InstanceMetrics {
+  readonly seedLostItems: Gauge
   readonly #buildInfo: Gauge<'version' | 'node_version'>
   readonly #sealed: Gauge
   readonly #ready: Gauge
@@ -29,6 +30,11 @@ export class InstanceMetrics {
     this.#seedFailed = new Gauge({
       name: 'terramirror_seed_failed',
       help: '1 if the last import of the seed failed, so the mirror may lack new items; otherwise 0.',
+      registers,
+    })
+    this.seedLostItems = new Gauge({
+      name: 'terramirror_seed_lost_items',
+      help: 'Provider packages and module versions whose downloads fail because an export is missing from the seed.',
       registers,
     })
     this.#certificate = new Gauge({

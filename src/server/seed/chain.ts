@@ -45,14 +45,15 @@ export class SeedChain {
    */
   async findGaps(isHarmless: (name: string) => Promise<boolean> = async () => false): Promise<string[]> {
     for (const [position, file] of this.#unread) {
-      const verdicts = await Array.fromAsync(this.#listOpenGaps(), isHarmless)
+      const verdicts = await Array.fromAsync(this.listOpenGaps(), isHarmless)
       if (!verdicts.includes(false)) return []
       for await (const { item } of readItems(this.#unpack(file))) this.#noteContained(item, position)
     }
-    return this.#listOpenGaps()
+    return this.listOpenGaps()
   }
 
-  #listOpenGaps(): string[] {
+  /** The omitted items that no file is known to have. A compressed file that was not read may have some. */
+  listOpenGaps(): string[] {
     const isOpen = ([name, wanted]: [string, Mention]) =>
       !this.#contained.get(name)?.some(({ digest, position }) => digest === wanted.digest || position > wanted.position)
     return [...this.#omitted].filter(isOpen).map(([name]) => name)

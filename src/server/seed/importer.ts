@@ -6,13 +6,14 @@ import type { Config } from '../../config/schema.ts'
 import { describeSkippedSeedItems, suggestOriginAndGitSettings } from '../../config/unlisted-sources.ts'
 import { nextPoll, type ReloadCause } from '../../config/watch.ts'
 import { listPossibleExportSignaturePaths } from '../../terraform/verify/signature-files.ts'
+import type { AuditEntry } from '../operations/audit/audit-log.ts'
 import { getAddressFromItemName } from '../operations/names/name-query.ts'
 import { SeedChain } from './chain.ts'
 import { importSeedFile, openSeedFile, type SeedFileRequest, type SeedFileResult } from './file-import.ts'
 import { listSeedFiles, seedImportError, stampSeedFiles } from './files.ts'
 import { updateSeedGaps } from './gaps.ts'
 import { summarizeImportReasons } from './log.ts'
-import { markLostItems } from './lost-items.ts'
+import { isItemBanned, listLostItems, markLostItems } from './lost-items.ts'
 import type { SeedParts } from './parts.ts'
 import { SEED_RECORD_KEY, SeedImportRecord, saveSeedRecord } from './record.ts'
 import { dropItemsOfRemovedFiles } from './removed-files.ts'
@@ -36,16 +37,22 @@ export class SeedImporter {
   readonly #oneAtATime = new ConcurrencyLimit(1)
   readonly #closed = new AbortController()
   #isQueued = false
+  #isRecheckQueued = false
   /** A file that is still being copied has an empty stamp. */
   #stamps = new Map<string, string>()
   /** The watcher tries a file again only if it has another stamp. */
   readonly #attempts = new Map<string, { stamp: string | undefined; result: Promise<SeedFileResult> }>()
   #warning: string | undefined
   #lost: readonly string[] = []
+  #omitted: readonly string[] = []
 
   constructor(path: string, parts: SeedParts) {
     this.#path = path
     this.#parts = parts
+    parts.metrics.onRead(() => parts.metrics.instance.seedLostItems.set(listLostItems(parts).length))
+    parts.audit.onOperation = (entries) => {
+      if (entries.some(isManualCacheChange)) this.#recheck()
+    }
   }
 
   /**
@@ -97,12 +104,40 @@ export class SeedImporter {
 
   /** A reload must not wait for the import, because the next reload may revoke a token. */
   onReload(cause: ReloadCause): void {
-    if (this.#isQueued || this.#closed.signal.aborted || (cause === 'mount' && !this.#isWatched)) return
+    if (cause === 'mount' && !this.#isWatched) this.#recheck()
+    else this.#queueImport()
+  }
+
+  #queueImport(): void {
+    if (this.#isQueued || this.#closed.signal.aborted) return
     this.#isQueued = true
     void this.#oneAtATime.run(() => {
       this.#isQueued = false
       return this.#importAgain(false)
     })
+  }
+
+  /** Updates what the record tells `doctor`, in the background and without reading the seed. */
+  #recheck(): void {
+    const { records, log } = this.#parts
+    const { signal } = this.#closed
+    if (this.#isRecheckQueued || signal.aborted) return
+    this.#isRecheckQueued = true
+    const checking = this.#oneAtATime.run(async () => {
+      this.#isRecheckQueued = false
+      const stored = SeedImportRecord.parse(await records.get(SEED_RECORD_KEY))
+      const record = structuredClone(stored)
+      await this.#updateFindings(record, signal)
+      if (!isDeepStrictEqual(record, stored)) await saveSeedRecord(record, this.#parts)
+    })
+    checking.catch((err: unknown) => {
+      if (!signal.aborted) log.warn({ err }, 'could not check the seed for gaps; the next reload tries again')
+    })
+  }
+
+  async #updateFindings(record: SeedImportRecord, signal: AbortSignal): Promise<void> {
+    record.banned = this.#omitted.filter((name) => isItemBanned(name, this.#parts))
+    await updateSeedGaps(record, signal, this.#parts)
   }
 
   async #importAgain(isPoll: boolean): Promise<void> {
@@ -152,7 +187,8 @@ export class SeedImporter {
       }
       await dropItemsOfRemovedFiles(this.#parts, record, importAgain, signal).catch(report(this.#path))
     }
-    await updateSeedGaps(record, signal, this.#parts)
+    this.#omitted = chain.listOpenGaps()
+    await this.#updateFindings(record, signal)
     problems.push(...suggestSettings(this.#parts.config, results))
     const isEmpty = problems.length === 0 && record.files.every(({ items }) => items === 0)
     const warning = describeSkipped(this.#parts.config, results)
@@ -199,10 +235,16 @@ export class SeedImporter {
 
   #warnOfUnchecked(err: unknown, signal: AbortSignal): undefined {
     signal.throwIfAborted()
+    const { isComplete, failure } = this.#parts.inventory
     // Nothing would repeat the check once the records can be read.
-    if (err === this.#parts.inventory.failure) throw err
+    if (!isComplete && failure) throw failure
     this.#parts.log.warn({ err }, UNCHECKED)
   }
+}
+
+function isManualCacheChange({ action, effect }: AuditEntry): boolean {
+  if (action === 'importSeed' || action === 'purgeSeed') return false
+  return effect === 'added' || effect === 'removed' || effect === 'forgotten'
 }
 
 function describeRejections({ rejected }: SeedFileResult): string[] {

@@ -34,9 +34,11 @@ export const SeedImportRecord = z
     gaps: z.array(z.string()).default([]),
     /** What the cache must be compared with to find them again. */
     baselines: z.array(GapBaseline).default([]),
+    /** The omitted items that no file needs to have, because the policy bans them. For `doctor`. */
+    banned: z.array(z.string()).default([]),
   })
   .transform(({ partial, ...record }) => ({ ...record, files: [...record.files, ...partial] }))
-  .catch(() => ({ hasSucceeded: false, files: [], problems: [], gaps: [], baselines: [] }))
+  .catch(() => ({ hasSucceeded: false, files: [], problems: [], gaps: [], baselines: [], banned: [] }))
 export type SeedImportRecord = z.infer<typeof SeedImportRecord>
 
 /**

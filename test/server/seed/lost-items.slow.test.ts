@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { beforeAll, describe, expect, test } from 'vitest'
@@ -86,6 +86,27 @@ describe.each([
     await sidecar.write({ '2.tar': encode(second) })
     await sidecar.reload(mirror)
     expect(await observe(mirror)).toEqual(COMPLETE)
+  })
+
+  test('counts lost items in a metric, and doctor names them until they are banned', async () => {
+    const sidecar = await createSidecar({ '1.tar': encode(first), '3.tar': encode(third) }, { seedInPlace })
+    await using mirror = await sidecar.start()
+    expect(await mirror.metrics()).toContain('\nterramirror_seed_lost_items 3\n')
+    await mirror.reload({
+      ...sidecar.options.config,
+      policy: { versions: { [`${REGISTRY_HOST}/${NET}`]: '!= 1.1.0' } },
+    })
+    await expect.poll(sidecar.doctor).not.toContain(NET)
+    expect(await sidecar.doctor()).toContain(`${WIDGET} 1.1.0`)
+    expect(await mirror.metrics()).toContain('\nterramirror_seed_lost_items 2\n')
+
+    await sidecar.write({ '.2.tar': second })
+    await runAdminCommand(mirror, 'import', sidecar.pathOf('.2.tar'))
+    expect(await mirror.metrics()).toContain('\nterramirror_seed_lost_items 0\n')
+    await mirror.restart()
+    // The next pod still lacks the provider.
+    expect(await sidecar.doctor()).toContain(`${WIDGET} 1.1.0`)
+    expect(await sidecar.doctor()).not.toContain(NET)
   })
 
   test('does not take a purged version for a lost one while a file has it', async () => {
@@ -308,6 +329,15 @@ test('versions stay lost while the watcher waits for the file that omits them', 
   expect(await observe(mirror)).toEqual(WITH_LOSS)
 })
 
+test('a start fails with the cause if an unreadable record hides which versions are lost', async () => {
+  const sidecar = await createSidecar({ '1.tar': first, '3.tar': third }, { seedInPlace: false })
+  await (await sidecar.start())[Symbol.asyncDispose]()
+  const record = join(sidecar.folder, 'data/records/providers', REGISTRY_HOST, WIDGET, 'versions/1.0.0/release.json')
+  for (const file of [record, join(sidecar.folder, 'data/inventory.ndjson')]) await rm(file)
+  await mkdir(record)
+  await expect(sidecar.start()).rejects.toThrow('release.json: EISDIR')
+})
+
 test('doctor names several lost items', async () => {
   const findings = await (await createSidecar({ '1.tar': first, '3.tar': third })).doctor()
   for (const item of [`${NET} 1.1.0`, `${WIDGET} 1.1.0 ${LINUX}`, `${WIDGET} 1.0.0 ${MAC}`])
@@ -322,7 +352,9 @@ test('explain names a lost version', async () => {
 
 test('a ban hides a lost version, so that jobs install the older one', async () => {
   const versions = Object.fromEntries([WIDGET, NET].map((item) => [`${REGISTRY_HOST}/${item}`, '!= 1.1.0']))
-  await using mirror = await (await createSidecar({ '1.tar': first, '3.tar': third }, { policy: { versions } })).start()
+  const sidecar = await createSidecar({ '1.tar': first, '3.tar': third }, { policy: { versions } })
+  await using mirror = await sidecar.start()
+  expect(await sidecar.doctor()).not.toContain('1.1.0')
   expect(await observe(mirror)).toEqual(WITHOUT)
   expect(mirror.logText).not.toMatch(/1\.1\.0.*an export is missing/)
 })

@@ -44,6 +44,8 @@ const RUNNING = 'audit'
 
 /** Records who changed what, when, and with which result, in the state store. The oldest lines are dropped. */
 export class AuditLog {
+  /** Gets the entries of each operation that ends, even if they cannot be written. Must not throw. */
+  onOperation: ((entries: readonly AuditEntry[]) => void) | undefined
   readonly #parts: AuditLogParts
   readonly #firstLine: FirstAuditLine
   /** After log rotation, these are too high until the next trim. */
@@ -105,6 +107,7 @@ export class AuditLog {
    */
   async record(entries: readonly AuditEntry[], begun?: string): Promise<void> {
     const { records, log, onFailure } = this.#parts
+    this.onOperation?.(entries)
     try {
       await this.#append(entries)
       // The next start ignores a record that is left.

@@ -165,8 +165,17 @@ describe.skipIf(!ready)('a seed with the files of two teams', () => {
     await using mirror = await sidecar.start()
     expect(await sidecar.doctor()).toMatch(gap)
     await runAdminCommand(mirror, 'purge', getGitItemName('late'), '--yes')
-    await sidecar.reload(mirror)
-    expect(await sidecar.doctor()).toMatch(/^ok: .*$/)
+    await expect.poll(sidecar.doctor).toMatch(/^ok: .*$/)
+  })
+
+  test('has no gap once a manual import brings the missing item', async () => {
+    const conflict = await moveRef('manual', 'staging', (repository, files) => repository.commit(files))
+    await airGap.pin('missing', ...conflict.missing)
+    const sidecar = await prepareSeededMirror(airGap.testbed, { 'a.tar': conflict.older, 'b.tar': conflict.newer })
+    await using mirror = await sidecar.start()
+    expect(await sidecar.doctor()).toMatch(conflict.gap)
+    await runAdminCommand(mirror, 'import', await airGap.export('--pins', 'missing'))
+    await expect.poll(sidecar.doctor).toMatch(/^ok: .*$/)
   })
 
   test('is not approved before the first start, and has no gap if a later name has the missing item', async () => {
@@ -175,7 +184,8 @@ describe.skipIf(!ready)('a seed with the files of two teams', () => {
     const files = { 'a.tar': older, 'b.tar': newer, 'c.tar': await exportBytes('--pins', 'missing') }
     const sidecar = await prepareSeededMirror(airGap.testbed, files)
     expect(await sidecar.doctor()).toContain('skipped: only the import finds gaps')
-    await using _mirror = await sidecar.start()
+    await using mirror = await sidecar.start()
+    expect(mirror.logText).not.toContain('gap: ')
     expect(await sidecar.doctor()).toMatch(/^ok: .*$/)
   })
 })
