@@ -11,6 +11,7 @@ import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-na
 import type { BlobStore, OpenBlobHandle } from '../../store/blob-store.ts'
 import type { SeedArchives } from '../../store/seed-archives.ts'
 import type { OnlyCopyTracker } from '../only-copies.ts'
+import { originTimeoutError, toAwaitedItem } from '../origin-wait.ts'
 import {
   type CacheOutcome,
   IMPATIENT_WAIT_MS,
@@ -60,6 +61,8 @@ interface FetchProgress {
 interface PendingFetch {
   readonly progress: FetchProgress
   readonly outcome: CacheOutcome
+  /** It had already outlasted a whole deadline when the caller joined it. */
+  readonly isOverdue: boolean
 }
 
 /** What is known of an archive without opening it. */
@@ -118,7 +121,8 @@ export class ModuleArchiveCache {
   /**
    * Returns the download location of a module version. Clients wait only seconds for a location, but minutes for an
    * archive. So if the fetch outlasts the deadline, the result has no digest, and `openLatest` waits instead.
-   * @throws MirrorError `MODULE_PENDING` if the origin has not even returned the source in time; any error from `get`
+   * @throws MirrorError `MODULE_PENDING` if the origin has not even returned the source in time, or `UPSTREAM_TIMEOUT`
+   *   for a retry; any error from `get`
    */
   async locate(
     id: ModuleVersionId,
@@ -128,8 +132,10 @@ export class ModuleArchiveCache {
     const outcome = this.#parts.fetcher.isStaleCopyOfMirror(id) ? 'stale' : found.outcome
     if ('value' in found) return { ...found, outcome }
     const { subfolder } = found.progress
-    if (subfolder === undefined) throw pendingError(id, this.#parts)
-    return { value: { subfolder, digest: undefined }, outcome }
+    if (subfolder !== undefined) return { value: { subfolder, digest: undefined }, outcome }
+    // Clients retry only once, and `exec` does not fall back to the origin for a pending module.
+    if (found.isOverdue) throw originTimeoutError(toAwaitedItem(formatModuleVersionId(id), id.address, this.#parts))
+    throw pendingError(id, this.#parts)
   }
 
   /**
@@ -254,7 +260,7 @@ export class ModuleArchiveCache {
     if (!sources.canFetch(id.address.hostname)) throw notCachedError(name)
     const failure = this.#unreportedFailures.get(name)
     if (failure !== undefined && isFresh(this.#parts.now() - failure.at, FAILURE_TTL_MS)) throw failure.error
-    const { done, joined, progress } = this.#fetches.run(
+    const { done, joined, ageMs, progress } = this.#fetches.run(
       name,
       (fetchProgress, abandoned) => {
         const onLocated = (subfolder: string): void => {
@@ -281,7 +287,7 @@ export class ModuleArchiveCache {
         if (!isMirrorError(error) || !error.is('ITEM_PURGED'))
           this.#unreportedFailures.set(name, { at: this.#parts.now(), error })
       })
-      return { progress: progress(), outcome }
+      return { progress: progress(), outcome, isOverdue: joined && ageMs >= this.#parts.freshness().deadlineMs }
     }
     return { value: (await awaitUnlessAborted(done, context.cancelSignal)).state, outcome }
   }

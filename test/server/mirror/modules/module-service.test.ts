@@ -23,6 +23,18 @@ describe('slow module fetches', () => {
     expect(withoutList.upstream.opened).toBe(1)
   })
 
+  it('a retry for an overdue location gets a timeout, with which exec may fall back to the origin', async () => {
+    const { modules, upstream } = createModuleTestParts({ deadlineMs: 1 })
+    const gate = Promise.withResolvers<void>()
+    upstream.beforeMetadata = () => gate.promise
+    const locate = () => captureRejection(modules.locate(unrestrictedView, net, createTestContext(20)))
+    expect(await locate()).toMatchObject({ code: 'MODULE_PENDING' })
+    expect(await locate()).toMatchObject({ code: 'UPSTREAM_TIMEOUT' })
+    gate.resolve()
+    await modules.idle()
+    expect(await modules.get(unrestrictedView, net, createTestContext())).toMatchObject({ outcome: 'hit' })
+  })
+
   it('a slow module fetch returns MODULE_PENDING at the deadline, and finishes in the background', async () => {
     const { modules, upstream } = createModuleTestParts()
     const gate = Promise.withResolvers<void>()
