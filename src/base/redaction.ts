@@ -95,15 +95,18 @@ export function redactSource(text: string, format: (url: URL) => string = redact
   return getter + (scheme ? format(url) : redactSecrets(rest.replace(/[?#].*/s, ''))).slice(0, MAX_SOURCE)
 }
 
-/** True if a source's port and the start of its path could be a password, as in `ci:123/word@host`. */
-export function mayReadPasswordAsPort(source: string): boolean {
-  const [, path = ''] = /^[^/]*:\d*\/(.*)/s.exec(source.replace(SCHEME, '')) ?? []
+/** True if a source's path could be the rest of a secret: `ci:123/word@host`, `ci:pa@ss/word@host`, `tok/en@host`. */
+export function mayHavePasswordInPath(source: string): boolean {
+  const [, authority = '', path = ''] = /^([^/]+)\/(.*)/s.exec(source.replace(SCHEME, '')) ?? []
+  const mayStartPassword = /:\d*$|:.*@/s.test(authority)
+  const mayStartToken = SCHEME.test(source) && !authority.includes('.')
+  if (!mayStartPassword && !mayStartToken) return false
   return /^[^?\s]*@|^[^@]*@.*\//s.test(path)
 }
 
 /** Like `redactSource`, for a source whose apparent host may be a user name. */
 export function redactUnknownSource(source: string): string {
-  if (!mayReadPasswordAsPort(source)) return redactSource(source)
+  if (!mayHavePasswordInPath(source)) return redactSource(source)
   return (SCHEME.exec(source)?.[0] ?? '') + hideRandom(redactInput(source, MAX_SOURCE))
 }
 

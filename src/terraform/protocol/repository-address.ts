@@ -1,6 +1,6 @@
 import { MirrorError, parseOrUndefined } from '../../base/errors.ts'
 import { percentDecode } from '../../base/net/basic-auth.ts'
-import { mayReadPasswordAsPort, redactInput, redactSource } from '../../base/redaction.ts'
+import { mayHavePasswordInPath, redactInput, redactSource } from '../../base/redaction.ts'
 import { parseRemoteModuleSource } from './module-source.ts'
 
 export interface RepositoryAddress {
@@ -146,7 +146,7 @@ export function mayReadCredentialsAsName(source: string): boolean {
 export async function assertUnambiguous(text: string, listHosts: () => Promise<string[] | undefined>): Promise<void> {
   const [source = ''] = text.trim().split(/\s/)
   const isAmbiguous =
-    hasGitSourcePrefix(source) && (mayReadCredentialsAsName(source) || mayReadPasswordAsPort(text.trim()))
+    hasGitSourcePrefix(source) && (mayReadCredentialsAsName(source) || mayHavePasswordInPath(text.trim()))
   if (!isAmbiguous) return
   const host = parseRepositoryModuleCall(source)?.address.host ?? ''
   if ((await listHosts())?.includes(host) === false) throw invalid(text.trim(), CREDENTIALS_REMEDY)

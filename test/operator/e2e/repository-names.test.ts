@@ -73,6 +73,8 @@ test.for(
     'git::https://ci:123/SECRET/@gitlab/net.git',
     `git::https://ci:123/SECRET@${HOST}`,
     `https://ci:123/SECRET@${HOST}`,
+    `git::https://ci:pa@s.s/SECRET@${HOST}`,
+    `https://SECRET/SECRET@${HOST}`,
     `https://ci:123/SECRET SECRET@${HOST}/net.zip`,
   ].map((form, index) => [form, `planted${index}`] as const),
 )('the password of %s is neither shown nor stored', async ([form, secret]) => {
