@@ -45,8 +45,8 @@ export interface CallerPolicyFilter {
   allowsRepository(address: RepositoryAddress): boolean
   /** The policy violations of a repository. Unlike `allowsRepository`, it reports nothing. */
   evaluateRepository(address: RepositoryAddress): PolicyViolation[]
-  /** The parts of a git host's patterns that the policies include. Ignores exclusions, and reports nothing. */
-  narrowRepositories(host: string, patterns: readonly string[]): readonly string[]
+  /** The parts of a git host's pattern that the policies include. Ignores exclusions, and reports nothing. */
+  narrowRepositories(host: string, pattern: string): string[]
   /** False if a provider, module or program is hidden as a whole. Reports nothing. */
   allowsAddress(item: ItemAddress): boolean
   /** The part of a constraint that the name and version rules allow, or undefined if none. Reports nothing. */

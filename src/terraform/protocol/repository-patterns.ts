@@ -24,7 +24,9 @@ export function narrowRepositoryGlob(pattern: string, host: string, allowed: rea
   const parts = allowed.flatMap((other) => intersectGlobs(whole, decodeAndCaseFoldRepositoryPath(other)))
   // Git compares URL prefixes literally, so the operator's spelling matters.
   if (parts.includes(whole)) return [pattern]
-  return parts.map((part) => part.slice(host.length + 1).replaceAll(/[%"\\\p{Cc}]/gu, encodeURIComponent))
+  const start = pattern.replace(/\*.*/s, '')
+  const { length } = decodeAndCaseFoldRepositoryPath(`${host}/${start}`)
+  return parts.map((part) => start + part.slice(length).replaceAll(/[%"\\\p{Cc}]/gu, encodeURIComponent))
 }
 
 /** The part of a pattern that is below a path with a final slash. Undefined if there is none. */

@@ -56,6 +56,8 @@ test.each([
   ['acme/*', { git: { include: [`${HOST}/*/tf-*`, 'other.example/acme/*'] } }, ['acme/tf-*']],
   ['Acme/My%20Net*', { git: { include: ['*/acme/**', '*/acme/my net'] } }, ['Acme/My%20Net*']],
   ['acme/*', { git: { include: ['*/*/a%22%2541'] } }, ['acme/a%22%2541']],
+  ['Acme/*', { git: { include: ['*/Acme/net'] } }, ['Acme/net']],
+  ['acme/**', { git: { include: ['*/acme/*'] } }, ['acme/**']],
   ['acme/**', { git: { exclude: ['*/acme/*'] } }, ['acme/**']],
   ['acme/**', { git: { exclude: ['*/acme/*', '*/acme/*/**'] } }, []],
   ['acme/*', { git: { include: ['*/acme/net'] }, enforce: false }, ['acme/*']],
@@ -63,7 +65,7 @@ test.each([
   expect((await fetchPatterns({ [HOST]: [pattern] }, policy))(HOST)).toEqual(expected)
 })
 
-test('for any patterns, the client profile covers all that the caller may fetch, and only what is included', async () => {
+test('for any patterns, the client profile covers all that the caller may fetch, and nothing of another team', async () => {
   const segment = fc.constantFrom('a', 'b', '*', '**', 'a*', '*b', 'a**', '**b')
   const glob = fc.array(segment, { minLength: 2, maxLength: 3 }).map((segments) => segments.join('/'))
   const globs = fc.record({ served: glob, global: fc.oneof(fc.constant('**'), glob), own: glob, excluded: glob })
@@ -81,10 +83,11 @@ test('for any patterns, the client profile covers all that the caller may fetch,
       : ['a', 'b', 'ab', 'c'].flatMap((name) => [name, ...listPaths(depth - 1).map((rest) => `${name}/${rest}`)])
   const paths = listPaths(4)
   for (const { host, excluded, ...included } of cases) {
+    const staysWhole = [included.global, included.own].every((pattern) => matchesGlob(pattern, included.served))
     const wrong = paths.filter((path) => {
       const isCovered = matchesRepositoryPatterns(patternsOf(host), { host, path })
       const isIncluded = Object.values(included).every((pattern) => matchesGlob(pattern, path))
-      return isCovered ? !isIncluded : isIncluded && !matchesGlob(excluded, path)
+      return isCovered ? !isIncluded && !staysWhole : isIncluded && !matchesGlob(excluded, path)
     })
     expect(wrong, JSON.stringify({ ...included, excluded })).toEqual([])
     expect(patternsOf(host).join()).not.toContain('secret')

@@ -148,11 +148,11 @@ export class PolicyFilter implements CallerPolicyFilter {
     return !violations.some(isViolationEnforced)
   }
 
-  narrowRepositories(host: string, patterns: readonly string[]): readonly string[] {
-    let narrowed = patterns
+  narrowRepositories(host: string, pattern: string): string[] {
+    let narrowed = [pattern]
     for (const { git } of this.#policies.filter(isPolicyEnforced)) {
       const allowed = git?.include
-      if (allowed) narrowed = [...new Set(narrowed.flatMap((pattern) => narrowRepositoryGlob(pattern, host, allowed)))]
+      if (allowed) narrowed = [...new Set(narrowed.flatMap((part) => narrowRepositoryGlob(part, host, allowed)))]
     }
     return narrowed
   }
