@@ -233,6 +233,8 @@ export const OriginState = z.object({
     .optional(),
   /** The last failed request is not retried before this time. */
   retryAt: adminApiTimestampSchema.nullable(),
+  /** True while `packages` and `modules` may be too low, after a start. Missing otherwise. */
+  isCounting: z.boolean().optional(),
   signatures: z.enum(['required', 'whenListed']),
   /**
    * Only for an in-house origin with `keys` or `signingKeyFile`. `warning` is set if the key is unusable or expires

@@ -14,8 +14,12 @@ const columns: readonly TextTableColumn<OriginState>[] = [
   { title: 'HEALTH', cell: formatHealth },
   { title: 'LAST RESPONSE', cell: ({ lastAnswerAt }) => formatTimeAgo(lastAnswerAt) },
   { title: 'SIGNATURES', cell: ({ host, signatures }) => (/^(?:git|parent)::/.test(host) ? '' : signatures) },
-  { title: 'PACKAGES', align: 'right', cell: ({ packages }) => String(packages) },
-  { title: 'MODULES', align: 'right', cell: ({ modules }) => String(modules) },
+  {
+    title: 'PACKAGES',
+    align: 'right',
+    cell: ({ packages, isCounting }) => (isCounting ? 'counting' : String(packages)),
+  },
+  { title: 'MODULES', align: 'right', cell: ({ modules, isCounting }) => (isCounting ? 'counting' : String(modules)) },
   { title: 'LAST ERROR', cell: formatError },
 ]
 

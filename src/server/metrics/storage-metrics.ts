@@ -32,7 +32,7 @@ const DISK_GAUGES: readonly (readonly [keyof DiskGaugeValues, string, string])[]
 /** Metrics of the disk: usage, eviction, and damaged files. */
 export class StorageMetrics implements CacheEvictionObserver, CacheVerificationObserver {
   /** Total size of all stored archives and verification files. */
-  readonly cacheBytes: Gauge
+  readonly cacheBytes: MeasuredGauge
   readonly damagedPinSets: Gauge
   readonly #damaged: Counter
   readonly #evictedItems: Counter<'reason'>
@@ -48,7 +48,7 @@ export class StorageMetrics implements CacheEvictionObserver, CacheVerificationO
 
   constructor(registry: Registry) {
     const registers = [registry]
-    this.cacheBytes = new Gauge({
+    this.cacheBytes = new MeasuredGauge({
       name: 'terramirror_cache_bytes',
       help: 'Total file size of all stored archives, checksums and signatures.',
       registers,

@@ -207,9 +207,9 @@ function createSpace(
     shutdown,
     log,
     onChange: () => {
-      const { size, diskBytes } = space.blobs.stored.sum
-      metrics.storage.cacheBytes.set(size)
-      metrics.storage.setDiskUsage({ used: space.blobs.stored.isMeasured ? diskBytes : undefined })
+      const sum = space.blobs.stored.isMeasured ? space.blobs.stored.sum : undefined
+      metrics.storage.cacheBytes.set(sum?.size)
+      metrics.storage.setDiskUsage({ used: sum?.diskBytes })
     },
     onRejected: () => metrics.storage.rejectedForSpace(),
   })

@@ -134,8 +134,16 @@ function originSection({ operations, now }: ConsolePageContext, origins: Overvie
       style: 'short',
       cell: ({ lastAnswerAt }) => lastAnswerAt !== null && formatRelativeTime(lastAnswerAt, now),
     },
-    { title: 'Packages', style: 'number', cell: ({ packages }) => packages.toLocaleString('en') },
-    { title: 'Modules', style: 'number', cell: ({ modules }) => modules.toLocaleString('en') },
+    {
+      title: 'Packages',
+      style: 'number',
+      cell: ({ packages, isCounting }) => (isCounting ? '…' : packages.toLocaleString('en')),
+    },
+    {
+      title: 'Modules',
+      style: 'number',
+      cell: ({ modules, isCounting }) => (isCounting ? '…' : modules.toLocaleString('en')),
+    },
   ])
   return renderSection('Origins', operations.replica === undefined ? '' : 'As this replica sees them', list)
 }

@@ -1,6 +1,7 @@
 import { mkdir, rename, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
 import { freePort } from '../../../fixtures/free-port.ts'
 import { GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { runDoctorCheck } from '../../../fixtures/mirror-doctor.ts'
@@ -63,6 +64,7 @@ test('without a snapshot, a full cache names an unreadable record, and evicts no
   await using mirror = await startMirror(testbed.options({ archives: { maxSize: '2500kB' } }))
   const repair = await restartWithUnreadableRecord(mirror, { hasSnapshot: false })
   await expectCause(mirror, ['list'], 1)
+  expect((await runAdminCommand(mirror, 'origins')).stdout).toContain('counting')
   await expectCause(mirror, ['export', testbed.newPath()], 1)
   await download(mirror, 'b')
   const rejected = await download(mirror, 'c')
@@ -71,5 +73,23 @@ test('without a snapshot, a full cache names an unreadable record, and evicts no
   await repair()
   expect((await download(mirror, 'broken')).headers['terramirror-cache']).toBe('hit')
   expect(await runAdminCommand(mirror, 'list')).toMatchObject({ code: 0 })
+  expect((await runAdminCommand(mirror, 'origins')).stdout).not.toContain('counting')
   expect((await download(mirror, 'c')).status).toBe(200)
+})
+
+test('the size of the cache has no metric until it is measured', async () => {
+  const listing = Promise.withResolvers<void>()
+  const wrapBlobs = (blobs: BlobStore): BlobStore => {
+    const list = blobs.list.bind(blobs)
+    blobs.list = async function* (prefix) {
+      await listing.promise
+      yield* list(prefix)
+    }
+    return blobs
+  }
+  await using mirror = await startMirror({ ...testbed.options({}), wrapBlobs })
+  const before = await mirror.metrics()
+  listing.resolve()
+  expect(before).not.toMatch(/^terramirror_cache_bytes /m)
+  await expect.poll(() => mirror.metrics()).toMatch(/^terramirror_cache_bytes 0$/m)
 })
