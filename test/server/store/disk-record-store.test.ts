@@ -39,6 +39,14 @@ test('a record that is a symbolic link is listed at every level', async () => {
   expect([await store.children([]), await store.children(['a'])]).toEqual([['a', 'target'], ['b']])
 })
 
+test('the records in a linked directory are listed, but not a link that leads to none', async () => {
+  await store.put(['moved', 'b'], 1)
+  await mkdir(join(directory.path, 'records', 'a'))
+  for (const [name, target] of Object.entries({ linked: '../moved', file: '../moved/b.json', dangling: 'gone' }))
+    await symlink(target, join(directory.path, 'records', 'a', name))
+  expect([await store.children([]), await store.children(['a'])]).toEqual([['a', 'moved'], ['linked']])
+})
+
 test('a name that ends in .json does not collide with another record', async () => {
   await store.put(['a.json', 'b'], 1)
   await store.put(['a'], 2)

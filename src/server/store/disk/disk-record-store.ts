@@ -105,7 +105,7 @@ async function listNames(directory: string, head: string): Promise<string[]> {
     const path = join(directory, entry.name)
     if (isRecordFile(entry)) {
       names.push(head + withoutSpareSuffix(entry.name).slice(0, -'.json'.length))
-    } else if (!entry.isDirectory()) {
+    } else if (!mayBeDirectory(entry)) {
     } else if (entry.name.endsWith('%')) {
       names.push(...(await listNames(path, head + entry.name.slice(0, -1))))
     } else if (await leadsToRecord(path)) {
@@ -125,12 +125,16 @@ function isRecordFile(entry: Dirent): boolean {
   return (entry.isFile() || entry.isSymbolicLink()) && withoutSpareSuffix(entry.name).endsWith('.json')
 }
 
+function mayBeDirectory(entry: Dirent): boolean {
+  return entry.isDirectory() || entry.isSymbolicLink()
+}
+
 /** False for empty directories, which remain after deletions and crashes. */
 async function leadsToRecord(directory: string): Promise<boolean> {
   const entries = await listEntries(directory)
   if (entries.some(isRecordFile)) return true
   for (const entry of entries) {
-    if (entry.isDirectory() && (await leadsToRecord(join(directory, entry.name)))) return true
+    if (mayBeDirectory(entry) && (await leadsToRecord(join(directory, entry.name)))) return true
   }
   return false
 }
