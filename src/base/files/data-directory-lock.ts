@@ -251,7 +251,7 @@ async function deleteIfStale(file: string, thisProcess: LockHolder, options: Dat
     await rm(file, { force: true })
     options.log.warn(
       { lock: file, holder: seen.text },
-      `took over the ${DIRECTORY_LABELS[options.key]} of a process that no longer runs`,
+      `took over the ${DIRECTORY_LABELS[options.key]} of a process that no longer uses it`,
     )
   } finally {
     await rm(takeover, { force: true })

@@ -13,12 +13,12 @@ async function readFromLock(changes: Partial<LockHolder>): Promise<string[]> {
   return readListenOverrides(dataDir, serve.configFile)
 }
 
-test("healthcheck takes the listen settings from a running mirror's lock", async () => {
+test('healthcheck takes the listen settings from the lock of a running or killed mirror', async () => {
   expect(await readFromLock({})).toEqual(serve.listenOverrides)
+  expect(await readFromLock({ processStart: '1' })).toEqual(serve.listenOverrides)
 })
 
 test.each<[string, Partial<LockHolder>]>([
-  ['a process that has ended', { processStart: '1' }],
   ['another container', { hostname: 'other' }],
   ['a directory that was copied', { folder: '1:1' }],
   ['a mirror with another configuration file', { serve: { ...serve, configFile: '/other.yaml' } }],
