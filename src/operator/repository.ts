@@ -55,12 +55,13 @@ export function checkRepositoryArgument(client: AdminClient, args: readonly stri
   return assertUnambiguous(args.join(' '), () => listGitHosts(client))
 }
 
-/** For an item that was not found: without `git::`, a repository's name reads as a provider or module. */
-export async function suggestRepository(client: AdminClient, name: string): Promise<void> {
-  if (hasGitSourcePrefix(name) || !addressIncludesHost(name)) return
+/** For items that may be missing: without `git::`, a repository's name reads as a provider or module. */
+export async function suggestRepository(client: AdminClient, ...names: string[]): Promise<void> {
+  const candidates = names.filter((name) => !hasGitSourcePrefix(name) && addressIncludesHost(name))
+  if (candidates.length === 0) return
   const hosts = await listGitHosts(client).catch(() => undefined)
-  if (hosts?.some((host) => name.startsWith(`${host}/`)))
-    printNotice(`if you mean the git repository, write git::https://${name}`)
+  const name = candidates.find((candidate) => hosts?.some((host) => candidate.startsWith(`${host}/`)))
+  if (name !== undefined) printNotice(`if you mean the git repository, write git::https://${name.replace(/ .*/, '')}`)
 }
 
 /** Undefined for an older mirror. */

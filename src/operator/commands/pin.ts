@@ -13,7 +13,7 @@ import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '..
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { readLockFileOptions } from '../lock-file-option.ts'
 import { printPaginatedList } from '../paginated-list.ts'
-import { checkRepositoryArgument, parseRepositoryWithoutRef } from '../repository.ts'
+import { checkRepositoryArgument, parseRepositoryWithoutRef, suggestRepository } from '../repository.ts'
 
 interface SetOptions extends AdminCommandOptions {
   readonly lockFile: readonly string[]
@@ -78,6 +78,7 @@ async function setPins(
   warnIfPinSetIncomplete(set)
   printDroppedPins(set)
   if (set.held === 0) printNotice('none of these items is cached yet; they are protected once they are cached')
+  if (set.held < body.items.length) await suggestRepository(client, ...body.items)
 }
 
 function defineShow(command: Command): void {

@@ -9,7 +9,12 @@ import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { listMatchingCachedItems, nothingCachedError, toItemJsonRow } from '../cached-items.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
-import { checkRepositoryArgument, findCachedRepository, parseRepositoryWithoutRef } from '../repository.ts'
+import {
+  checkRepositoryArgument,
+  findCachedRepository,
+  parseRepositoryWithoutRef,
+  suggestRepository,
+} from '../repository.ts'
 import { createFleetCliOption, type FleetCliOption, getFleetScopeParam } from './fleet-option.ts'
 
 const EXAMPLES = [
@@ -45,6 +50,7 @@ async function show(
     details: options.json,
   })
   if (items.length === 0) {
+    await suggestRepository(client, formatItemArgument(item))
     if (replica !== undefined) throw nothingCachedError(item, replica)
     throw new CommandError(`nothing is cached for ${formatItemArgument(item)}; terramirror explain has the details`)
   }

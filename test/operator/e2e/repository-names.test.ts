@@ -101,6 +101,8 @@ test('a path with an @ can be pinned if its host is configured or the @ is escap
 test.each([
   ['explain', 0],
   ['refresh', 1],
+  ['show', 1],
+  ['pin set hint', 0],
   ['purge --yes', 1],
 ])('%s suggests git:: for a name at a git host, and for no other', async (command, code) => {
   const stderr = expect.stringContaining(`write git::https://${HOST}/acme/net`)
