@@ -23,8 +23,6 @@ export const INCOMPLETE_LOCK_TIMEOUT_MS = 2000
 const TAKEOVER_MS = 5000
 const RETRY_DELAY_MS = 50
 const EXPIRY_POLL_MS = 250
-/** Reached only if the last heartbeat is in the future by this machine's clock. */
-const MAX_EXPIRY_WAIT_MS = 2 * DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS
 const MAX_ATTEMPTS = 300
 const DIRECTORY_LABELS = { dataDir: 'data directory', stateDir: 'state directory' } as const
 
@@ -81,13 +79,17 @@ export class DataDirectoryLock implements AsyncDisposable {
     const file = join(options.directory, 'lock')
     const thisProcess = await createDirectoryLockHolder(randomUUID(), options.directory)
     const text = `${JSON.stringify({ ...thisProcess, serve: options.serve }, null, 2)}\n`
-    if (options.waitSignal !== undefined) await waitForExpiry(file, thisProcess, options)
+    const silent = options.waitSignal && (await waitForExpiry(file, thisProcess, options))
+    const mayDelete = async (seen: LockSnapshot): Promise<boolean> => {
+      const isStillSilent = seen.text === silent?.text && seen.mtimeMs === silent.mtimeMs
+      return isStillSilent || (await isStale(seen, thisProcess, options))
+    }
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
       await createLock(file, text)
       const seen = await readLock(file)
       if (seen?.text === text) return new DataDirectoryLock(file, text, options)
       if (seen === undefined) continue
-      if (await isStale(seen, thisProcess, options)) await deleteIfStale(file, thisProcess, options)
+      if (await mayDelete(seen)) await deleteIfStale(file, mayDelete, options)
       else await delay(RETRY_DELAY_MS)
     }
     const message = `Cannot lock ${DIRECTORY_LABELS[options.key]} ${options.directory}: other processes are trying at the same time.`
@@ -175,20 +177,25 @@ async function readLock(file: string): Promise<LockSnapshot | undefined> {
 
 /**
  * Waits until a lock expires, is released or changes hands, if only its heartbeat can show whether the holder runs.
+ * Returns a lock that had no heartbeat for the whole timeout, but has not expired because its date is in the future.
  * @throws MirrorError `CONFIGURATION` at the first heartbeat; the reason of `waitSignal`
  */
-async function waitForExpiry(file: string, thisProcess: LockHolder, options: DataDirectoryLockOptions): Promise<void> {
+async function waitForExpiry(
+  file: string,
+  thisProcess: LockHolder,
+  options: DataDirectoryLockOptions,
+): Promise<LockSnapshot | undefined> {
   const { key, log, waitSignal } = options
   const first = await readLock(file)
   if (first === undefined || hasExpired(first)) return
   const holder = parseLockHolder(first.text)
   if (holder === undefined || canCheckLockHolder(holder, thisProcess)) return
-  const waitMs = Math.min(DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS - first.ageMs, MAX_EXPIRY_WAIT_MS)
+  const waitMs = DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS - Math.max(first.ageMs, 0)
   log.warn(
     { lock: file },
     `process ${holder.pid} on ${holder.hostname} has locked the ${DIRECTORY_LABELS[key]}, but may be gone; waiting up to ${Math.ceil(waitMs / 1000)} seconds for its lock to expire`,
   )
-  const end = performance.now() + MAX_EXPIRY_WAIT_MS
+  const end = performance.now() + DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS
   while (performance.now() < end) {
     await delay(EXPIRY_POLL_MS)
     waitSignal?.throwIfAborted()
@@ -196,6 +203,7 @@ async function waitForExpiry(file: string, thisProcess: LockHolder, options: Dat
     if (seen?.text !== first.text || hasExpired(seen)) return
     if (seen.mtimeMs !== first.mtimeMs) throw createInUseError(holder, options)
   }
+  return first
 }
 
 function hasExpired({ ageMs }: LockSnapshot): boolean {
@@ -236,7 +244,11 @@ function createInUseError(
  * Deletes the lock if it is still stale. Starting processes do this one at a time, under a second lock file. Otherwise
  * a slow process could delete the lock that a fast one has just written.
  */
-async function deleteIfStale(file: string, thisProcess: LockHolder, options: DataDirectoryLockOptions): Promise<void> {
+async function deleteIfStale(
+  file: string,
+  mayDelete: (seen: LockSnapshot) => Promise<boolean>,
+  options: DataDirectoryLockOptions,
+): Promise<void> {
   const takeover = `${file}.takeover`
   // It is empty, so that it also fits on a full disk.
   if (!(await createLock(takeover, ''))) {
@@ -247,7 +259,7 @@ async function deleteIfStale(file: string, thisProcess: LockHolder, options: Dat
   }
   try {
     const seen = await readLock(file)
-    if (seen === undefined || !(await isStale(seen, thisProcess, options))) return
+    if (seen === undefined || !(await mayDelete(seen))) return
     await rm(file, { force: true })
     options.log.warn(
       { lock: file, holder: seen.text },

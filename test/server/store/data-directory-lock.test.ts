@@ -117,8 +117,8 @@ describe.each<[string, Partial<LockHolder>]>([
   ['an earlier boot', { bootId: 'earlier' }],
   ['a directory that was copied', { folder: '1:1' }],
 ])('a start that waits for the lock of %s', (_, holder) => {
-  async function acquireWhile(happen: (stop: AbortController) => unknown): Promise<void> {
-    await writeLock(holder, 2000)
+  async function acquireWhile(happen: (stop: AbortController) => unknown, ageMs = 2000): Promise<void> {
+    await writeLock(holder, ageMs)
     const stop = new AbortController()
     const waiting = expect.poll(() => lines[0]?.msg).toMatch(/waiting up to \d+ seconds/)
     const [lock] = await Promise.all([acquire({ waitSignal: stop.signal }), waiting.then(() => happen(stop))])
@@ -128,6 +128,12 @@ describe.each<[string, Partial<LockHolder>]>([
   test('gets it when it expires', () => expect(acquireWhile(() => utimes(file, 0, 0))).resolves.toBeUndefined())
 
   test('gets it when it is released', () => expect(acquireWhile(() => rm(file))).resolves.toBeUndefined())
+
+  test('gets it after 45 seconds without a heartbeat, even if the clock was set back', async () => {
+    using clock = vi.spyOn(performance, 'now')
+    const skipAhead = () => clock.mockReturnValue(performance.now() + 100_000)
+    await expect(acquireWhile(skipAhead, -3_600_000)).resolves.toBeUndefined()
+  })
 
   test('fails at the first heartbeat', async () => {
     await expect(acquireWhile(() => utimes(file, new Date(), new Date()))).rejects.toThrow('Stop that process')
