@@ -18,7 +18,7 @@ import type {
 } from '../git-repository-store.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
 import type { GitRemoteWithRefs } from './bare-repository-update.ts'
-import { formatRefUpdates, readBranchesAndTags, readDefaultBranch, runGitShowRef } from './local-git.ts'
+import { borrowObjects, formatRefUpdates, readBranchesAndTags, readDefaultBranch, runGitShowRef } from './local-git.ts'
 import { computePinnedExportRefs } from './pinned-refs.ts'
 import { GIT_BUNDLE_REF_ARGS, mapRefsToObjectIds, parseBranchesAndTags, parseRefsOfCommitsFetchedById } from './refs.ts'
 import { readRefsFetchTime } from './refs-date.ts'
@@ -74,7 +74,7 @@ export async function createGitBundle(
   const { bundled, ...refs } = plan
   // This repository borrows the objects of the copy, so that no update can change its refs.
   const cwd = await initRepository(git, bundled[0]?.[1])
-  await writeFile(join(cwd, 'objects/info/alternates'), join(copy, 'objects'))
+  await borrowObjects(cwd, copy)
   await writeFile(join(cwd, 'packed-refs'), bundled.map(([ref, id]) => `${id} ${ref}\n`).join(''))
   const file = join(git.directory, FILE)
   await git.run(['bundle', 'create', '--quiet', file, ...GIT_BUNDLE_REF_ARGS], { cwd })

@@ -11,7 +11,7 @@ import {
 import { fallbackIfFileMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { GitCommandRunner } from '../git/git-session.ts'
 import { flushRepository } from './flush.ts'
-import { formatRefUpdates, readDefaultBranch } from './local-git.ts'
+import { borrowObjects, formatRefUpdates, readDefaultBranch } from './local-git.ts'
 
 /** By the full names of refs. */
 export interface RefChanges {
@@ -80,7 +80,7 @@ async function listLooseRefs(copy: string): Promise<string[]> {
 /** Makes `draft` a repository that has the refs of the copy, and borrows its objects. */
 async function fillDraft(draft: string, copy: string, looseRefs: readonly string[]): Promise<void> {
   for (const name of ['refs', 'objects/info']) await mkdir(join(draft, name), { recursive: true })
-  await writeFile(join(draft, 'objects/info/alternates'), join(copy, 'objects'))
+  await borrowObjects(draft, copy)
   for (const name of ['HEAD', 'config', 'packed-refs', ...looseRefs])
     await fallbackIfFileMissing(cp(join(copy, name), join(draft, name), { dereference: true }), undefined)
 }

@@ -1,3 +1,5 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { type GitEnvironment, GitFailed } from '../git/git-command.ts'
 import { GIT_OBJECT_CONFIG } from '../git/git-environment.ts'
 import { createGitCommandRunner, type GitCommandRunner } from '../git/git-session.ts'
@@ -40,6 +42,12 @@ export function createOfflineGitEnvironment(): GitEnvironment {
       ]),
     ),
   }
+}
+
+/** Lets a temporary bare repository read the objects of a copy. */
+export async function borrowObjects(repository: string, copy: string): Promise<void> {
+  const escaped = join(copy, 'objects').replaceAll(/["\\]/g, '\\$&').replaceAll('\n', '\\n')
+  await writeFile(join(repository, 'objects/info/alternates'), `"${escaped}"`)
 }
 
 /** A git that works in a directory, and can fetch from other directories only. */

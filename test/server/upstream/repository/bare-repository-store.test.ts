@@ -23,14 +23,14 @@ const { signal } = new AbortController()
 const OPTIONS = { releases: new Map(), freeze: async <T>(releases: T) => releases, signal }
 
 /** A store with a copy of a repository that has the branches `main` and `topic`, and the tag `latest`. */
-async function openStore({ isMirror = false } = {}) {
+async function openStore({ isMirror = false, directory = 'git' } = {}) {
   await using opened = new AsyncDisposableStack()
   const { path: top } = opened.use(await mkdtempDisposable(join(tmpdir(), 'test-store-')))
   const origin = opened.use(await TestGitRepository.create())
   await origin.commit({ 'main.tf': '# one' }, { tag: 'latest' })
   origin.git('branch', 'topic')
   await symlink(join(origin.path, '.git'), join(top, 'net.git'))
-  const copy = join(top, 'git/git.example/net.git')
+  const copy = join(top, directory, 'git.example/net.git')
   const createWorkspace = async () => ({
     ...(await mkdtempDisposable(join(top, 'tmp-'))),
     run: <T>(work: () => Promise<T>) => work(),
@@ -45,7 +45,7 @@ async function openStore({ isMirror = false } = {}) {
   }
   const store = new BareRepositoryStore(
     stubOf<BareRepositoryStoreParts>({
-      directory: join(top, 'git'),
+      directory: join(top, directory),
       workspaces: { create: createWorkspace },
       maxBytes: () => 1e6,
       getGitFetcher: () => stubOf<GitFetcher>({ connect }),
@@ -225,6 +225,13 @@ describe.skipIf(findGitHttpBackend() === undefined)('a change of refs', () => {
     subject.move('refs/heads/topic')
     await subject.failUpdateAt('pack-refs')
     expect((await subject.listRefs()).text).toBe(before.text)
+  })
+
+  test('works below a directory with a line break, a quote and a backslash in its name', async () => {
+    await using subject = await openStore({ directory: 'a\n"b\\ü' })
+    const commit = subject.move('refs/heads/topic')
+    await subject.update()
+    expect((await subject.listRefs()).text).toContain(`${commit} refs/heads/topic`)
   })
 
   test('keeps or moves the loose refs that an older release has left', async () => {
