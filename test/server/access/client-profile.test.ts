@@ -56,6 +56,7 @@ test.each([
   ['acme/*', { git: { include: [`${HOST}/*/tf-*`, 'other.example/acme/*'] } }, ['acme/tf-*']],
   ['Acme/My%20Net*', { git: { include: ['*/acme/**', '*/acme/my net'] } }, ['Acme/My%20Net*']],
   ['acme/*', { git: { include: ['*/*/a%22%2541'] } }, ['acme/a%22%2541']],
+  ['**/a'.repeat(16), { git: { exclude: ['*/**'] } }, []],
   ['Acme/*', { git: { include: ['*/Acme/net'] } }, ['Acme/net']],
   ['acme/**', { git: { include: ['*/acme/*'] } }, ['acme/**']],
   ['acme/**', { git: { exclude: ['*/acme/*'] } }, ['acme/**']],
