@@ -339,7 +339,7 @@ describe('the verdict of a warm job', () => {
     )
     const { id } = JSON.parse(stdout)
     expect([code, (await runAdminCommand(mirror, 'jobs', 'watch', id)).code]).toEqual([1, 0])
-    expect(await listJobs()).toMatch(new RegExp(`${id} +warm +done .* 0 +failed\\n`))
+    expect(await listJobs()).toMatch(new RegExp(`${id} +warm +done .* 0 +failed +\\S`))
   })
 
   test('stays strict across restarts, during the job and after it', async () => {
