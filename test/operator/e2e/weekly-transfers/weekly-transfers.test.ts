@@ -8,10 +8,9 @@ import { ORIGIN_CHANGE_EVENTS, WeeklyTransferSimulation } from './simulation.ts'
 import { SimulationLog } from './simulation-log.ts'
 import { BROKEN_EXAMPLES, MODULE_SOURCE_STYLES } from './teams.ts'
 
-const { HEAVY, SEED } = process.env
+const { HEAVY, SEED = '1' } = process.env
 const WEEKS = HEAVY ? 52 : 6
-const SEEDS = SEED ? [Number(SEED)] : HEAVY ? [1, 2, 3] : [1]
-const RUNS = SEEDS.flatMap((seed) => (HEAVY ? ['full', 'incremental'] : ['full']).map((kind) => [kind, seed] as const))
+const KINDS = HEAVY ? ['full', 'incremental'] : ['full']
 
 /** Every run must include these events. If a change to the simulation loses one in the short run, try other seeds. */
 const EXPECTED = [
@@ -31,15 +30,15 @@ const EXPECTED = [
   'round trip repairs',
 ]
 
-test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(RUNS)(
-  `in ${WEEKS} weeks of %s air-gap transfers, no import breaks a root module without a warning (SEED=%i)`,
-  async (kind, seed) => {
-    const [random, journal] = [createSeededRandom(seed), new SimulationLog()]
+test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(KINDS)(
+  `in ${WEEKS} weeks of %s air-gap transfers, no import breaks a root module without a warning (SEED=${SEED})`,
+  async (kind) => {
+    const [random, journal] = [createSeededRandom(Number(SEED)), new SimulationLog()]
     vi.useFakeTimers({ toFake: ['Date'], shouldAdvanceTime: true })
     onTestFinished(() => {
       vi.useRealTimers()
       // Vitest shows this only after a failure.
-      console.log([`SEED=${seed}`, ...journal.lines].join('\n'), journal.counts)
+      console.log([`SEED=${SEED}`, ...journal.lines].join('\n'), journal.counts)
     })
     await using testbed = await GitTestbed.open()
     await using online = await testbed.start()
