@@ -65,7 +65,10 @@ export interface ReleaseRevalidatorParts extends ReleaseFetchParts {
   readonly log: Log
 }
 
-/** Queries origins for releases, once for all callers. Records the responses, and caches each release's last result. */
+/**
+ * Queries origins for releases, once for all callers. Records the responses, and caches each release's last result.
+ * For a platform's states and their transitions, see docs/internals/architecture.md#platform-states.
+ */
 export class ReleaseRevalidator {
   readonly #parts: ReleaseRevalidatorParts
   readonly #recorder: ReleaseRecorder
