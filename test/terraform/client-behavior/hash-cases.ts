@@ -1,12 +1,7 @@
 import { expect } from 'vitest'
 import type { HashCaseCheck } from './recorded-case-check.ts'
-import { type RecordedHashCase, readRecordedClientBehavior } from './recorded-cases.ts'
-import {
-  computeZhHash,
-  DEFAULT_TEST_PLATFORM,
-  getRecordedCaseZip,
-  type ValidatingMirrorSetup,
-} from './validating-setup.ts'
+import { getRecordedCaseZip, type RecordedHashCase, readRecordedClientBehavior } from './recorded-cases.ts'
+import { computeZhHash, DEFAULT_TEST_PLATFORM, type ValidatingMirrorSetup } from './validating-setup.ts'
 
 /** The origin publishes the same zips that the cases were recorded with. */
 

@@ -1,5 +1,4 @@
-import { afterAll, beforeAll, expect, test } from 'vitest'
-import { describeWithTestVectors } from '../protocol/vectors.ts'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { HASH_CASE_CHECKS } from './hash-cases.ts'
 import { METADATA_CASE_CHECKS } from './metadata-cases.ts'
 import { strictVersionJsonSchema } from './network-mirror-schemas.ts'
@@ -16,7 +15,7 @@ import { startValidatingMirrorSetup, type ValidatingMirrorSetup } from './valida
 const hashRows = [...HASH_CASE_CHECKS, ...URL_CASE_CHECKS]
 const protocolRows = [...HTTP_STATUS_CASE_CHECKS, ...METADATA_CASE_CHECKS]
 
-describeWithTestVectors('the recorded behavior of Terraform 1.11.4', () => {
+describe('the recorded behavior of Terraform 1.11.4', () => {
   let recorded: RecordedClientBehavior
   let setup: ValidatingMirrorSetup
 

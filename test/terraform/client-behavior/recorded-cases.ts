@@ -1,11 +1,13 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { z } from 'zod'
-import { readJsonTestVector } from '../protocol/vectors.ts'
 
-/** `vectors/client-behaviour` records how Terraform 1.11.4 reacted to valid and invalid network mirror responses. */
+/** How Terraform 1.11.4 reacted to valid and invalid network mirror responses, and the zips that it was served. */
+const RECORDING = join(import.meta.dirname, 'recording')
 
 const hashCaseSchema = z.object({
   case: z.string(),
-  /** A zip of `archives/provider-zip`. */
+  /** Names a zip for {@link getRecordedCaseZip}. */
   archive: z.string(),
   mirror_hashes: z.array(z.string()).nullable(),
   archive_url: z.string(),
@@ -33,6 +35,11 @@ export interface RecordedClientBehavior {
 }
 
 export function readRecordedClientBehavior(): RecordedClientBehavior {
-  const recorded = recordingSchema.parse(readJsonTestVector('client-behaviour/terraform-1.11.4-network-mirror.json'))
+  const text = readFileSync(join(RECORDING, 'terraform-1.11.4-network-mirror.json'), 'utf8')
+  const recorded = recordingSchema.parse(JSON.parse(text))
   return { hashCases: recorded.hash_and_url_cases, protocolCases: recorded.protocol_cases }
+}
+
+export function getRecordedCaseZip(archive: string): { readonly path: string } {
+  return { path: join(RECORDING, `terraform-provider-${archive}_1.0.0_linux_amd64.zip`) }
 }

@@ -5,7 +5,6 @@ import { startMirror, type TestMirror, type TestMirrorResponse } from '../../fix
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import type { JsonResponseBody, PublishProviderOptions, TestProviderRelease } from '../../fixtures/origin/release.ts'
 import { TestClock } from '../../fixtures/test-clock.ts'
-import { testVectorUrl } from '../verify/vectors.ts'
 import { parseStrictJsonResponse, strictIndexJsonSchema, strictVersionJsonSchema } from './network-mirror-schemas.ts'
 
 export const SIGNATURE_REQUIRED_HOST = 'registry.example.test'
@@ -118,11 +117,6 @@ function providerPath(provider: string): string {
 
 export function computeZhHash(bytes: Uint8Array): string {
   return `zh:${createHash('sha256').update(bytes).digest('hex')}`
-}
-
-export function getRecordedCaseZip(archive: string): { readonly path: string } {
-  const name = `terraform-provider-${archive}_1.0.0_linux_amd64.zip`
-  return { path: testVectorUrl(`archives/provider-zip/${name}`).pathname }
 }
 
 export function overrideDownloadMetadata(changes: JsonResponseBody): Pick<PublishProviderOptions, 'document'> {
