@@ -74,12 +74,16 @@ and writes the same lock files as a plain \`init\`. It starts a Node.js process 
   {
     introduction: `### The server
 
-The peer is nginx, with the same files and TLS in the same run. Clients send no token. The mirror verifies an archive before it sends it, so a first
+The peer is nginx, with the same files and TLS in the same run. The mirror verifies an archive before it sends it, so a first
 download takes longer. \`host\` blocks, \`exec\` and sidecars use the registry protocol. Its download metadata is built for each request, which a client
 sends once for each provider. The first ratio is noisy: separate runs range from 0.5 to 1.2.
+
+Clients send no token unless a row says so. A request with a token, as in the [company setup](company-setup.md), takes a slower path through the server.
 `,
     rows: [
       ['network mirror protocol: throughput of metadata, compared with nginx', 'Metadata', '`VERSION.json` over TLS'],
+      ['network mirror protocol: metadata without a token or TLS', 'Metadata', '`VERSION.json`, mirror'],
+      ['network mirror protocol: metadata with a token and TLS', 'Metadata with a token', 'with a token'],
       ['registry protocol: throughput of version lists, compared with nginx', 'Metadata', 'registry, `versions`'],
       ['registry protocol: throughput of download metadata, compared with nginx', 'Metadata', 'registry, `download`'],
       ['throughput of cached archives, compared with nginx', 'Cached archives', '8 clients, compared with nginx'],
