@@ -165,7 +165,7 @@ export class ReleaseRevalidator {
       const problem = getErrorsByPlatform(offered, id).get(formatPlatform(id.platform))
       if (problem !== undefined) throw problem
       const accepted = await this.#recorder.accept(id.address, listed, offered)
-      return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at })
+      return this.#cachePackageResult(id, accepted)
     }
     const { done, ageMs } = this.#flights.run(formatPackageId(id), work, cancelSignal)
     // A request that others have given up waiting for may hang, while a new one would get a response.
@@ -219,11 +219,14 @@ export class ReleaseRevalidator {
     if (offered.absent.length + offered.rejected.length > 0) return 'contradicted'
     if (offered.packages.length === 0) return undefined
     const accepted = await this.#recorder.accept(id.address, listed, offered)
-    // Replacing derived metadata is not a check of the release.
+    return this.#cachePackageResult(id, accepted).known
+  }
+
+  /** Fetching one package is not a check of the release, so the last check keeps its age and its other platforms. */
+  #cachePackageResult(id: PackageId, accepted: ReleaseRecordingResult): ReleaseRevalidationResult {
     const last = accepted.changed || accepted.unsaved ? undefined : this.find(id)
-    if (last === undefined) return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at }).known
+    if (last === undefined) return this.#cacheResult(id, { ...accepted, confirmedAt: accepted.at })
     return this.#cacheResult(id, { ...last, known: toReleaseWithPlatformStatus(accepted.known.release, last.known) })
-      .known
   }
 
   /** Fetches, in the background, the metadata that the first response did not need and that cannot be derived. */

@@ -358,6 +358,29 @@ describe('a release with a missing platform', () => {
     expect(await getPublished(parts, darwin)).toMatchObject({ digest })
   })
 
+  it.each([
+    ['names', DEFAULT_TEST_PLATFORMS],
+    ['lacks', ['linux_amd64', 'darwin_arm64']],
+  ])('fetching one platform neither erases nor extends the 404 of another that SHA256SUMS %s', async (_, platforms) => {
+    const parts = createProviderTestParts()
+    await parts.upstream.publish('1.0.0', { platforms, listed: DEFAULT_TEST_PLATFORMS })
+    parts.upstream.platformFaults.set('linux_arm64', 'absent')
+    parts.upstream.platformFaults.set('darwin_arm64', originUnreachableError())
+    await get(parts)
+    parts.clock.advance(testFreshness.notFoundForMs - 1)
+    parts.upstream.platformFaults.delete('darwin_arm64')
+    await getPublished(parts, darwin)
+    parts.upstream.beforeRelease = () => {
+      throw originUnreachableError()
+    }
+    const { value } = await get(parts)
+    expect(value.fetchError).toBeUndefined()
+    expect([...value.inferred.keys()]).toEqual([])
+    expect([...value.problems]).toMatchObject([['linux_arm64', { code: 'PLATFORM_NOT_FOUND' }]])
+    parts.clock.advance(1)
+    expect(await get(parts)).toMatchObject({ outcome: 'stale' })
+  })
+
   it('without SHA256SUMS, a platform whose metadata request fails is retried on every request', async () => {
     const parts = createProviderTestParts()
     await parts.upstream.publish('1.0.0', { sums: false })
