@@ -17,13 +17,13 @@ import type {
   UnverifiedRelease,
 } from '../../terraform/protocol/unverified-release.ts'
 import { sortByVersion } from '../../terraform/protocol/versions/version.ts'
+import { responseTooLargeError } from '../upstream/http/upstream-errors.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type {
   ArchiveDownloadChunk,
   ProviderUpstream,
   UpstreamProviderReleaseQuery,
 } from '../upstream/provider-upstream.ts'
-import { responseTooLargeError } from '../upstream/upstream-errors.ts'
 import { parseChecksumsForVersion } from './provider-files.ts'
 import type { InHouseProviderPackage, InHouseProviderRelease, InHouseReleaseSource } from './releases.ts'
 import { signChecksums } from './signing.ts'

@@ -1,8 +1,8 @@
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client'
 import type { OriginState } from '../../admin-api/inventory.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
-import type { UpstreamMetricsObserver } from '../upstream/observer.ts'
-import type { UpstreamRetryReason } from '../upstream/upstream-errors.ts'
+import type { UpstreamMetricsObserver } from '../upstream/http/observer.ts'
+import type { UpstreamRetryReason } from '../upstream/http/upstream-errors.ts'
 import { sumMetricSeries } from './sum.ts'
 
 const MAX_HOSTS = 100

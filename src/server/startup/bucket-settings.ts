@@ -9,7 +9,7 @@ import type { SharedBucketConfig } from '../../config/shared-schema.ts'
 import { nextPoll } from '../../config/watch.ts'
 import type { BucketSettings } from '../store/bucket/open-bucket.ts'
 import { createSsrfSafeDialer } from '../upstream/git/dial.ts'
-import { createTlsTrustStore } from '../upstream/tls-trust-store.ts'
+import { createTlsTrustStore } from '../upstream/http/tls-trust-store.ts'
 
 /** Firewalls drop packets without a response, so a direct connection gets only this head start on the proxy. */
 const HEAD_START_MS = 300

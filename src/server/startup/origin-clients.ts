@@ -1,8 +1,8 @@
 import { readConfiguredCaFiles } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { createOriginClient, type OriginClientOptions } from '../upstream/http/origin-client.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
-import { createOriginClient, type OriginClientOptions } from '../upstream/origin-client.ts'
 import { ParentMirrorClient } from '../upstream/parent/parent-client.ts'
 import { RotatingTokenFile } from '../upstream/parent/token-file.ts'
 import {

@@ -12,7 +12,7 @@ import { Worker } from 'node:worker_threads'
 import { Client } from 'undici'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { sendHttpRequest } from '../../../src/base/net/http-transport.ts'
-import { createConnector } from '../../../src/server/upstream/connector.ts'
+import { createConnector } from '../../../src/server/upstream/http/connector.ts'
 import { reservePort } from '../../fixtures/free-port.ts'
 
 /** Nothing listens at the last one. */

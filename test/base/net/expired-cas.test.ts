@@ -11,7 +11,7 @@ const source = (path: string) => JSON.stringify(new URL(`../../../src/${path}`, 
 const IMPORTS = `
   import { listDefaultRootCas, readCaFile } from ${source('base/net/ca-certificates.ts')}
   import { prepareGitFetchEnvironment } from ${source('server/upstream/git/git-environment.ts')}
-  import { createTlsTrustStore } from ${source('server/upstream/tls-trust-store.ts')}
+  import { createTlsTrustStore } from ${source('server/upstream/http/tls-trust-store.ts')}
   const serverTrust = (...ca) => ({ secureContext: createTlsTrustStore(ca, new Map()).find('localhost:443') })
   const gitTrust = async (ca, hosts) => {
     const [directory, proxy] = [fs.mkdtempSync('fetch-'), { credentials: 'a:b', port: 1 }]

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
+import { abortedUpstreamRequestError } from '../../../src/server/upstream/http/upstream-errors.ts'
 import { OriginHealthTracker } from '../../../src/server/upstream/origin-health-tracker.ts'
 import type { UpstreamRequestContext } from '../../../src/server/upstream/provider-upstream.ts'
-import { abortedUpstreamRequestError } from '../../../src/server/upstream/upstream-errors.ts'
 import {
   trackModuleUpstreamHealth,
   trackProviderUpstreamHealth,

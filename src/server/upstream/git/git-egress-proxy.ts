@@ -5,9 +5,9 @@ import type { Duplex } from 'node:stream'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { getUrlHostAndPort, type HostPort } from '../../../base/net/host-port.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { AddressRefused } from '../address-guard.ts'
-import { blockedUrlError, type OutboundUrlGuard } from '../outbound-url-guard.ts'
-import { toUpstreamError } from '../upstream-errors.ts'
+import { AddressRefused } from '../http/address-guard.ts'
+import { blockedUrlError, type OutboundUrlGuard } from '../http/outbound-url-guard.ts'
+import { toUpstreamError } from '../http/upstream-errors.ts'
 import type { TcpDialer } from './dial.ts'
 
 export interface GitEgressProxyOptions {

@@ -3,8 +3,8 @@ import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
 import { redactSecrets } from '../../../base/redaction.ts'
 import { GIT_ERROR_PREFIX } from '../../../terraform/protocol/mirror-error.ts'
 import { rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
-import { findWithheldNote, type WithheldCredentials } from '../credentials.ts'
-import { toUpstreamErrorFields } from '../upstream-errors.ts'
+import { findWithheldNote, type WithheldCredentials } from '../http/credentials.ts'
+import { toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import { GitFailed } from './git-command.ts'
 
 const URLS = /\b[a-z+]+:\/\/\S+?(?=(?:':?)?(?:\s|$))/gi

@@ -11,10 +11,10 @@ import {
   parseRemoteModuleSource,
   rejectedModuleSourceError,
 } from '../../../terraform/protocol/module-source.ts'
-import type { WithheldCredentials } from '../credentials.ts'
+import type { WithheldCredentials } from '../http/credentials.ts'
+import type { HostRateLimitTracker, RateLimit } from '../http/rate-limit-tracker.ts'
+import { AttemptFailed } from '../http/upstream-errors.ts'
 import type { TempWorkspace } from '../module-source/workspace.ts'
-import type { HostRateLimitTracker, RateLimit } from '../rate-limit-tracker.ts'
-import { AttemptFailed } from '../upstream-errors.ts'
 import { type GitCommandOptions, type GitEnvironment, getBareRepositoryCwdAndEnv, runGit } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import type { GitEgressProxy } from './git-egress-proxy.ts'

@@ -10,9 +10,9 @@ import {
   type ModuleArchiveChecksum,
 } from '../../../terraform/protocol/module-checksum.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
+import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
-import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
 import { type ModuleUnpackParts, type ReceivedModuleArchive, unpackModuleTree } from './unpacked-tree.ts'
 import type { TempWorkspaceFactory } from './workspace.ts'
 

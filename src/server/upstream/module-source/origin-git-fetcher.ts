@@ -2,9 +2,9 @@ import { parseHostPort } from '../../../base/net/host-port.ts'
 import { createProxySelector } from '../../../base/net/proxy.ts'
 import { createSsrfSafeDialer } from '../git/dial.ts'
 import { GitFetcher, type GitFetcherOptions } from '../git/git-fetcher.ts'
-import type { OriginClientOptions } from '../origin-client.ts'
-import { createOutboundUrlGuard } from '../outbound-url-guard.ts'
-import { createTlsTrustStore } from '../tls-trust-store.ts'
+import type { OriginClientOptions } from '../http/origin-client.ts'
+import { createOutboundUrlGuard } from '../http/outbound-url-guard.ts'
+import { createTlsTrustStore } from '../http/tls-trust-store.ts'
 
 export type OriginGitFetcherOptions = Pick<GitFetcherOptions, 'workspaces' | 'limits' | 'allowFile' | 'onLoginRejected'>
 

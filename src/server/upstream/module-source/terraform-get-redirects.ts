@@ -1,9 +1,9 @@
 import { isMirrorError } from '../../../base/errors.ts'
 import { findTerraformGetLocation, type ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
+import { invalidUpstreamResponseError } from '../http/upstream-errors.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
-import { invalidUpstreamResponseError } from '../upstream-errors.ts'
 
 const MAX_PAGES = 10
 const MAX_PAGE_BYTES = 1_000_000

@@ -21,6 +21,7 @@ import { formatProviderAddress, type ProviderAddress } from '../../../terraform/
 import { type ProviderVersionList, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
 import type { OriginPlatformMetadataResult, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import { parseVersionOrThrow } from '../../../terraform/protocol/versions/version.ts'
+import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import type { OriginClient } from '../http-client.ts'
 import type {
   ArchiveDownloadStream,
@@ -30,7 +31,6 @@ import type {
   UpstreamRequestContext,
 } from '../provider-upstream.ts'
 import { parseRegistryJsonResponse, unexpectedStatusError } from '../registry/origin-response.ts'
-import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
 import { NetworkMirrorDigestResolver, type NetworkMirrorDigestResolverParts } from './archive-digest-resolver.ts'
 
 const MAX_METADATA_BYTES = 5_000_000

@@ -4,6 +4,7 @@ import { isMirrorError, isRejectedByParent, MirrorError, NOT_FOUND_AT_ORIGIN_COD
 import { CLIENT_PROFILE_PATH } from '../../../terraform/protocol/client-profile.ts'
 import { METADATA_SERVING_DEADLINE_MS } from '../../../terraform/protocol/metadata-timeout.ts'
 import { parseMirrorErrorBody } from '../../../terraform/protocol/mirror-error.ts'
+import { toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import type {
   OriginClient,
   UpstreamArchiveRequest,
@@ -12,7 +13,6 @@ import type {
 } from '../http-client.ts'
 import type { ParentMirror, ParentRequestOptions, ParentWaitTimes } from '../parent-upstream.ts'
 import type { ArchiveDownloadStream } from '../provider-upstream.ts'
-import { toUpstreamErrorFields } from '../upstream-errors.ts'
 import type { RotatingTokenFile } from './token-file.ts'
 
 const MAX_BYTES = 1_000_000

@@ -4,8 +4,8 @@ import { measureJsonComplexity } from '../../../base/json-complexity.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { extractOriginErrorMessage } from '../http/origin-error-message.ts'
 import type { UpstreamMetadataResponse } from '../http-client.ts'
-import { extractOriginErrorMessage } from '../origin-error-message.ts'
 
 /** Real responses have at most six levels. Much deeper JSON can be parsed, but serializing it overflows the stack. */
 const MAX_NESTING = 100

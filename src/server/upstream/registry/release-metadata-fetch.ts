@@ -7,10 +7,10 @@ import type {
   UnverifiedChecksums,
   UnverifiedRelease,
 } from '../../../terraform/protocol/unverified-release.ts'
+import { extractOriginErrorMessage } from '../http/origin-error-message.ts'
+import { isWebPage, webPageError } from '../http/web-page.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
-import { extractOriginErrorMessage } from '../origin-error-message.ts'
 import type { UpstreamProviderReleaseQuery, UpstreamRequestContext } from '../provider-upstream.ts'
-import { isWebPage, webPageError } from '../web-page.ts'
 import type { ChecksumsUrlPredictor, ChecksumsUrls } from './checksums-url-predictor.ts'
 import { getDenialAdvice, parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
 

@@ -24,8 +24,8 @@ import type {
   TemporaryGitBundle,
   UploadPackRequest,
 } from '../git-repository-store.ts'
+import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
-import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../upstream-errors.ts'
 import { BareRepositoryCleaner } from './bare-repository-cleaner.ts'
 import { cloneBareRepository, type GitRemoteWithRefs, updateBareRepository } from './bare-repository-update.ts'
 import { importGitBundle, repeatGitBundleImport } from './bundle-import.ts'

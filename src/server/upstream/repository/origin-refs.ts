@@ -10,7 +10,7 @@ import {
 import { isGitNotFoundError } from '../git/git-failure.ts'
 import type { GitCommandRunner } from '../git/git-session.ts'
 import type { RepositoryUpdateOptions } from '../git-repository-store.ts'
-import { toUpstreamErrorFields } from '../upstream-errors.ts'
+import { toUpstreamErrorFields } from '../http/upstream-errors.ts'
 
 /** Where the repositories of a host are fetched, and which redirects are followed. */
 export interface ListOriginRefsOptions extends Pick<RepositoryUpdateOptions, 'onListed'> {

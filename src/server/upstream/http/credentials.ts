@@ -1,0 +1,82 @@
+import { getUrlHostAndPort, type HostPort, parseHostPort } from '../../../base/net/host-port.ts'
+import { redactSecrets } from '../../../base/redaction.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import type { GitCredentials } from '../git/git-credentials.ts'
+
+/** Credentials for one host: a bearer token or `user:password`. */
+export interface HostCredentials {
+  readonly token?: string
+  readonly basic?: string
+}
+
+/** The entries of `hosts` that an origin with `useHostCredentials: false` must not use for private content. */
+export interface WithheldCredentials {
+  readonly hosts: ReadonlyMap<HostPort, GitCredentials>
+  /** The full name of that setting. */
+  readonly setting: string
+  /** For the end of an error message. */
+  readonly note: string
+}
+
+/** The note for an error at `url`. Undefined unless its host has a login to withhold, and not just a CA. */
+export function findWithheldNote(withheld: WithheldCredentials | undefined, url: URL): string | undefined {
+  const { token, basic } = withheld?.hosts.get(getUrlHostAndPort(url)) ?? {}
+  return (token ?? basic) === undefined ? undefined : withheld?.note
+}
+
+/** The parts of a request, redirected or not, that determine its credentials. */
+export interface UpstreamAuthTarget {
+  readonly url: URL
+  /** The URL is on the host of the original request, and the origin itself named that host. */
+  readonly trusted: boolean
+}
+
+/** Chooses `Authorization` for each single request, so that no credential reaches another host. */
+export interface UpstreamAuthSelector {
+  /** The header's value, or undefined if this host gets none. */
+  find(query: UpstreamAuthTarget): string | undefined
+  /** Removes secrets from an error body, because some servers echo the token that they rejected. */
+  redact(body: Buffer): Buffer
+}
+
+/**
+ * The origin's token is sent to the origin's own host and port, and to trusted URLs. Entries of `hosts` (keyed by
+ * `host[:port]`, default port 443) are sent to exactly that host and port. At a trusted URL on another host, they take
+ * precedence over the origin's token.
+ */
+export function createUpstreamAuthSelector(
+  hostname: string,
+  token: Reloadable<string> | undefined,
+  hosts: ReadonlyMap<string, HostCredentials>,
+): UpstreamAuthSelector {
+  const own = parseHostPort(hostname)
+  const headers = new Map<HostPort, string>()
+  for (const [host, credentials] of hosts) {
+    const header = formatAuthorization(credentials)
+    if (header !== undefined) headers.set(parseHostPort(host), header)
+  }
+  return {
+    redact: (body) => {
+      const secrets = [{ token: token?.() }, ...hosts.values()].flatMap(listSecrets)
+      return Buffer.from(redactSecrets(body.toString(), '(redacted)', secrets))
+    },
+    find({ url, trusted }) {
+      const authority = getUrlHostAndPort(url)
+      const ownHeader = token && `Bearer ${token()}`
+      if (authority === own && ownHeader !== undefined) return ownHeader
+      return headers.get(authority) ?? (trusted ? ownHeader : undefined)
+    },
+  }
+}
+
+/** Whole values come before their parts. */
+function listSecrets({ token, basic }: { token?: string | undefined; basic?: string | undefined }) {
+  const password = basic?.slice(basic.indexOf(':') + 1)
+  const encoded = basic === undefined ? undefined : Buffer.from(basic).toString('base64')
+  return [token, encoded, basic, password]
+}
+
+function formatAuthorization({ token, basic }: HostCredentials): string | undefined {
+  if (token !== undefined) return `Bearer ${token}`
+  return basic === undefined ? undefined : `Basic ${Buffer.from(basic).toString('base64')}`
+}

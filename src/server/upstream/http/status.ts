@@ -1,0 +1,111 @@
+import { MirrorError } from '../../../base/errors.ts'
+import { parseMirrorErrorBody } from '../../../terraform/protocol/mirror-error.ts'
+import { parseRetryAfter } from './backoff.ts'
+import type { UpstreamAuthSelector } from './credentials.ts'
+import { extractOriginErrorMessage } from './origin-error-message.ts'
+import type { HostRateLimitTracker } from './rate-limit-tracker.ts'
+import {
+  discardResponseBody,
+  findResponseHeader,
+  getResponseMediaType,
+  type StreamingOriginResponse,
+} from './response.ts'
+import { readDecodedBody, type UpstreamBodyReadOptions } from './response-body.ts'
+import { AttemptFailed, toUpstreamErrorFields } from './upstream-errors.ts'
+
+export interface ResponseStatusCheckOptions extends UpstreamBodyReadOptions {
+  readonly rateLimits: HostRateLimitTracker
+  readonly credentials: UpstreamAuthSelector
+  readonly now: () => number
+}
+
+/**
+ * Throws if the status means an outage or a rate limit: 408, 429, 5xx, a 403 that states a rate limit, and a block by
+ * the site's firewall.
+ * @throws AttemptFailed where another attempt makes sense, else MirrorError
+ */
+export async function assertNoOutageOrRateLimit(
+  response: StreamingOriginResponse,
+  options: ResponseStatusCheckOptions,
+): Promise<void> {
+  try {
+    options.rateLimits.assertNotLimited(response)
+    assertNotBlocked(response)
+  } catch (error) {
+    discardResponseBody(response)
+    throw error
+  }
+  const { status } = response
+  if (status !== 408 && status < 500) return
+  const failure = await readUpstreamStatusError(response, options)
+  if (status === 501) throw failure
+  throw new AttemptFailed(
+    failure,
+    'status',
+    parseRetryAfter(findResponseHeader(response, 'retry-after'), options.now()),
+  )
+}
+
+/**
+ * HashiCorp's firewall blocks some regions with a 404. The error has no status, so that no caller can conclude that a
+ * version, a signature or a date does not exist.
+ */
+function assertNotBlocked(response: StreamingOriginResponse): void {
+  const { status, url } = response
+  const reason = findResponseHeader(response, 'x-amzn-waf-reason')
+  if (reason === undefined || status < 400 || status >= 500) return
+  const fields = toUpstreamErrorFields(url)
+  const blocked = reason === 'geo' ? "this mirror's region" : 'this mirror'
+  const message = `the firewall of ${url.host} blocks ${blocked} (status ${status} with x-amzn-waf-reason, ${fields.upstreamUrl}); use another source, or ask that site's operators`
+  throw new MirrorError('UPSTREAM_UNREACHABLE', message, fields)
+}
+
+/** The error for an unexpected status, with the upstream's explanation. Reads or discards the body. */
+export async function readUpstreamStatusError(
+  response: StreamingOriginResponse,
+  options: ResponseStatusCheckOptions,
+): Promise<MirrorError<'UPSTREAM_STATUS'>> {
+  const explanation = await readExplanation(response, options)
+  const { detail } = explanation
+  const upstreamFields = toUpstreamErrorFields(response.url)
+  const message = `${upstreamFields.upstreamUrl} returned status ${response.status}${detail === undefined ? '' : `: ${detail}`}`
+  const fields = { ...upstreamFields, upstreamStatus: response.status, ...explanation }
+  const { redirectNote = '', note = '' } = response
+  return new MirrorError('UPSTREAM_STATUS', message + redirectNote + note, fields)
+}
+
+const maxDetailBytes = 4_096
+const detailTimeoutMs = 1_000
+
+async function readExplanation(
+  response: StreamingOriginResponse,
+  options: ResponseStatusCheckOptions,
+): Promise<{ detail?: string; isFromMirror?: true }> {
+  const mediaType = getResponseMediaType(response)
+  const isJson = mediaType === 'application/json' || mediaType.endsWith('+json')
+  if (!isJson && mediaType !== 'text/plain') {
+    discardResponseBody(response)
+    return {}
+  }
+  const body = options.credentials.redact(await readStart(response, options))
+  const detail = extractOriginErrorMessage(body, isJson ? 'json' : 'text')
+  return { ...(detail !== undefined && { detail }), ...(parseMirrorErrorBody(body) && { isFromMirror: true }) }
+}
+
+async function readStart(response: StreamingOriginResponse, options: UpstreamBodyReadOptions): Promise<Buffer> {
+  const chunks: Buffer[] = []
+  let length = 0
+  const timer = setTimeout(() => response.body.destroy(), detailTimeoutMs)
+  try {
+    for await (const chunk of readDecodedBody(response, options)) {
+      chunks.push(chunk)
+      length += chunk.length
+      if (length >= maxDetailBytes) break
+    }
+  } catch {
+    // The explanation is optional; the status is enough.
+  } finally {
+    clearTimeout(timer)
+  }
+  return Buffer.concat(chunks).subarray(0, maxDetailBytes)
+}

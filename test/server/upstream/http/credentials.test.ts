@@ -1,0 +1,121 @@
+import { inspect } from 'node:util'
+import { expect, test } from 'vitest'
+import {
+  archiveRequest,
+  catchMirrorError,
+  createTestOriginClient,
+  metadataRequest,
+  startRecordingServer,
+  TEST_ORIGIN_HOST,
+} from '../origin-fixture.ts'
+
+const cdn = 'localhost'
+
+test("the origin's token is sent only to its own host, not to the target of a redirect", async () => {
+  await using away = await startRecordingServer((_request, response) => response.end('{}'))
+  await using server = await startRecordingServer((_request, response) =>
+    response.writeHead(302, { location: `https://${cdn}:${away.port}/file` }).end(),
+  )
+  await using client = await createTestOriginClient(server, {
+    token: () => 'origin-token',
+    allowPrivateAddresses: true,
+  })
+  await client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`))
+  const stream = await client.openArchive(archiveRequest(`https://${TEST_ORIGIN_HOST}/x.zip`))
+  for await (const _ of stream);
+  expect(server.requests.map((request) => request.headers.authorization)).toEqual(Array(2).fill('Bearer origin-token'))
+  expect(away.requests.map((request) => request.headers.authorization)).toEqual([undefined, undefined])
+})
+
+test("a host's credentials are not sent to another port of that host", async () => {
+  await using other = await startRecordingServer((_request, response) => response.end('{}'))
+  await using client = await createTestOriginClient(undefined, {
+    token: () => 'origin-token',
+    hosts: new Map([[cdn, { token: 'for-443' }]]),
+    allowPrivateAddresses: true,
+  })
+  await client.fetchMetadata(metadataRequest(`https://${cdn}:${other.port}/`))
+  expect(other.requests[0]?.headers.authorization).toBeUndefined()
+})
+
+test('a trusted service host gets the token of the origin until the first redirect to another host', async () => {
+  await using away = await startRecordingServer((_request, response) =>
+    response.writeHead(302, { location: `https://${cdn}:${service.port}/back` }).end(),
+  )
+  await using service = await startRecordingServer((request, response) => {
+    if (request.url === '/start') response.writeHead(302, { location: '/second' }).end()
+    else if (request.url === '/second') response.writeHead(302, { location: `https://127.0.0.1:${away.port}/` }).end()
+    else response.end('{}')
+  })
+  await using client = await createTestOriginClient(undefined, {
+    token: () => 'origin-token',
+    allowPrivateAddresses: true,
+  })
+  await client.fetchMetadata(metadataRequest(`https://${cdn}:${service.port}/start`, { trusted: true }))
+  expect(service.requests.map(({ url, headers }) => [url, headers.authorization])).toEqual([
+    ['/start', 'Bearer origin-token'],
+    ['/second', 'Bearer origin-token'],
+    ['/back', undefined],
+  ])
+  expect(away.requests[0]?.headers.authorization).toBeUndefined()
+})
+
+test('a trusted service host does not pass the token of the origin to another of its ports', async () => {
+  await using other = await startRecordingServer((_request, response) => response.end('{}'))
+  await using service = await startRecordingServer((_request, response) =>
+    response.writeHead(302, { location: `https://${cdn}:${other.port}/` }).end(),
+  )
+  await using client = await createTestOriginClient(undefined, {
+    token: () => 'origin-token',
+    allowPrivateAddresses: true,
+  })
+  await client.fetchMetadata(metadataRequest(`https://${cdn}:${service.port}/`, { trusted: true }))
+  expect(service.requests[0]?.headers.authorization).toBe('Bearer origin-token')
+  expect(other.requests.map(({ headers }) => headers.authorization)).toEqual([undefined])
+})
+
+test('per-host credentials are sent to exactly that host, even after a redirect', async () => {
+  await using away = await startRecordingServer((_request, response) => response.end('{}'))
+  await using server = await startRecordingServer((_request, response) =>
+    response.writeHead(307, { location: `https://${cdn}:${away.port}/` }).end(),
+  )
+  await using client = await createTestOriginClient(server, {
+    token: () => 'origin-token',
+    allowPrivateAddresses: true,
+    hosts: new Map([[`${cdn}:${away.port}`, { basic: 'user:pass:word' }]]),
+  })
+  await client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/`))
+  expect(server.requests[0]?.headers.authorization).toBe('Bearer origin-token')
+  expect(away.requests[0]?.headers.authorization).toBe(`Basic ${Buffer.from('user:pass:word').toString('base64')}`)
+})
+
+test('no credential is sent after a redirect from https to http', async () => {
+  await using plain = await startRecordingServer((_request, response) => response.end('{}'), { http: true })
+  await using server = await startRecordingServer((_request, response) =>
+    response.writeHead(302, { location: `http://localhost:${plain.port}/` }).end(),
+  )
+  await using client = await createTestOriginClient(server, {
+    allowHttp: true,
+    allowPrivateAddresses: true,
+    hosts: new Map([[`localhost:${plain.port}`, { token: 'plain-token' }]]),
+  })
+  await client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/`))
+  expect(plain.requests[0]?.headers.authorization).toBeUndefined()
+  await client.fetchMetadata(metadataRequest(`http://localhost:${plain.port}/`))
+  expect(plain.requests[1]?.headers.authorization).toBe('Bearer plain-token')
+})
+
+test('errors and their causes reveal neither the token nor the query of a signed URL', async () => {
+  await using server = await startRecordingServer((request) => request.socket.destroy())
+  await using client = await createTestOriginClient(server, { token: () => 'origin-token' })
+  const error = await catchMirrorError(
+    client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x?signature=secret-query`)),
+  )
+  expect(error.is('UPSTREAM_UNREACHABLE') && error.fields).toEqual({
+    host: TEST_ORIGIN_HOST,
+    upstreamUrl: `https://${TEST_ORIGIN_HOST}/x`,
+  })
+  const everything = inspect(error, { depth: 20, showHidden: true })
+  expect(everything).not.toContain('origin-token')
+  expect(everything).not.toContain('secret-query')
+})
