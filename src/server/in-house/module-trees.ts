@@ -11,8 +11,8 @@ import {
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import { findModuleWrapperDirectory, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { unpackModulePackedByOtherMirror } from '../upstream/module-source/packed-module.ts'
-import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
 import type { ModuleFileTree, ModuleFileTreeEntry, ModuleSizeLimits } from '../upstream/module-upstream.ts'
+import type { TempWorkspaceFactory } from '../upstream/workspace.ts'
 
 export interface InHouseModuleUnpackingParts {
   readonly workspaces: TempWorkspaceFactory

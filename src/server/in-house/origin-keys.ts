@@ -5,7 +5,7 @@ import { formatSettingPath } from '../../config/schema-path.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { PublicSigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { readPublisherKeys } from '../../terraform/verify/key-files.ts'
-import type { InHouseSigningKeyStatus } from '../upstream/origin-health-tracker.ts'
+import type { InHouseSigningKeyStatus } from '../upstream/health/origin-health-tracker.ts'
 import { getSigningKeyExpiry, readInHouseSigningKeyFile } from './signing.ts'
 
 const WARN_AHEAD_MS = 30 * 86_400_000

@@ -10,10 +10,10 @@ import type { MirrorSignedChecksums } from '../../terraform/protocol/unverified-
 import type { ListInHouseItems } from '../operations/list/in-house-inventory.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
-import type { TempWorkspaceFactory } from '../upstream/module-source/workspace.ts'
+import type { OriginHealthTracker } from '../upstream/health/origin-health-tracker.ts'
+import { trackModuleUpstreamHealth, trackProviderUpstreamHealth } from '../upstream/health/upstream-health-tracking.ts'
 import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
-import type { OriginHealthTracker } from '../upstream/origin-health-tracker.ts'
-import { trackModuleUpstreamHealth, trackProviderUpstreamHealth } from '../upstream/upstream-health-tracking.ts'
+import type { TempWorkspaceFactory } from '../upstream/workspace.ts'
 import { type InHouseOrigin, openInHouseOrigin } from './origin.ts'
 import { loadOrCreateInHouseSigningKey, signChecksums } from './signing.ts'
 

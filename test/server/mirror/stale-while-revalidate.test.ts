@@ -7,7 +7,7 @@ import {
   RepositoryUpdater,
   type RepositoryUpdaterParts,
 } from '../../../src/server/mirror/repositories/repository-updater.ts'
-import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
+import { ServiceDiscoveryClient } from '../../../src/server/upstream/registry/discovery.ts'
 import { parseRepositoryAddress } from '../../../src/terraform/protocol/repository-address.ts'
 import { stubOf } from '../../fixtures/stub.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
+import { ServiceDiscoveryClient } from '../../../src/server/upstream/registry/discovery.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { MemoryOriginClient } from './memory-origin-client.ts'
 import {

@@ -1,8 +1,8 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type BasicAuthLogin, formatBasicAuthHeader } from '../../../base/net/basic-auth.ts'
+import type { GitCredentials } from '../git-credentials.ts'
 import type { GitEnvironment } from './git-command.ts'
-import type { GitCredentials } from './git-credentials.ts'
 import type { GitEgressProxy } from './git-egress-proxy.ts'
 
 /** The login that is configured for a host; undefined if there is none. */

@@ -11,12 +11,12 @@ import {
   parseRemoteModuleSource,
   rejectedModuleSourceError,
 } from '../../../terraform/protocol/module-source.ts'
+import type { GitCredentials } from '../git-credentials.ts'
 import type { WithheldCredentials } from '../http/credentials.ts'
 import type { HostRateLimitTracker, RateLimit } from '../http/rate-limit-tracker.ts'
 import { AttemptFailed } from '../http/upstream-errors.ts'
-import type { TempWorkspace } from '../module-source/workspace.ts'
+import type { TempWorkspace } from '../workspace.ts'
 import { type GitCommandOptions, type GitEnvironment, getBareRepositoryCwdAndEnv, runGit } from './git-command.ts'
-import type { GitCredentials } from './git-credentials.ts'
 import type { GitEgressProxy } from './git-egress-proxy.ts'
 import {
   explainWithheld,

@@ -1,7 +1,7 @@
 import { getUrlHostAndPort, type HostPort, parseHostPort } from '../../../base/net/host-port.ts'
 import { redactSecrets } from '../../../base/redaction.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
-import type { GitCredentials } from '../git/git-credentials.ts'
+import type { GitCredentials } from '../git-credentials.ts'
 
 /** Credentials for one host: a bearer token or `user:password`. */
 export interface HostCredentials {

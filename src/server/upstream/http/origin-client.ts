@@ -6,7 +6,7 @@ import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
 import { formatHopsHeader, HOPS_HEADER } from '../../../terraform/protocol/hops.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { GitCredentials } from '../git/git-credentials.ts'
+import type { GitCredentials } from '../git-credentials.ts'
 import type {
   OriginClient,
   UpstreamArchiveRequest,

@@ -13,8 +13,8 @@ import type { HttpArchiveSource } from '../../../terraform/protocol/module-sourc
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
+import type { TempWorkspaceFactory } from '../workspace.ts'
 import { type ModuleUnpackParts, type ReceivedModuleArchive, unpackModuleTree } from './unpacked-tree.ts'
-import type { TempWorkspaceFactory } from './workspace.ts'
 
 export interface HttpModuleArchiveParts extends Pick<ModuleUnpackParts, 'isFromMirror'> {
   readonly client: OriginClient

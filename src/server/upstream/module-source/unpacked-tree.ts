@@ -11,7 +11,7 @@ import type {
 import { resolveModuleTreeLinks } from '../../../terraform/module-archive/tree-links.ts'
 import { unpackModuleInWorker } from '../../../terraform/module-archive/unpack-thread.ts'
 import type { ArchiveFormat } from '../../../terraform/protocol/module-source.ts'
-import type { TempWorkspace, TempWorkspaceFactory } from './workspace.ts'
+import type { TempWorkspace, TempWorkspaceFactory } from '../workspace.ts'
 
 const READ_BYTES = 256 * 1024
 

@@ -5,14 +5,14 @@ import { z } from 'zod'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
 import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { UpstreamKeyValueStore } from '../discovery-cache.ts'
-import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
 import type {
   ArchiveDownloadChunk,
   ArchiveDownloadStream,
   UpstreamArchiveLocation,
   UpstreamRequestContext,
 } from '../provider-upstream.ts'
+import type { UpstreamKeyValueStore } from '../registry/discovery-cache.ts'
+import type { TempWorkspaceFactory } from '../workspace.ts'
 import { RecentlyHashedArchiveCache } from './recently-hashed-archive-cache.ts'
 
 const DOWNLOAD_TIMEOUT_MS = 15 * 60_000

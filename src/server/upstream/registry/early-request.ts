@@ -1,6 +1,6 @@
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import type { ServiceDiscoveryClient } from '../discovery.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
+import type { ServiceDiscoveryClient } from './discovery.ts'
 
 /** How long the first discovery of an origin may take before its result is guessed. */
 const GUESS_AFTER_MS = 250

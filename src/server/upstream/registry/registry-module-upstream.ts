@@ -5,11 +5,11 @@ import { formatModuleAddress, type ModuleAddress } from '../../../terraform/prot
 import { type ModuleDownloadLocation, parseModuleLocation } from '../../../terraform/protocol/module-location.ts'
 import { type ModuleVersionList, parseModuleVersions } from '../../../terraform/protocol/module-versions.ts'
 import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
-import type { ServiceDiscoveryClient } from '../discovery.ts'
 import type { OriginClient, UpstreamMetadataRequest, UpstreamMetadataResponse } from '../http-client.ts'
 import type { ModuleSourceFetcher } from '../module-source/module-source-fetcher.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../module-upstream.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
+import type { ServiceDiscoveryClient } from './discovery.ts'
 import { invalidRegistryResponseError, parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
 
 /** Some registries list the inputs and outputs of every version. The fields of a version are at the fifth level. */

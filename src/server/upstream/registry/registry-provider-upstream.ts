@@ -5,7 +5,6 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { type ProviderVersionList, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
 import type { OriginPlatformMetadata, UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
-import type { ServiceDiscoveryClient } from '../discovery.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
 import type {
   ArchiveDownloadStream,
@@ -14,6 +13,7 @@ import type {
   UpstreamRequestContext,
 } from '../provider-upstream.ts'
 import { ChecksumsUrlPredictor } from './checksums-url-predictor.ts'
+import type { ServiceDiscoveryClient } from './discovery.ts'
 import { withProviderServiceUrl } from './early-request.ts'
 import { invalidRegistryResponseError, parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
 import { fetchRegistryReleaseMetadata } from './release-metadata-fetch.ts'

@@ -25,7 +25,7 @@ import type {
   UploadPackRequest,
 } from '../git-repository-store.ts'
 import { invalidUpstreamResponseError, toUpstreamErrorFields } from '../http/upstream-errors.ts'
-import type { TempWorkspaceFactory } from '../module-source/workspace.ts'
+import type { TempWorkspaceFactory } from '../workspace.ts'
 import { BareRepositoryCleaner } from './bare-repository-cleaner.ts'
 import { cloneBareRepository, type GitRemoteWithRefs, updateBareRepository } from './bare-repository-update.ts'
 import { importGitBundle, repeatGitBundleImport } from './bundle-import.ts'

@@ -16,7 +16,7 @@ import type {
   PinnedRefsForExport,
   TemporaryGitBundle,
 } from '../git-repository-store.ts'
-import type { TempWorkspace } from '../module-source/workspace.ts'
+import type { TempWorkspace } from '../workspace.ts'
 import type { GitRemoteWithRefs } from './bare-repository-update.ts'
 import { borrowObjects, formatRefUpdates, readBranchesAndTags, readDefaultBranch, runGitShowRef } from './local-git.ts'
 import { computePinnedExportRefs } from './pinned-refs.ts'

@@ -1,13 +1,13 @@
-import type { UnverifiedRelease } from '../../terraform/protocol/unverified-release.ts'
-import { isCanceled } from './http/upstream-errors.ts'
-import type { ModuleUpstream } from './module-upstream.ts'
-import type { OriginHealthRecorder } from './origin-health-tracker.ts'
+import type { UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
+import { isCanceled } from '../http/upstream-errors.ts'
+import type { ModuleUpstream } from '../module-upstream.ts'
 import type {
   ArchiveDownloadChunk,
   ArchiveDownloadStream,
   ProviderUpstream,
   UpstreamRequestContext,
-} from './provider-upstream.ts'
+} from '../provider-upstream.ts'
+import type { OriginHealthRecorder } from './origin-health-tracker.ts'
 
 /** Wraps an upstream, so that it reports the result of each request to `health`. */
 export function trackProviderUpstreamHealth(

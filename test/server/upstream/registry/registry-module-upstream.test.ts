@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { silentLog } from '../../../src/base/log.ts'
-import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
-import type { ModuleSourceFetcher } from '../../../src/server/upstream/module-source/module-source-fetcher.ts'
-import { RegistryModuleUpstream } from '../../../src/server/upstream/registry/registry-module-upstream.ts'
-import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
-import { parseModuleAddressText } from '../../../src/terraform/protocol/module-address.ts'
-import { MemoryOriginClient } from './memory-origin-client.ts'
+import { silentLog } from '../../../../src/base/log.ts'
+import type { ModuleSourceFetcher } from '../../../../src/server/upstream/module-source/module-source-fetcher.ts'
+import { ServiceDiscoveryClient } from '../../../../src/server/upstream/registry/discovery.ts'
+import { RegistryModuleUpstream } from '../../../../src/server/upstream/registry/registry-module-upstream.ts'
+import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
+import { parseModuleAddressText } from '../../../../src/terraform/protocol/module-address.ts'
+import { MemoryOriginClient } from '../memory-origin-client.ts'
 
 const MODULES = 'https://registry.acme.example/v1/modules/'
 

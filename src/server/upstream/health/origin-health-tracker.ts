@@ -1,18 +1,18 @@
-import type { OriginState } from '../../admin-api/inventory.ts'
-import { HangTracker } from '../../base/concurrency/hang-tracker.ts'
+import type { OriginState } from '../../../admin-api/inventory.ts'
+import { HangTracker } from '../../../base/concurrency/hang-tracker.ts'
 import {
   isMirrorError,
   isNotFoundAtOriginError,
   isRejectedByParent,
   isVerificationError,
   type MirrorError,
-} from '../../base/errors.ts'
-import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
-import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import type { RepositoryHealthRecorder } from './git-repository-store.ts'
+} from '../../../base/errors.ts'
+import type { ItemKind } from '../../../terraform/protocol/item-address.ts'
+import { findMirroredProgramByHost } from '../../../terraform/protocol/programs.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { RepositoryHealthRecorder } from '../git-repository-store.ts'
+import type { ParentMirror } from '../parent-upstream.ts'
 import { isFailureOfOrigin, OriginHealthRecord } from './origin-health-record.ts'
-import type { ParentMirror } from './parent-upstream.ts'
 
 /** A version list that takes this long comes too late for most clients that wait for it. */
 const LATE_LIST_MS = 4_500

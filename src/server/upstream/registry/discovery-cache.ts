@@ -1,13 +1,13 @@
 import { hash } from 'node:crypto'
 import { z } from 'zod'
-import { isMirrorError } from '../../base/errors.ts'
-import type { Log } from '../../base/log.ts'
-import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
   DiscoveryDocument,
   findServiceUrl,
   type RegistryServiceName,
-} from '../../terraform/protocol/service-discovery.ts'
+} from '../../../terraform/protocol/service-discovery.ts'
 
 /**
  * Keeps discovery documents and computed archive digests across restarts. During discovery, a failing store is logged

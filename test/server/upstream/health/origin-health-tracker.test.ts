@@ -1,9 +1,9 @@
 import { setImmediate } from 'node:timers/promises'
 import { beforeEach, describe, expect, it } from 'vitest'
-import { OriginStateList } from '../../../src/admin-api/inventory.ts'
-import { MirrorError } from '../../../src/base/errors.ts'
-import { OriginHealthTracker } from '../../../src/server/upstream/origin-health-tracker.ts'
-import { matchConfiguredOrigin } from '../../../src/terraform/protocol/origin-key.ts'
+import { OriginStateList } from '../../../../src/admin-api/inventory.ts'
+import { MirrorError } from '../../../../src/base/errors.ts'
+import { OriginHealthTracker } from '../../../../src/server/upstream/health/origin-health-tracker.ts'
+import { matchConfiguredOrigin } from '../../../../src/terraform/protocol/origin-key.ts'
 
 const origins = {
   'registry.example.test': { verification: { signatures: 'required' as const } },

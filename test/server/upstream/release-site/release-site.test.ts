@@ -1,11 +1,18 @@
 import { describe, expect, test } from 'vitest'
-import { ReleaseSiteUpstream } from '../../../src/server/upstream/release-site/release-site-upstream.ts'
-import { PROGRAM_VERSION_LIST_SOURCES } from '../../../src/server/upstream/release-site/version-sources.ts'
-import { MIRRORED_PROGRAMS, type MirroredProgram, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
-import { authenticateRelease } from '../../../src/terraform/verify/authenticate-release.ts'
-import { overrideProgramKeysAndFilenames, readProgramSigningKeys } from '../../../src/terraform/verify/program-keys.ts'
-import { hasTestVectors, readTestVectorBytes } from '../../terraform/verify/vectors.ts'
-import { MemoryOriginClient } from './memory-origin-client.ts'
+import { ReleaseSiteUpstream } from '../../../../src/server/upstream/release-site/release-site-upstream.ts'
+import { PROGRAM_VERSION_LIST_SOURCES } from '../../../../src/server/upstream/release-site/version-sources.ts'
+import {
+  MIRRORED_PROGRAMS,
+  type MirroredProgram,
+  type ProgramName,
+} from '../../../../src/terraform/protocol/programs.ts'
+import { authenticateRelease } from '../../../../src/terraform/verify/authenticate-release.ts'
+import {
+  overrideProgramKeysAndFilenames,
+  readProgramSigningKeys,
+} from '../../../../src/terraform/verify/program-keys.ts'
+import { hasTestVectors, readTestVectorBytes } from '../../../terraform/verify/vectors.ts'
+import { MemoryOriginClient } from '../memory-origin-client.ts'
 
 const request = { signal: new AbortController().signal, hops: [] }
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { parseRegistryJsonResponse } from '../../../src/server/upstream/registry/origin-response.ts'
-import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../../terraform/protocol/parser-assertions.ts'
+import { parseRegistryJsonResponse } from '../../../../src/server/upstream/registry/origin-response.ts'
+import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../../../terraform/protocol/parser-assertions.ts'
 
 const url = new URL('https://registry.acme.example/v1/providers/acme/widget/versions?token=secret')
 

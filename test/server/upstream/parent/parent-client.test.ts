@@ -3,20 +3,20 @@ import { EventEmitter, once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import { promisify } from 'node:util'
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { MirrorError } from '../../../src/base/errors.ts'
-import { toErrorResponse } from '../../../src/server/http/responses/error-response.ts'
-import { GitFailed } from '../../../src/server/upstream/git/git-command.ts'
-import { translateGitError } from '../../../src/server/upstream/git/git-failure.ts'
-import { ParentMirrorClient } from '../../../src/server/upstream/parent/parent-client.ts'
-import { hasPrograms } from '../../prerequisites.ts'
-import { BASE_ENV } from '../../programs.ts'
+import { MirrorError } from '../../../../src/base/errors.ts'
+import { toErrorResponse } from '../../../../src/server/http/responses/error-response.ts'
+import { GitFailed } from '../../../../src/server/upstream/git/git-command.ts'
+import { translateGitError } from '../../../../src/server/upstream/git/git-failure.ts'
+import { ParentMirrorClient } from '../../../../src/server/upstream/parent/parent-client.ts'
+import { hasPrograms } from '../../../prerequisites.ts'
+import { BASE_ENV } from '../../../programs.ts'
 import {
   archiveRequest,
   createTestOriginClient,
   startRecordingServer,
   TEST_ORIGIN_HOST,
   type TestRequestHandler,
-} from './origin-fixture.ts'
+} from '../origin-fixture.ts'
 
 const PARENT_URL = `https://${TEST_ORIGIN_HOST}/`
 const TIMES = { ageMs: 0, graceMs: 1_500, maxMs: 7_000 }

@@ -2,13 +2,16 @@ import { readFileSync } from 'node:fs'
 import { setImmediate as turn } from 'node:timers/promises'
 import { pino } from 'pino'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { MirrorError } from '../../../src/base/errors.ts'
-import { silentLog } from '../../../src/base/log.ts'
-import { ServiceDiscoveryClient, type ServiceDiscoveryOptions } from '../../../src/server/upstream/discovery.ts'
-import type { UpstreamKeyValueStore } from '../../../src/server/upstream/discovery-cache.ts'
-import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
-import { hasSharedData, sharedData } from '../../shared-data.ts'
-import { createUpstreamError, hangForever, MemoryOriginClient, type StubResponse } from './memory-origin-client.ts'
+import { MirrorError } from '../../../../src/base/errors.ts'
+import { silentLog } from '../../../../src/base/log.ts'
+import {
+  ServiceDiscoveryClient,
+  type ServiceDiscoveryOptions,
+} from '../../../../src/server/upstream/registry/discovery.ts'
+import type { UpstreamKeyValueStore } from '../../../../src/server/upstream/registry/discovery-cache.ts'
+import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
+import { hasSharedData, sharedData } from '../../../shared-data.ts'
+import { createUpstreamError, hangForever, MemoryOriginClient, type StubResponse } from '../memory-origin-client.ts'
 
 const HOST = parseHostname('registry.acme.example')
 const WELL_KNOWN = 'https://registry.acme.example/.well-known/terraform.json'

@@ -1,5 +1,5 @@
-import type { OriginState } from '../../admin-api/inventory.ts'
-import type { ErrorCode, MirrorError } from '../../base/errors.ts'
+import type { OriginState } from '../../../admin-api/inventory.ts'
+import type { ErrorCode, MirrorError } from '../../../base/errors.ts'
 
 const MAX_LISTED_REPOSITORIES = 100
 const WHOLE_ORIGIN = ''

@@ -1,22 +1,22 @@
-import { Revalidator } from '../../base/concurrency/revalidator.ts'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import type { Log } from '../../base/log.ts'
-import { redactUrl } from '../../base/redaction.ts'
-import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { Revalidator } from '../../../base/concurrency/revalidator.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { redactUrl } from '../../../base/redaction.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
   findServiceUrl,
   parseServiceDiscoveryDocument,
   type RegistryServiceName,
-} from '../../terraform/protocol/service-discovery.ts'
+} from '../../../terraform/protocol/service-discovery.ts'
+import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
+import type { UpstreamRequestContext } from '../provider-upstream.ts'
 import {
   type CachedDiscoveryDocument,
   DiscoveryDocumentCache,
   findValidServiceUrl,
   type UpstreamKeyValueStore,
 } from './discovery-cache.ts'
-import type { OriginClient, UpstreamMetadataResponse } from './http-client.ts'
-import type { UpstreamRequestContext } from './provider-upstream.ts'
-import { getDenialAdvice } from './registry/origin-response.ts'
+import { getDenialAdvice } from './origin-response.ts'
 
 export interface ServiceDiscoveryOptions {
   readonly hostname: Hostname

@@ -1,21 +1,21 @@
 import { describe, expect, test } from 'vitest'
-import { abortedUpstreamRequestError } from '../../../src/server/upstream/http/upstream-errors.ts'
-import { OriginHealthTracker } from '../../../src/server/upstream/origin-health-tracker.ts'
-import type { UpstreamRequestContext } from '../../../src/server/upstream/provider-upstream.ts'
+import { OriginHealthTracker } from '../../../../src/server/upstream/health/origin-health-tracker.ts'
 import {
   trackModuleUpstreamHealth,
   trackProviderUpstreamHealth,
-} from '../../../src/server/upstream/upstream-health-tracking.ts'
-import { widgetProviderAddress as address } from '../mirror/parts-fixture.ts'
-import { createAcmeModuleId, ScriptedModuleUpstream } from '../mirror/scripted-module-upstream.ts'
-import { hangUntilAborted, ScriptedProviderUpstream } from '../mirror/scripted-upstream.ts'
+} from '../../../../src/server/upstream/health/upstream-health-tracking.ts'
+import { abortedUpstreamRequestError } from '../../../../src/server/upstream/http/upstream-errors.ts'
+import type { UpstreamRequestContext } from '../../../../src/server/upstream/provider-upstream.ts'
+import { widgetProviderAddress as address } from '../../mirror/parts-fixture.ts'
+import { createAcmeModuleId, ScriptedModuleUpstream } from '../../mirror/scripted-module-upstream.ts'
+import { hangUntilAborted, ScriptedProviderUpstream } from '../../mirror/scripted-upstream.ts'
 import {
   catchMirrorError,
   createTestOriginClient,
   metadataRequest,
   startRecordingServer,
   TEST_ORIGIN_HOST,
-} from './origin-fixture.ts'
+} from '../origin-fixture.ts'
 
 const url = new URL(`https://${TEST_ORIGIN_HOST}/doc`)
 

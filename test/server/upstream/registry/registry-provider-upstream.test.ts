@@ -1,16 +1,16 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
-import { silentLog } from '../../../src/base/log.ts'
-import { ServiceDiscoveryClient } from '../../../src/server/upstream/discovery.ts'
-import { RegistryProviderUpstream } from '../../../src/server/upstream/registry/registry-provider-upstream.ts'
-import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
-import { formatPlatform, type Platform, parsePlatform } from '../../../src/terraform/protocol/platform.ts'
-import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
+import { silentLog } from '../../../../src/base/log.ts'
+import { ServiceDiscoveryClient } from '../../../../src/server/upstream/registry/discovery.ts'
+import { RegistryProviderUpstream } from '../../../../src/server/upstream/registry/registry-provider-upstream.ts'
+import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
+import { formatPlatform, type Platform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
+import { parseProviderAddressText } from '../../../../src/terraform/protocol/provider-address.ts'
 import type {
   OriginPlatformMetadataResult,
   UnverifiedRelease,
-} from '../../../src/terraform/protocol/unverified-release.ts'
-import { createUpstreamError, hangForever, MemoryOriginClient } from './memory-origin-client.ts'
+} from '../../../../src/terraform/protocol/unverified-release.ts'
+import { createUpstreamError, hangForever, MemoryOriginClient } from '../memory-origin-client.ts'
 
 const HOST = parseHostname('registry.acme.example')
 const ADDRESS = parseProviderAddressText('registry.acme.example/acme/widget')
