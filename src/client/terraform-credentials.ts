@@ -1,5 +1,5 @@
-import { parseCliConfig } from '../terraform/hcl/cli-config.ts'
-import { formatHcl1 } from '../terraform/hcl/hcl1-format.ts'
+import { parseCliConfig } from '../terraform/hcl/cli-config/cli-config.ts'
+import { formatHcl1 } from '../terraform/hcl/cli-config/hcl1-format.ts'
 import { isBearerToken } from '../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import type { MirrorCredentials } from './credentials.ts'

@@ -1,4 +1,4 @@
-import type { ParsedCliConfig } from '../terraform/hcl/cli-config.ts'
+import type { ParsedCliConfig } from '../terraform/hcl/cli-config/cli-config.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import type { DoctorFinding } from './finding.ts'
 

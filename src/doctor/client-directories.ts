@@ -1,7 +1,7 @@
 import { access, constants, readdir, stat } from 'node:fs/promises'
 import { isAbsolute } from 'node:path'
 import { getErrnoCode } from '../base/files/storage-error.ts'
-import type { StringWithLine } from '../terraform/hcl/hcl1-values.ts'
+import type { StringWithLine } from '../terraform/hcl/cli-config/hcl1-values.ts'
 import type { LoadedCliConfigFile } from './cli-config-file.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 

@@ -1,5 +1,5 @@
 import { parseOrUndefined } from '../base/errors.ts'
-import type { HostBlock } from '../terraform/hcl/cli-config.ts'
+import type { HostBlock } from '../terraform/hcl/cli-config/cli-config.ts'
 import { displayHostname, parseHostname } from '../terraform/protocol/hostname.ts'
 import type { CliConfigCheckResult, LoadedCliConfigFile } from './cli-config-file.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'

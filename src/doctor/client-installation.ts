@@ -1,11 +1,11 @@
-import type { InstallationMethod, ProviderInstallationBlock } from '../terraform/hcl/cli-config.ts'
-import type { StringWithLine } from '../terraform/hcl/hcl1-values.ts'
+import type { InstallationMethod, ProviderInstallationBlock } from '../terraform/hcl/cli-config/cli-config.ts'
+import type { StringWithLine } from '../terraform/hcl/cli-config/hcl1-values.ts'
 import {
   formatInstallationPattern,
   InstallationMethodMatcher,
   parseInstallationPattern,
   removeRedundantInstallationPatterns,
-} from '../terraform/hcl/installation-patterns.ts'
+} from '../terraform/hcl/cli-config/installation-patterns.ts'
 import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.ts'
 import type { CliConfigCheckResult, LoadedCliConfigFile } from './cli-config-file.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'

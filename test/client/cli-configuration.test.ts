@@ -5,8 +5,8 @@ import { expect, test, vi } from 'vitest'
 import { redirectCliConfiguration } from '../../src/client/exec/cli-configuration.ts'
 import { readUserCliConfiguration } from '../../src/client/exec/user-cli-configuration.ts'
 import { withoutTerragruntPluginCache } from '../../src/client/prepare/provider-sources.ts'
-import { formatHcl1 } from '../../src/terraform/hcl/hcl1-format.ts'
-import { parseHcl1 } from '../../src/terraform/hcl/hcl1-syntax.ts'
+import { formatHcl1 } from '../../src/terraform/hcl/cli-config/hcl1-format.ts'
+import { parseHcl1 } from '../../src/terraform/hcl/cli-config/hcl1-syntax.ts'
 
 test('HCP Terraform keeps its other services even if its token is not in the CLI configuration', async () => {
   const settings = { url: 'http://127.0.0.1:1/', origins: ['app.terraform.io'] }

@@ -1,9 +1,12 @@
 import { parseJsonObject } from '../../base/json.ts'
-import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/cli-config.ts'
-import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
-import type { Hcl1Item } from '../../terraform/hcl/hcl1-tree.ts'
-import { readHcl1Map, readHcl1StringList } from '../../terraform/hcl/hcl1-values.ts'
-import { formatInstallationPattern, parseInstallationPattern } from '../../terraform/hcl/installation-patterns.ts'
+import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/cli-config/cli-config.ts'
+import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/cli-config/hcl1-format.ts'
+import type { Hcl1Item } from '../../terraform/hcl/cli-config/hcl1-tree.ts'
+import { readHcl1Map, readHcl1StringList } from '../../terraform/hcl/cli-config/hcl1-values.ts'
+import {
+  formatInstallationPattern,
+  parseInstallationPattern,
+} from '../../terraform/hcl/cli-config/installation-patterns.ts'
 import { TERRAFORM_CLIS, type TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { displayHostname, type Hostname } from '../../terraform/protocol/hostname.ts'
 import { readTfTokenVariables } from '../registry-tokens.ts'

@@ -1,7 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { delimiter, isAbsolute, resolve } from 'node:path'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
-import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
+import { formatHcl1 } from '../../terraform/hcl/cli-config/hcl1-format.ts'
 import { type TerraformOrTofu, TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ConnectedMirror } from '../mirror-connection.ts'

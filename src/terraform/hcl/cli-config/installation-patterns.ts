@@ -1,6 +1,6 @@
-import { parseOrUndefined } from '../../base/errors.ts'
-import { displayHostname, type Hostname, parseHostname } from '../protocol/hostname.ts'
-import { parseProviderAddress } from '../protocol/provider-address.ts'
+import { parseOrUndefined } from '../../../base/errors.ts'
+import { displayHostname, type Hostname, parseHostname } from '../../protocol/hostname.ts'
+import { parseProviderAddress } from '../../protocol/provider-address.ts'
 import type { InstallationMethod } from './cli-config.ts'
 
 /** An item of `include` or `exclude`; `*` stands for any name. */

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { HclFileError } from '../../../src/terraform/hcl/hcl-file-error.ts'
-import { parseHcl1 } from '../../../src/terraform/hcl/hcl1-syntax.ts'
-import type { Hcl1Object, Hcl1Value } from '../../../src/terraform/hcl/hcl1-tree.ts'
+import { parseHcl1 } from '../../../../src/terraform/hcl/cli-config/hcl1-syntax.ts'
+import type { Hcl1Object, Hcl1Value } from '../../../../src/terraform/hcl/cli-config/hcl1-tree.ts'
+import { HclFileError } from '../../../../src/terraform/hcl/hcl-file-error.ts'
 
 type Plain = string | readonly Plain[] | { readonly [name: string]: Plain }
 

@@ -1,4 +1,4 @@
-import { HclFileError } from './hcl-file-error.ts'
+import { HclFileError } from '../hcl-file-error.ts'
 import type { Hcl1Literal } from './hcl1-tree.ts'
 
 const PUNCTUATION = ['{', '}', '[', ']', ',', '=', ':'] as const

@@ -1,6 +1,7 @@
-import { isMirrorError } from '../../base/errors.ts'
-import type { TerraformOrTofu } from '../protocol/client-configuration.ts'
-import { HclFileError } from './hcl-file-error.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import type { TerraformOrTofu } from '../../protocol/client-configuration.ts'
+import { HclFileError } from '../hcl-file-error.ts'
+import { parseProviderSource } from '../provider-source.ts'
 import { type Hcl1File, parseHcl1 } from './hcl1-syntax.ts'
 import type { Hcl1Item, Hcl1Object } from './hcl1-tree.ts'
 import {
@@ -13,7 +14,6 @@ import {
   readHcl1StringList,
   type StringWithLine,
 } from './hcl1-values.ts'
-import { parseProviderSource } from './provider-source.ts'
 
 /** The CLI configuration (`.terraformrc`, `.tofurc`), as Terraform and OpenTofu understand it. */
 export interface ParsedCliConfig {

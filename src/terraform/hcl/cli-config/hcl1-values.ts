@@ -1,4 +1,4 @@
-import { HclFileError } from './hcl-file-error.ts'
+import { HclFileError } from '../hcl-file-error.ts'
 import type { Hcl1Item, Hcl1Object, Hcl1Value } from './hcl1-tree.ts'
 
 /**

@@ -1,4 +1,4 @@
-import { HclFileError, MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
+import { HclFileError, MAX_HCL_FILE_LENGTH } from '../hcl-file-error.ts'
 import { Hcl1Scanner, type Hcl1Token } from './hcl1-scanner.ts'
 import type { Hcl1Item, Hcl1List, Hcl1Literal, Hcl1Object, Hcl1Value } from './hcl1-tree.ts'
 

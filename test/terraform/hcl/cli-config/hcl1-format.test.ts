@@ -1,8 +1,12 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { parseCliConfig } from '../../../src/terraform/hcl/cli-config.ts'
-import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../../src/terraform/hcl/hcl1-format.ts'
-import { parseHcl1 } from '../../../src/terraform/hcl/hcl1-syntax.ts'
+import { parseCliConfig } from '../../../../src/terraform/hcl/cli-config/cli-config.ts'
+import {
+  createHcl1Argument,
+  createHcl1Block,
+  formatHcl1,
+} from '../../../../src/terraform/hcl/cli-config/hcl1-format.ts'
+import { parseHcl1 } from '../../../../src/terraform/hcl/cli-config/hcl1-syntax.ts'
 
 test('any string survives formatting and parsing as HCL 1', () => {
   const text = fc.string({
