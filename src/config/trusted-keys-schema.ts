@@ -1,11 +1,7 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
+import { isInlinePgpKey } from '../base/inline-pgp-key.ts'
 import { nonNullSchema } from './value-schemas.ts'
-
-/** Whether an entry of `trustedExportKeys` is the key itself, and not the path of a file. */
-export function isInlinePgpKey(entry: string): boolean {
-  return entry.includes('-----BEGIN PGP')
-}
 
 /**
  * The keys that must have signed an import. An empty value is an error, because it could be taken for "accept

@@ -10,6 +10,7 @@ import { listSeedFiles, readSeedFile, statSeedFile } from '../server/seed/files.
 import { findImportedSeedFile, SEED_RECORD_KEY, SeedImportRecord } from '../server/seed/record.ts'
 import { prepareExportVerification } from '../server/startup/signed-export.ts'
 import { unpackExportArchive } from '../server/store/disk/export-archive.ts'
+import { decompressExport } from '../server/store/disk/export-wrappers.ts'
 import { recordFilePath } from '../server/store/disk/record-path.ts'
 import { assertExportBlobIntact } from '../server/store/export-entry.ts'
 import { findDetachedExportSignatureFiles, readDetachedExportSignatures } from '../terraform/verify/signature-files.ts'
@@ -116,7 +117,8 @@ async function inspect(seed: string, record: SeedImportRecord, { config, now }: 
   const verifySignature = async (path: string, read: () => AsyncIterable<Uint8Array>) => {
     const signature =
       config.trustedExportKeys && (await readDetachedExportSignatures(await findDetachedExportSignatureFiles(path)))
-    const verify = await prepareExportVerification(config, { layout: 'export', signature }, now())
+    const parts = { now: now(), decompressExport, unpackExportArchive }
+    const verify = await prepareExportVerification(config, { layout: 'export', signature }, parts)
     await verify?.(read)
   }
   const { paths = [] } = (await listSeedFiles(seed).catch((error) => addError(seed, error))) ?? {}

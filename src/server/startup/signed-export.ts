@@ -1,10 +1,9 @@
 import type { Key, SignaturePacket } from 'openpgp'
-import type { ExportSigner } from '../../admin-api/transfer.ts'
 import { getErrorMessage, isMirrorError, MirrorError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { startsWithGzipOrZstd } from '../../base/files/decompress.ts'
-import type { Config } from '../../config/schema.ts'
-import { isInlinePgpKey } from '../../config/trusted-keys-schema.ts'
+import { isInlinePgpKey } from '../../base/inline-pgp-key.ts'
+import type { VerifiedSigner } from '../../terraform/protocol/authentication.ts'
 import { parseOpenPgpPublicKeyFile, readOpenPgpKeyFile } from '../../terraform/verify/key-files.ts'
 import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
 import {
@@ -16,14 +15,25 @@ import {
 } from '../../terraform/verify/signature.ts'
 import { parseExportSignatures, unverifiedExportError } from '../../terraform/verify/signature-files.ts'
 import { findStreamSignatureError } from '../../terraform/verify/stream-signature.ts'
-import { unpackExportArchive } from '../store/disk/export-archive.ts'
-import { decompressExport } from '../store/disk/export-wrappers.ts'
 
 const SETTING = 'trustedExportKeys'
 const ONLY_SIGNED = `this mirror accepts only exports that a key in ${SETTING} has signed`
 
 /** Reads a file from its start. It must give the same bytes each time. */
 type Read = () => AsyncIterable<Uint8Array>
+
+type ExportSigner = Pick<VerifiedSigner, 'fingerprint' | 'userId' | 'signedAt' | 'keyExpired'>
+
+interface TrustSettings {
+  readonly trustedExportKeys?: readonly string[] | undefined
+  readonly verification: Pick<OpenPgpSignatureTimeRules, 'expiredKeys'>
+}
+
+/** Both throw `REQUEST_INVALID` for a file that is damaged or is not an export. */
+interface ExportReaders {
+  decompressExport(file: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array>
+  unpackExportArchive(file: AsyncIterable<Uint8Array>): AsyncIterable<unknown>
+}
 
 /** A signature that names a trusted key, which was allowed to sign. It is not verified yet. */
 interface EligibleSignature extends SignerCandidate {
@@ -58,9 +68,9 @@ export async function readTrustedExportKeys(entries: readonly string[]): Promise
  * @throws MirrorError `EXPORT_UNVERIFIED`, `CONFIGURATION`
  */
 export async function prepareExportVerification(
-  { trustedExportKeys, verification }: Pick<Config, 'trustedExportKeys' | 'verification'>,
+  { trustedExportKeys, verification }: TrustSettings,
   { layout, signature }: { layout: 'export' | 'mirror'; signature?: Uint8Array | undefined },
-  now: Date,
+  { now, ...readers }: ExportReaders & { now: Date },
 ): Promise<((read: Read, options?: { isComplete: boolean }) => Promise<ExportSigner>) | undefined> {
   if (trustedExportKeys === undefined) {
     if (signature === undefined) return undefined
@@ -82,7 +92,7 @@ export async function prepareExportVerification(
   const rules = { now, expiredKeys: verification.expiredKeys, clockToleranceMs: Number.POSITIVE_INFINITY }
   const eligible = await findEligibleSignatures(packets.slice(0, MAX_SIGNATURE_PACKETS), keys, rules)
   return (read, options) =>
-    verify(read, eligible, options?.isComplete).catch((error: unknown) => {
+    verify(read, eligible, readers, options?.isComplete).catch((error: unknown) => {
       throw isMirrorError(error) && error.is('REQUEST_INVALID') ? unverifiedExportError(error.message, error) : error
     })
 }
@@ -125,7 +135,12 @@ async function checkEligibility(candidate: SignerCandidate, rules: OpenPgpSignat
   return { fingerprint: fingerprint.toUpperCase(), userId, signedAt, keyExpired }
 }
 
-async function verify(read: Read, eligible: readonly EligibleSignature[], isComplete = false): Promise<ExportSigner> {
+async function verify(
+  read: Read,
+  eligible: readonly EligibleSignature[],
+  { decompressExport, unpackExportArchive }: ExportReaders,
+  isComplete = false,
+): Promise<ExportSigner> {
   const faults = new Set<string>()
   for (const each of eligible) {
     const mismatch = await findStreamSignatureError(decompressExport(read()), each)

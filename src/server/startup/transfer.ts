@@ -21,6 +21,7 @@ import { getAddressFromItemName } from '../operations/names/name-query.ts'
 import type { LostFileRestorer } from '../operations/verify/lost-file-restorer.ts'
 import type { WantedListTracker } from '../operations/wanted/wanted.ts'
 import { packExportArchive, unpackExportArchive } from '../store/disk/export-archive.ts'
+import { decompressExport } from '../store/disk/export-wrappers.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
 import { prepareExportVerification } from './signed-export.ts'
 
@@ -96,7 +97,11 @@ export function createExportImportOperations(
     import: {
       async importArchive(archive, cancelSignal, options) {
         const signal = AbortSignal.any([cancelSignal, shutdown])
-        const verify = await prepareExportVerification(config, options, new Date(mirror.now()))
+        const verify = await prepareExportVerification(config, options, {
+          now: new Date(mirror.now()),
+          decompressExport,
+          unpackExportArchive,
+        })
         if (verify === undefined) return await runImport(archive, signal, options)
         // The copy is what is verified and imported, so that the source cannot change in between.
         await using copy = options.inPlace ? undefined : await spoolImportToDisk(archive, spoolParts, signal)
