@@ -31,6 +31,7 @@ export const TESTS_BY_SUBJECT: Readonly<Record<string, readonly string[]>> = {
   'src/server/upstream/parent/': ['test/server/e2e/sidecar/'],
   'src/server/upstream/repository/': ['test/server/e2e/git/'],
   'src/terraform/verify/': ['test/server/e2e/verification/'],
+  'src/terraform/verify/signed-export.ts': ['test/server/e2e/transfers/signed-exports.test.ts'],
   '.github/': ['test/packaging/'],
   Dockerfile: ['test/packaging/'],
   'README.md': ['test/docs/'],

@@ -11,12 +11,12 @@ import { formatSettingPath, type SettingPath } from '../../config/schema-path.ts
 import { MIRRORED_PROGRAMS } from '../../terraform/protocol/programs.ts'
 import { readPublisherKeys } from '../../terraform/verify/key-files.ts'
 import { readProgramSigningKeys } from '../../terraform/verify/program-keys.ts'
+import { readTrustedExportKeys } from '../../terraform/verify/signed-export.ts'
 import { keyFileRecordKey } from '../in-house/origins.ts'
 import { readInHouseSigningKeyFile } from '../in-house/signing.ts'
 import { listSeedFiles } from '../seed/files.ts'
 import { recordFilePath } from '../store/disk/record-path.ts'
 import { readParentToken } from '../upstream/parent/token-file.ts'
-import { readTrustedExportKeys } from './signed-export.ts'
 
 /** A reload does not apply these sections, so their files must not hold up a revocation. */
 const READ_AT_START = /^(?:listen|parent|shared|transparent)\./

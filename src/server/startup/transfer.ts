@@ -4,6 +4,7 @@ import { readTarEntries } from '../../base/files/tar.ts'
 import { parseLockFile } from '../../terraform/hcl/lock-file.ts'
 import { formatItemName, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { prepareExportVerification } from '../../terraform/verify/signed-export.ts'
 import type { AdminOperations } from '../admin/operations.ts'
 import { stripPlatformFromName, toLastImportTimeKey } from '../cache/inventory/import-times.ts'
 import type { ModuleVersionId } from '../cache/item-name.ts'
@@ -23,7 +24,6 @@ import type { WantedListTracker } from '../operations/wanted/wanted.ts'
 import { packExportArchive, unpackExportArchive } from '../store/disk/export-archive.ts'
 import { decompressExport } from '../store/disk/export-wrappers.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
-import { prepareExportVerification } from './signed-export.ts'
 
 /** How long an import waits for an in-house origin's list. */
 const LIST_WAIT_MS = 10_000

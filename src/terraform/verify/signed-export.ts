@@ -3,18 +3,18 @@ import { getErrorMessage, isMirrorError, MirrorError } from '../../base/errors.t
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { startsWithGzipOrZstd } from '../../base/files/decompress.ts'
 import { isInlinePgpKey } from '../../base/inline-pgp-key.ts'
-import type { VerifiedSigner } from '../../terraform/protocol/authentication.ts'
-import { parseOpenPgpPublicKeyFile, readOpenPgpKeyFile } from '../../terraform/verify/key-files.ts'
-import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
+import type { VerifiedSigner } from '../protocol/authentication.ts'
+import { parseOpenPgpPublicKeyFile, readOpenPgpKeyFile } from './key-files.ts'
+import { loadOpenPgp } from './openpgp-config.ts'
 import {
   assertKeyMaySign,
   formatOpenPgpKeyId,
   MAX_SIGNATURE_PACKETS,
   type OpenPgpSignatureTimeRules,
   type SignerCandidate,
-} from '../../terraform/verify/signature.ts'
-import { parseExportSignatures, unverifiedExportError } from '../../terraform/verify/signature-files.ts'
-import { findStreamSignatureError } from '../../terraform/verify/stream-signature.ts'
+} from './signature.ts'
+import { parseExportSignatures, unverifiedExportError } from './signature-files.ts'
+import { findStreamSignatureError } from './stream-signature.ts'
 
 const SETTING = 'trustedExportKeys'
 const ONLY_SIGNED = `this mirror accepts only exports that a key in ${SETTING} has signed`
