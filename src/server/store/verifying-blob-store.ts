@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import { MirrorError } from '../../base/errors.ts'
 import { isFresh } from '../../base/runtime/age.ts'
 import type { Reloadable } from '../../base/runtime/reloadable.ts'
@@ -46,7 +47,7 @@ export class VerifyingBlobStore implements BlobStore {
   readonly #inner: BlobStore
   readonly #options: VerifyingBlobStoreOptions
   readonly #checks = new Map<string, Check>()
-  readonly #running = new Map<string, Promise<BlobStat | undefined>>()
+  readonly #running = new SingleFlight<BlobStat | undefined>()
   readonly #limit = new ConcurrencyLimit(MAX_CHECKS)
 
   constructor(inner: BlobStore, options: VerifyingBlobStoreOptions) {
@@ -139,11 +140,7 @@ export class VerifyingBlobStore implements BlobStore {
       return undefined
     }
     if (this.#isChecked(stat)) return stat
-    const running = this.#running.get(digest)
-    if (running !== undefined) return running
-    const check = this.#limit.run(() => this.#check(digest)).finally(() => this.#running.delete(digest))
-    this.#running.set(digest, check)
-    return check
+    return this.#running.run(digest, () => this.#limit.run(() => this.#check(digest))).done
   }
 
   #isChecked(stat: BlobStat): boolean {

@@ -1,3 +1,4 @@
+import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { StoppableThread } from '../../base/concurrency/stoppable-thread.ts'
 import { toOwnCodeMissingError } from '../../base/runtime/own-code-files.ts'
 import type { H1HashResult } from './package-h1.ts'
@@ -28,7 +29,7 @@ export class PackageHasher implements AsyncDisposable {
   #worker: StoppableThread | undefined
   #job: PromiseWithResolvers<H1HashResult> | undefined
   #idleTimer: NodeJS.Timeout | undefined
-  #queue: Promise<unknown> = Promise.resolve()
+  readonly #queue = new ConcurrencyLimit(1)
   #closed = false
 
   constructor(options: PackageHasherOptions = {}) {
@@ -42,9 +43,7 @@ export class PackageHasher implements AsyncDisposable {
    * @throws MirrorError `PROGRAM_MISSING`
    */
   hash(path: string): Promise<H1HashResult> {
-    const job = this.#queue.then(() => this.#run(path))
-    this.#queue = job.catch(() => undefined)
-    return job
+    return this.#queue.run(() => this.#run(path))
   }
 
   /** Stops the worker. Running and queued jobs end without hashes. */

@@ -133,6 +133,7 @@ describe('PackageHasher', () => {
       'terraform/protocol/package-hash',
       'base/errors',
       'base/redaction',
+      'base/concurrency/concurrency-limit',
       'base/concurrency/stoppable-thread',
       'base/runtime/own-code-files',
     ]) {

@@ -1,4 +1,5 @@
 import type { FileHandle } from 'node:fs/promises'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { deleteSpare, replaceOpenFile } from '../../../base/files/replace-file.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
@@ -45,8 +46,7 @@ export class DiskJournal implements SeekableJournal {
   #handle: FileHandle | undefined
   /** Entries for the next write; undefined if none is queued. */
   #batch: PendingEntry[] | undefined
-  /** Settles when all operations so far have ended. Never rejects. */
-  #work: Promise<void> = Promise.resolve()
+  readonly #queue = new ConcurrencyLimit(1)
   #closed = false
 
   private constructor({ directories, path, log }: DiskJournalOptions, size: number) {
@@ -80,19 +80,19 @@ export class DiskJournal implements SeekableJournal {
   }
 
   async *read(onDamage?: () => void): AsyncIterable<unknown> {
-    const snapshot = await this.#run(() => this.#openSnapshot())
+    const snapshot = await this.#queue.run(() => this.#openSnapshot())
     for await (const { entry } of this.#readEntries(snapshot, readLines, onDamage)) yield entry
   }
 
   async *readBackward(from = Number.POSITIVE_INFINITY, onDamage?: () => void): AsyncIterable<PositionedEntry> {
-    const { handle, size } = await this.#run(() => this.#openSnapshot())
+    const { handle, size } = await this.#queue.run(() => this.#openSnapshot())
     yield* this.#readEntries({ handle, size: Math.min(from, size) }, readLinesBackward, onDamage)
   }
 
   replace(entries: Iterable<unknown> | AsyncIterable<unknown>): Promise<void> {
     // Entries that are appended from now on come after these.
     this.#batch = undefined
-    return this.#run(() => withStorageErrors('write', this.#path, () => this.#replace(entries)))
+    return this.#queue.run(() => withStorageErrors('write', this.#path, () => this.#replace(entries)))
   }
 
   retain(keep: (entry: unknown) => boolean): Promise<void> {
@@ -101,25 +101,18 @@ export class DiskJournal implements SeekableJournal {
 
   /** Waits for earlier operations. */
   async idle(): Promise<void> {
-    await this.#work
+    await this.#queue.run(() => Promise.resolve())
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#closed) return
-    await this.#run(async () => {
+    await this.#queue.run(async () => {
       this.#closed = true
       await this.#closeFile()
     })
   }
 
-  /** Runs one operation at a time, in the order of the calls. */
-  #run<T>(action: () => Promise<T>): Promise<T> {
-    const result = this.#work.then(action)
-    this.#work = result.then(ignore, ignore)
-    return result
-  }
-
-  /** Only within `#run`. */
+  /** Only within `#queue`. */
   #openSnapshot(): Promise<Snapshot> {
     return withStorageErrors('read', this.#path, async () => {
       const handle = await openJournalFileToRead(this.#path)
@@ -167,9 +160,11 @@ export class DiskJournal implements SeekableJournal {
 
   #beginBatch(batch: PendingEntry[]): void {
     this.#batch = batch
-    void this.#run(() => {
+    void this.#queue.run(async () => {
+      // Entries that are appended in the same tick share one write and one sync.
+      await Promise.resolve()
       if (this.#batch === batch) this.#batch = undefined
-      return this.#writeBatch(batch)
+      await this.#writeBatch(batch)
     })
   }
 
@@ -248,8 +243,6 @@ export class DiskJournal implements SeekableJournal {
     this.#hasFailedWrite = false
   }
 }
-
-function ignore(): void {}
 
 async function* toChunks(entries: Iterable<unknown> | AsyncIterable<unknown>): AsyncIterable<Buffer> {
   let text = ''
