@@ -1,6 +1,8 @@
 #!/usr/bin/env node
+
 import { existsSync, readFileSync } from 'node:fs'
 import { CommanderError } from 'commander'
+import { nextPoll } from './base/concurrency/next-poll.ts'
 import { MirrorError } from './base/errors.ts'
 import type { Log } from './base/log.ts'
 import { keepOwnCodeFilesOpen } from './base/runtime/own-code-files.ts'
@@ -12,7 +14,7 @@ import { printCommandFailure } from './command-line/report-failure.ts'
 import { isInContainerImage } from './config/image-defaults.ts'
 import { redactConfig } from './config/redact-config.ts'
 import type { Config } from './config/schema.ts'
-import { ConfigWatcher, type FileContents, nextPoll, type ReloadCause } from './config/watch.ts'
+import { CONFIG_POLL_MS, ConfigWatcher, type FileContents, type ReloadCause } from './config/watch.ts'
 import { createCliProgram } from './program.ts'
 import type { RunningServer } from './server/startup/server.ts'
 
@@ -151,7 +153,7 @@ function reloadOnChange(
     if (hasFile || config.seed !== undefined) void reload('signal')
     else log.warn('SIGHUP is ignored: the mirror has no configuration file to read again')
   })
-  void started.then(() => watcher.watch(reload, () => nextPoll(stopped)))
+  void started.then(() => watcher.watch(reload, () => nextPoll(stopped, CONFIG_POLL_MS)))
 }
 
 async function watchNamedFiles(watcher: ConfigWatcher, config: Config): Promise<void> {

@@ -1,22 +1,17 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { isUnfinishedFile } from '../base/files/text-file.ts'
 import type { LoadConfigOptions } from './load.ts'
 import type { Config } from './schema.ts'
 
-const POLL_INTERVAL_MS = 500
+/** Files are polled, because file events would miss how editors and Kubernetes swap links. */
+export const CONFIG_POLL_MS = 500
 
 /** `file` and `completeFile` are changes of the configuration file, and `mount` is a change of another watched file. */
 export type ReloadCause = 'signal' | 'file' | 'completeFile' | 'mount'
 
 export type FileContents = ReadonlyMap<string, Buffer>
-
-/** Waits, and returns false once `signal` has fired. File events would miss how editors and Kubernetes swap links. */
-export function nextPoll(signal: AbortSignal, intervalMs = POLL_INTERVAL_MS): Promise<boolean> {
-  return sleep(intervalMs, true, { signal, ref: false }).catch(() => false)
-}
 
 /** Compares files with what the last load read, even if it failed, so a file that stays bad is tried only once. */
 export class ConfigWatcher {

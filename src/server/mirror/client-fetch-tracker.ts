@@ -1,3 +1,4 @@
+import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 
 /** Counts the origin fetches that clients are waiting for, so that jobs can yield to them. */
@@ -20,11 +21,6 @@ export class ForegroundOriginFetchCounter {
   async waitUntilIdle({ maxMs, signal }: { maxMs: number; signal: AbortSignal }): Promise<void> {
     signal.throwIfAborted()
     if (this.#running === 0) return
-    const aborted = Promise.withResolvers<void>()
-    const onAbort = (): void => aborted.resolve()
-    signal.addEventListener('abort', onAbort, { once: true })
-    await settledWithin(Promise.race([this.#idle.promise, aborted.promise]), maxMs)
-    signal.removeEventListener('abort', onAbort)
-    signal.throwIfAborted()
+    await awaitUnlessAborted(settledWithin(this.#idle.promise, maxMs), signal)
   }
 }

@@ -1,12 +1,13 @@
 import { statSync } from 'node:fs'
 import { isIPv6, type Socket } from 'node:net'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
+import { nextPoll } from '../../base/concurrency/next-poll.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { isUnfinishedFile, readSettingFile } from '../../base/files/text-file.ts'
 import { createProxySelector } from '../../base/net/proxy.ts'
 import type { Config } from '../../config/schema.ts'
 import type { SharedBucketConfig } from '../../config/shared-schema.ts'
-import { nextPoll } from '../../config/watch.ts'
+import { CONFIG_POLL_MS } from '../../config/watch.ts'
 import type { BucketSettings } from '../store/bucket/open-bucket.ts'
 import { createSsrfSafeDialer } from '../upstream/git/dial.ts'
 import { createTlsTrustStore } from '../upstream/http/tls-trust-store.ts'
@@ -36,7 +37,7 @@ export async function loadBucketSettings(
   let ca = await readAll()
   let roots = createTlsTrustStore(ca, new Map(), allowLegacyTls)
   const watch = async (signal: AbortSignal) => {
-    while (await nextPoll(signal)) {
+    while (await nextPoll(signal, CONFIG_POLL_MS)) {
       const next = await readAll().catch(() => ca)
       if (next.join() === ca.join() || next.some((pem) => isUnfinishedFile(pem) || !pem.includes('CERTIFICATE')))
         continue

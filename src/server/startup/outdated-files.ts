@@ -1,7 +1,7 @@
 import { access, constants } from 'node:fs/promises'
+import { nextPoll } from '../../base/concurrency/next-poll.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { describeReplacedMounts, REPLACED_MOUNT_REMEDY } from '../../config/replaced-mounts.ts'
-import { nextPoll } from '../../config/watch.ts'
 import { listNamedFiles } from './file-check.ts'
 import type { ServerOptions } from './server-options.ts'
 

@@ -1,5 +1,5 @@
-import { setTimeout as delay } from 'node:timers/promises'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
+import { nextPoll } from '../../../base/concurrency/next-poll.ts'
 import { getErrorMessage, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { detectItemKind, type ItemKind } from '../../../terraform/protocol/item-address.ts'
@@ -206,7 +206,7 @@ export class CacheInventory {
         if (signal.aborted) return
         this.#parts.log.warn({ err: error }, 'could not compare the inventory with the records; trying again later')
       }
-      await delay(RETRY_MS, undefined, { signal, ref: false }).catch(() => undefined)
+      await nextPoll(signal, RETRY_MS)
       if (signal.aborted) return
     }
   }

@@ -1,8 +1,8 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
 import { PinSetName } from '../../../admin-api/changes.ts'
 import { describeDamagedPinSet } from '../../../admin-api/damaged-pin-set.ts'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
+import { nextPoll } from '../../../base/concurrency/next-poll.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordStore } from '../../store/record-store.ts'
@@ -72,7 +72,7 @@ export class PinSetStore {
 
   /** Calls `recheck` regularly until the process stops. Never rejects. */
   async watch(signal: AbortSignal): Promise<void> {
-    while (await sleep(RECHECK_MS, true, { signal, ref: false }).catch(() => false)) await this.recheck()
+    while (await nextPoll(signal, RECHECK_MS)) await this.recheck()
   }
 
   /**

@@ -1,4 +1,4 @@
-import { setTimeout as sleep } from 'node:timers/promises'
+import { nextPoll } from '../../../base/concurrency/next-poll.ts'
 import type { Log } from '../../../base/log.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { MetadataCache } from '../../store/metadata-cache.ts'
@@ -84,7 +84,7 @@ export class DiskSpaceMonitor {
         saved = stored.diskBytes
         await metadataCache.set(USED_KEY, saved)
       }
-    } while (await sleep(DISK_POLL_MS, true, { signal: shutdown, ref: false }).catch(() => false))
+    } while (await nextPoll(shutdown, DISK_POLL_MS))
   }
 
   async #attempt(check: () => Promise<void>): Promise<void> {

@@ -1,5 +1,5 @@
-import { setTimeout as delay } from 'node:timers/promises'
 import { z } from 'zod'
+import { nextPoll } from '../../../base/concurrency/next-poll.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 
@@ -52,7 +52,7 @@ export class CacheVerificationSchedule {
         waitMs = MAX_WAIT_MS
         log.warn({ err: error }, 'could not start the regular verification; trying again in an hour')
       }
-      await delay(waitMs, undefined, { signal: shutdown, ref: false }).catch(() => undefined)
+      await nextPoll(shutdown, waitMs)
     }
   }
 
