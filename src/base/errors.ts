@@ -227,6 +227,10 @@ export function parseOrUndefined<T>(parse: () => T): T | undefined {
   }
 }
 
+export function toError(error: unknown): Error {
+  return error instanceof Error ? error : new Error(String(error))
+}
+
 export function getErrorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error)
 }

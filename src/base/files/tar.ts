@@ -1,7 +1,7 @@
 import type { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract as createExtract, pack as createPack, type Header, type Pack } from 'tar-stream'
-import { isMirrorError } from '../errors.ts'
+import { isMirrorError, toError } from '../errors.ts'
 import { ByteReader } from './byte-reader.ts'
 
 const NO_TIME = new Date(0)
@@ -46,7 +46,7 @@ export async function* packTar(
     tar.finalize()
   })()
   // The reader of the tar gets the error.
-  feeding.catch((error: unknown) => tar.destroy(error instanceof Error ? error : new Error(String(error))))
+  feeding.catch((error: unknown) => tar.destroy(toError(error)))
   yield* tar as AsyncIterable<Uint8Array>
   await feeding
 }
@@ -65,11 +65,11 @@ export interface TarEntry {
 
 /**
  * Calls `onEndMarker` if a block of zeros follows the last entry. Without one, the tar may be cut off between files.
- * @throws any error of `archive`; `toError(cause)` if it is damaged, incomplete or not a tar
+ * @throws any error of `archive`; `createError(cause)` if it is damaged, incomplete or not a tar
  */
 export async function* readTarEntries(
   archive: AsyncIterable<Uint8Array>,
-  toError: (cause: unknown) => Error,
+  createError: (cause: unknown) => Error,
   onEndMarker?: () => void,
 ): AsyncGenerator<TarEntry, void, undefined> {
   const extract = createExtract()
@@ -92,7 +92,7 @@ export async function* readTarEntries(
     extract as unknown as Writable,
   )
   reading.catch(() => undefined)
-  const mapError = (error: unknown): unknown => sourceError ?? (isMirrorError(error) ? error : toError(error))
+  const mapError = (error: unknown): unknown => sourceError ?? (isMirrorError(error) ? error : createError(error))
   try {
     for await (const entry of extract) {
       const content = withMappedErrors(entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>, mapError)
@@ -119,9 +119,9 @@ export function startsWithTarHeader(bytes: Buffer): boolean {
 
 /**
  * The first header in `bytes`, or undefined at the end of a tar.
- * @throws `toError(cause)` if it is damaged or incomplete
+ * @throws `createError(cause)` if it is damaged or incomplete
  */
-export function parseTarHeader(bytes: Buffer, toError: (cause: unknown) => Error): Promise<TarHeader | undefined> {
+export function parseTarHeader(bytes: Buffer, createError: (cause: unknown) => Error): Promise<TarHeader | undefined> {
   return new Promise((resolve, reject) => {
     const extract = createExtract()
     extract.on('entry', (header, content) => {
@@ -129,7 +129,7 @@ export function parseTarHeader(bytes: Buffer, toError: (cause: unknown) => Error
       content.on('error', () => undefined)
       extract.destroy()
     })
-    extract.on('error', (error) => reject(toError(error)))
+    extract.on('error', (error) => reject(createError(error)))
     extract.on('finish', () => resolve(undefined))
     extract.end(bytes)
   })
@@ -137,19 +137,19 @@ export function parseTarHeader(bytes: Buffer, toError: (cause: unknown) => Error
 
 /**
  * Passes a tar through unchanged. It follows the headers, so zeros in a file never count as the end marker.
- * @throws any error of `archive`; `toError(cause)` if it ends before its end marker, is damaged or is not a tar
+ * @throws any error of `archive`; `createError(cause)` if it ends before its end marker, is damaged or is not a tar
  */
 export async function* requireCompleteTar(
   archive: AsyncIterable<Uint8Array>,
-  toError: (cause?: unknown) => Error,
+  createError: (cause?: unknown) => Error,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   using reader = new ByteReader(archive)
   for (;;) {
-    const header = await parseTarHeader(await reader.peek(TAR_HEADER_WINDOW_BYTES), toError)
+    const header = await parseTarHeader(await reader.peek(TAR_HEADER_WINDOW_BYTES), createError)
     if (header === undefined) break
     yield* reader.read(header.length + padToTarBlocks(header.size))
   }
-  if (!END_MARKER.equals(await reader.peek(END_MARKER.length))) throw toError()
+  if (!END_MARKER.equals(await reader.peek(END_MARKER.length))) throw createError()
   yield* reader.read()
 }
 

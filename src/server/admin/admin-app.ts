@@ -3,7 +3,7 @@ import type { HonoRequest, MiddlewareHandler } from 'hono'
 import { except } from 'hono/combine'
 import { HTTPException } from 'hono/http-exception'
 import { routePath } from 'hono/route'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { isMirrorError, MirrorError, toError } from '../../base/errors.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponse } from '../http/responses/error-response.ts'
 import type { AuditLog } from '../operations/audit/audit-log.ts'
@@ -172,7 +172,7 @@ function toAdminError(error: unknown): Error {
     return createInvalidRequestError([problem], error)
   }
   if (isMirrorError(error) && error.is('INVALID_ADDRESS')) return createInvalidRequestError([error.message], error)
-  return error instanceof Error ? error : new Error(String(error))
+  return toError(error)
 }
 
 /** Builds the JSON response (`AdminApiErrorBody`) for any error. */

@@ -7,6 +7,7 @@ import type { Context } from 'hono'
 import { z } from 'zod'
 import { IncrementalExportRequest } from '../../admin-api/incremental-export.ts'
 import { ExportQuery, ImportQuery, ImportResult, SIGNED_IMPORT_TIMEOUT_MS } from '../../admin-api/transfer.ts'
+import { toError } from '../../base/errors.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { AUDIT_INTERRUPTED } from '../operations/audit/audit-log.ts'
 import { TARGET_WORDS } from '../operations/audit/audit-target.ts'
@@ -176,7 +177,7 @@ async function* recordSentBytes(
   } catch (error) {
     const code = req.raw.signal.aborted ? {} : { code: toAuditCode(error) }
     await change.end({ ...AUDIT_INTERRUPTED, ...code }).catch(() => undefined)
-    logContext.error = error instanceof Error ? error : new Error(String(error))
+    logContext.error = toError(error)
     // Closing the connection is the only way left to signal that the response is incomplete.
     env.outgoing.destroy()
   }

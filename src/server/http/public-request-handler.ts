@@ -1,7 +1,7 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import type { Hono } from 'hono'
 import { createOverloadedError } from '../../base/concurrency/resource-budget.ts'
-import type { MirrorError } from '../../base/errors.ts'
+import { type MirrorError, toError } from '../../base/errors.ts'
 import type { CallerAuthenticator, RequestCaller } from '../access/caller-authenticator.ts'
 import type { RequestFastPath } from './request-fast-path.ts'
 import { createLoggingAppDispatcher, type RequestListenerParts } from './request-listener.ts'
@@ -124,8 +124,4 @@ function attempt<T>(work: () => T): T | Error {
   } catch (error) {
     return toError(error)
   }
-}
-
-function toError(error: unknown): Error {
-  return error instanceof Error ? error : new Error(String(error))
 }

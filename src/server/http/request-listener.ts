@@ -1,7 +1,7 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { getRequestListener } from '@hono/node-server'
 import type { Hono } from 'hono'
-import { MirrorError } from '../../base/errors.ts'
+import { MirrorError, toError } from '../../base/errors.ts'
 import { findMaliciousRequestTargetReason } from './requests/malicious-url.ts'
 import {
   createRequestLogContext,
@@ -77,7 +77,7 @@ export function createLoggingAppDispatcher<Env extends HonoNodeEnv>(
           sendRejection(logContext, outgoing, hostileInputError('the Host header is not a host'))
       },
       (error: unknown) => {
-        logContext.error = error instanceof Error ? error : new Error(String(error))
+        logContext.error = toError(error)
         outgoing.destroy()
       },
     )

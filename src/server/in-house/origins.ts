@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto'
 import type { PrivateKey } from 'openpgp'
 import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
+import { getErrorMessage } from '../../base/errors.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
@@ -65,7 +66,7 @@ export class InHouseOriginSet {
       if (isCurrent) index.invalidate()
       const signal = AbortSignal.timeout(waitMs)
       return await awaitUnlessAborted(index.recent(), signal).catch((error: unknown) => {
-        const reason = signal.aborted ? 'it took too long' : error instanceof Error ? error.message : String(error)
+        const reason = signal.aborted ? 'it took too long' : getErrorMessage(error)
         const warning = `only the cached items of ${host} are included, because its files could not be listed: ${reason}`
         return { items: [], warnings: [warning] }
       })

@@ -1,5 +1,5 @@
 import type { PrivateKey } from 'openpgp'
-import { MirrorError } from '../../base/errors.ts'
+import { getErrorMessage, MirrorError } from '../../base/errors.ts'
 import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts'
 import type { MirrorSignedChecksums } from '../../terraform/protocol/unverified-release.ts'
 import { readOpenPgpKeyFile, toRegistrySigningKey } from '../../terraform/verify/key-files.ts'
@@ -30,7 +30,7 @@ export async function readInHouseSigningKeyFile(file: string, key: string): Prom
     return privateKey
   } catch (error) {
     const advice = 'export a key without a passphrase with gpg --armor --export-secret-keys'
-    const message = `${key}: ${file} cannot sign (${error instanceof Error ? error.message : error}); ${advice}`
+    const message = `${key}: ${file} cannot sign (${getErrorMessage(error)}); ${advice}`
     throw new MirrorError('CONFIGURATION', message, { key }, error)
   }
 }

@@ -1,5 +1,6 @@
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import type { Context } from 'hono'
+import { toError } from '../../../base/errors.ts'
 import type { ProviderArchiveInfo } from '../../mirror/providers/archive-cache.ts'
 import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
@@ -113,7 +114,7 @@ export async function sendBlobBody(
     await streamBlobToResponse(env.outgoing, blob, { ...range, onSent })
   } catch (error) {
     // The headers are sent and the connection is closed, so only log the error. Hono would try to respond.
-    logContext.error = error instanceof Error ? error : new Error(String(error))
+    logContext.error = toError(error)
   }
   return RESPONSE_ALREADY_SENT
 }

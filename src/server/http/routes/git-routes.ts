@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http'
 import { setImmediate } from 'node:timers/promises'
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
-import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, MirrorError, toError } from '../../../base/errors.ts'
 import { DIRECT_GIT_FALLBACK_ERROR_PATTERN, GIT_ERROR_CODE_HEADER } from '../../../terraform/protocol/client-profile.ts'
 import { REVALIDATE_GIT_REFS_HEADER } from '../../../terraform/protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
@@ -141,7 +141,7 @@ async function sendUploadPack(
   } catch (error) {
     if (!outgoing.headersSent) throw error
     // A partial pack must not look complete.
-    logContext.error = error instanceof Error ? error : new Error(String(error))
+    logContext.error = toError(error)
     outgoing.destroy()
   } finally {
     clearTimeout(limit)

@@ -2,6 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import { accepts } from 'hono/accepts'
 import type { ContentfulStatusCode } from 'hono/utils/http-status'
+import { toError } from '../../../base/errors.ts'
 import { getOidcTokenHolderName } from '../../../base/token-holder.ts'
 import type { BrowserLogin } from '../../access/caller-authenticator.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
@@ -214,7 +215,7 @@ export function recordPageError(
   error: unknown,
 ): ReturnType<CatalogOrManualPageRequest['report']> {
   const logContext = getRequestLogContext(incoming)
-  logContext.error = error instanceof Error ? error : new Error(String(error))
+  logContext.error = toError(error)
   const { status, body } = toErrorResponse(error, logContext.id, logContext)
   return { ...(JSON.parse(body) as ErrorResponseBody), status }
 }

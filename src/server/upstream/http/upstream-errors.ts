@@ -1,4 +1,4 @@
-import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { getErrorMessage, isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { AddressRefused } from './address-guard.ts'
 import { blockedUrlError } from './outbound-url-guard.ts'
@@ -173,7 +173,7 @@ function getErrorCode(error: unknown): string {
 
 /** Removes what OpenSSL and Node add to the reason: source file names, and advice that does not apply here. */
 function describeError(error: unknown): string {
-  const message = error instanceof Error ? error.message : String(error)
+  const message = getErrorMessage(error)
   if (
     getErrorCode(error) === 'ERR_SSL_PACKET_LENGTH_TOO_LONG' ||
     getErrorCode(error) === 'ERR_SSL_WRONG_VERSION_NUMBER'
