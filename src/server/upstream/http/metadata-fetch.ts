@@ -13,7 +13,7 @@ import {
   getResponseMediaType,
   type StreamingOriginResponse,
 } from './response.ts'
-import { parseContentEncodings, readDecodedBody } from './response-body.ts'
+import { parseContentEncodings, readBodyStart, readDecodedBody } from './response-body.ts'
 import { UpstreamRequestRetrier, type UpstreamRetryOptions } from './retry.ts'
 import { assertNoOutageOrRateLimit, type ResponseStatusCheckOptions } from './status.ts'
 import { responseTooLargeError, toUpstreamError } from './upstream-errors.ts'
@@ -157,13 +157,6 @@ async function readErrorBody(
   response: StreamingOriginResponse,
   { maxBytes, body }: UpstreamMetadataFetchOptions,
 ): Promise<Buffer> {
-  const limit = Math.min(maxBytes, maxErrorBytes)
-  const chunks: Buffer[] = []
-  let length = 0
-  for await (const chunk of readDecodedBody(response, body)) {
-    chunks.push(chunk)
-    length += chunk.length
-    if (length >= limit) break
-  }
-  return body.credentials.redact(Buffer.concat(chunks).subarray(0, limit))
+  const start = await readBodyStart(response, body, { maxBytes: Math.min(maxBytes, maxErrorBytes) })
+  return body.credentials.redact(start)
 }

@@ -10,7 +10,7 @@ import {
   getResponseMediaType,
   type StreamingOriginResponse,
 } from './response.ts'
-import { readDecodedBody, type UpstreamBodyReadOptions } from './response-body.ts'
+import { readBodyStart, type UpstreamBodyReadOptions } from './response-body.ts'
 import { AttemptFailed, toUpstreamErrorFields } from './upstream-errors.ts'
 
 export interface ResponseStatusCheckOptions extends UpstreamBodyReadOptions {
@@ -87,25 +87,10 @@ async function readExplanation(
     discardResponseBody(response)
     return {}
   }
-  const body = options.credentials.redact(await readStart(response, options))
+  // The explanation is optional; the status is enough.
+  using _timer = setTimeout(() => response.body.destroy(), detailTimeoutMs)
+  const start = await readBodyStart(response, options, { maxBytes: maxDetailBytes, allowPartial: true })
+  const body = options.credentials.redact(start)
   const detail = extractOriginErrorMessage(body, isJson ? 'json' : 'text')
   return { ...(detail !== undefined && { detail }), ...(parseMirrorErrorBody(body) && { isFromMirror: true }) }
-}
-
-async function readStart(response: StreamingOriginResponse, options: UpstreamBodyReadOptions): Promise<Buffer> {
-  const chunks: Buffer[] = []
-  let length = 0
-  const timer = setTimeout(() => response.body.destroy(), detailTimeoutMs)
-  try {
-    for await (const chunk of readDecodedBody(response, options)) {
-      chunks.push(chunk)
-      length += chunk.length
-      if (length >= maxDetailBytes) break
-    }
-  } catch {
-    // The explanation is optional; the status is enough.
-  } finally {
-    clearTimeout(timer)
-  }
-  return Buffer.concat(chunks).subarray(0, maxDetailBytes)
 }
