@@ -12,13 +12,21 @@ export interface HedgeOptions<T> {
   readonly signal: AbortSignal
 }
 
+export interface HedgedAttempt {
+  readonly signal: AbortSignal
+  /** False for the first attempt. */
+  readonly isHedge: boolean
+  /** To call when a part of the body arrives, which postpones the early hedge. */
+  readonly onData?: () => void
+}
+
 /**
- * Runs `attempt`, and a hedge beside it if it is slow, because one connection may hang while others work. Only the
- * first attempt gets `onData`, to call when a part of its body arrives. The first success wins, and aborts the other.
+ * Runs `attempt`, and a hedge beside it if it is slow, because one connection may hang while others work. The first
+ * success wins, and aborts the other.
  * @throws the error of the first attempt, once all have failed
  */
 export async function runHedgedRequest<T>(
-  attempt: (signal: AbortSignal, onData?: () => void) => Promise<T>,
+  attempt: (options: HedgedAttempt) => Promise<T>,
   { idleMs, earlyHedges, lateMs, isSuccess, signal }: HedgeOptions<T>,
 ): Promise<T> {
   const [finished, replaced] = [new AbortController(), new AbortController()]
@@ -37,15 +45,15 @@ export async function runHedgedRequest<T>(
   const sendEarly = async (): Promise<T> => {
     const earlySignal = AbortSignal.any([attemptSignal, replaced.signal])
     using _unit = await earlyHedges.acquire(1, earlySignal)
-    return await attempt(earlySignal)
+    return await attempt({ signal: earlySignal, isHedge: true })
   }
   const sendLate = (): Promise<T> => {
     replaced.abort()
-    return attempt(attemptSignal)
+    return attempt({ signal: attemptSignal, isHedge: true })
   }
   const idle = setTimeout(hedge, idleMs, sendEarly).unref()
   const late = setTimeout(hedge, lateMs, sendLate).unref()
-  const first = attempt(attemptSignal, () => idle.refresh())
+  const first = attempt({ signal: attemptSignal, isHedge: false, onData: () => idle.refresh() })
   first.then(result.resolve, onFailure)
   try {
     return await result.promise

@@ -3,7 +3,7 @@ import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import type { BasicAuthLogin } from '../../../base/net/basic-auth.ts'
 import { GIT_ERROR_CODE_HEADER } from '../../../terraform/protocol/client-profile.ts'
 import type { UpstreamMetadataResponse } from '../http-client.ts'
-import { runHedgedRequest } from './hedge.ts'
+import { type HedgedAttempt, runHedgedRequest } from './hedge.ts'
 import { JsonDepthPruner } from './json-depth-pruner.ts'
 import { HostRateLimitTracker } from './rate-limit-tracker.ts'
 import { type OriginRequestRules, requestFollowingRedirects } from './redirects.ts'
@@ -80,9 +80,9 @@ export async function fetchMetadataWithRetries(
     isSuccess: ({ status }: UpstreamMetadataResponse) => status < 400 || status === 404,
     signal: body.signal,
   }
-  const attempt = (signal: AbortSignal, onData?: () => void) => {
+  const attempt = ({ signal, isHedge, onData }: HedgedAttempt) => {
     // A host may limit concurrent requests. That must not pause it because of a hedge.
-    const rateLimits = onData ? body.rateLimits : new HostRateLimitTracker(body.now)
+    const rateLimits = isHedge ? new HostRateLimitTracker(body.now) : body.rateLimits
     return fetchOnce(rules, { ...options, body: { ...body, rateLimits, signal } }, onData)
   }
   return await retrier.run(() => runHedgedRequest(attempt, hedging))

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { ResourceBudget } from '../../../../src/base/concurrency/resource-budget.ts'
-import { runHedgedRequest } from '../../../../src/server/upstream/http/hedge.ts'
+import { type HedgedAttempt, runHedgedRequest } from '../../../../src/server/upstream/http/hedge.ts'
 
 const never = new AbortController().signal
 
@@ -16,7 +16,7 @@ function hang(signal: AbortSignal): Promise<never> {
 
 test('a hanging request is hedged with a second attempt, and aborted when that attempt succeeds', async () => {
   const signals: AbortSignal[] = []
-  const attempt = (signal: AbortSignal) => (signals.push(signal) === 1 ? hang(signal) : Promise.resolve('answer'))
+  const attempt = ({ signal }: HedgedAttempt) => (signals.push(signal) === 1 ? hang(signal) : Promise.resolve('answer'))
   expect(await runHedgedRequest(attempt, { ...createOptions(), idleMs: 5, lateMs: 60_000, signal: never })).toBe(
     'answer',
   )
@@ -53,7 +53,7 @@ test.each([
   vi.useFakeTimers({ now: 0 })
   onTestFinished(() => void vi.useRealTimers())
   const startedAt: number[] = []
-  const attempt = (signal: AbortSignal, onData?: () => void) => {
+  const attempt = ({ signal, onData }: HedgedAttempt) => {
     startedAt.push(Date.now() / 1_000)
     if (isReceiving && onData) setInterval(onData, 1_000)
     return hang(signal)
@@ -67,7 +67,7 @@ test('hanging requests share a budget of early hedges, and each keeps at most tw
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
   const signals: AbortSignal[] = []
-  const attempt = (signal: AbortSignal) => {
+  const attempt = ({ signal }: HedgedAttempt) => {
     signals.push(signal)
     return hang(signal)
   }
@@ -81,7 +81,8 @@ test('hanging requests share a budget of early hedges, and each keeps at most tw
 
 test('the abort signal ends a hedged request', async () => {
   const cancel = new AbortController()
-  const waiting = runHedgedRequest(hang, { ...createOptions(), idleMs: 60_000, lateMs: 60_000, signal: cancel.signal })
+  const options = { ...createOptions(), idleMs: 60_000, lateMs: 60_000, signal: cancel.signal }
+  const waiting = runHedgedRequest(({ signal }) => hang(signal), options)
   cancel.abort(new Error('gone'))
   await expect(waiting).rejects.toThrow('gone')
 })
