@@ -95,7 +95,9 @@ export function addClientConfigCommand(program: Command): void {
         .choices(PROTOCOLS)
         .default('mirror'),
     )
-    .addOption(new Option('--door <name>', 'another name for --protocol').choices(PROTOCOLS).default('mirror'))
+    .addOption(
+      new Option('--door <name>', 'another name for --protocol').choices(PROTOCOLS).default('mirror').hideHelp(),
+    )
     .option('--direct', 'allow clients to fetch from the origin what this mirror does not serve', false)
     .option('--base-url <url>', 'the URL that clients use; default: publicUrl, otherwise this machine')
     .addOption(
