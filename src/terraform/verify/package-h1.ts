@@ -23,6 +23,8 @@ const DEFAULT_LIMITS: ZipLimits = { maxEntries: 100_000, maxNameBytes: 16_000_00
 export interface H1HashResult {
   readonly hashes: PackageHash[]
   readonly reason?: string
+  /** The file could not be read, as when a purge has deleted it. That says nothing about its contents. */
+  readonly isUnreadable?: true
 }
 
 /** A zip, and a handle for reading its raw contents. */
@@ -63,7 +65,9 @@ export async function hashPackageZip(path: string, limits: ZipLimits = DEFAULT_L
     )
     return { hashes: [...new Set([everyEntry, filesOnly])] }
   } catch (error) {
-    return { hashes: [], reason: `no h1: ${getErrorMessage(error)}`.slice(0, 300) }
+    const reason = `no h1: ${getErrorMessage(error)}`.slice(0, 300)
+    const isUnreadable = error instanceof Error && 'syscall' in error
+    return { hashes: [], reason, ...(isUnreadable && { isUnreadable }) }
   }
 }
 

@@ -131,7 +131,11 @@ describe('hashPackageZip', () => {
   })
 
   it('returns no h1 hash for a missing file', async () => {
-    expect(await hashPackageZip('/nowhere/x.zip')).toEqual({ hashes: [], reason: expect.stringContaining('ENOENT') })
+    expect(await hashPackageZip('/nowhere/x.zip')).toEqual({
+      hashes: [],
+      reason: expect.stringContaining('ENOENT'),
+      isUnreadable: true,
+    })
   })
 
   it.each([

@@ -3,20 +3,19 @@ import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import type { Log } from '../../../base/log.ts'
 import { maxEntries } from '../../../base/max-entries.ts'
 import type { PackageHash, Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { H1HashResult } from '../../../terraform/verify/package-h1.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import { PackageHashRecord } from './release-record.ts'
 
 /** Hashing waits this long at most for an archive's transfers. A slower transfer is not limited by the CPU. */
 const MAX_DELAY_MS = 10_000
-/** A reason that is not about the archive's contents, as when a purge has deleted its file. */
-const SYSTEM_ERROR = /^no h1: E[A-Z]+:/
-/** Either the machine or the archive may cause these, so each process tries once. */
-const WORKER_FAILURE = /^no h1: (?:took longer|the worker) /
+/** Stored reasons that the machine may have caused, and not the archive. Each process tries those archives once. */
+const RETRIED_REASON = /^no h1: (?:E[A-Z]+:|took longer |the worker )/
 
 /** Computes a zip's `h1:` hashes. `terraform/verify/h1-worker.ts` does so in a worker thread, one zip at a time. */
 export interface ZipHasher extends AsyncDisposable {
-  hash(path: string): Promise<{ hashes: readonly PackageHash[]; reason?: string }>
+  hash(path: string): Promise<H1HashResult>
 }
 
 /** The `h1:` hashes of cached archives. Each is computed once in the background, and again if its record is lost. */
@@ -134,9 +133,9 @@ export class PackageHashCache {
     if (this.#closed || (await this.#find(digest)) !== undefined) return
     await using file = await this.#blobs.localFile(digest)
     if (file === undefined) return
-    const { hashes, reason } = await this.#hasher.hash(file.path)
+    const { hashes, reason, isUnreadable } = await this.#hasher.hash(file.path)
     if (this.#closed) return
-    if (SYSTEM_ERROR.test(reason ?? '')) throw new Error(reason)
+    if (isUnreadable) throw new Error(reason)
     const record: PackageHashRecord = { format: 1, h1: [...hashes], ...(reason === undefined ? {} : { reason }) }
     this.#known.set(digest, Promise.resolve(record))
     await this.#records.put(['hashes', digest], record)
@@ -152,8 +151,7 @@ export class PackageHashCache {
     if (known !== undefined) return known
     const reading = this.#records.get(['hashes', digest]).then((stored) => {
       const record = PackageHashRecord.safeParse(stored).data
-      const reason = record?.reason ?? ''
-      return SYSTEM_ERROR.test(reason) || WORKER_FAILURE.test(reason) ? undefined : record
+      return RETRIED_REASON.test(record?.reason ?? '') ? undefined : record
     })
     this.#known.set(digest, reading)
     reading.then(
