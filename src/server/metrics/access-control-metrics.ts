@@ -1,4 +1,4 @@
-import { Counter, Gauge, type Registry } from 'prom-client'
+import { Counter, Gauge, type Registry } from '@prometheus-io/client'
 import type { ErrorCode } from '../../base/errors.ts'
 import type { PolicyObserver } from '../cache/observer.ts'
 import type { PolicyViolation } from '../policy/policy.ts'

@@ -1,4 +1,4 @@
-import { Counter, Histogram, type Registry } from 'prom-client'
+import { Counter, Histogram, type Registry } from '@prometheus-io/client'
 
 /** What the admin API reports to the metrics, which implement this. Methods never throw. */
 export interface AdminApiObserver {

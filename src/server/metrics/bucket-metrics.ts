@@ -1,4 +1,4 @@
-import { Counter, type Registry } from 'prom-client'
+import { Counter, type Registry } from '@prometheus-io/client'
 
 /** Metrics of the bucket of a fleet. A mirror without one does not have them. */
 export class BucketMetrics {

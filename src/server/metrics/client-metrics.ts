@@ -1,4 +1,4 @@
-import { Counter, Histogram, type Registry } from 'prom-client'
+import { Counter, Histogram, type Registry } from '@prometheus-io/client'
 import type { CacheOutcome } from '../mirror/request-context.ts'
 import { LabelCardinalityLimiter } from './label-cardinality-limiter.ts'
 import { sumMetricSeries } from './sum.ts'
@@ -83,7 +83,7 @@ export class ServedRequestMetrics {
   async totals(): Promise<{ answers: Record<string, number>; sentBytes: number; originBytes: number }> {
     const answers: Record<string, number> = {}
     for (const { labels, value } of (await this.#requests.get()).values) {
-      const outcome = String(labels.outcome)
+      const outcome = 'outcome' in labels ? String(labels.outcome) : 'none'
       if (outcome !== 'none') answers[outcome] = (answers[outcome] ?? 0) + value
     }
     const originBytes = sumMetricSeries(await this.#originBytes.get())

@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto'
-import { Gauge, type Registry } from 'prom-client'
+import { Gauge, type Registry } from '@prometheus-io/client'
 
 export class InstanceMetrics {
   readonly seedLostItems: Gauge

@@ -1,4 +1,4 @@
-import { Counter, Gauge, type Registry } from 'prom-client'
+import { Counter, Gauge, type Registry } from '@prometheus-io/client'
 import type { JobObserver, JobStateForMetrics } from '../cache/observer.ts'
 
 type Kind = Parameters<JobObserver['jobStateChanged']>[0]['kind']

@@ -1,4 +1,4 @@
-import { collectDefaultMetrics, Registry } from 'prom-client'
+import { collectDefaultMetrics, Registry } from '@prometheus-io/client'
 import { AccessControlMetrics } from './access-control-metrics.ts'
 import { AdminMetrics } from './admin-metrics.ts'
 import { ServedRequestMetrics } from './client-metrics.ts'
@@ -82,19 +82,27 @@ export class Metrics {
   }
 }
 
-/** Gauges with names that end like counters, which promtool rejects. */
-const MISNAMED = ['nodejs_active_handles_total', 'nodejs_active_requests_total', 'nodejs_active_resources_total']
+/** promtool rejects these names: gauges that end like counters, and names that include their type. */
+const MISNAMED = [
+  'nodejs_active_handles_total',
+  'nodejs_active_requests_total',
+  'nodejs_active_resources_total',
+  'nodejs_eventloop_utilization_histogram',
+  'nodejs_eventloop_utilization_summary',
+]
+/** Sampling for the last two cannot be turned off, and would otherwise run ten times a second. */
+const UNUSED_SAMPLING = { eventLoopUtilizationTimeout: 2 ** 31 - 1 }
 
 let processRegistry: Registry | undefined
 
 /**
- * The default metrics of prom-client: CPU time, memory, open files, event loop delay and garbage collection. There is
+ * The library's default metrics: CPU time, memory, open files, event loop delay and garbage collection. There is
  * one registry per process, because its observers cannot be removed.
  */
 export function getProcessMetricsRegistry(): Registry {
   if (processRegistry === undefined) {
     processRegistry = new Registry()
-    collectDefaultMetrics({ register: processRegistry })
+    collectDefaultMetrics({ register: processRegistry, ...UNUSED_SAMPLING })
     for (const name of MISNAMED) processRegistry.removeSingleMetric(name)
   }
   return processRegistry

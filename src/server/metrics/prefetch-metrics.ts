@@ -1,4 +1,4 @@
-import { Counter, Gauge, type Registry } from 'prom-client'
+import { Counter, Gauge, type Registry } from '@prometheus-io/client'
 
 /** Metrics of prefetching. The counters continue across restarts. */
 export class PrefetchMetrics {

@@ -1,4 +1,4 @@
-import { Counter, Gauge, type GaugeConfiguration, type Registry } from 'prom-client'
+import { Counter, Gauge, type GaugeConfiguration, type Registry } from '@prometheus-io/client'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { CacheEvictionObserver, CacheVerificationObserver, EvictionReason } from '../cache/observer.ts'
 import { sumMetricSeries } from './sum.ts'

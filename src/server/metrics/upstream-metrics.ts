@@ -1,4 +1,4 @@
-import { Counter, Gauge, Histogram, type Registry } from 'prom-client'
+import { Counter, Gauge, Histogram, type Registry } from '@prometheus-io/client'
 import type { OriginState } from '../../admin-api/inventory.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import type { UpstreamMetricsObserver } from '../upstream/http/observer.ts'

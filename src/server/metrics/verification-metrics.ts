@@ -1,4 +1,4 @@
-import { Counter, Gauge, type Registry } from 'prom-client'
+import { Counter, Gauge, type Registry } from '@prometheus-io/client'
 import { VERIFICATION_ERROR_CODES } from '../../base/errors.ts'
 import type { DownloadAndVerificationObserver } from '../cache/observer.ts'
 

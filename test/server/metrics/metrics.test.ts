@@ -5,11 +5,10 @@ import { Metrics } from '../../../src/server/metrics/metrics.ts'
 const create = (origins: string[] = []) => new Metrics({ origins, perProvider: true })
 
 const all = create().registry.getMetricsAsArray()
-/** In this version of prom-client, `type` is declared as a number, but is a string. */
 const metrics = all.map((metric) => ({
   name: metric.name,
   help: metric.help,
-  type: String(Reflect.get(metric, 'type')),
+  type: metric.type,
   labels: Reflect.get(metric, 'labelNames') as string[],
 }))
 

@@ -1,10 +1,11 @@
+import type { MetricObject, MetricType } from '@prometheus-io/client'
 import { BucketMetrics } from '../../../src/server/metrics/bucket-metrics.ts'
 import { getProcessMetricsRegistry, Metrics } from '../../../src/server/metrics/metrics.ts'
 
 /** One metric that a mirror has, under some configuration. */
 export interface DeclaredMetric {
   readonly name: string
-  readonly type: 'counter' | 'gauge' | 'histogram'
+  readonly type: MetricType
   readonly help: string
   readonly labels: readonly string[]
 }
@@ -16,7 +17,7 @@ export function listMirrorMetrics(): DeclaredMetric[] {
   return registry.getMetricsAsArray().map(declared)
 }
 
-/** The default metrics of prom-client. */
+/** The Prometheus client's default metrics. */
 export function listProcessMetrics(): DeclaredMetric[] {
   return getProcessMetricsRegistry().getMetricsAsArray().map(declared)
 }
@@ -28,9 +29,8 @@ export function findMetricNamesInPromQl(expression: string): string[] {
   return names.map((name) => name.replace(/(_seconds)_(?:bucket|sum|count)$/, '$1'))
 }
 
-/** The typings of prom-client declare `type` as a number, and omit the labels. */
-function declared(metric: { name: string; help: string }): DeclaredMetric {
-  const { name, help } = metric
-  const type = String(Reflect.get(metric, 'type')) as DeclaredMetric['type']
+/** The library's typings omit the labels. */
+function declared(metric: MetricObject): DeclaredMetric {
+  const { name, help, type } = metric
   return { name, help, type, labels: (Reflect.get(metric, 'labelNames') as string[]).filter((label) => label !== 'le') }
 }
