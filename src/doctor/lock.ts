@@ -1,20 +1,19 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/data-directory-lock.ts'
 import {
   canCheckLockHolder,
   createDirectoryLockHolder,
   isLockHolderAlive,
   parseLockHolder,
 } from '../base/files/lock-holder.ts'
+import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/take-lock.ts'
 import { findLockDirectory } from '../server/store/disk/lock-directory.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** Which process writes to the data directory. `elsewhere` is a process on another machine or in another container. */
 export type DataDirLockState =
-  | { readonly kind: 'free' }
-  | { readonly kind: 'running' | 'elsewhere' | 'stale'; readonly holder: string }
+  { readonly kind: 'free' } | { readonly kind: 'running' | 'elsewhere' | 'stale'; readonly holder: string }
 
 /** Reads the lock of a data directory, without touching it. */
 export async function readDataDirLockState(dataDir: string): Promise<DataDirLockState> {

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
-import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../../src/base/files/data-directory-lock.ts'
+import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../../src/base/files/take-lock.ts'
 import {
   DEPLOY_DIRECTORY,
   findSchemaViolations,

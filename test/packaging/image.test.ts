@@ -21,7 +21,7 @@ import { parse } from 'yaml'
 import manifest from '../../package.json' with { type: 'json' }
 import { writeApplicationDirectory } from '../../packaging/application.ts'
 import { PROJECT_ROOT } from '../../packaging/bundle.ts'
-import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../../src/base/files/data-directory-lock.ts'
+import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../../src/base/files/take-lock.ts'
 import { SERVER_NODE_ENVIRONMENT, SERVER_NODE_FLAGS } from '../../src/base/runtime/bundled-node.ts'
 import { MIRROR_PROCESS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'

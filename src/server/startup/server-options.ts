@@ -1,5 +1,5 @@
 import type { MirrorError } from '../../base/errors.ts'
-import type { ServeLockOptions } from '../../base/files/data-directory-lock.ts'
+import type { ServeLockOptions } from '../../base/files/take-lock.ts'
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { BlobStore } from '../store/blob-store.ts'
