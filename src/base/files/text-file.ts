@@ -4,8 +4,7 @@ import { getErrnoCodeOrUnknown } from './storage-error.ts'
 
 /** The text of a user's file, or a `problem`, which follows the file's name in a message. */
 export type TextDecodeResult =
-  | { readonly text: string; readonly hasByteOrderMark: boolean }
-  | { readonly problem: string; readonly isBinary?: true }
+  { readonly text: string; readonly hasByteOrderMark: boolean } | { readonly problem: string; readonly isBinary?: true }
 
 /** The magic bytes of formats that are often saved by mistake instead of a text file. */
 const BINARY_SIGNATURES: readonly { readonly start: readonly number[]; readonly name: string }[] = [

@@ -10,8 +10,7 @@ import { type FileToPublish, wrapFileReadError } from './release.ts'
 
 /** A file, a link, or something that cannot be published, such as a socket or an unreadable directory. */
 export type LocalModuleFileEntry =
-  | FileOrLinkEntry<FileToPublish['read']>
-  | { readonly kind: 'other'; readonly path: string; readonly reason: string }
+  FileOrLinkEntry<FileToPublish['read']> | { readonly kind: 'other'; readonly path: string; readonly reason: string }
 
 /** Everything in the directory or archive that the user named. */
 export interface ModuleDirectoryOrArchive {

@@ -10,8 +10,7 @@ export interface HclExpressionReaders {
 
 /** What ends a template: a quote, the marker line of a heredoc, or the end of the text. */
 export type HclTemplateTerminator =
-  | { readonly end: 'quote' | 'text' }
-  | { readonly end: 'marker'; readonly marker: string }
+  { readonly end: 'quote' | 'text' } | { readonly end: 'marker'; readonly marker: string }
 
 const QUOTED_TEXT = /[^"\\$%\n]+/y
 const LINE_TEXT = /[^$%\n]*\n|[^$%\n]+/y

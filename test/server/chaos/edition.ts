@@ -7,13 +7,7 @@ import type { ExpectedVerificationResult, OriginArchiveModel, ReleaseArchiveSet 
 
 /** How an edition is signed, rightly or wrongly. */
 export type ReleaseSigningMode =
-  | 'good'
-  | 'other key'
-  | 'unsigned'
-  | 'wrong key'
-  | 'revoked key'
-  | 'two digests'
-  | 'one bad shasum'
+  'good' | 'other key' | 'unsigned' | 'wrong key' | 'revoked key' | 'two digests' | 'one bad shasum'
 
 export type ArchiveSizeClass = 'small' | 'large' | 'no zip'
 

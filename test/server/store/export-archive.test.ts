@@ -4,8 +4,7 @@ import { packExportArchive, unpackExportArchive } from '../../../src/server/stor
 import type { ExportEntry } from '../../../src/server/store/export-entry.ts'
 
 type BufferedEntry =
-  | { readonly key: readonly string[]; readonly document: unknown }
-  | { readonly digest: string; readonly bytes: string }
+  { readonly key: readonly string[]; readonly document: unknown } | { readonly digest: string; readonly bytes: string }
 
 const name = fc
   .string({ minLength: 1, maxLength: 180, unit: 'grapheme' })
