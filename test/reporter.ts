@@ -26,7 +26,7 @@ export function summaryReporter(durationsFile: string): Reporter {
       writeFileSync(durationsFile, formatDurations(modules))
       if (missing.size === 0) return
       console.log(`\nSome tests were skipped, because they need: ${[...missing].sort().join(', ')}.`)
-      console.log('See "Prerequisites" in docs/internals/testing.md.')
+      console.log('See "Prerequisites" and "Shared data" in docs/internals/testing.md.')
     },
   }
 }

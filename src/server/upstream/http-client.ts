@@ -65,6 +65,7 @@ export interface UpstreamArchiveRequest {
 /**
  * The HTTP client for one origin and the hosts that its metadata points to. It applies that origin's rules: address
  * guard, proxy, extra CAs, time and size limits, retries with backoff, and credentials that never cross hosts.
+ * `http/origin-client.ts` implements it.
  */
 export interface OriginClient {
   /**
