@@ -157,6 +157,6 @@ async function readErrorBody(
   response: StreamingOriginResponse,
   { maxBytes, body }: UpstreamMetadataFetchOptions,
 ): Promise<Buffer> {
-  const start = await readBodyStart(response, body, { maxBytes: Math.min(maxBytes, maxErrorBytes) })
+  const start = await readBodyStart(response, body, Math.min(maxBytes, maxErrorBytes))
   return body.credentials.redact(start)
 }

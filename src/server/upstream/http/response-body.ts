@@ -64,23 +64,19 @@ export async function* readDecodedBody(
 
 /**
  * Reads up to `maxBytes` of the decoded body, and discards the rest.
- * @throws the errors of `readDecodedBody`. With `allowPartial`, it returns what has arrived instead.
+ * @throws the errors of `readDecodedBody`
  */
 export async function readBodyStart(
   response: StreamingOriginResponse,
   options: UpstreamBodyReadOptions,
-  { maxBytes, allowPartial = false }: { maxBytes: number; allowPartial?: boolean },
+  maxBytes: number,
 ): Promise<Buffer> {
   const chunks: Buffer[] = []
   let length = 0
-  try {
-    for await (const chunk of readDecodedBody(response, options)) {
-      chunks.push(chunk)
-      length += chunk.length
-      if (length >= maxBytes) break
-    }
-  } catch (error) {
-    if (!allowPartial) throw error
+  for await (const chunk of readDecodedBody(response, options)) {
+    chunks.push(chunk)
+    length += chunk.length
+    if (length >= maxBytes) break
   }
   return Buffer.concat(chunks).subarray(0, maxBytes)
 }

@@ -87,9 +87,10 @@ async function readExplanation(
     discardResponseBody(response)
     return {}
   }
-  // The explanation is optional; the status is enough.
   using _timer = setTimeout(() => response.body.destroy(), detailTimeoutMs)
-  const start = await readBodyStart(response, options, { maxBytes: maxDetailBytes, allowPartial: true })
+  const start = await readBodyStart(response, options, maxDetailBytes).catch(() => undefined)
+  // The status is enough. An interrupted body may end within a secret, which redaction would not recognize.
+  if (start === undefined) return {}
   const body = options.credentials.redact(start)
   const detail = extractOriginErrorMessage(body, isJson ? 'json' : 'text')
   return { ...(detail !== undefined && { detail }), ...(parseMirrorErrorBody(body) && { isFromMirror: true }) }

@@ -119,3 +119,14 @@ test('errors and their causes reveal neither the token nor the query of a signed
   expect(everything).not.toContain('origin-token')
   expect(everything).not.toContain('secret-query')
 })
+
+test.each(['stalls', 'is cut off'])('an error body that %s within an echoed token is not quoted', async (fault) => {
+  await using server = await startRecordingServer((request, response) => {
+    response.writeHead(501, { 'content-type': 'text/plain' }).write('got origin-tok')
+    if (fault === 'is cut off') setTimeout(() => request.socket.end(), 50)
+  })
+  await using client = await createTestOriginClient(server, { token: () => 'origin-token' })
+  const error = await catchMirrorError(client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`)))
+  expect(error.message).toContain('returned status 501')
+  expect(inspect(error, { depth: 20 })).not.toContain('origin-tok')
+})
