@@ -1,5 +1,4 @@
 #!/usr/bin/env node
-
 import { existsSync, readFileSync } from 'node:fs'
 import { CommanderError } from 'commander'
 import { nextPoll } from './base/concurrency/next-poll.ts'
