@@ -53,8 +53,9 @@ describe('the bundled program', () => {
     }
     expect(imported).toContain('node:https')
     expect(imported).toContain('./package-h1-worker.js')
-    // Only an error message of the AWS SDK names it.
+    // Only error messages of the AWS SDK name these.
     imported.delete('@aws-sdk/signature-v4a')
+    imported.delete('@aws-sdk/signature-v4-crt')
     const foreign = [...imported].filter((name) => !isBuiltin(name) && !files.includes(name.replace(/^\.\//, '')))
     expect(UNBUNDLED_PACKAGES).toEqual(expect.arrayContaining(foreign))
   })
