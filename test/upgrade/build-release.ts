@@ -32,15 +32,18 @@ export function releaseContainsCommit(release: string, other: string): boolean {
   )
 }
 
-/** Builds a tag or commit in the new directory `source`, with its own dependencies. Returns the program's file. */
-export function buildRelease(release: string, source: string): string {
+/**
+ * Builds a tag or commit in the new directory `source`, with its own dependencies. Returns the program's file.
+ * @param npmEnv must let npm reach the user's registry, so a test passes `userEnvironment`
+ */
+export function buildRelease(release: string, source: string, npmEnv = process.env): string {
   mkdirSync(source)
   run('git', ['archive', '--output', `${source}.tar`, resolveCommit(release)])
   run('tar', ['-xf', `${source}.tar`], source)
   const installed = readLockedPackages(PROJECT_ROOT)
   if (readLockedPackages(source).every((each) => installed.includes(each)))
     symlinkSync(join(PROJECT_ROOT, 'node_modules'), join(source, 'node_modules'))
-  else run('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'], source)
+  else run('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'], source, npmEnv)
   return runNpmBuild(source)
 }
 
@@ -55,6 +58,6 @@ function readLockedPackages(source: string): string[] {
   return Object.keys(packages).map((path) => `${path} ${packages[path].version}`)
 }
 
-function run(command: string, args: readonly string[], cwd = PROJECT_ROOT): string {
-  return execFileSync(command, args, { cwd, encoding: 'utf8', stdio: 'pipe' }).trim()
+function run(command: string, args: readonly string[], cwd = PROJECT_ROOT, env = process.env): string {
+  return execFileSync(command, args, { cwd, env, encoding: 'utf8', stdio: 'pipe' }).trim()
 }

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { expect, test } from 'vitest'
+import { expect, inject, test } from 'vitest'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../fixtures/git-testbed.ts'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
@@ -13,7 +13,7 @@ test.runIf(process.env.HEAVY !== undefined)(
   { timeout: 600_000 },
   async () => {
     await using testbed = await GitTestbed.open()
-    const program = [process.execPath, buildRelease(RELEASE_1_0, testbed.newPath())] as const
+    const program = [process.execPath, buildRelease(RELEASE_1_0, testbed.newPath(), inject('userEnvironment'))] as const
     await using old = await spawnMirror({ ...testbed.options({ mode: 'sealed' }), program })
     await using online = await testbed.start()
     const [provider, module] = [`${REGISTRY_HOST}/acme/widget`, `${REGISTRY_HOST}/acme/net/aws`]
