@@ -36,7 +36,7 @@ export function describeFleetOnS3Server(engine: S3ServerKind): void {
 /** What a fleet does on any bucket. */
 export function describeFleetScenarios(openFleet: () => Promise<TestFleet>): void {
   describeFleetStore(openFleet)
-  // The long race takes up to a minute on each server, so only `npm run test:large` runs it.
+  // The long race takes a minute or two on each server, so only `npm run test:large` runs it.
   const isLong = process.env.HEAVY !== undefined
   describeFleetFetching(openFleet, isLong ? { providers: 32, modules: 16 } : { providers: 8, modules: 2 })
   describeBucketOutages(openFleet)

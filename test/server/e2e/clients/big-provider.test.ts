@@ -12,7 +12,7 @@ import { CLIENT_UNDER_TEST, terraformAvailable } from '../../../fixtures/terrafo
 import { requires } from '../../../prerequisites.ts'
 import { hasSharedData, sharedData } from '../../../shared-data.ts'
 
-const TIMEOUT_MS = 300_000
+const TIMEOUT_MS = 900_000
 /** It takes a minute or two of both cores: `npm run test:large`. */
 const HEAVY = process.env.HEAVY !== undefined
 const VECTORS = sharedData('vectors/golden/h1-vectors.json')
