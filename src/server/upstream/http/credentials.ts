@@ -1,7 +1,7 @@
 import { getUrlHostAndPort, type HostPort, parseHostPort } from '../../../base/net/host-port.ts'
-import { redactSecrets } from '../../../base/redaction.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { GitCredentials } from '../git-credentials.ts'
+import { redactErrorBody } from './error-body.ts'
 
 /** Credentials for one host: a bearer token or `user:password`. */
 export interface HostCredentials {
@@ -58,7 +58,7 @@ export function createUpstreamAuthSelector(
   return {
     redact: (body) => {
       const secrets = [{ token: token?.() }, ...hosts.values()].flatMap(listSecrets)
-      return Buffer.from(redactSecrets(body.toString(), '(redacted)', secrets))
+      return Buffer.from(redactErrorBody(body.toString(), secrets))
     },
     find({ url, trusted }) {
       const authority = getUrlHostAndPort(url)
@@ -73,7 +73,7 @@ export function createUpstreamAuthSelector(
 function listSecrets({ token, basic }: { token?: string | undefined; basic?: string | undefined }) {
   const password = basic?.slice(basic.indexOf(':') + 1)
   const encoded = basic === undefined ? undefined : Buffer.from(basic).toString('base64')
-  return [token, encoded, basic, password]
+  return [token, encoded, basic, password].filter((secret) => secret !== undefined)
 }
 
 function formatAuthorization({ token, basic }: HostCredentials): string | undefined {

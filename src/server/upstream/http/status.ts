@@ -89,7 +89,7 @@ async function readExplanation(
   }
   using _timer = setTimeout(() => response.body.destroy(), detailTimeoutMs)
   const start = await readBodyStart(response, options, maxDetailBytes).catch(() => undefined)
-  // The status is enough. An interrupted body may end within a secret, which redaction would not recognize.
+  // The status is enough, and an interrupted body may end within a secret.
   if (start === undefined) return {}
   const body = options.credentials.redact(start)
   const detail = extractOriginErrorMessage(body, isJson ? 'json' : 'text')

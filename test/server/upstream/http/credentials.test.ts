@@ -130,3 +130,25 @@ test.each(['stalls', 'is cut off'])('an error body that %s within an echoed toke
   expect(error.message).toContain('returned status 501')
   expect(inspect(error, { depth: 20 })).not.toContain('origin-tok')
 })
+
+const SECRET = 'Zq7K/x9+Wm2&Rv"8L\\/p4N'
+const ECHO = JSON.stringify({ errors: [`bad ${SECRET}`] })
+
+test.each([
+  ['as it is', 'text/plain', `bad ${SECRET}`],
+  ['in JSON', 'application/json', ECHO],
+  ['in JSON with escaped slashes', 'application/json', ECHO.replaceAll('/', '\\/')],
+  ['in JSON with Unicode escapes', 'application/json', ECHO.replace('+', '\\u002B').replace('&', '\\u0026')],
+  ['in JSON that is sent as text', 'text/plain', ECHO.replaceAll('/', '\\/')],
+  ['in a body that ends early', 'text/plain', `bad ${SECRET.slice(0, -2)}`],
+  ['across the limit of what is read', 'text/plain', 'bad'.padEnd(4_080) + SECRET],
+])('a token that the origin echoes %s is redacted', async (_name, type, body) => {
+  await using server = await startRecordingServer((request, response) =>
+    response.writeHead(Number(request.url?.slice(1)), { 'content-type': type }).end(body),
+  )
+  await using client = await createTestOriginClient(server, { token: () => SECRET })
+  const fetchStatus = (status: number) => client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/${status}`))
+  const redacted = /bad +\(redacted\)("]})?$/
+  expect((await catchMirrorError(fetchStatus(501))).message).toMatch(redacted)
+  expect((await fetchStatus(401)).body.toString()).toMatch(redacted)
+})
