@@ -4,6 +4,7 @@ import { redactSecrets } from '../../../base/redaction.ts'
 import { GIT_ERROR_PREFIX } from '../../../terraform/protocol/mirror-error.ts'
 import { rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
 import { findWithheldNote, type WithheldCredentials } from '../http/credentials.ts'
+import { redactErrorBody } from '../http/error-body.ts'
 import { toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import { GitFailed } from './git-command.ts'
 
@@ -140,18 +141,24 @@ export function isGitNotFoundError(error: unknown): boolean {
 
 /**
  * Converts the error of a fetch to a `MirrorError` where possible. `proxyError` is why our proxy rejected a connection,
- * which git does not know.
+ * which git does not know. Git prints the host's error body, which may echo one of `secrets`.
  */
-export function translateGitError(error: unknown, url: URL, proxyError: MirrorError | undefined): unknown {
+export function translateGitError(
+  error: unknown,
+  url: URL,
+  proxyError: MirrorError | undefined,
+  secrets: readonly string[] = [],
+): unknown {
   if (isMirrorError(error) || !(error instanceof GitFailed)) return error
   if (proxyError !== undefined) return proxyError
   const fields = toUpstreamErrorFields(url)
-  const gitMessage = summarizeGitStderr(error.stderr)
+  const redacted = error.stderr.replaceAll(/.+/g, (line) => redactErrorBody(line.trimEnd(), secrets))
+  const gitMessage = summarizeGitStderr(redacted)
   const plain = withoutNames(error.stderr)
   const explain = ERROR_PATTERNS.find(([pattern]) => pattern.test(plain))?.[1]
   if (explain !== undefined) return explain(fields, gitMessage, plain)
   const message = `the repository ${fields.upstreamUrl} cannot be fetched: ${gitMessage}`
-  return new MirrorError('UPSTREAM_INVALID', message, { ...fields, reason: gitMessage }, error)
+  return new MirrorError('UPSTREAM_INVALID', message, { ...fields, reason: gitMessage }, new GitFailed(redacted))
 }
 
 /** Hosts hide a private repository behind a 401, a 404 or a sign-in page. Clients show only the start of a message. */

@@ -12,7 +12,7 @@ import {
   rejectedModuleSourceError,
 } from '../../../terraform/protocol/module-source.ts'
 import type { GitCredentials } from '../git-credentials.ts'
-import type { WithheldCredentials } from '../http/credentials.ts'
+import { listSecrets, type WithheldCredentials } from '../http/credentials.ts'
 import type { HostRateLimitTracker, RateLimit } from '../http/rate-limit-tracker.ts'
 import { AttemptFailed } from '../http/upstream-errors.ts'
 import type { TempWorkspace } from '../workspace.ts'
@@ -30,7 +30,7 @@ import {
   translateGitError,
 } from './git-failure.ts'
 import { type CommitFetchParts, type FetchedCommit, fetchCommitIntoNewRepository } from './git-fetch.ts'
-import { listGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
+import { findGitHostLogin, listGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
 import { type GitBlobLocation, GitObjectReader } from './git-object-reader.ts'
 import { listRefsWithoutPost, resolveRemoteRef } from './git-refs.ts'
 import type { PublicCommitFetcher } from './public-commits.ts'
@@ -97,7 +97,8 @@ export class GitFetchSession {
    * Runs work of this session, and turns errors of git and of the disk into `MirrorError`.
    * @throws AttemptFailed for temporary failures; MirrorError; the reason of the signal
    */
-  async run<T>({ url }: GitModuleSource, work: () => Promise<T>): Promise<T> {
+  async run<T>(source: GitModuleSource, work: () => Promise<T>): Promise<T> {
+    const { url } = source
     const { workspace, proxy, rateLimits, withheld, publicCommits, signal } = this.#parts
     // A limit on anonymous requests does not apply to what the token may fetch.
     if (!publicCommits.isKnown(url)) rateLimits.assertNotPaused(url)
@@ -107,7 +108,7 @@ export class GitFetchSession {
       signal.throwIfAborted()
       const limitStatus = findGitRateLimitStatus(error)
       if (limitStatus !== undefined) throw this.#pause(url, { status: limitStatus })
-      const failure = translateGitError(error, url, proxy.failure)
+      const failure = translateGitError(error, url, proxy.failure, this.#listSecrets(source))
       if (isTransient(failure)) throw new AttemptFailed(failure, 'connection')
       if (withheld && failure !== error && isMirrorError(failure))
         explainWithheld(failure, findHostRequiringLogin(error) ?? url, withheld)
@@ -181,6 +182,14 @@ export class GitFetchSession {
 
   #listLogins({ url, login }: GitModuleSource): string[] {
     return login ? [formatBasicAuthHeader(login)] : listGitAuthHeaders(url.host, this.#parts.credentials.get(url.host))
+  }
+
+  /** Includes those of all hosts, because a redirect can lead to any of them. */
+  #listSecrets(source: GitModuleSource): string[] {
+    const { credentials, withheld } = this.#parts
+    const hosts = [...credentials, ...(withheld?.hosts ?? [])]
+    const logins = [source.login, ...hosts.map(([host, known]) => findGitHostLogin(host, known))]
+    return logins.flatMap((login) => (login ? listSecrets({ basic: `${login.user}:${login.password}` }) : []))
   }
 
   /** Empty unless the only login for a source is one that must not fetch private content. */

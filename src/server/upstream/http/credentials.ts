@@ -69,8 +69,8 @@ export function createUpstreamAuthSelector(
   }
 }
 
-/** Whole values come before their parts. */
-function listSecrets({ token, basic }: { token?: string | undefined; basic?: string | undefined }) {
+/** The forms in which a server can echo credentials. Whole values come before their parts. */
+export function listSecrets({ token, basic }: { token?: string | undefined; basic?: string | undefined }): string[] {
   const password = basic?.slice(basic.indexOf(':') + 1)
   const encoded = basic === undefined ? undefined : Buffer.from(basic).toString('base64')
   return [token, encoded, basic, password].filter((secret) => secret !== undefined)
