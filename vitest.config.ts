@@ -78,6 +78,7 @@ const tier = mode === 'quick' || mode === 'slow' ? mode : 'all'
 const LONG = [
   ...['single-mirror', 'two-replicas', 'one-replica'].map((name) => `test/server/interleavings/${name}.test.ts`),
   'test/operator/e2e/weekly-transfers/weekly-transfers.test.ts',
+  'test/operator/e2e/strict-warm/strict-warm.test.ts',
   'test/server/fleet/seaweedfs.test.ts',
   'test/server/fleet/minio.test.ts',
   'test/server/chaos/chaos.test.ts',
