@@ -4,12 +4,17 @@ const MASK = '(redacted)'
 /** A shorter start of a secret reveals little, and ordinary text often ends with one by chance. */
 const MIN_PREFIX_LENGTH = 4
 
-/** Hides `secrets`, even if they have JSON escapes or the body ends within one. Other JSON values keep their meaning. */
+/** Hides `secrets`, even if they are escaped or the body ends within one. Other JSON values keep their meaning. */
 export function redactErrorBody(body: string, secrets: readonly string[]): string {
-  const spellings = secrets.flatMap((secret) => [escapeJson(secret), normalizeEscapes(secret)])
+  const spellings = [...new Set(secrets.flatMap(listSpellings))]
   const text = redactSecrets(normalizeEscapes(body), MASK, spellings)
   const prefixLength = Math.max(0, ...spellings.map((secret) => measureTrailingPrefix(text, secret)))
   return prefixLength < MIN_PREFIX_LENGTH ? text : text.slice(0, -prefixLength) + MASK
+}
+
+/** How a secret appears in a URL, in JSON and in plain text, once the body's escapes are normalized. */
+function listSpellings(secret: string): string[] {
+  return [encodeURIComponent(secret.toWellFormed()), escapeJson(secret), normalizeEscapes(secret)]
 }
 
 /** Encoders differ in what they escape: PHP writes `/` as `\/`, and .NET writes `+` as `\u002B`. */

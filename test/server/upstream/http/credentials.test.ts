@@ -140,6 +140,7 @@ test.each([
   ['in JSON with escaped slashes', 'application/json', ECHO.replaceAll('/', '\\/')],
   ['in JSON with Unicode escapes', 'application/json', ECHO.replace('+', '\\u002B').replace('&', '\\u0026')],
   ['in JSON that is sent as text', 'text/plain', ECHO.replaceAll('/', '\\/')],
+  ['with percent-encoding', 'text/plain', `bad ${encodeURIComponent(SECRET)}`],
   ['in a body that ends early', 'text/plain', `bad ${SECRET.slice(0, -2)}`],
   ['across the limit of what is read', 'text/plain', 'bad'.padEnd(4_080) + SECRET],
 ])('a token that the origin echoes %s is redacted', async (_name, type, body) => {
