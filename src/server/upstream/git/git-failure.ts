@@ -152,7 +152,7 @@ export function translateGitError(
   if (isMirrorError(error) || !(error instanceof GitFailed)) return error
   if (proxyError !== undefined) return proxyError
   const fields = toUpstreamErrorFields(url)
-  const redacted = error.stderr.replaceAll(/.+/g, (line) => redactErrorBody(line.trimEnd(), secrets))
+  const redacted = redactErrorBody(error.stderr, secrets)
   const gitMessage = summarizeGitStderr(redacted)
   const plain = withoutNames(error.stderr)
   const explain = ERROR_PATTERNS.find(([pattern]) => pattern.test(plain))?.[1]

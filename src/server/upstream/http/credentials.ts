@@ -69,7 +69,7 @@ export function createUpstreamAuthSelector(
   }
 }
 
-/** The forms in which a server can echo credentials. Whole values come before their parts. */
+/** The forms in which a server can echo credentials. */
 export function listSecrets({ token, basic }: { token?: string | undefined; basic?: string | undefined }): string[] {
   const password = basic?.slice(basic.indexOf(':') + 1)
   const encoded = basic === undefined ? undefined : Buffer.from(basic).toString('base64')

@@ -92,6 +92,19 @@ async function readExplanation(
   // The status is enough, and an interrupted body may end within a secret.
   if (start === undefined) return {}
   const body = options.credentials.redact(start)
-  const detail = extractOriginErrorMessage(body, isJson ? 'json' : 'text')
+  // JSON that was cut off cannot be parsed, so it is never quoted.
+  const quotable = isJson || isKnownComplete(response, start) ? body : withoutLastWord(body)
+  const detail = extractOriginErrorMessage(quotable, isJson ? 'json' : 'text')
   return { ...(detail !== undefined && { detail }), ...(parseMirrorErrorBody(body) && { isFromMirror: true }) }
+}
+
+/** Without a length or chunks, a broken connection looks like the end of the body. */
+function isKnownComplete({ headers }: StreamingOriginResponse, start: Buffer): boolean {
+  const hasMarkedEnd = 'content-length' in headers || 'transfer-encoding' in headers
+  return hasMarkedEnd && start.length < maxDetailBytes
+}
+
+/** That word may be the start of a secret. */
+function withoutLastWord(text: Buffer): Buffer {
+  return Buffer.from(text.toString().replace(/(?<!\S)\S+$/, '…'))
 }

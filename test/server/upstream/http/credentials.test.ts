@@ -141,8 +141,6 @@ test.each([
   ['in JSON with Unicode escapes', 'application/json', ECHO.replace('+', '\\u002B').replace('&', '\\u0026')],
   ['in JSON that is sent as text', 'text/plain', ECHO.replaceAll('/', '\\/')],
   ['with percent-encoding', 'text/plain', `bad ${encodeURIComponent(SECRET)}`],
-  ['in a body that ends early', 'text/plain', `bad ${SECRET.slice(0, -2)}`],
-  ['across the limit of what is read', 'text/plain', 'bad'.padEnd(4_080) + SECRET],
 ])('a token that the origin echoes %s is redacted', async (_name, type, body) => {
   await using server = await startRecordingServer((request, response) =>
     response.writeHead(Number(request.url?.slice(1)), { 'content-type': type }).end(body),
@@ -152,4 +150,18 @@ test.each([
   const redacted = /bad +\(redacted\)("]})?$/
   expect((await catchMirrorError(fetchStatus(501))).message).toMatch(redacted)
   expect((await fetchStatus(401)).body.toString()).toMatch(redacted)
+})
+
+test.each([
+  ['ends with its connection', '', 'got origin-tok', 'got …'],
+  ['is longer than what is read', 'content-length: 4098\r\n', `${'got'.padEnd(4_086)}origin-token`, 'got …'],
+  ['has a length', 'content-length: 9\r\n', 'try later', 'try later'],
+  ['is chunked', 'transfer-encoding: chunked\r\n', '9\r\ntry later\r\n0\r\n\r\n', 'try later'],
+])('only whole words are quoted from an error body that %s', async (_name, header, body, detail) => {
+  await using server = await startRecordingServer(({ socket }) =>
+    socket.end(`HTTP/1.1 501 X\r\ncontent-type: text/plain\r\nconnection: close\r\n${header}\r\n${body}`),
+  )
+  await using client = await createTestOriginClient(server, { token: () => 'origin-token' })
+  const error = await catchMirrorError(client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`)))
+  expect(error.fields).toMatchObject({ detail })
 })

@@ -21,10 +21,13 @@ test('redaction changes only the secret in JSON, however that is escaped', () =>
   fc.assert(property, { numRuns: 1_000 })
 })
 
-test('a body that ends within a token shows at most three of its characters', () => {
-  const token = 'Zq7KZq7K/x9+Wm2Rv8Lp4N'
-  for (let length = 0; length <= token.length; length += 1) {
-    const body = `bad ${token.slice(0, length)}`
-    expect(redactErrorBody(body, ['', 'Zq7K-other', token])).toBe(length > 3 ? 'bad (redacted)' : body)
-  }
+test('a host cannot learn from redaction whether it has guessed a part of a secret', () => {
+  const token = 'Zq7Kx9Wm2Rv8Lp4N'
+  for (let length = 1; length < token.length; length += 1)
+    for (const guess of [token.slice(0, length), token.slice(length)])
+      expect(redactErrorBody(guess, [token])).toBe(guess)
+})
+
+test('a secret that contains another one is hidden whole', () => {
+  expect(redactErrorBody('bad Zq7Kx9Wm', ['', 'x', 'Zq7Kx9Wm'])).toBe('bad (redacted)')
 })
