@@ -52,6 +52,7 @@ const ITEMS_PER_TICK = 1_000
 export async function findEvictionCandidates(
   items: readonly CachedItem[],
   lookups: EvictionItemLookups,
+  limit = MAX_CANDIDATES,
 ): Promise<EvictionScanResult> {
   let candidates: EvictionCandidate[] = []
   let isBusy = false
@@ -71,12 +72,12 @@ export async function findEvictionCandidates(
       isBusy = true
     } else {
       candidates.push({ digest, size, usedAt: Math.max(...owners.map((owner) => lookups.lastUsed(owner))) })
-      if (candidates.length >= 2 * MAX_CANDIDATES) candidates = oldest(candidates)
+      if (candidates.length >= 2 * limit) candidates = oldest(candidates, limit)
     }
   }
-  return { candidates: oldest(candidates), isBusy, pinned }
+  return { candidates: oldest(candidates, limit), isBusy, pinned }
 }
 
-function oldest(candidates: EvictionCandidate[]): EvictionCandidate[] {
-  return candidates.sort((a, b) => a.usedAt - b.usedAt).slice(0, MAX_CANDIDATES)
+function oldest(candidates: EvictionCandidate[], limit: number): EvictionCandidate[] {
+  return candidates.sort((a, b) => a.usedAt - b.usedAt).slice(0, limit)
 }

@@ -9,6 +9,7 @@ import type { CacheEvictionObserver } from '../observer.ts'
 import type { PinSetStore } from '../pins/pin-set-store.ts'
 import {
   type EvictionCandidate,
+  type EvictionItemLookups,
   type EvictionScanResult,
   findEvictionCandidates,
   ONLY_COPY_EVICTED,
@@ -19,8 +20,8 @@ import type { OrphanBlobSweeper } from './orphan-sweep.ts'
 
 /** Time between two searches for orphans. The first one is at the first eviction. */
 const SWEEP_EVERY_MS = 6 * 3_600_000
-/** After a scan that found nothing, the next scan waits for this multiple of its duration. */
-const BACKOFF_FACTOR = 10
+/** A scan is reused for this multiple of its duration. It lacks the items that were pinned or open at that time. */
+const SCAN_REUSE_FACTOR = 10
 /** The maximum number of small items that are evicted concurrently. */
 const MAX_BATCH_SIZE = 8
 
@@ -32,7 +33,7 @@ export interface LastUsedTimes {
 }
 
 export interface CacheEvictorParts {
-  readonly inventory: Pick<CacheInventory, 'all' | 'ownersOf' | 'isComplete' | 'isReconciled' | 'failure'>
+  readonly inventory: Pick<CacheInventory, 'all' | 'get' | 'ownersOf' | 'isComplete' | 'isReconciled' | 'failure'>
   readonly usage: LastUsedTimes
   readonly pins: Pick<PinSetStore, 'isPinned'>
   readonly removal: Pick<ItemRemover, 'remove'>
@@ -94,6 +95,35 @@ export class CacheEvictor {
     })
   }
 
+  /**
+   * When the next archive to be evicted was last used, in milliseconds since 1970. Infinity if there is none, and 0 while
+   * the order is not known yet.
+   */
+  async findOldestUse(): Promise<number> {
+    if (!this.#isReady) return 0
+    return await this.#mutex.run(async () => {
+      if (this.#isScanDue) await this.#scan()
+      return this.#lastScan.candidates[0]?.usedAt ?? Number.POSITIVE_INFINITY
+    })
+  }
+
+  /** True if `evict` can free `bytes` before it gets to any of the named archives. Evicts nothing, and never rejects. */
+  async canFreeBefore(names: readonly string[], bytes: number): Promise<boolean> {
+    if (!this.#isReady) return false
+    const { inventory } = this.#parts
+    const items = names.flatMap((name) => inventory.get(name) ?? [])
+    const firstUse = items.reduce((first, item) => Math.min(first, this.#lastUseOf(item)), Number.POSITIVE_INFINITY)
+    const { candidates } = await this.#findCandidates({ onlyCopies: false, limit: Number.POSITIVE_INFINITY })
+    let freeable = 0
+    for (const { digest, size, usedAt } of candidates) {
+      if (freeable >= bytes || usedAt >= firstUse) break
+      // `evict` also skips an archive whose records it cannot read.
+      const isSkipped = await this.#findOnlyCopyCause(inventory.ownersOf(digest)).then(Boolean, () => true)
+      if (!isSkipped) freeable += size
+    }
+    return freeable >= bytes
+  }
+
   /** Makes one more blob evictable. Releasing its holds triggers the next eviction. */
   #dropSlowClients(): void {
     const { inventory, pins, holds } = this.#parts
@@ -121,9 +151,13 @@ export class CacheEvictor {
     return inventory.isComplete && usage.isLoaded
   }
 
+  get #isScanDue(): boolean {
+    return performance.now() >= this.#nextScanAt
+  }
+
   async #evictNext(bytes: number): Promise<number> {
-    let freed = await this.#evictFirst(bytes)
-    if (freed > 0 || performance.now() < this.#nextScanAt) return freed
+    let freed = this.#isScanDue ? 0 : await this.#evictFirst(bytes)
+    if (freed > 0 || !this.#isScanDue) return freed
     // Only copies can fill a whole scan. The next scan skips them.
     for (let spared = -1; freed === 0 && spared < this.#spared; ) {
       spared = this.#spared
@@ -137,25 +171,28 @@ export class CacheEvictor {
     const began = performance.now()
     this.#lastScan = await this.#findCandidates({ onlyCopies: false })
     const now = performance.now()
-    if (this.#lastScan.candidates.length === 0) this.#nextScanAt = now + BACKOFF_FACTOR * (now - began)
+    this.#nextScanAt = now + SCAN_REUSE_FACTOR * (now - began)
   }
 
-  #findCandidates({ onlyCopies }: { onlyCopies: boolean }): Promise<EvictionScanResult> {
-    const { inventory, usage, pins } = this.#parts
-    return findEvictionCandidates(inventory.all(), {
+  #findCandidates({ onlyCopies, limit }: { onlyCopies: boolean; limit?: number }): Promise<EvictionScanResult> {
+    const { inventory, pins } = this.#parts
+    const lookups: EvictionItemLookups = {
       ownersOf: (item) => inventory.ownersOf(item.digest),
-      lastUsed: (item) => usage.of(item.name).lastUsedAt ?? item.cachedAt,
+      lastUsed: (item) => this.#lastUseOf(item),
       isPinned: (item) => pins.isPinned(item.name),
       isSpared: (item) => !onlyCopies && this.onlyCopies?.isKnown(item) === true,
       isBusy: (item) => this.#isBusy(item),
-    })
+    }
+    return findEvictionCandidates(inventory.all(), lookups, limit)
   }
 
   /** Evicts the first candidates that still may be evicted. */
   async #evictFirst(bytes: number): Promise<number> {
     const { candidates } = this.#lastScan
     while (candidates.length > 0) {
-      const freed = await Promise.all(takeBatch(candidates, bytes).map((candidate) => this.#remove(candidate)))
+      const batch = takeBatch(candidates, bytes)
+      if (candidates.length === 0) this.#nextScanAt = Number.NEGATIVE_INFINITY
+      const freed = await Promise.all(batch.map((candidate) => this.#remove(candidate)))
       const sum = freed.reduce((total, each) => total + each, 0)
       if (sum > 0) return sum
     }
@@ -163,10 +200,10 @@ export class CacheEvictor {
   }
 
   async #remove({ digest, usedAt }: EvictionCandidate, { isLast = false } = {}): Promise<number> {
-    const { inventory, usage, pins, removal, observer, log } = this.#parts
+    const { inventory, pins, removal, observer, log } = this.#parts
     const owners = inventory.ownersOf(digest)
-    const isUsedSince = owners.some(({ name, cachedAt }) => (usage.of(name).lastUsedAt ?? cachedAt) > usedAt)
-    if (isUsedSince || owners.some((item) => pins.isPinned(item.name))) return 0
+    const isUsedSince = (): boolean => owners.some((item) => this.#lastUseOf(item) > usedAt)
+    if (isUsedSince() || owners.some((item) => pins.isPinned(item.name))) return 0
     if (owners.some((item) => this.#isBusy(item))) {
       this.#lastScan = { ...this.#lastScan, isBusy: true }
       return 0
@@ -174,7 +211,9 @@ export class CacheEvictor {
     let freed = 0
     let cause: string | undefined
     try {
-      for (const item of owners) cause ??= await this.onlyCopies?.findCause(item)
+      cause = await this.#findOnlyCopyCause(owners)
+      // A use without a download, such as a warm, takes no hold that would stop the removal.
+      if (isUsedSince()) return 0
       if (cause !== undefined && !isLast) {
         this.#spared += 1
         return 0
@@ -189,6 +228,16 @@ export class CacheEvictor {
     log.info({ items, bytes: freed, usedAt: new Date(usedAt).toISOString() }, 'evicted to make space')
     if (cause !== undefined) log.warn({ items, cause }, ONLY_COPY_EVICTED)
     return freed
+  }
+
+  async #findOnlyCopyCause(owners: readonly CachedItem[]): Promise<string | undefined> {
+    let cause: string | undefined
+    for (const item of owners) cause ??= await this.onlyCopies?.findCause(item)
+    return cause
+  }
+
+  #lastUseOf({ name, cachedAt }: CachedItem): number {
+    return this.#parts.usage.of(name).lastUsedAt ?? cachedAt
   }
 
   #isBusy(item: CachedItem): boolean {

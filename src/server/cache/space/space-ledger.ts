@@ -100,6 +100,11 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     return getBytesOverLimit(getArchiveSpaceLimits(this.limits), { ...this.#usage, reserved: 0, unwritten: 0 }, 0) > 0
   }
 
+  /** The bytes that a trim would have to free now. */
+  get bytesToTrim(): number {
+    return getBytesOverLimit(getWaterMarkLimits(this.limits, 'low'), this.#usage, 0)
+  }
+
   /** Bytes reserved for downloads. */
   get reserved(): number {
     return this.#usage.reserved

@@ -70,7 +70,6 @@ export class GitRepositoryService {
   async refresh(address: RepositoryAddress, { revalidate = false } = {}): Promise<CacheOutcome> {
     const { space, usage } = this.#parts
     const outcome = await space.use(address, () => this.#refresh(address, revalidate))
-    space.touch(address)
     usage.touch(formatRepositoryAddress(address))
     return outcome
   }

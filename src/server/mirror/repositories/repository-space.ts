@@ -12,7 +12,7 @@ import type {
 export interface RepositoryDiskSpaceTrackerParts {
   readonly gitStore: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
-  readonly usage: Pick<ItemUsageTracker, 'forget'>
+  readonly usage: Pick<ItemUsageTracker, 'of' | 'forget'>
   readonly health: Pick<RepositoryHealthRecorder, 'repositoryRemoved'>
   readonly observer: Pick<CacheEvictionObserver, 'evicted'>
   /** Called with the disk space of all copies, in bytes, after every change. */
@@ -77,12 +77,6 @@ export class RepositoryDiskSpaceTracker {
     }
   }
 
-  /** Records that a client requested a copy, which makes it the last one to be evicted. */
-  touch(address: RepositoryAddress): void {
-    const copy = this.#known.get(formatRepositoryAddress(address))
-    if (copy !== undefined) this.#known.set(copy.name, { ...copy, usedAt: this.#parts.now() })
-  }
-
   /** Measures a copy after it was fetched. */
   async measure(address: RepositoryAddress): Promise<void> {
     const name = formatRepositoryAddress(address)
@@ -106,15 +100,19 @@ export class RepositoryDiskSpaceTracker {
   }
 
   /**
-   * Deletes the least recently used unpinned copy, if it was unused for `unusedForMs`. Returns the freed bytes.
+   * Deletes the least recently used unpinned copy, unless it was used since `usedBefore`. Returns the freed bytes.
    * Concurrent calls share one eviction, because they are caused by the same shortage.
    */
-  async evict(unusedForMs: number): Promise<number> {
+  async evict({ usedBefore = Number.POSITIVE_INFINITY } = {}): Promise<number> {
     if (this.#evicting !== undefined) return await this.#evicting
-    const { pins, observer, now, log } = this.#parts
+    const { pins, usage, observer, log } = this.#parts
     const isEvictable = ({ name }: NamedRepositoryCopy): boolean => !this.#uses.has(name) && !pins.isPinned(name)
-    const [oldest] = [...this.#known.values()].filter(isEvictable).sort((a, b) => a.usedAt - b.usedAt)
-    if (oldest === undefined || oldest.usedAt > now() - unusedForMs) return 0
+    // A copy's own time is that of its last fetch, and not every use causes one.
+    const [oldest] = [...this.#known.values()]
+      .filter(isEvictable)
+      .map((copy) => ({ ...copy, usedAt: Math.max(copy.usedAt, usage.of(copy.name).lastUsedAt ?? 0) }))
+      .sort((a, b) => a.usedAt - b.usedAt)
+    if (oldest === undefined || oldest.usedAt >= usedBefore) return 0
     this.#evicting = this.delete(oldest.address).finally(() => {
       this.#evicting = undefined
     })

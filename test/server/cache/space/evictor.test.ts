@@ -330,3 +330,56 @@ it('only copies stay while another item is being read, even if they fill a whole
   await evictor.evictLast({ bytes: 1, mayWait: false })
   expect(lines.filter(({ cause }) => cause)).toMatchObject([{ items: [withHost('acme/only 1.0.0 linux_amd64')] }])
 })
+
+it('an archive that is no longer pinned goes before those that were used later', async () => {
+  vi.useFakeTimers({ toFake: ['performance'] })
+  onTestFinished(() => void vi.useRealTimers())
+  await start()
+  for (const [usedAt, text] of [A, B, C].entries()) await addItem(text, { usedAt })
+  await pins.put('ci', () => ({ items: [withHost(A)] }))
+  await evictUrgently()
+  await pins.delete('ci')
+  vi.advanceTimersByTime(1_000)
+  await evictUrgently()
+  expect(await listCached()).toEqual([C])
+})
+
+it('an archive stays if it is used while the evictor reads its records', async () => {
+  await start()
+  for (const [usedAt, text] of [A, B].entries()) await addItem(text, { usedAt })
+  evictor.onlyCopies = { isKnown: () => false, findCause: async () => void times.set(withHost(A), 9) }
+  await evictUrgently()
+  expect(await listCached()).toEqual([A])
+})
+
+describe('the space that can be freed before an archive', () => {
+  beforeEach(async () => {
+    await start()
+    for (const [usedAt, text] of [A, B, C].entries()) await addItem(text, { usedAt })
+  })
+
+  const canFree = (bytes: number) => evictor.canFreeBefore([withHost(B)], bytes)
+  const setCause = (findCause: () => Promise<string>) =>
+    Object.assign(evictor, { onlyCopies: { isKnown: () => false, findCause } })
+
+  it('is that of the archives that were used earlier', async () => {
+    expect([await canFree(A.length), await canFree(A.length + 1)]).toEqual([true, false])
+    expect(await listCached()).toEqual([A, B, C])
+  })
+
+  it('includes more archives than one scan returns', async () => {
+    for (let patch = 100; patch < 700; patch++)
+      await addItem(`acme/old 1.0.${patch} linux_amd64`, { content: `${patch}`, usedAt: 0 })
+    expect(await canFree(3 * 600)).toBe(true)
+  })
+
+  it.each([
+    ['is pinned', () => pins.put('ci', () => ({ items: [withHost(A)] }))],
+    ['is being read', () => blobs.open(sha256OfText(A))],
+    ['is an only copy', () => setCause(async () => 'withdrawn')],
+    ['has unreadable records', () => setCause(() => Promise.reject(new Error('unreadable')))],
+  ])('excludes an older archive that %s', async (_, protect) => {
+    await protect()
+    expect(await canFree(1)).toBe(false)
+  })
+})

@@ -26,48 +26,49 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
     delete: async ({ path }) => void all.delete(path),
   }
   const sums: number[] = []
+  const uses = new Map<string, number>()
   const space = new RepositoryDiskSpaceTracker({
     gitStore,
     pins: { isPinned: (name) => name.endsWith('/pinned') },
-    usage: { forget: () => undefined },
+    usage: { of: (name) => ({ lastUsedAt: uses.get(name), hits: 0 }), forget: () => undefined },
     health: { repositoryRemoved: () => undefined },
     observer: { evicted: () => undefined },
     log: silentLog(),
     onChange: (bytes) => sums.push(bytes),
     now: () => 10 * DAY,
   })
-  return { space, all, sums }
+  return { space, all, sums, uses }
 }
 
 it('evicts the least recently used git repository first, and reports the remaining disk usage', async () => {
   const { space, all, sums } = createSpace({ new: [100, 9 * DAY], old: [20, DAY], older: [3, 0] })
   await space.load()
-  expect(await space.evict(7 * DAY)).toBe(3)
-  expect(await space.evict(7 * DAY)).toBe(20)
-  expect(await space.evict(7 * DAY)).toBe(0)
+  expect(await space.evict({ usedBefore: 3 * DAY })).toBe(3)
+  expect(await space.evict({ usedBefore: 3 * DAY })).toBe(20)
+  expect(await space.evict({ usedBefore: 3 * DAY })).toBe(0)
   expect([...all.keys()]).toEqual(['acme/new'])
-  expect(await space.evict(0)).toBe(100)
+  expect(await space.evict()).toBe(100)
   expect(sums).toEqual([123, 120, 100, 0])
 })
 
 it('does not evict a git repository while it is in use, and resets its idle time on access', async () => {
-  const { space } = createSpace({ one: [5, 0] })
+  const { space, uses } = createSpace({ one: [5, 0] })
   await space.load()
-  await space.use(address('one'), async () => expect(await space.evict(0)).toBe(0))
-  space.touch(address('one'))
-  expect(await space.evict(DAY)).toBe(0)
-  expect(await space.evict(0)).toBe(5)
+  await space.use(address('one'), async () => expect(await space.evict()).toBe(0))
+  uses.set('git::https://git.example.test/acme/one', 10 * DAY)
+  expect(await space.evict({ usedBefore: 9 * DAY })).toBe(0)
+  expect(await space.evict()).toBe(5)
 })
 
 it('never evicts a pinned repository', async () => {
   const { space } = createSpace({ pinned: [5, 0], other: [7, DAY] })
   await space.load()
-  expect([await space.evict(0), await space.evict(0)]).toEqual([7, 0])
+  expect([await space.evict(), await space.evict()]).toEqual([7, 0])
 })
 
 it('two concurrent evictions delete only one git repository', async () => {
   const { space, all } = createSpace({ one: [5, 0], two: [7, DAY] })
   await space.load()
-  await Promise.all([space.evict(0), space.evict(0)])
+  await Promise.all([space.evict(), space.evict()])
   expect([...all.keys()]).toEqual(['acme/two'])
 })
