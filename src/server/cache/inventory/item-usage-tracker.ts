@@ -16,11 +16,11 @@ export interface ItemUsage {
   readonly hits: number
 }
 
-/** Is notified of each item that is served. */
+/** Is notified of each use of an item. */
 export interface ItemUsageObserver {
   /**
-   * Records that an item was served `hits` times (default 1). 0 means that a client received the item's URL and will
-   * download it soon. Very cheap.
+   * Records that an item was served `hits` times (default 1). 0 is a use without a download, such as a warm or a
+   * request for the item's URL. Very cheap.
    */
   touch(name: string, hits?: number): void
 }

@@ -2,6 +2,7 @@ import type { JsonObject } from '../../../base/json.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { LockFileHashes } from '../../../terraform/protocol/lock-file-hashes.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
@@ -64,6 +65,7 @@ export interface ProviderServiceParts {
   readonly lostItems?: LostItemIndex | undefined
   readonly hits?: ArchiveHitCounter
   readonly parentUse?: ParentUseReporter | undefined
+  readonly isReplica?: boolean
 }
 
 /**
@@ -184,7 +186,8 @@ export class ProviderService {
   }
 
   /**
-   * The download metadata of one package, for clients that verify it themselves.
+   * The download metadata of one package, for clients that verify it themselves. It counts as a use of a cached archive,
+   * because a sidecar or `exec` that has its own copy does not request the archive.
    * @throws the same errors as `DownloadMetadataReader.get`
    */
   async getDownload(
@@ -192,7 +195,15 @@ export class ProviderService {
     id: PackageId,
     context: RequestContext,
   ): Promise<ValueWithCacheOutcome<PackageDownloadMetadata>> {
-    return await this.#ifVisible(view, id, context, () => this.#parts.downloads.get(id, context))
+    const result = await this.#ifVisible(view, id, context, () => this.#parts.downloads.get(id, context))
+    if (!context.isProbe && (await this.#mayBeCached(id))) this.#parts.usage.touch(formatPackageId(id), 0)
+    return result
+  }
+
+  async #mayBeCached(id: PackageId): Promise<boolean> {
+    const { archives, frozen } = await this.#parts.providerStore.find(id)
+    // A replica does not always know which archives of a frozen release the bucket has.
+    return this.#parts.isReplica ? frozen !== undefined : archives.has(formatPlatform(id.platform))
   }
 
   /**

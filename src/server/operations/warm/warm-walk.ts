@@ -154,7 +154,9 @@ class WarmWalk {
     const derived = listed.outcome === 'hit' ? listed.value.packages.filter((each) => each.derived) : []
     // A platform that its origin does not confirm leaves the list. Any other error shows when the archive is fetched.
     for (const { platform } of derived)
-      await providers.getDownload(view, { ...id, platform }, createContext()).catch(() => undefined)
+      await providers
+        .getDownload(view, { ...id, platform }, { ...createContext(), isProbe: true })
+        .catch(() => undefined)
     if (derived.length > 0) listed = await providers.describeRelease(view, id, createContext())
     const { value, reason } = listed
     const report = (effect: string, error = reason) => {
