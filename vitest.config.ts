@@ -35,6 +35,7 @@ const LARGE = [
   'test/server/e2e/modules/parity-with-origin.test.ts',
   'test/server/e2e/origin-faults/origin-faults.test.ts',
   'test/server/e2e/protocol/uncompressed.test.ts',
+  'test/server/e2e/resources/full-cache.test.ts',
   'test/server/e2e/resources/memory.test.ts',
   'test/server/e2e/resources/overload.test.ts',
   'test/server/e2e/resources/space-eviction.test.ts',

@@ -263,6 +263,25 @@ describe('bucket cleanup', () => {
     expect(await fleet.objects('blobs/')).toEqual([])
   })
 
+  test('keeps a provider that is warmed, or whose metadata is requested at a replica without its archive', async () => {
+    await using testbed = await openFleetWithClock()
+    const { fleet, advance } = testbed
+    const holder = await fleet.start()
+    const versions = ['1.0.0', '2.0.0', '3.0.0']
+    for (const version of versions) await publishWidgetProvider(fleet.origin, version)
+    for (const version of versions) await cacheWidgetInBucket(fleet, holder, version)
+    const replica = await fleet.start({ shared: { maxAge: '30d', syncEvery: '1h' } })
+    await holder.restart()
+    await verify(replica)
+    await advance(20 * DAY, replica)
+    const address = `${REGISTRY_HOST}/${WIDGET_PROVIDER}`
+    await expectAdminSuccess(replica, 'POST /warm?wait=true', { providers: [`${address} 2.0.0`] })
+    expect((await replica.request(`/v1/providers/${address}/3.0.0/download/linux/amd64`)).status).toBe(200)
+    await advance(20 * DAY, replica)
+    await verify(replica)
+    expect(await versionsInFleet(replica)).toEqual(['2.0.0', '3.0.0'])
+  })
+
   test('evicts items unused for maxAge, counting only from when usage tracking began', async () => {
     await using testbed = await openFleetWithClock()
     const { fleet, advance } = testbed

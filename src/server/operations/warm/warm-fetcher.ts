@@ -10,9 +10,11 @@ import {
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
+import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import { toPinKey } from '../../cache/pins/pinned-item.ts'
+import type { CacheEvictor } from '../../cache/space/evictor.ts'
 import type { DiskSpaceLedger } from '../../cache/space/space-ledger.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
@@ -45,7 +47,10 @@ export interface WarmFetcherParts {
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'find' | 'warm'> | undefined
   readonly inventory: Pick<CacheInventory, 'has' | 'isReconciled' | 'whenReconciled'>
   /** Undefined if eviction loses nothing. */
-  readonly eviction?: { readonly ledger: DiskSpaceLedger; readonly pins: PinSetStore } | undefined
+  readonly eviction?:
+    | { readonly ledger: DiskSpaceLedger; readonly evictor: CacheEvictor; readonly pins: PinSetStore }
+    | undefined
+  readonly usage: ItemUsageObserver
   readonly view: CallerAccessView
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
@@ -104,6 +109,8 @@ export class WarmFetcher implements WarmItemProcessor {
     // A resumed job updates it again, because this process knows neither its outage nor, at another replica, its files.
     const outcome = this.#failures.has(name) ? undefined : await runWarmStepOrRecordFailure(this, name, warm)
     const copy = await repositories.find(address)
+    // The copy's name can differ in case.
+    if (copy !== undefined && !this.#job.settled.has(name)) this.#parts.usage.touch(copy.name, 0)
     if (outcome !== undefined)
       await this.#settle(name, outcome === 'done' ? { outcome, bytes: copy?.bytes ?? 0 } : { outcome })
     return copy !== undefined
@@ -122,20 +129,25 @@ export class WarmFetcher implements WarmItemProcessor {
   async packages(packages: readonly PackageToWarm[]): Promise<void> {
     this.#job.add(packages.map(({ name }) => ({ item: name })))
     const pending = packages.filter(({ name }) => !this.#job.settled.has(name))
+    this.#touchCached(pending)
     const deferred: (() => Promise<void>)[] = []
     await this.#job.each(pending, (wanted) => this.#fetch(wanted, deferred))
     // Only now are the hashes of all requested platforms known.
     await this.#job.each(deferred, (settle) => settle())
   }
 
-  /** Call this before `failEvictedItems`, so that a trim that ends in between is reported by one of them. */
+  /**
+   * Call this before `failEvictedItems`, so that a trim that ends in between is reported by one of them. It never waits
+   * for the trim, because `warm --pin` pins only after the job has ended.
+   */
   async warnOfLowSpace({ willPin }: { willPin: boolean }): Promise<void> {
     const { eviction } = this.#parts
     if (eviction === undefined || !(await awaitUnlessAborted(eviction.ledger.isTrimDue(), this.signal))) return
-    const warn = (reason: string, remedy: string) => this.coverage.add({ file: '', reason, remedy, isExtra: true })
     const cached = [...this.#cached]
-    const unpinned = willPin ? [] : cached.filter((name) => !eviction.pins.isPinned(name))
-    if (unpinned.length > 0) {
+    const unpinned = cached.filter((name) => !eviction.pins.isPinned(name))
+    if (await eviction.evictor.canFreeBefore(unpinned, eviction.ledger.bytesToTrim)) return
+    const warn = (reason: string, remedy: string) => this.coverage.add({ file: '', reason, remedy, isExtra: true })
+    if (unpinned.length > 0 && !willPin) {
       const reason = `the cache is nearly full and about to be trimmed, which may evict ${pluralize(unpinned.length, 'unpinned item')} of this job, such as ${unpinned[0]}`
       warn(reason, `Once they are pinned, warm again to fetch any that were evicted before the pin. ${MORE_SPACE}`)
     } else if (eviction.ledger.isFull && cached.some(hasGitSourcePrefix)) {
@@ -158,6 +170,15 @@ export class WarmFetcher implements WarmItemProcessor {
     for (const name of listMissing()) {
       this.#job.markLost(name, EVICTED)
       this.#failures.set(name, { outcome: 'failed', reason: EVICTED })
+    }
+  }
+
+  /** Otherwise, the job's first downloads could evict the cached packages that it has not reached yet. */
+  #touchCached(packages: readonly PackageToWarm[]): void {
+    const { inventory, usage } = this.#parts
+    for (const { name } of packages) {
+      const mayBeCached = inventory.has(name) || !inventory.isReconciled
+      if (mayBeCached) usage.touch(name, 0)
     }
   }
 
@@ -189,13 +210,14 @@ export class WarmFetcher implements WarmItemProcessor {
   /** If a lock file rejects the package, a callback added to `deferred` decides its outcome later. */
   async #fetch(wanted: PackageToWarm, deferred: (() => Promise<void>)[]): Promise<void> {
     const { name, id, locks } = wanted
-    const { providers, view } = this.#parts
+    const { providers, usage, view } = this.#parts
     await runWarmStepOrRecordFailure(this, name, async () => {
       const { value, outcome } = await providers.getArchive(view, id, {
         context: createBackgroundRequestContext(this.signal),
         publish: true,
         onProgress: ({ bytes, size }) => this.#job.progress(name, bytes, size),
       })
+      usage.touch(name, 0)
       const hashAll = () => awaitUnlessAborted(providers.hashArchive(value), this.signal)
       const result: JobItemResult = outcome === 'hit' ? { outcome: 'held' } : { outcome: 'done', bytes: value.size }
       const mismatch = await findLockFileMismatch(locks, value.digest, hashAll)

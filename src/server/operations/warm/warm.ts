@@ -33,7 +33,7 @@ const CHECK_MS = 5 * 60_000
 /** A dry run ends within one request, for which clients wait. */
 const PLAN_MS = 60_000
 
-export interface CacheWarmerParts extends OriginWarningParts, Pick<WarmFetcherParts, 'eviction'> {
+export interface CacheWarmerParts extends OriginWarningParts, Pick<WarmFetcherParts, 'eviction' | 'usage'> {
   readonly providers: ProviderService
   readonly modules: ModuleService
   /** Undefined if no git repositories are served. */

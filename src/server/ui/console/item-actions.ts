@@ -165,7 +165,7 @@ const purge: ItemAction = {
         `Deletes ${formatArchiveCount(items.length)} (${formatSizeForPage(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
         pinned > 0 && `Keeps ${formatCountWithNoun(pinned, 'pinned archive')}.`,
         hits > 0 &&
-          `Clients downloaded them ${formatCountWithNoun(hits, 'time')}, last ${formatRelativeTime(lastUsedAt, now).toLowerCase()}.`,
+          `Clients downloaded them ${formatCountWithNoun(hits, 'time')}. They were last used ${formatRelativeTime(lastUsedAt, now).toLowerCase()}.`,
         catalog.isSealed(cached)
           ? 'This mirror is sealed, so clients cannot get them until you import them again.'
           : 'The next client waits until they are fetched again.',

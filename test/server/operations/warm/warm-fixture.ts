@@ -208,6 +208,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
       isReconciled: true,
       whenReconciled: async () => undefined,
     },
+    usage: { touch: () => undefined },
     calls,
     defaultOrigin: parseHostname(HOST),
   })
