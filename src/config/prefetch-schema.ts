@@ -7,7 +7,9 @@ export function prefetchSectionSchema() {
     z.strictObject({
       usedWithin: durationSettingSchema(60_000, 3650 * MS_PER_DAY)
         .prefault('30d')
-        .describe('Providers and modules are watched for this long after a client last downloaded them.'),
+        .describe(
+          'Providers and modules are watched for this long after their last use, once a client has downloaded them.',
+        ),
       every: durationSettingSchema(100, 7 * MS_PER_DAY)
         .prefault('1h')
         .describe('How often their version lists are checked.'),

@@ -86,7 +86,7 @@ export function sharedBucketSectionSchema(path: FilePathSchema) {
       .exactOptional()
       .meta({
         description:
-          'Items that no replica has served for this long are evicted from the bucket, unless they are pinned.',
+          'Items that no replica has served or warmed for this long are evicted from the bucket, unless they are pinned.',
         example: '180d',
       }),
     syncEvery: durationSettingSchema(1, HOUR)

@@ -28,7 +28,8 @@ const EMPTY_RESULT: PurgeResult = { removed: [], pinned: [], bytes: 0 }
 
 const NOTES = `
 Pinned items are kept. Without --unpinned, the command then exits with 1.
-With --unpinned, the item is optional and can be a name prefix. If nothing is pinned, it needs an item or --unused-for.`
+With --unpinned, the item is optional and can be a name prefix. If nothing is pinned, it needs an item or --unused-for.
+The mirror cannot see installs from a runner's plugin cache, so those providers look unused. Keep them with warm --pin.`
 
 const EXAMPLES = [
   'terramirror purge hashicorp/aws 5.99.0',
@@ -57,7 +58,10 @@ export function definePurgeCommand(command: Command): void {
         new Option('--unpinned', 'remove everything that no pin set includes').default(false).conflicts('forget'),
       )
       .addOption(
-        new Option('--unused-for <time>', 'only versions that were not imported or used for this long, e.g. 90d')
+        new Option(
+          '--unused-for <time>',
+          'only versions that were not imported, warmed or used for this long, e.g. 90d',
+        )
           .implies({ unpinned: true })
           .conflicts('forget'),
       )
