@@ -31,6 +31,11 @@ const INITIALIZE_ROOT = `
   cd ~/root; terramirror exec -- terraform init
   cd ~/root/.terraform/modules; grep -x '# one' branch/main.tf; grep -x '# feature' commit/main.tf`
 
+function formatLockFile(version: string): string {
+  const header = '# This file is maintained automatically by "terraform init".'
+  return `${header}\nprovider "${WIDGET_PROVIDER_ADDRESS}" {\n  version = "${version}"\n}\n`
+}
+
 /** From the guides for operations, monitoring, the admin API and air gaps. */
 export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
   {
@@ -261,6 +266,25 @@ export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
       admin warm --from-file list.txt --lock-file live/.terraform.lock.hcl --platform all --json
       admin pin set live --lock-file live/.terraform.lock.hcl --json
       admin warm ${WIDGET_PROVIDER_ADDRESS}@9.0.0 --json # fails`,
+  },
+  {
+    name: 'warm-curl-shorthand',
+    since: '6e22341',
+    mirror: {},
+    files: { 'a/.terraform.lock.hcl': formatLockFile('1.0.0'), 'b/.terraform.lock.hcl': formatLockFile('1.1.0') },
+    steps: `
+      cat */.terraform.lock.hcl | api 'warm?strict=true&pin=production&platform=${CURRENT_PLATFORM}' --data-binary @-
+      api 'warm?wait=true&client=terraform' -d '{"providers": ["${WIDGET_PROVIDER_ADDRESS}@~> 1.0"], "modules": ["${NET_MODULE_ADDRESS}"]}'`,
+  },
+  {
+    name: 'own-registry',
+    since: '6e22341',
+    files: { 'main.tf': REQUIRED_PROVIDER_HCL },
+    env: 'CONFIG="$HOME/.config/terramirror/config.yaml"',
+    steps: `
+      sed -i '0,/address: .*:/s||freshness: { versions: 10s }\\n    url: https://localhost:|' "$CONFIG"; grep url: "$CONFIG"
+      terramirror config -c "$CONFIG" --quiet
+      terramirror warm . --local --strict --platform ${CURRENT_PLATFORM} --json`,
   },
   {
     name: 'warm-terragrunt-stack',
