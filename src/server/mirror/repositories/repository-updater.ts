@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { KeyedConcurrencyLimit } from '../../../base/concurrency/keyed-concurrency-limit.ts'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { SingleFlight, type SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
@@ -25,10 +26,11 @@ import type {
 const FETCH_MS = 15 * 60_000
 /** How long fetches may continue when the process stops. */
 const DRAIN_MS = 3_000
-/** Repositories that are fetched as a whole at the same time. */
-const MAX_CLONES = 8
-/** Concurrent updates of cached repositories. The limit is per host, so an unresponsive host delays no others. */
-const MAX_UPDATES = 8
+/** Concurrent first clones, and concurrent updates. The limits are per host, so one that hangs delays no others. */
+const MAX_CLONES_PER_HOST = 8
+const MAX_UPDATES_PER_HOST = 8
+/** Concurrent restores from a fleet's bucket. They need no git host, so they do not wait for clones. */
+const MAX_RESTORES = 8
 const MAX_REPACKS = 2
 /** Commits on no branch that one update fetches. */
 const MAX_WANTED = 64
@@ -65,8 +67,9 @@ export class RepositoryUpdater {
   readonly #flights = new SingleFlight<RepositoryUpdateResult>()
   readonly #restoring = new SingleFlight<void>()
   readonly #repacks = new SingleFlight<void>()
-  readonly #clones = new ConcurrencyLimit(MAX_CLONES)
-  readonly #updatesByHost = new Map<string, ConcurrencyLimit>()
+  readonly #cloneLimit = new KeyedConcurrencyLimit(MAX_CLONES_PER_HOST)
+  readonly #updateLimit = new KeyedConcurrencyLimit(MAX_UPDATES_PER_HOST)
+  readonly #restoreLimit = new ConcurrencyLimit(MAX_RESTORES)
   readonly #repackLimit = new ConcurrencyLimit(MAX_REPACKS)
   /** What clients want the next update of a repository to fetch. */
   readonly #wanted = new LRUCache<string, readonly string[]>({ max: 1_000 })
@@ -103,8 +106,8 @@ export class RepositoryUpdater {
       const update = (): Promise<RepositoryUpdateResult> => source.fetch(address, request, this.#createTimeoutSignal())
       try {
         // Looking for changes is quick, and does not wait for clones of other repositories.
-        const limit = (await gitStore.has(address)) ? this.#getHostLimit(address.host) : this.#clones
-        const updated = await limit.run(update)
+        const limit = (await gitStore.has(address)) ? this.#updateLimit : this.#cloneLimit
+        const updated = await limit.run(address.host, update)
         health.repositoryFetched(address)
         return updated
       } catch (error) {
@@ -122,7 +125,7 @@ export class RepositoryUpdater {
     const { gitStore, space, source } = this.#parts
     if (source.restore === undefined) return false
     const restore = async (): Promise<void> => {
-      await this.#clones.run(async () => source.restore?.(address, this.#createTimeoutSignal()))
+      await this.#restoreLimit.run(async () => source.restore?.(address, this.#createTimeoutSignal()))
       await space.measure(address)
     }
     await this.#restoring.run(formatRepositoryAddress(address), () => this.#runExclusive(address, restore)).done
@@ -249,12 +252,6 @@ export class RepositoryUpdater {
         if (!this.#stop.aborted) log.warn({ repository, err: error }, 'could not repack a git repository')
       }
     })
-  }
-
-  #getHostLimit(host: string): ConcurrencyLimit {
-    const limit = this.#updatesByHost.get(host) ?? new ConcurrencyLimit(MAX_UPDATES)
-    this.#updatesByHost.set(host, limit)
-    return limit
   }
 
   #createTimeoutSignal(): AbortSignal {

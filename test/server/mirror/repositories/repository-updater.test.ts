@@ -14,6 +14,29 @@ import { stubOf } from '../../../fixtures/stub.ts'
 const net = parseRepositoryAddress('git.example.test', 'acme/net')
 const dns = parseRepositoryAddress('git.example.test', 'acme/dns')
 
+/** `onChange` runs in place of every change to a repository. */
+function createUpdater(
+  onChange: (address: RepositoryAddress) => Promise<void>,
+  isCached: (address: RepositoryAddress) => boolean,
+): RepositoryUpdater {
+  const change = async (address: RepositoryAddress) => {
+    await onChange(address)
+    return { moved: [], overruled: [], followed: [] }
+  }
+  return new RepositoryUpdater(
+    stubOf<RepositoryUpdaterParts>({
+      gitStore: { has: async (address: RepositoryAddress) => isCached(address), delete: change, runMaintenance() {} },
+      space: { use: (_: unknown, work: () => unknown) => work(), measure() {} },
+      source: { fetch: change, import: change, purge: change, restore: change, publish: change, sync: change },
+      health: { repositoryFetched() {} },
+      isAllowed: () => true,
+      shutdown: new AbortController().signal,
+      now: Date.now,
+      log: silentLog(),
+    }),
+  )
+}
+
 test.each<[string, (updater: RepositoryUpdater, address: RepositoryAddress) => Promise<unknown>]>([
   ['fetch', (updater, address) => updater.fetch(address, { by: 'operator' })],
   ['import', (updater, address) => updater.import(address, stubOf({}))],
@@ -28,20 +51,8 @@ test.each<[string, (updater: RepositoryUpdater, address: RepositoryAddress) => P
   const change = async (address: RepositoryAddress) => {
     started.push(address)
     await finish.promise
-    return { moved: [], overruled: [], followed: [] }
   }
-  const updater = new RepositoryUpdater(
-    stubOf<RepositoryUpdaterParts>({
-      gitStore: { has: async () => true, delete: change, runMaintenance() {} },
-      space: { use: (_: unknown, work: () => unknown) => work(), measure() {} },
-      source: { fetch: change, import: change, purge: change, restore: change, publish: change, sync: change },
-      health: { repositoryFetched() {} },
-      isAllowed: () => true,
-      shutdown: new AbortController().signal,
-      now: Date.now,
-      log: silentLog(),
-    }),
-  )
+  const updater = createUpdater(change, () => true)
   const fetching = updater.fetch(net, { by: 'client' })
   // Nothing here does I/O, so whatever can start has started after one turn of the event loop.
   await setImmediate()
@@ -51,4 +62,31 @@ test.each<[string, (updater: RepositoryUpdater, address: RepositoryAddress) => P
   finish.resolve()
   await Promise.all([fetching, ...others])
   expect(started).toContain(net)
+})
+
+test('a hanging git host gets eight clones and eight updates, and delays no other host and no restore', async () => {
+  const started: RepositoryAddress[] = []
+  const finish = Promise.withResolvers<void>()
+  const change = async (address: RepositoryAddress) => {
+    started.push(address)
+    await finish.promise
+  }
+  const updater = createUpdater(change, ({ path }) => path.startsWith('cached/'))
+  const atHangingHost = (path: string) => parseRepositoryAddress('hanging.example.test', path)
+  for (let count = 0; count < 20; count++) {
+    updater.join(atHangingHost(`new/net${count}`))
+    updater.join(atHangingHost(`cached/net${count}`))
+  }
+  await setImmediate()
+  expect(started.splice(0)).toHaveLength(16)
+
+  const cached = parseRepositoryAddress(net.host, 'cached/net')
+  const inBucket = atHangingHost('shared/net')
+  updater.join(net)
+  updater.join(cached)
+  void updater.restore(inBucket)
+  await setImmediate()
+  expect(new Set(started)).toEqual(new Set([net, cached, inBucket]))
+  finish.resolve()
+  await updater.idle()
 })
