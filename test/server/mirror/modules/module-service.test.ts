@@ -1,5 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
+import type { ModuleDownloadLocation } from '../../../../src/terraform/protocol/module-location.ts'
 import { withVersionLock } from '../locked-writes.ts'
 import { captureRejection, createTestContext, testFreshness, unrestrictedView } from '../parts-fixture.ts'
 import { createAcmeModuleId, createModuleTestParts, moduleHostUnreachableError } from '../scripted-module-upstream.ts'
@@ -97,7 +98,7 @@ describe('slow module fetches', () => {
     })
   })
 
-  it('up to eight modules of an origin are fetched concurrently', async () => {
+  it('up to eight modules from one host are fetched concurrently', async () => {
     const { modules, upstream } = createModuleTestParts()
     upstream.beforeOpen = () => new Promise((resolve) => setTimeout(resolve, 20))
     await Promise.all(
@@ -106,6 +107,49 @@ describe('slow module fetches', () => {
       ),
     )
     expect([upstream.opened, upstream.maxConcurrent]).toEqual([30, 8])
+  })
+
+  it("a hanging host does not delay an origin's modules from other hosts, up to sixteen in total", async () => {
+    const { modules, upstream } = createModuleTestParts()
+    const gate = Promise.withResolvers<void>()
+    upstream.beforeOpen = () => gate.promise
+    const running: number[] = []
+    const fetches: Promise<unknown>[] = []
+    for (const host of ['first', 'second', 'third']) {
+      upstream.location = `git::https://${host}.example.test/net.git`
+      for (let count = 0; count < 17; count++)
+        fetches.push(modules.get(unrestrictedView, createAcmeModuleId(`${host}${count}`), createTestContext()))
+      // Nothing here does I/O, so whatever can start has started after one turn of the event loop.
+      await setImmediate()
+      running.push(upstream.concurrent)
+    }
+    gate.resolve()
+    await Promise.allSettled(fetches)
+    expect(running).toEqual([8, 16, 16])
+  })
+
+  it('a hanging git host gets sixteen checks for moved tags, and delays no check at another host', async () => {
+    const { modules, upstream, clock } = createModuleTestParts()
+    const get = (name: string) => modules.get(unrestrictedView, createAcmeModuleId(name), createTestContext())
+    const names = Array.from({ length: 17 }, (_, count) => `net${count}`)
+    upstream.commit = 'a'.repeat(40)
+    for (const name of [...names, 'other']) await get(name)
+    const gate = Promise.withResolvers<undefined>()
+    const checked: string[] = []
+    upstream.currentCommit = ({ source }: ModuleDownloadLocation) => {
+      checked.push(source.url.host)
+      return gate.promise
+    }
+    clock.advance(testFreshness.freshForMs)
+    upstream.location = 'git::https://hanging.example.test/net.git?ref=v1.0.0'
+    await Promise.all(names.map(get))
+    await setImmediate()
+    expect(checked.splice(0)).toHaveLength(16)
+    upstream.location = 'git::https://other.example.test/net.git?ref=v1.0.0'
+    await get('other')
+    await expect.poll(() => checked).toEqual(['other.example.test'])
+    gate.resolve(undefined)
+    await modules.idle()
   })
 })
 
