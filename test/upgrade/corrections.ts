@@ -53,4 +53,9 @@ export const KNOWN_BUG_FIXES: readonly KnownBugFix[] = [
     difference: /^warm-(?:version-range|terragrunt-parent): .*--strict.*exit code 1 → 0$/,
     reason: 'It failed although everything that init needs was cached.',
   },
+  ...['f97ebda', '2db78cd', 'd831bb7', '9136ed8', 'c39a593', 'f8ed328', '6e22341'].map((release) => ({
+    release,
+    difference: /\.lastUsedAt: null → (?:null or )?string$/,
+    reason: 'A warmed provider or repository counted as unused, so the job could evict it.',
+  })),
 ]
