@@ -27,8 +27,8 @@ export interface SingleFlightOptions<Progress> {
  */
 export class SingleFlight<T, Progress = undefined> {
   readonly #running = new Map<string, RunningWork<T, Progress>>()
-  /** Includes abandoned work that has not ended yet. */
-  readonly #all = new Set<Promise<T>>()
+  /** The key of each run, including abandoned work that has not ended yet. */
+  readonly #all = new Map<Promise<T>, string>()
   readonly #options: SingleFlightOptions<Progress>
 
   constructor(
@@ -55,9 +55,10 @@ export class SingleFlight<T, Progress = undefined> {
     return { done: flight.done, joined: running !== undefined, ageMs: flight.ageMs, progress: () => flight.progress }
   }
 
-  /** Waits until nothing is running. */
-  async idle(): Promise<void> {
-    while (this.#all.size > 0) await Promise.allSettled(this.#all)
+  /** Waits until nothing is running, or nothing whose key `matches`. */
+  async idle(matches: (key: string) => boolean = () => true): Promise<void> {
+    const listRunning = () => [...this.#all].filter(([, key]) => matches(key)).map(([done]) => done)
+    for (let running = listRunning(); running.length > 0; running = listRunning()) await Promise.allSettled(running)
   }
 
   #begin(key: string, work: (progress: Progress, signal: AbortSignal) => Promise<T>): RunningWork<T, Progress> {
@@ -78,7 +79,7 @@ export class SingleFlight<T, Progress = undefined> {
     }
     abandoned.signal.addEventListener('abort', end)
     this.#running.set(key, running)
-    this.#all.add(done)
+    this.#all.set(done, key)
     return running
   }
 }

@@ -96,8 +96,8 @@ export class CacheEvictor {
   }
 
   /**
-   * When the next archive to be evicted was last used, in milliseconds since 1970. Infinity if there is none, and 0 while
-   * the order is not known yet.
+   * When the next archive to be evicted was last used, in milliseconds since 1970. Infinity if there is none, and 0
+   * while the order is not known yet.
    */
   async findOldestUse(): Promise<number> {
     if (!this.#isReady) return 0
@@ -107,7 +107,7 @@ export class CacheEvictor {
     })
   }
 
-  /** True if `evict` can free `bytes` before it gets to any of the named archives. Evicts nothing, and never rejects. */
+  /** True if `evict` can free `bytes` before it reaches any named archive. Evicts nothing, and never rejects. */
   async canFreeBefore(names: readonly string[], bytes: number): Promise<boolean> {
     if (!this.#isReady) return false
     const { inventory } = this.#parts

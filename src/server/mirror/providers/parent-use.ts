@@ -12,6 +12,7 @@ import {
   programReleaseDirectory,
 } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { stripPlatformFromName } from '../../cache/inventory/import-times.ts'
 import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
 import type { ParentMirror } from '../../upstream/parent-upstream.ts'
 import type { FreshnessSettingsLookup } from '../freshness.ts'
@@ -61,8 +62,9 @@ export class ParentUseReporter {
     })
   }
 
-  idle(): Promise<void> {
-    return this.#reports.idle()
+  /** Waits until the parent has responded to the reports of the named releases. */
+  whenReported(releases: ReadonlySet<string>): Promise<void> {
+    return this.#reports.idle((item) => releases.has(stripPlatformFromName(item)))
   }
 
   async #send(id: PackageId, parent: ParentMirror, context: RequestContext): Promise<void> {

@@ -186,8 +186,8 @@ export class ProviderService {
   }
 
   /**
-   * The download metadata of one package, for clients that verify it themselves. It counts as a use of a cached archive,
-   * because a sidecar that has its own copy does not request the archive.
+   * The download metadata of one package, for clients that verify it themselves. It counts as a use of a cached
+   * archive, because a sidecar that has its own copy does not request the archive.
    * @throws the same errors as `DownloadMetadataReader.get`
    */
   async getDownload(

@@ -16,13 +16,13 @@ import type { WarmItemProcessor } from './warm-item-processor.ts'
 
 /* Warnings that clients may get something else from this mirror than from the origin. */
 
-/** How long a job waits for the comparisons with origins that are already running. */
+/** How long a job waits for the running comparisons of its versions with their origins. */
 const CHECK_MS = 5_000
 const AFTER_PROVIDER = 'regenerate the lock files that have its old hashes, and warm again'
 
 export interface OriginWarningParts {
   readonly releases: Pick<ProviderReleaseCache, 'isRepublished' | 'whenChecked'>
-  readonly parentUse?: Pick<ParentUseReporter, 'idle'> | undefined
+  readonly parentUse?: Pick<ParentUseReporter, 'whenReported'> | undefined
   readonly moduleArchives: Pick<ModuleArchiveCache, 'isRepublished' | 'getFetchStatus' | 'whenChecked'>
 }
 
@@ -31,13 +31,18 @@ export interface OriginWarningParts {
  * @throws the reason of `work.signal`
  */
 export async function warnOfChangedVersions(
-  used: { readonly releases: Iterable<ProviderReleaseId>; readonly modules: readonly ModuleVersionId[] },
+  used: { readonly releases: readonly ProviderReleaseId[]; readonly modules: readonly ModuleVersionId[] },
   work: WarmItemProcessor,
   { releases, moduleArchives, parentUse }: OriginWarningParts,
 ): Promise<void> {
   const { coverage, signal } = work
   // Using a cached version can start a check in the background.
-  const checks = Promise.all([releases.whenChecked(), moduleArchives.whenChecked(), parentUse?.idle()])
+  const releaseNames = new Set(used.releases.map(formatReleaseId))
+  const checks = Promise.all([
+    releases.whenChecked(releaseNames),
+    parentUse?.whenReported(releaseNames),
+    moduleArchives.whenChecked(new Set(used.modules.map(formatModuleVersionId))),
+  ])
   await awaitUnlessAborted(settledWithin(checks, CHECK_MS), signal)
   // An unreadable record must not abort the job, which has yet to report and pin its other items.
   const orWarn = (name: string, lookup: Promise<boolean>) =>

@@ -64,7 +64,7 @@ class WarmWalk {
     await this.#work.each(this.#choices(walked), (choice) => this.#choose(choice))
     await this.#work.packages(Array.from(this.#packages, ([name, wanted]) => ({ name, ...wanted })))
     const releases = new Map(Array.from(this.#packages.values(), ({ id }) => [formatReleaseId(id), id]))
-    await warnOfChangedVersions({ releases: releases.values(), modules: walker.used }, this.#work, this.#parts)
+    await warnOfChangedVersions({ releases: [...releases.values()], modules: walker.used }, this.#work, this.#parts)
   }
 
   /** A root has a tree for each client and each outcome of unknown conditions, so one tree that fits is enough. */
