@@ -98,7 +98,7 @@ export class BackgroundJobService {
     } finally {
       this.#creating -= 1
     }
-    const live = new LiveJob(head, this.#observer)
+    const live = new LiveJob(head, request, this.#observer)
     this.#live.set(live.id, live)
     this.#queue.add(live)
     return job
@@ -123,8 +123,8 @@ export class BackgroundJobService {
       this.#ended.add(stored.job)
       return
     }
-    const { startedAt, cancelledAt } = stored
-    const live = new LiveJob({ ...head, ...(startedAt === undefined ? {} : { startedAt }) }, this.#observer)
+    const { request, startedAt, cancelledAt } = stored
+    const live = new LiveJob({ ...head, ...(startedAt === undefined ? {} : { startedAt }) }, request, this.#observer)
     for (const item of stored.items) live.items.restore(item)
     if (cancelledAt !== undefined) {
       live.change({ state: 'cancelled', finishedAt: cancelledAt })

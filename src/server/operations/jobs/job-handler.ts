@@ -45,8 +45,8 @@ export interface JobContext {
   /** The job and all its items, as they are now. */
   snapshot(): { readonly job: ReadonlyJob; readonly items: readonly ReadonlyJobItem[] }
   /**
-   * Runs `work` for each item, a few in parallel. Pauses while clients wait for origins, and stops when the signal
-   * aborts or `work` throws.
+   * Runs `work` for each item, a few in parallel, or one after another while clients download. Stops when the signal
+   * aborts or `work` throws. `work` must not call `each`.
    * @throws the first error from `items` or `work` once running work has ended, or the signal's reason
    */
   each<T>(items: Iterable<T> | AsyncIterable<T>, work: (item: T) => Promise<void>): Promise<void>

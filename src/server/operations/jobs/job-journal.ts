@@ -120,7 +120,7 @@ export class JobJournalStore {
   }
 
   /** The job, with its items unless it is final; undefined if the journal cannot be read. */
-  async load(id: string): Promise<Omit<StoredJob, 'request'> | undefined> {
+  async load(id: string): Promise<StoredJob | undefined> {
     try {
       await using journal = await this.open(id)
       return await readJobJournal(journal, { until: (stored) => isFinalJobState(stored.state) })

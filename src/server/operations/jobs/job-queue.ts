@@ -1,6 +1,7 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
+import { JobItemScheduler } from './item-scheduler.ts'
 import type { JobKindName, ReadonlyJob } from './job.ts'
 import type { JobHandler } from './job-handler.ts'
 import { type JobJournalStore, readJobJournal, writeFinalJobState } from './job-journal.ts'
@@ -8,7 +9,11 @@ import { JobRun } from './job-run.ts'
 import type { LiveJob } from './live-job.ts'
 
 /** Jobs of each kind that run in parallel. Verification limits its disk reads, and two jobs would double them. */
-const CONCURRENCY: Readonly<Record<JobKindName, number>> = { warm: 2, verify: 1 }
+const CONCURRENCY: Readonly<Record<JobKindName, number>> = { warm: 6, verify: 1 }
+/** A running job keeps its parsed request in memory, at up to one syntax node per character. This is about 220 MB. */
+const TOTAL_REQUEST_LENGTH = 4_000_000
+/** Parsing allows no more nodes than this, so a longer request counts the same. Two of them leave room for small ones. */
+const MAX_COUNTED_LENGTH = 1_500_000
 
 export interface JobQueueParts {
   readonly journals: JobJournalStore
@@ -32,15 +37,17 @@ interface RunningJob {
 /** The final state of a job; undefined if the process stops, and the next one will resume the job. */
 type FinalState = Pick<ReadonlyJob, 'state' | 'reason'> | undefined
 
-/** Runs jobs in order, with a limit for each kind. */
+/** Runs jobs in order, with limits for each kind. A job that fits overtakes a larger one that does not. */
 export class JobQueue {
   readonly #parts: JobQueueParts
   readonly #waiting = new Map<string, LiveJob>()
   readonly #running = new Map<string, RunningJob>()
+  readonly #schedulers: Readonly<Record<JobKindName, JobItemScheduler>>
   #closing: MirrorError<'SHUTTING_DOWN'> | undefined
 
   constructor(parts: JobQueueParts) {
     this.#parts = parts
+    this.#schedulers = { warm: new JobItemScheduler(parts.clientWork), verify: new JobItemScheduler(parts.clientWork) }
   }
 
   get waiting(): number {
@@ -88,13 +95,19 @@ export class JobQueue {
 
   #beginNext(): void {
     for (const live of this.#waiting.values()) {
-      const sameKind = [...this.#running.values()].filter((running) => running.live.kind === live.kind)
-      if (this.#closing !== undefined || sameKind.length >= CONCURRENCY[live.kind]) continue
+      if (this.#closing !== undefined || !this.#hasRoomFor(live)) continue
       this.#waiting.delete(live.id)
       const running: RunningJob = { live, done: Promise.resolve() }
       this.#running.set(live.id, running)
       running.done = this.#runToEnd(running)
     }
+  }
+
+  #hasRoomFor(next: LiveJob): boolean {
+    const running = Array.from(this.#running.values(), ({ live }) => live).filter(({ kind }) => kind === next.kind)
+    if (running.length >= CONCURRENCY[next.kind]) return false
+    const lengths = [...running, next].map(({ requestLength }) => Math.min(requestLength, MAX_COUNTED_LENGTH))
+    return lengths.reduce((sum, length) => sum + length) <= TOTAL_REQUEST_LENGTH
   }
 
   async #runToEnd(running: RunningJob): Promise<void> {
@@ -120,10 +133,9 @@ export class JobQueue {
   /** @throws MirrorError `STORAGE_*`; Error if its journal was damaged */
   async #run(running: RunningJob): Promise<FinalState> {
     const { live } = running
-    const { journals, clientWork } = this.#parts
-    await using journal = await journals.open(live.id)
+    await using journal = await this.#parts.journals.open(live.id)
     const { request } = await readJobJournal(journal, { until: () => true })
-    const run = new JobRun(live, { journal, clientWork })
+    const run = new JobRun(live, { journal, scheduler: this.#schedulers[live.kind] })
     running.run = run
     if (running.stopReason !== undefined) run.end(running.stopReason)
     const startedAt = live.job.startedAt ?? this.#time()

@@ -1,17 +1,15 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
 import type { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
-import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
 import type { Journal } from '../../store/journal.ts'
+import type { JobItemScheduler } from './item-scheduler.ts'
 import type { JobItemResult, ReadonlyJobItem, ReadonlyWarmCoverage } from './job.ts'
 import type { JobContext } from './job-handler.ts'
 import type { JobJournalEntry } from './job-journal.ts'
 import type { LiveJob } from './live-job.ts'
 
-/** Items of one job that are worked on in parallel. */
+/** The most items of one job that run in parallel. */
 const CONCURRENCY = 4
-/** An item waits no longer than this while clients need the origins. */
-const MAX_YIELD_MS = 30_000
 /** No further item starts while this many outcomes are not durable yet. */
 const MAX_UNWRITTEN = 64
 
@@ -20,14 +18,14 @@ export class JobRun implements JobContext {
   readonly settled: ReadonlyMap<string, ReadonlyJobItem>
   readonly #live: LiveJob
   readonly #journal: Journal
-  readonly #clientWork: ForegroundOriginFetchCounter
+  readonly #scheduler: JobItemScheduler
   readonly #abortController = new AbortController()
   readonly #writing = new Set<Promise<void>>()
 
-  constructor(live: LiveJob, { journal, clientWork }: { journal: Journal; clientWork: ForegroundOriginFetchCounter }) {
+  constructor(live: LiveJob, { journal, scheduler }: { journal: Journal; scheduler: JobItemScheduler }) {
     this.#live = live
     this.#journal = journal
-    this.#clientWork = clientWork
+    this.#scheduler = scheduler
     this.settled = new Map(Array.from(live.items.all(), (item) => [item.item, item]))
   }
 
@@ -78,8 +76,8 @@ export class JobRun implements JobContext {
   each<T>(items: Iterable<T> | AsyncIterable<T>, work: (item: T) => Promise<void>): Promise<void> {
     return forEachConcurrently(
       withEventLoopYields(items),
-      { concurrency: CONCURRENCY, signal: this.signal, before: () => this.#waitForSlot() },
-      work,
+      { concurrency: CONCURRENCY, signal: this.signal, before: () => this.#waitForJournal() },
+      (item) => this.#scheduler.run(this, () => work(item)),
     )
   }
 
@@ -97,9 +95,7 @@ export class JobRun implements JobContext {
     await Promise.all(this.#writing)
   }
 
-  /** Waits until another item may start. */
-  async #waitForSlot(): Promise<void> {
+  async #waitForJournal(): Promise<void> {
     while (this.#writing.size >= MAX_UNWRITTEN) await Promise.race(this.#writing)
-    await this.#clientWork.waitUntilIdle({ maxMs: MAX_YIELD_MS, signal: this.signal })
   }
 }

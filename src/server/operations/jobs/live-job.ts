@@ -16,11 +16,14 @@ export type JobWithoutTotals = Omit<ReadonlyJob, 'progress' | 'outcomes'>
 /** A queued or running job, with its items and watchers. */
 export class LiveJob {
   readonly items = new JobItemList()
+  /** In characters of JSON. The request itself stays in the journal until the job runs. */
+  readonly requestLength: number
   readonly #watchers = new Set<JobWatcher>()
   readonly #observer: JobObserver | undefined
   #head: JobWithoutTotals
 
-  constructor(head: JobWithoutTotals, observer?: JobObserver) {
+  constructor(head: JobWithoutTotals, request: unknown = {}, observer?: JobObserver) {
+    this.requestLength = JSON.stringify(request).length
     this.#head = head
     this.#observer = observer
     observer?.jobStateChanged({ kind: head.kind, to: head.state })

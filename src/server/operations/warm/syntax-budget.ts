@@ -12,7 +12,7 @@ const LARGE_NODES = 200_000
 /** Commands wait a minute for a response. */
 const WAIT_MS = 30_000
 
-/** Limits the memory for parsed files across all requests in progress. Running jobs are limited by count instead. */
+/** Limits the memory for parsed files across all requests in progress. `JobQueue` limits the running jobs. */
 export class ParsedHclMemoryBudget {
   readonly #budget = new ResourceBudget({
     name: 'the parsed files of warm requests',
