@@ -18,6 +18,9 @@ export class PlainTextJobProgressDisplay implements JobProgressDisplay {
   readonly #startedAt: number
   readonly #rate = new CliProgressRateMeter()
   readonly #reportedItems = new Set<string>()
+  /** A job that waits sends no events. */
+  readonly #repeatTimer = setInterval(() => this.#current && this.update(this.#current), MIN_INTERVAL_MS).unref()
+  #current: Job | undefined
   #kind: Job['kind'] = 'warm'
   #lastAt: number
   #lastLine = ''
@@ -32,6 +35,7 @@ export class PlainTextJobProgressDisplay implements JobProgressDisplay {
 
   update(job: Job): void {
     const now = this.#now()
+    this.#current = job
     this.#kind = job.kind
     this.#rate.add(job.progress.bytes, now)
     const pause = Math.min(Math.max((now - this.#startedAt) / 10, MIN_INTERVAL_MS), MAX_INTERVAL_MS)
@@ -50,10 +54,14 @@ export class PlainTextJobProgressDisplay implements JobProgressDisplay {
   }
 
   printMessage(text: string): void {
+    // After a lost connection or a cancellation, the job's last state may be outdated.
+    this.#current = undefined
     this.#write(text)
   }
 
-  [Symbol.dispose](): void {}
+  [Symbol.dispose](): void {
+    clearInterval(this.#repeatTimer)
+  }
 
   #format({ kind, state, progress }: Job, now: number): string {
     if (state === 'queued') return `${kind}: waiting for other jobs to finish`

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { PlainTextJobProgressDisplay } from '../../../src/operator/job/plain-text-progress.ts'
 import { sampleFailedJobItem, sampleRunningJob } from '../samples.ts'
 
@@ -46,16 +46,24 @@ test('each failed or repaired item is printed immediately and only once, with it
   ])
 })
 
-test('a queued job is shown as waiting for other jobs', () => {
+test.each([
+  ['queued', 'warm: waiting for other jobs to finish'],
+  ['running', 'warm: 0 of 2 items, 0 B of 2 MB'],
+] as const)('a %s job that sends no further event is still shown, until the connection is lost', (state, line) => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
   const lines: string[] = []
-  let now = 0
-  const display = new PlainTextJobProgressDisplay(
-    () => now,
-    (line) => lines.push(line),
-  )
-  now = 1000
-  display.update(sampleRunningJob({ state: 'queued' }))
-  expect(lines).toEqual(['warm: waiting for other jobs to finish'])
+  const display = new PlainTextJobProgressDisplay(Date.now, (each) => lines.push(each))
+  display.update(sampleRunningJob({ state }))
+  vi.advanceTimersByTime(999)
+  expect(lines).toEqual([])
+  vi.advanceTimersByTime(10_001)
+  expect(lines).toEqual([line, line])
+  display.printMessage('lost')
+  vi.advanceTimersByTime(60_000)
+  expect(lines).toEqual([line, line, 'lost'])
+  display[Symbol.dispose]()
+  expect(vi.getTimerCount()).toBe(0)
 })
 
 test('an unchanged progress line is repeated only every ten seconds', () => {
