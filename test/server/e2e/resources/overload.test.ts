@@ -13,6 +13,7 @@ import { createMemoryCgroup } from '../../../fixtures/memory-cgroup.ts'
 import { type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { bufferBody, jsonReply } from '../../../fixtures/origin/reply.ts'
+import { publishModuleFiles } from '../../../fixtures/origin/sample-modules.ts'
 import { prefers } from '../../../prerequisites.ts'
 import { PROGRAM_ENTRY_POINT } from '../../../programs.ts'
 
@@ -72,6 +73,29 @@ function postGit({ url, caPem: ca }: SpawnedMirror, body: string, clients: Dispo
   })
 }
 
+/** Starts six jobs, and cancels them once each is queued, or has parsed its files and waits for a download. */
+async function holdJobs(mirror: SpawnedMirror, name: string, request: object): Promise<number[]> {
+  const provider = `acme/${name}`
+  await testbed.origin.publish({ provider, version: '1.0.0', platforms: [CACHED[2]] })
+  using _stall = testbed.origin.fault({ kind: 'archive', provider }, { trickle: 1 })
+  const ids: string[] = []
+  const statuses: number[] = []
+  for (let index = 0; index < 6; index++) {
+    const body = { providers: [provider], platforms: [CACHED[2]], ...request }
+    const { status, json } = await requestAdmin(mirror, '/warm', { method: 'POST', body })
+    statuses.push(status)
+    if (status === 202) ids.push(json.id)
+  }
+  const isWaiting = async (id: string): Promise<boolean> => {
+    const { state, outcomes, items } = (await requestAdmin(mirror, `/jobs/${id}`)).json
+    expect(outcomes.failed, JSON.stringify(items)).toBe(0)
+    return state === 'queued' || items.some(({ item }: { item: string }) => item.includes(`${provider} `))
+  }
+  for (const id of ids) await expect.poll(() => isWaiting(id), { timeout: 400_000, interval: 1_000 }).toBe(true)
+  for (const id of ids.toReversed()) await requestAdmin(mirror, `/jobs/${id}`, { method: 'DELETE' })
+  return statuses
+}
+
 const LOADS: Readonly<Record<string, Load>> = {
   'admin requests of 30 MB': (mirror) => {
     const lockFiles = times(30, () => `# ${'x'.repeat(999_000)}\n`)
@@ -87,6 +111,16 @@ const LOADS: Readonly<Record<string, Load>> = {
     const files = times(10, (index) => [`file${index}.tf`, `locals {\n a${index} = [${'1,'.repeat(490_000)}]\n}\n`])
     const body = { dryRun: true, configuration: Object.fromEntries(files) }
     return statusesOf(1, () => requestAdmin(mirror, '/warm', { method: 'POST', body }))
+  },
+  'jobs with dense configuration files': (mirror) => {
+    const files = times(3, (index) => [`file${index}.tf`, `locals {\n a${index} = [${'1,'.repeat(490_000)}]\n}\n`])
+    return holdJobs(mirror, 'dense', { configuration: Object.fromEntries(files) })
+  },
+  'jobs with 15 MB of modules': (mirror) => {
+    const locals = times(10_000, (index) => `locals {\n  name${index} = "${'word '.repeat(12)}\${var.name}"\n}\n`)
+    const modules = times(15, (index) => `acme/wide${index}/aws`)
+    for (const module of modules) publishModuleFiles(testbed.origin, module, '1.0.0', { 'main.tf': locals.join('') })
+    return holdJobs(mirror, 'wide', { modules })
   },
   'module lists of 30 MB': (mirror) => {
     const providers = [{ name: 'aws', namespace: '', source: 'hashicorp/aws', version: '>= 5.0' }]
