@@ -45,6 +45,7 @@ export class WarmInputCollector {
       read: (path) => this.#read(path),
       variables: (path) => this.#variables(path),
       exists: (path) => this.#exists(path),
+      hasEntries: (directory) => this.#hasEntries(directory),
       realPath: (directory) => this.#realPath(directory),
       environment: new Map(Object.entries(environment)),
       location: local.location,
@@ -166,6 +167,13 @@ export class WarmInputCollector {
     if (this.#local.find(path) === undefined || !isSendable(path) || this.#hidden.has(path)) return false
     this.record(path, '')
     return true
+  }
+
+  /** An empty directory is not recorded, so the mirror treats it as missing. */
+  #hasEntries(directory: string): boolean {
+    if (!this.#local.find(directory)?.isDirectory) return false
+    const hasContent = this.#entries(directory).some(({ name }) => name !== '.git')
+    return hasContent && this.#exists(directory)
   }
 
   #realPath(directory: string): string {

@@ -57,6 +57,8 @@ export interface EvaluatedModuleCall {
   readonly source: string
   readonly version?: string | undefined
   readonly origin: RequirementLocation
+  /** Terragrunt adds module files to this source, which therefore needs none of its own. */
+  readonly receivesModuleFiles?: boolean | undefined
 }
 
 /** Clients fail on a cycle too, unless the arguments of the calls end it. */
@@ -228,7 +230,7 @@ export async function scanModuleCall(
 
 /** Follows a local source immediately, and records a remote source to be fetched later. */
 export async function followModuleCall(
-  { from, source, version, origin }: EvaluatedModuleCall,
+  { from, source, version, origin, receivesModuleFiles }: EvaluatedModuleCall,
   scan: RequirementScan,
   follow: CalledModuleScanner,
   { root = from.path, chain = [] }: Omit<ModuleCallContext, 'inputs'> = {},
@@ -251,7 +253,10 @@ export async function followModuleCall(
   if (submodule !== undefined) return addRemote(submodule)
   if (chain.includes(path))
     return void requirements.problems.push({ ...origin, ...CIRCULAR_MODULE_CALL_PROBLEM, optional: true })
-  if ((await tree.files.list(path)) === undefined) {
+  const hasConfiguration = (await tree.files.list(path)) !== undefined
+  // An empty directory is probably a git submodule that is not checked out.
+  const isUsable = hasConfiguration || (receivesModuleFiles && tree.files.hasEntries?.(path))
+  if (!isUsable) {
     const reason = `the called directory ${source} does not exist, or has no configuration files`
     return void requirements.problems.push({ ...origin, kind: 'missing', directory: tree.describe(path), reason })
   }

@@ -24,6 +24,8 @@ export interface SourceFileSystem {
   variables?(path: string): HclObjectValue | undefined
   /** Whether a file or directory exists, if known. Absent for packages, which know only their configuration files. */
   exists?(path: string): boolean | undefined
+  /** True for a directory that is known not to be empty, even if it has no configuration files. */
+  hasEntries?(directory: string): boolean
   /** The directory that a symbolic link leads to; else `directory` itself. */
   realPath?(directory: string): string
   /** The module source of a directory that belongs to a git submodule. */
@@ -126,6 +128,7 @@ export class SourceTree {
       read: routed(({ files }, path) => files.read(path)),
       variables: routed(({ files }, path) => files.variables?.(path)),
       exists: routed(({ files }, path) => files.exists?.(path) ?? (files.read(path) !== undefined || undefined)),
+      hasEntries: routed(({ files }, path) => files.hasEntries?.(path) ?? false),
       describe: routed((tree, path) => tree.describe(path)),
       isOptional: routed(({ files }, path) => files.isOptional?.(path) ?? false),
       environment: this.files.environment,

@@ -70,6 +70,30 @@ test('warm sends the files of local symbol libraries, and lists a missing librar
   expect(new Set(skipped)).toEqual(new Set(['app/other.tf']))
 })
 
+test.each(['', 'live', 'live/app'])(
+  'from the directory %j, a unit can use a source without configuration, unless it is missing or empty',
+  async (directory) => {
+    const readWithSource = async (source: string) => {
+      await write({ 'live/app/terragrunt.hcl': `terraform {\n  source = "${source}"\n}\n` })
+      return await read(directory)
+    }
+    await write({
+      'live/app/main.tf': moduleBlock('a/b/own'),
+      'live/app/shared.tf': moduleBlock('./shared/net', 'net'),
+      'shared/net/main.tf': moduleBlock('a/b/shared'),
+    })
+    expect(await readWithSource('../../')).toMatchObject({ calls: ['a/b/own', 'a/b/shared'], problems: [] })
+    await write({ 'live/app/shared.tf': '', 'assets/policies/read.json': '{}' })
+    expect(await readWithSource('../../assets')).toMatchObject({
+      calls: expect.arrayContaining(['a/b/own']),
+      problems: [],
+    })
+    await mkdir(join(tempDir.path, 'submodule'))
+    for (const source of ['../../submodule', '../../misspelled'])
+      expect((await readWithSource(source)).problems).toEqual([expect.stringContaining(`${source} does not exist`)])
+  },
+)
+
 test('warm sends the files of mise that the nearest .miserc.toml selects, as install reads them', async () => {
   const pin = '[tools]\nterraform = "1.9.0"\n'
   await write({

@@ -1,6 +1,10 @@
 import { createRequirementScan, type InitRequirements } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { scanRootRequirements } from '../../../src/terraform/hcl/root-requirements.ts'
-import { createInMemorySourceFileSystem, SourceTree } from '../../../src/terraform/hcl/source-tree.ts'
+import {
+  createInMemorySourceFileSystem,
+  isBelowSourceTreePath,
+  SourceTree,
+} from '../../../src/terraform/hcl/source-tree.ts'
 import type { TerraformOrTofu } from '../../../src/terraform/protocol/client-configuration.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 
@@ -17,6 +21,7 @@ export function createTestSourceTree(files: HclFilesByPath, environment: HclFile
   return new SourceTree({
     ...createInMemorySourceFileSystem(texts),
     exists: (path) => [...texts.keys()].some((each) => `${each}/`.startsWith(`${path}/`)),
+    hasEntries: (directory) => [...texts.keys()].some((each) => isBelowSourceTreePath(directory, each)),
     environment: new Map(Object.entries(environment)),
     location: { directory: '/repo', workTree: '/repo' },
   })

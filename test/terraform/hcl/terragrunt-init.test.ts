@@ -229,6 +229,20 @@ describe('the files in which Terragrunt runs init', () => {
       },
       'a locked 1.0.0, a/b/c 2.0.0, a/b/d 3.0.0',
     ],
+    [
+      'a parent directory with only subdirectories as its source',
+      {
+        'shared/net/main.tf': provider('b'),
+        'live/app/main.tf': provider('a') + block('module "net"', 'source = "./shared/net"'),
+        [UNIT]: block('terraform', 'source = "../../"'),
+      },
+      'a, b',
+    ],
+    [
+      'only generated files, over a source without configuration',
+      { 'modules/app/policies/read.json': '{}', [UNIT]: source() + generate('a.tf', heredoc(provider('a'))) },
+      'a',
+    ],
   ]
 
   it.each(cases)('the scan finds the requirements of a Terragrunt unit that uses %s', async (_, files, expected) => {
@@ -243,6 +257,11 @@ describe('the files in which Terragrunt runs init', () => {
       expect([installed(needs), needs.problems]).toEqual([[expected], []])
     },
   )
+})
+
+it('a source without configuration is missing if the unit adds none, because its path is probably incomplete', async () => {
+  const files = { 'modules/app/net/main.tf': provider('a'), [UNIT]: source() }
+  expect((await scanRequirements(files, dirname(UNIT))).problems).toMatchObject([{ kind: 'missing' }])
 })
 
 it("a generated file can call a local module by its absolute path, even if the unit's source is remote", async () => {

@@ -148,13 +148,15 @@ function buildSourceTree(
   }
   const links = new Map(Object.entries(checkout?.links ?? {}))
   const optional = new Set(checkout?.optional)
+  const exists = (path: string) => texts.has(path) || directories.has(path) || path.endsWith('..')
   return new SourceTree({
     ...createInMemorySourceFileSystem(texts),
     read: (path) => {
       readPaths.add(path)
       return texts.get(path)
     },
-    exists: (path) => texts.has(path) || directories.has(path) || path.endsWith('..'),
+    exists,
+    hasEntries: exists,
     realPath: (directory) => links.get(directory) ?? directory,
     isOptional: (path) => optional.has(path),
     roots: new Set(configurationRoots.map((path) => (path === '' ? '' : cleanPath(path)))),

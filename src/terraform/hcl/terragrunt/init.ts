@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { getTerraformFileKind } from '../file-names.ts'
 import { LOCK_FILE_NAME } from '../lock-file.ts'
 import { followModuleCall, scanRootModule } from '../module-requirements.ts'
 import type { InputVariableLookup, TypedVariableLookup } from '../module-scope.ts'
@@ -81,6 +82,17 @@ export class TerragruntInitScanner {
       { tree: new SourceTree(createInMemorySourceFileSystem(new Map())), path: '' },
       { ...scan, requirements },
     )
+  }
+
+  /** Whether Terragrunt copies or generates any `.tf` or `.tofu` file in the directory in which it runs `init`. */
+  async addsModuleFiles(): Promise<boolean> {
+    const { tree, path } = this.#unit
+    const copied = ((await tree.files.list(path)) ?? []).filter((name) => !this.#isExcluded(name))
+    const generated = this.#outcomes
+      .flatMap((files) => [...files])
+      .filter(([file, { action }]) => action !== 'remove' && !file.includes('/'))
+      .map(([file]) => file)
+    return [...copied, ...generated].some((name) => getTerraformFileKind(name) === 'module')
   }
 
   #ignoresOwnLock(): boolean {

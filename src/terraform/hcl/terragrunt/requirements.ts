@@ -92,7 +92,13 @@ export async function scanTerragruntUnit(
     return init.read(module, inner, visible.isClosed ? undefined : (call?.source.split('//')[1] ?? ''))
   }
   if (call === null) await follow(unit, scan, {})
-  else if (call !== undefined) await followTerragruntSource(call, scan, follow, generated)
+  else if (call !== undefined)
+    await followTerragruntSource(
+      { ...call, receivesModuleFiles: await init.addsModuleFiles() },
+      scan,
+      follow,
+      generated,
+    )
   if (!isRead) await init.openOwnFiles(scan)
   visible.close()
 }
@@ -206,7 +212,7 @@ export async function followTerragruntSource(
     generated && !(await exists(call.from)) && (await exists(generated.source)) ? generated.source : call.from
   const relative = posix.isAbsolute(local) ? posix.relative(from.tree.absolute(from.path), local) : local
   await followModuleCall(
-    { from, source: /^\.\.?\//.test(relative) ? relative : `./${relative}`, origin: call.origin },
+    { ...call, from, source: /^\.\.?\//.test(relative) ? relative : `./${relative}`, version: undefined },
     scan,
     follow,
   )
