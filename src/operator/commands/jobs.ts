@@ -2,6 +2,7 @@ import { type Command, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { countFailedJobItems, withJobVerdict } from '../../admin-api/job-failure.ts'
 import { Job, type JobItem, JobItemOutcome, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
+import { pluralize } from '../../base/plural.ts'
 import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printRaw } from '../../command-line/terminal/output.ts'
 import { formatByteProgress } from '../../command-line/terminal/progress.ts'
@@ -37,6 +38,8 @@ const jobColumns: readonly TextTableColumn<Job>[] = [
   { title: 'FAILED', align: 'right', cell: (job) => String(countFailedJobItems(job)) },
   { title: 'RESULT', cell: (job) => formatVerdict(job) ?? '' },
   { title: 'SUBJECT', cell: ({ subject }) => subject ?? '' },
+  // Last and without a title, because scripts parse the header and the other columns.
+  { title: '', cell: ({ coverage }) => (coverage?.warnings ? pluralize(coverage.warnings.length, 'warning') : '') },
 ]
 
 const itemColumns: readonly TextTableColumn<JobItem>[] = [

@@ -1,8 +1,10 @@
+import { statSync } from 'node:fs'
 import { posix } from 'node:path'
 import type { z } from 'zod'
 import { WarmRequest } from '../../admin-api/warm.ts'
-import { isMirrorError } from '../../base/errors.ts'
+import { isMirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
 import { readTextFileOrStdin } from '../../command-line/text-files.ts'
 import { getTerraformFileKind, isInTerragruntStackDirectory, isTofuFile } from '../../terraform/hcl/file-names.ts'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
@@ -49,6 +51,8 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
   const { args, module: modules, lockFile, fromFile, followModules, dryRun } = options
   const { recursive = true, exclude = [], env = [] } = options
   const clients = [...new Set(options.for)]
+  const words = args.filter((word) => !isDirectory(word))
+  hintAtUnreadDirectories(words)
   const directories = args.filter(isDirectory)
   const [directory] = directories
   if (directories.length > 1) throw cliUsageError('name one directory at a time, or their parent directory')
@@ -59,7 +63,7 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
       ? {}
       : await scanDirectoryForWarm(directory, { recursive, exclude, environment: readEnvironment(env) })
   const lists = await Promise.all(fromFile.map(readList))
-  const named = [parseWarmArguments(args.filter((word) => !isDirectory(word))), ...lists]
+  const named = [parseWarmArguments(words), ...lists]
   const request = {
     providers: named.flatMap((each) => each.providers),
     modules: [...modules.map(parseWarmRequestItem), ...named.flatMap((each) => each.modules)],
@@ -138,6 +142,14 @@ function addStackLockFilesAsRoots(sent: Partial<WarmRequest>): Partial<WarmReque
 /** The same rule by which Terraform recognizes local modules. */
 function isDirectory(word: string): boolean {
   return /^(?:\.{1,2}(?:\/|$)|\/)/.test(word)
+}
+
+/** Such a word keeps its meaning, because a script may warm `acme/widget` beside a directory of that name. */
+function hintAtUnreadDirectories(words: readonly string[]): void {
+  for (const word of words) {
+    if (tryOrUndefined(() => statSync(word))?.isDirectory())
+      printNotice(`${word} is not read as a directory; to warm that directory, write ./${word}`)
+  }
 }
 
 function readEnvironment(assignments: readonly string[]): Record<string, string> {

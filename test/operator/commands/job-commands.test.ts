@@ -1,3 +1,4 @@
+import { mkdir } from 'node:fs/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { PinSet } from '../../../src/admin-api/changes.ts'
 import { CachedPackagePage } from '../../../src/admin-api/inventory.ts'
@@ -75,6 +76,15 @@ describe('terramirror warm', () => {
   ])('exits with 0 only if the job is done and no item failed (%#)', async (end, code) => {
     stubJob(end)
     expect((await run('warm', 'hashicorp/aws', '-q')).code).toBe(code)
+  })
+
+  test('says how to name a directory that it does not read, and still sends the address', async () => {
+    stubJob(sampleFinishedJob({ done: 1 }))
+    for (const directory of ['envs/prod', 'terraform']) await mkdir(directory, { recursive: true })
+    const { code, stderr } = await run('warm', 'envs/prod', 'terraform', 'hashicorp/aws', '--quiet')
+    expect([code, stderr.match(/write .*/g)]).toEqual([0, ['write ./envs/prod', 'write ./terraform']])
+    expect(api.requests[0]?.body).toMatchObject({ providers: [{ source: 'envs/prod' }, {}, {}], configuration: {} })
+    expect((await run('warm', 'envs/prod', '--exclude', 'old')).stderr).toContain('write ./envs/prod')
   })
 
   test('prints the job and its failed items with --json', async () => {
@@ -265,6 +275,19 @@ describe('terramirror jobs', () => {
     api.route('GET jobs', () => ({ body: { items: [job], next: null } }))
     expect((await run('jobs')).stdout).toMatch(/RESULT +SUBJECT\n.* succeeded +hashicorp\/aws\n$/)
     expect((await run('jobs', 'show', 'job-1')).stdout).toMatch(/^subject +hashicorp\/aws\noperator +ada$/m)
+  })
+
+  test('"jobs" counts the warnings of a job after its other columns, which do not change', async () => {
+    const list = async (more: object) => {
+      const coverage = { roots: [], rootCount: 0, notCovered: [], notCoveredCount: 0, optionalFailures: 0, ...more }
+      const job = sampleFinishedJob({ done: 1 }, { subject: 'hashicorp/aws', coverage })
+      api.route('GET jobs', () => ({ body: { items: [job], next: null } }))
+      return (await run('jobs')).stdout
+    }
+    const plain = await list({})
+    expect(await list({ warnings: [{ file: '', reason: 'old', remedy: 'Ask.' }] })).toBe(
+      `${plain.trimEnd()}  1 warning\n`,
+    )
   })
 
   test('"jobs show" prints a job and its items, and every page with --all', async () => {
