@@ -6,6 +6,7 @@ import type { Log } from '../../base/log.ts'
 import { type ItemAddress, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import { type ProviderReleaseId, parseItemName, toPackageId } from '../cache/item-name.ts'
 import type { OnlyCopyLookup } from '../cache/space/eviction-order.ts'
@@ -94,6 +95,25 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
     }
   }
 
+  /**
+   * True if the origin's list lacks this cached version. A list from before `listedSince` may predate the release, so
+   * the marks decide then. They cannot always decide, because a fleet writes them in the background.
+   */
+  async isWithdrawn(address: string, version: Version, { listedSince }: { listedSince: number }): Promise<boolean> {
+    const { store, peekList, log } = this.#parts
+    const item = parseFullItemAddress(address)
+    if (!this.#hasConclusiveLists(item)) return false
+    try {
+      const { found } = await peekList(item)
+      const listed = found && found.at >= listedSince ? this.#listedVersions(item, found) : undefined
+      if (listed !== undefined) return !listed.includes(version)
+      return (await store.read(toKey(address)))?.[version] === 'withdrawn'
+    } catch (err) {
+      log.warn({ address, err }, 'could not read which versions an origin has withdrawn')
+      return false
+    }
+  }
+
   async #readCause({ name, digest, cachedAt }: CachedItem): Promise<string | undefined> {
     const { store, peekList } = this.#parts
     const id = parseItemName(name)
@@ -109,9 +129,14 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
     return listed?.includes(id.version) === false ? 'withdrawn' : undefined
   }
 
-  /** Undefined if the response proves nothing. Programs need no list, and a parent also hides versions to ban them. */
-  #listedVersions({ address: { hostname } }: ItemAddress, response: OriginListResponse): string[] | undefined {
-    if (findMirroredProgramByHost(hostname) || this.#parts.sources.parentOf?.(hostname)) return undefined
+  /** Programs need no list, and a parent also hides versions to ban them. */
+  #hasConclusiveLists({ address: { hostname } }: ItemAddress): boolean {
+    return !findMirroredProgramByHost(hostname) && !this.#parts.sources.parentOf?.(hostname)
+  }
+
+  /** Undefined if the response proves nothing. */
+  #listedVersions(item: ItemAddress, response: OriginListResponse): string[] | undefined {
+    if (!this.#hasConclusiveLists(item)) return undefined
     if ('absent' in response) return response.absent.is('PROVIDER_NOT_FOUND', 'MODULE_NOT_FOUND') ? [] : undefined
     return response.list.isStale ? undefined : response.list.versions.map(({ version }) => version)
   }

@@ -176,3 +176,29 @@ test('a new replica evicts only copies from the bucket last, and warns about eac
   const tiny = await fleet.start({ shared: { maxSize: '1B' } })
   await expect.poll(() => lostItems(tiny)).toEqual(ONLY_COPIES)
 })
+
+test('the first warm at any replica warns of a withdrawn version, but not of one that is newer than its list', async () => {
+  await using testbed = await openFleetWithClock()
+  const { fleet, advance } = testbed
+  const [first, second] = [await fleet.start(), await fleet.start()]
+  const warm = async (replica: TestMirror) => {
+    const body = { providers: [`${REGISTRY_HOST}/acme/pulled ~> 1.0`] }
+    const { json } = await requestAdmin(replica, '/warm?wait=true', { method: 'POST', body })
+    return { cached: json.cached, warnings: json.coverage.warnings ?? [] }
+  }
+  const cached = [`${REGISTRY_HOST}/acme/pulled 1.1.0 ${LINUX_PLATFORM}`]
+  await publish(fleet.origin, 'pulled')
+  await warm(second)
+  await publish(fleet.origin, 'pulled', { version: '1.1.0' })
+  await advance(3_600_000, first)
+  expect(await warm(first)).toEqual({ cached, warnings: [] })
+  fleet.origin.fault({ kind: 'versions' }, { status: 503 })
+  await second.restart()
+  expect(await warm(second)).toEqual({ cached, warnings: [] })
+  fleet.origin.reset()
+  fleet.origin.withdraw('acme/pulled', '1.1.0')
+  expect(await warm(await fleet.start())).toMatchObject({
+    cached,
+    warnings: [{ reason: expect.stringContaining('1.1.0: the origin no longer lists') }],
+  })
+})

@@ -82,6 +82,14 @@ export function describeMovedTag(repository: string, { tag, cached, offered }: M
   }
 }
 
+/** `range` is the constraint for which the version `name` was chosen. */
+export function describeWithdrawn(name: string, range: string): WarmWarning {
+  return {
+    reason: `${name}: the origin no longer lists this version, but "${range}" still selects it because it is cached`,
+    remedy: `Ask the publisher why. To stop using it, ban it with policy.versions, or run "terramirror purge ${name}". Then warm again.`,
+  }
+}
+
 function describeRepublished(name: string, next?: string): WarmWarning {
   return {
     reason: `${name}: the origin has republished this version, but clients still get the first copy`,

@@ -11,12 +11,13 @@ import {
   newestMatchingVersion,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
+import type { OnlyCopyTracker } from '../../mirror/only-copies.ts'
 import { retryWhileOriginBusy } from '../../mirror/origin-wait.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import { createBackgroundRequestContext, type ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../../mirror/upstreams.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
-import { describeStale } from './origin-warnings.ts'
+import { describeStale, describeWithdrawn } from './origin-warnings.ts'
 import type { ModuleToWarm } from './parsed-warm-request.ts'
 import { LATEST_STABLE_VERSION, type VersionConstraintToWarm } from './requested-version.ts'
 import type { WarmItemProcessor } from './warm-item-processor.ts'
@@ -35,6 +36,7 @@ export interface WarmVersionResolverParts {
   readonly view: CallerAccessView
   /** What clients see under the current global policy. */
   readonly clientView?: () => CallerAccessView | undefined
+  readonly onlyCopies: Pick<OnlyCopyTracker, 'isWithdrawn'>
   readonly sources: AllowedUpstreamSources
   readonly now: () => number
 }
@@ -100,7 +102,10 @@ export class WarmVersionResolver {
       const visible = await this.#reuse(`${name} for clients${isSettled ? '' : ' again'}`, () =>
         this.#listForClients(list),
       )
-      return choose(candidatesIn(visible), wanted.constraint) ?? chosen
+      const version = choose(candidatesIn(visible), wanted.constraint) ?? chosen
+      // Keeping an exact version available is what a mirror is for.
+      if (exact === undefined) await this.#warnIfWithdrawn(name, version, wanted, coverage)
+      return version
     }
     // Only the origin knows whether such a version exists.
     if (this.#parts.sources.isSealed(name.slice(0, name.indexOf('/')))) throw notCachedError(`${name} ${wanted.text}`)
@@ -109,6 +114,16 @@ export class WarmVersionResolver {
       wanted.text === LATEST_STABLE_VERSION.text ? 'that is not a pre-release' : `that matches ${wanted.text}`
     const message = `${name} has no version ${condition}${newest === undefined ? '' : `; the newest is ${newest}`}`
     throw new MirrorError('VERSION_NOT_FOUND', message, { address: name, version: wanted.text })
+  }
+
+  async #warnIfWithdrawn(
+    name: string,
+    version: Version,
+    range: VersionConstraintToWarm,
+    coverage: Work['coverage'],
+  ): Promise<void> {
+    if (await this.#parts.onlyCopies.isWithdrawn(name, version, { listedSince: this.#startedAt }))
+      coverage.warn(`${name} ${range.text}`, describeWithdrawn(`${name} ${version}`, range.text))
   }
 
   /** Listing sorts and checks every version, so the items of one address share a list. A failure is not kept. */

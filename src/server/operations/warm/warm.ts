@@ -5,6 +5,7 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
+import type { OnlyCopyTracker } from '../../mirror/only-copies.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
@@ -54,6 +55,7 @@ export interface CacheWarmerParts extends OriginWarningParts, Pick<WarmFetcherPa
   /** As in `ServerOptions`. */
   readonly impliesPrograms?: boolean | undefined
   readonly pinSets?: Pick<PinSetOperations, 'putResult'>
+  readonly onlyCopies: Pick<OnlyCopyTracker, 'isWithdrawn'>
   readonly sources: AllowedUpstreamSources
   readonly now: () => number
   readonly log: Log

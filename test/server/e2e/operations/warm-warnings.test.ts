@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import { zipSync } from 'fflate'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import type { UncoveredDependency } from '../../../../src/admin-api/jobs.ts'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
@@ -7,8 +8,10 @@ import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../../fixtures/module-client.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { bufferBody } from '../../../fixtures/origin/reply.ts'
 
 const HOUR = 3_600_000
+const EMPTY_MODULE = Buffer.from(zipSync({ 'main.tf': Buffer.from('# empty\n') }))
 
 let testbed: GitTestbed
 let mirror: TestMirror
@@ -69,6 +72,46 @@ test('warns of a republished provider without a request, also after a restart, u
   expect(await warm(body)).toEqual(warnings)
   expect(await warm({ ...body, dryRun: true })).toEqual(warnings)
   await follow(warnings)
+  expect(await warm(body)).toEqual([])
+})
+
+test('warns of a range that chooses a withdrawn version, also after a restart, until it is purged or listed', async () => {
+  const { origin } = testbed
+  const [provider, module] = [await publishProvider('pulled'), `${REGISTRY_HOST}/acme/pulled/aws`]
+  await origin.publish({ provider: 'acme/pulled', version: '1.1.0', platforms: ['linux_amd64'] })
+  origin.page(REGISTRY_HOST, '/pulled.zip', { status: 200, headers: {}, body: bufferBody(EMPTY_MODULE) })
+  const location = `https://${REGISTRY_HOST}/pulled.zip`
+  const publishVersion = (version: string) => origin.publishModule({ module: 'acme/pulled/aws', version, location })
+  for (const version of ['1.0.0', '1.1.0']) publishVersion(version)
+  const main = `terraform {\n  required_providers {\n    p = { source = "${provider}", version = "~> 1.0" }\n  }\n}\n`
+  const body = { configuration: { 'main.tf': main }, modules: [module] }
+  expect(await warm(body)).toEqual([])
+  origin.withdraw('acme/pulled', '1.1.0')
+  origin.withdrawModule('acme/pulled/aws', '1.1.0')
+  const warnings = await warm({ ...body, dryRun: true })
+  expect(warnings).toMatchObject([
+    warning(`${module} 1.1.0: the origin no longer lists this version, but "latest"`),
+    { file: 'main.tf', line: 3, ...warning(`${provider} 1.1.0: the origin no longer lists this version`) },
+  ])
+  expect(await warm(body)).toEqual(warnings)
+  expect((await runAdminCommand(mirror, 'jobs')).stdout.split('\n')[1]).toMatch(/ succeeded .* 2 warnings$/)
+
+  const lock = `provider "${provider}" {\n  version = "1.1.0"\n}\n`
+  expect(await warm({ configuration: { 'main.tf': main, '.terraform.lock.hcl': lock } })).toEqual([])
+  expect(await warm({ providers: [`${provider} 1.1.0`, `${provider} < 1.1`], modules: [`${module} 1.1.0`] })).toEqual(
+    [],
+  )
+
+  await mirror.restart()
+  origin.fault({}, { status: 503 })
+  const duringOutage = await requestAdmin(mirror, '/warm?wait=true', { method: 'POST', body })
+  expect(duringOutage.json.coverage.warnings).toEqual(warnings)
+  origin.reset()
+  await mirror.restart()
+
+  publishVersion('1.1.0')
+  const [, purge = ''] = /"terramirror (purge .*)"/.exec(warnings[1]?.remedy ?? '') ?? []
+  expect(await runAdminCommand(mirror, ...purge.split(' '), '--yes')).toMatchObject({ code: 0 })
   expect(await warm(body)).toEqual([])
 })
 

@@ -198,6 +198,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
     releases: parts.releases,
     modules,
     moduleArchives: archives,
+    onlyCopies: { isWithdrawn: async () => false },
     view,
     log,
     now,
