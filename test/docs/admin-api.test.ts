@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../fixtures/admin-client.ts'
@@ -92,6 +93,30 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
     await origin.publish(beta)
     await requestAdmin(mirror, '/refresh', { method: 'POST', body: { address: beta.provider, version: beta.version } })
     await expect(warm()).rejects.toMatchObject({ stdout: expect.stringContaining('refresh --accept') })
+  })
+
+  test.runIf(hasPrograms('jq'))('the documented script finds linked modules, and roots below modules', async () => {
+    const cwd = join(mirror.directory, 'checkout')
+    const files = {
+      'infra/app/main.tf': 'module "net" {\n  source = "../modules/net"\n}\n',
+      'net/main.tf': 'provider "random" {\n  version = "3.0.0"\n}\n',
+      'infra/modules/locked/.terraform.lock.hcl': `provider "${HOST}/hashicorp/random" {\n  version = "3.1.0"\n}\n`,
+      'infra/modules/unit/terragrunt.hcl': 'terraform {\n  source = "../.."\n}\n',
+      'infra/modules/unit/main.tf': 'module "net" {\n  source = "./modules/net"\n}\n',
+    }
+    for (const [path, text] of Object.entries(files)) {
+      await mkdir(dirname(join(cwd, path)), { recursive: true })
+      await writeFile(join(cwd, path), text)
+    }
+    await symlink('../../net', join(cwd, 'infra/modules/net'))
+    await symlink('../data', join(cwd, 'data'))
+    const script = jqScript.replaceAll('https://localhost:8444/', mirror.adminUrl)
+    await execute('sh', ['-euc', script], { cwd })
+    const { cached, coverage } = JSON.parse(await readFile(join(cwd, 'warm.json'), 'utf8'))
+    expect(cached).toHaveLength(2)
+    expect(coverage.roots).toMatchObject(
+      ['app', 'modules/locked', 'modules/unit'].map((each) => ({ path: `infra/${each}` })),
+    )
   })
 
   test('the page covers every route of the admin API', async () => {
