@@ -12,7 +12,7 @@ import type { LiveJob } from './live-job.ts'
 const CONCURRENCY: Readonly<Record<JobKindName, number>> = { warm: 6, verify: 1 }
 /** A running job keeps its parsed request in memory, at up to one syntax node per character. This is about 220 MB. */
 const TOTAL_REQUEST_LENGTH = 4_000_000
-/** Parsing allows no more nodes than this, so a longer request counts the same. Two of them leave room for small ones. */
+/** Parsing retains no more nodes than this. Two such requests leave room for small ones. */
 const MAX_COUNTED_LENGTH = 1_500_000
 
 export interface JobQueueParts {
