@@ -47,6 +47,8 @@ function normalize(resources: KubernetesResource[]): Record<string, KubernetesRe
   )
 }
 
+const adminService = { adminPort: 9444 }
+
 const kindsOf = (resources: KubernetesResource[]): string[] => resources.map(({ kind }) => kind)
 
 describe.runIf(hasHelm)('the Helm chart', () => {
@@ -82,6 +84,15 @@ describe.runIf(hasHelm)('the Helm chart', () => {
       .replace('publicUrl: https://mirror.example.com', 'publicUrl: https://terramirror.ci.svc:8443')
       .replace(/.*behindTlsProxy.*\n/, '')
     expect(normalize(rendered)).toEqual(normalize(kustomized))
+  })
+
+  it('leads the Service to the admin API only with service.adminPort', async () => {
+    const listPorts = (resources: KubernetesResource[]) => getResourceByKind(resources, 'Service').spec.ports
+    expect(listPorts(renderChart({ serviceMonitor: { enabled: true, tokenSecretName: 'scraper' } }))).toHaveLength(1)
+    const rendered = renderChart({ service: adminService })
+    expect(listPorts(rendered)).toContainEqual({ name: 'admin', port: 9444, targetPort: 'admin' })
+    expect(getPodTemplate(rendered).spec.containers[0].ports).toContainEqual({ name: 'admin', containerPort: 8444 })
+    expect((await loadConfigText(getMirrorConfigText(rendered))).admin).toEqual({ listen: { host: '::', port: 8444 } })
   })
 
   it('gives the runner the URL of uncompressed providers if its sidecar serves them', () => {
@@ -323,6 +334,12 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     ['config.listen.trustedProxies', { ingress, config: { auth: {}, listen: { tls: false } } }],
     ['serviceMonitor.tokenSecretName', { serviceMonitor, config: { auth: {} } }],
     ['config.admin', { serviceMonitor: { enabled: true, tokenSecretName: 'a' }, config: { admin: false } }],
+    ['a sidecar has no Service', { ...sidecarValues, service: adminService }],
+    ['`admin: off`', { service: adminService, config: { admin: 'off' } }],
+    ['service.adminPort needs TLS', { ingress, service: adminService, config: { listen: { tls: 'off' } } }],
+    ['config.admin.listen', { service: adminService, config: { admin: { listen: { host: 'localhost' } } } }],
+    ['config.admin.listen', { service: adminService, config: { admin: { listen: { socket: '/tmp/a/admin' } } } }],
+    ['service.adminPort to another port', { service: { adminPort: 8443 } }],
     ['config.seedInPlace', { config: { seedInPlace: true } }],
   ])('rejects values that cannot work, and names %s', (key, values) => {
     expect(() => renderChart(values)).toThrow(key)

@@ -7,6 +7,11 @@
 {{ .Values.service.port | default 8443 | int }}
 {{- end }}
 
+{{/* Not empty if the admin API listens on the pod's address. */}}
+{{- define "terramirror.opensAdminListener" -}}
+{{ if or .Values.serviceMonitor.tokenSecretName (.Values.service).adminPort }}true{{ end }}
+{{- end }}
+
 {{/* The name under which an Ingress or a Gateway publishes the mirror. Empty if there is none, or only wildcards. */}}
 {{- define "terramirror.publicHost" -}}
 {{- $hosts := list }}

@@ -147,6 +147,28 @@
   {{- end }}
 {{- end }}
 
+{{- with ($values.service).adminPort }}
+  {{- if eq $values.mode "sidecar" }}
+    {{- fail "a sidecar has no Service: remove service.adminPort, and warm its parent or use kubectl exec" }}
+  {{- end }}
+  {{- if not (kindIs "map" $config.admin) }}
+    {{- fail "service.adminPort needs the admin API: remove `admin: off` from config, or remove service.adminPort" }}
+  {{- end }}
+  {{- if $isPlain }}
+    {{- fail "service.adminPort needs TLS, because requests carry the admin token: remove `tls: off` from config.listen, or use kubectl port-forward instead" }}
+  {{- end }}
+  {{- $listen := $config.admin.listen | default dict }}
+  {{- $isLoopback := regexMatch "^(127[.]|::1$|localhost$)" ($listen.host | default "127.0.0.1" | toString) }}
+  {{- if or $listen.socket $isLoopback (eq (toString $listen.port) "0") }}
+    {{- fail "service.adminPort cannot reach a socket, a loopback address or port 0: remove that from config.admin.listen" }}
+  {{- end }}
+  {{- $usedPorts := list (include "terramirror.servicePort" $) }}
+  {{- if $config.transparent }}{{ $usedPorts = append $usedPorts (include "terramirror.transparentServicePort" $) }}{{ end }}
+  {{- if has (int . | toString) $usedPorts }}
+    {{- fail (printf "the Service already uses port %d for clients: set service.adminPort to another port" (int .)) }}
+  {{- end }}
+{{- end }}
+
 {{- if and ($values.ingress).enabled (not $values.ingress.hosts) }}
   {{- fail "set ingress.hosts to the names that clients use" }}
 {{- end }}
