@@ -1,5 +1,7 @@
 import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { cp, mkdtempDisposable, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join, relative } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
 import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../../src/base/files/take-lock.ts'
@@ -153,6 +155,17 @@ describe.runIf(hasKustomize)('the sidecar of a CI runner', () => {
     checkMirror(mirror, pod)
     checkVolumes(sidecar, set)
     expect(mirror.restartPolicy).toBe('Always')
+  })
+
+  it("keeps the grace period of the user's runner", async () => {
+    await using copy = await mkdtempDisposable(join(tmpdir(), 'test-overlay-'))
+    await cp(join(DEPLOY_DIRECTORY, 'kubernetes/overlays/ci-sidecar'), copy.path, { recursive: true })
+    const file = join(copy.path, 'runner.yaml')
+    const runner = parse(readFileSync(file, 'utf8'))
+    runner.spec.template.spec.terminationGracePeriodSeconds = 3600
+    await writeFile(file, JSON.stringify(runner))
+    const { spec } = getResourceByKind(renderKustomization(relative(DEPLOY_DIRECTORY, copy.path)), 'StatefulSet')
+    expect(spec.template.spec.terminationGracePeriodSeconds).toBe(3600)
   })
 
   it("has a valid config.yaml with the image's port and data directory", async () => {
