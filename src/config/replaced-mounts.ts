@@ -1,5 +1,6 @@
-import { readFile, realpath, stat } from 'node:fs/promises'
+import { realpath, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
+import { listMountPoints } from '../base/files/mounts.ts'
 
 export const REPLACED_MOUNT_REMEDY =
   'New bans and revocations in it do not apply. Restart the container, mount a directory, and replace only the files in it.'
@@ -24,15 +25,6 @@ async function isReplacedMount(file: string): Promise<boolean> {
   const { nlink } = await stat(file)
   if (nlink > 0) return false
   // A shell's here-document has no links either, and some file systems do not count them.
-  const mountPoints = await listMountPoints()
-  return mountPoints.includes(await realpath(file))
-}
-
-async function listMountPoints(): Promise<string[]> {
-  const mounts = (await readFile('/proc/self/mountinfo', 'utf8')).split('\n')
-  return mounts.map((line) => decodeOctalEscapes(line.split(' ')[4] ?? ''))
-}
-
-function decodeOctalEscapes(text: string): string {
-  return text.replace(/\\([0-7]{3})/g, (_, digits: string) => String.fromCharCode(Number.parseInt(digits, 8)))
+  const target = await realpath(file)
+  return (await listMountPoints()).some(({ path }) => path === target)
 }

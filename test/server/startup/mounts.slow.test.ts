@@ -5,6 +5,7 @@ import { chmod, mkdir, mkdtemp, readFile, rename, rm, symlink, writeFile } from 
 import { join, resolve } from 'node:path'
 import { rootCertificates } from 'node:tls'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { stringify } from 'yaml'
 import { PROJECT_ROOT } from '../../../packaging/bundle.ts'
 import { freePort } from '../../fixtures/free-port.ts'
 import { MIRROR_PROCESS_ENV } from '../../fixtures/mirror-fixture.ts'
@@ -124,6 +125,29 @@ describe.runIf(canUseMountNamespaces)('files that are mounted by themselves', ()
     const { stdout } = await runInContainer(host, '', script)
     expect(stdout).toContain('/dev/stdin is valid')
     expect(stdout).not.toContain('outdated')
+  })
+})
+
+describe.runIf(canUseMountNamespaces)("doctor's advice for a secret that cannot be changed with chmod", () => {
+  test('fits a Secret, the certificate of the chart, a ConfigMap and a read-only mount', async () => {
+    const config = stringify({
+      dataDir: resolve('data'),
+      listen: { port: 0, tls: { certFile: '/etc/terramirror-tls/tls.crt', keyFile: '/etc/terramirror-tls/tls.key' } },
+      admin: { token: 'a-token-in-the-file-itself' },
+      hosts: { 'a.example': { token: '${file:token}' }, 'b.example': { token: '${file:/etc/single}' } },
+    })
+    const host = await createHostDirectory({ 'config.yaml': config, token: 'a', 'tls.key': 'b' })
+    const mounts = `for volume in /etc/terramirror /etc/terramirror-tls; do
+        mkdir -p $volume; cp -r "$HOST" $volume/..2026_01_31; ln -s ..2026_01_31 $volume/..data
+        for name in config.yaml token tls.key; do ln -sf ..data/$name $volume; done
+      done
+      touch /etc/single; mount --bind -o ro "$HOST/token" /etc/single`
+    const { stdout } = await runInContainer(host, mounts, `${QUOTED_PROGRAM} doctor --offline`)
+    expect(stdout).toMatch(/terramirror\/token contains a secret.*set defaultMode: 0440 on its volume/)
+    expect(stdout).toMatch(/tls\.key contains a secret.*replace tls\.secretName with/)
+    expect(stdout).toMatch(/config\.yaml contains a secret.*Move the secret to a Secret/)
+    expect(stdout).toMatch(/single contains a secret.*mounted read-only, so give its source mode 0640/)
+    expect(stdout).not.toContain('chmod')
   })
 })
 
