@@ -2,6 +2,7 @@ import { constants } from 'node:fs'
 import { access, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { getErrnoCode } from '../base/files/storage-error.ts'
+import { isSharedOnlyByGroup } from '../base/runtime/file-mode.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
 import { DATA_FORMAT_VERSION } from '../server/store/disk/data-directory.ts'
 import { CROSS_DEVICE_REMEDY, findCrossDeviceProblem } from '../server/store/disk/file-systems.ts'
@@ -93,14 +94,22 @@ async function checkFormat(dataDir: string): Promise<DoctorFinding | undefined> 
 async function checkSecretPermissions(stateDir: string): Promise<DoctorFinding | undefined> {
   const files = [ADMIN_TOKEN_FILE, 'tls/ca-key.pem', 'tls/server-key.pem'].map((name) => join(stateDir, name))
   const report = createDoctorFindingFactory('state folder')
+  let sharedByGroup: DoctorFinding | undefined
   for (const file of files) {
     const stats = await stat(file).catch(() => undefined)
     if (stats === undefined || (stats.mode & 0o077) === 0) continue
     const mode = `0${(stats.mode & 0o777).toString(8)}`
+    if (isSharedOnlyByGroup(stats)) {
+      sharedByGroup ??= report.warning(
+        `${file} belongs to uid ${stats.uid}, and group ${stats.gid} can read it (mode ${mode})`,
+        `That is harmless if the group is the pod's fsGroup. Otherwise, make the mirror's user the owner of everything in ${stateDir}, and restart the mirror.`,
+      )
+      continue
+    }
     return report.problem(
       `${file} can be read by other users (mode ${mode})`,
       `chmod 0600 ${file}, and replace the secret if others may have read it. On an SMB volume, use the mount option file_mode=0600.`,
     )
   }
-  return undefined
+  return sharedByGroup
 }

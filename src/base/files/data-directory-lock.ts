@@ -1,7 +1,8 @@
-import { open, rm, utimes } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fallbackIfFileMissing, getErrnoCode } from './storage-error.ts'
+import { fallbackIfFileMissing } from './storage-error.ts'
 import { createLock, DIRECTORY_LABELS, readLock, type TakeLockOptions, takeLock } from './take-lock.ts'
+import { touchFile } from './touch-file.ts'
 
 const HEARTBEAT_MS = 10_000
 
@@ -83,14 +84,7 @@ export class DataDirectoryLock implements AsyncDisposable {
   /** False if the lock is not ours now. */
   async #renew(): Promise<boolean> {
     if ((await readLock(this.#file))?.text !== this.#text) return false
-    const now = new Date()
-    const touching = utimes(this.#file, now, now).catch(async (error: unknown) => {
-      // Only a file's owner may set its times. If mount options choose the owner, a write still updates them.
-      if (getErrnoCode(error) !== 'EPERM') throw error
-      await using handle = await open(this.#file, 'r+')
-      if ((await handle.readFile('utf8')) === this.#text) await handle.write(this.#text, 0)
-    })
-    await fallbackIfFileMissing(touching, undefined)
+    await fallbackIfFileMissing(touchFile(this.#file), undefined)
     return true
   }
 }

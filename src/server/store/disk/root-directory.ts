@@ -64,8 +64,11 @@ const remedies: Readonly<Record<string, string>> = {
   ENOENT: 'No directory can be created there',
 }
 
-/** systemd can map the owners in a unit's `StateDirectory`, so the uid of this process may be the wrong one to set. */
 async function explainOwnerChange(directory: string): Promise<string> {
+  // With OnRootMismatch, a kubelet skips a volume whose pod has a new user but the same fsGroup.
+  if (process.env.KUBERNETES_SERVICE_HOST)
+    return 'Change its owner, start the pod once with an fsGroup and fsGroupChangePolicy: Always'
+  // systemd can map the owners in a unit's `StateDirectory`, so the uid of this process may be the wrong one to set.
   const unitDirectory = process.env.STATE_DIRECTORY
   if (!unitDirectory) return changeOwner
   const resolveLinks = (path: string) => realpath(path).catch(() => path)

@@ -6,7 +6,7 @@ import { findForeignFile } from '../../../base/files/foreign-files.ts'
 import { withStorageErrors } from '../../../base/files/storage-error.ts'
 import type { ServeLockOptions } from '../../../base/files/take-lock.ts'
 import type { Log } from '../../../base/log.ts'
-import { ignoreUnsupportedChmod } from '../../../base/runtime/file-mode.ts'
+import { ignoreUnsupportedChmod, isSharedOnlyByGroup } from '../../../base/runtime/file-mode.ts'
 import type { InstanceStateStore } from '../state-store.ts'
 import { DiskJournalStore } from './disk-journals.ts'
 import { DiskRecordStore } from './disk-record-store.ts'
@@ -114,6 +114,12 @@ async function restrictToOwner({ root: stateDir }: DurableDirectoryTree, log: Lo
     }
   }
   if (hasEffect) return
+  const stats = await stat(stateDir)
+  if (isSharedOnlyByGroup(stats)) {
+    const advice = "that is harmless if it is the pod's fsGroup; otherwise make the mirror's user the owner"
+    log.warn({ stateDir }, `uid ${stats.uid} owns the state, so group ${stats.gid} may read keys and tokens; ${advice}`)
+    return
+  }
   const remedy = 'mount it with uid=, dir_mode=0700 and file_mode=0600, or put stateDir on another volume'
   log.warn({ stateDir }, `chmod has no effect on this volume, so other users may read keys and tokens; ${remedy}`)
 }

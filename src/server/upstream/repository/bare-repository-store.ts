@@ -1,10 +1,11 @@
 import { existsSync } from 'node:fs'
-import { mkdir, rm, stat, utimes } from 'node:fs/promises'
+import { mkdir, rm, stat } from 'node:fs/promises'
 import { dirname, join, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../../base/errors.ts'
 import { fsyncDirectory } from '../../../base/files/replace-file.ts'
 import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
+import { touchFile } from '../../../base/files/touch-file.ts'
 import { maxEntries } from '../../../base/max-entries.ts'
 import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
@@ -116,8 +117,7 @@ export class BareRepositoryStore implements GitRepositoryStore {
 
   async touch(address: RepositoryAddress): Promise<StoredGitRepository | undefined> {
     if (!(await this.has(address))) return undefined
-    const now = new Date()
-    await utimes(join(this.#getDirectory(address), 'HEAD'), now, now)
+    await touchFile(join(this.#getDirectory(address), 'HEAD'))
     return await this.#describe(address)
   }
 

@@ -135,6 +135,8 @@ describe('data directory permissions', () => {
       await chmod(dataDir, 0o755)
       await writeConfig({ dataDir })
       assertOneLine(await serve({ uid: 65_534 }), dataDir, 'uid 65534', 'mode 0755', 'owner 0:0')
+      const inPod = await run(['serve'], { uid: 65_534, env: { KUBERNETES_SERVICE_HOST: '127.0.0.1' } })
+      assertOneLine(inPod, 'fsGroupChangePolicy: Always')
     },
   )
 
