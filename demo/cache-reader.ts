@@ -1,7 +1,9 @@
-import { readFile, stat } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ProviderArchiveRecord, ProviderReleaseRecord } from '../src/server/mirror/providers/release-record.ts'
-import { globSorted } from './paths.ts'
+import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
+import type { PublishedItem } from './origin-process.ts'
 
 /** Reads the records and blobs in the mirror's data directory. */
 export class CacheReader {
@@ -11,33 +13,24 @@ export class CacheReader {
     this.#dataDir = dataDir
   }
 
-  /** The records of all cached archives. */
-  async archives(): Promise<ProviderArchiveRecord[]> {
-    const texts = await this.#readAll('records/providers/*/*/*/versions/*/archives/*.json')
-    return texts.map((text) => ProviderArchiveRecord.parse(JSON.parse(text)))
+  /** Who signed the provider's archive for this platform. Undefined unless it is cached and signed. */
+  async findSigner({ source, version }: PublishedItem) {
+    const records = join(this.#dataDir, 'records/providers', source, 'versions', version)
+    const archiveFile = join(records, 'archives', `${CURRENT_PLATFORM}.json`)
+    if (!existsSync(archiveFile)) return undefined
+    const { digest } = ProviderArchiveRecord.parse(await readJson(archiveFile))
+    if (!this.hasBlob(digest)) return undefined
+    const { platforms } = ProviderReleaseRecord.parse(await readJson(join(records, 'release.json')))
+    const authentication = platforms[CURRENT_PLATFORM]?.authentication
+    return authentication?.rule === 'signed-checksums' ? authentication.signer : undefined
   }
 
-  /** The records of all releases, with the origin's metadata and the signer. */
-  async releases(): Promise<ProviderReleaseRecord[]> {
-    const texts = await this.#readAll('records/providers/*/*/*/versions/*/release.json')
-    return texts.map((text) => ProviderReleaseRecord.parse(JSON.parse(text)))
+  /** `digest` is a hexadecimal SHA-256. */
+  hasBlob(digest: string): boolean {
+    return existsSync(join(this.#dataDir, 'blobs/sha256', digest.slice(0, 2), digest))
   }
+}
 
-  /** Digest (which is the name) and size in bytes of every blob. */
-  async blobs(): Promise<{ digest: string; size: number }[]> {
-    const found: { digest: string; size: number }[] = []
-    for (const path of await globSorted('blobs/sha256/*/*', this.#dataDir)) {
-      const { size } = await stat(join(this.#dataDir, path))
-      found.push({ digest: path.slice(path.lastIndexOf('/') + 1), size })
-    }
-    return found
-  }
-
-  async #readAll(pattern: string): Promise<string[]> {
-    const texts: string[] = []
-    for (const path of await globSorted(pattern, this.#dataDir)) {
-      texts.push(await readFile(join(this.#dataDir, path), 'utf8'))
-    }
-    return texts
-  }
+async function readJson(file: string): Promise<unknown> {
+  return JSON.parse(await readFile(file, 'utf8'))
 }

@@ -1,49 +1,50 @@
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
-import type { DemoClient, DemoInstallOptions, InstallResult } from './client.ts'
+import type { DemoClient, Installation } from './client.ts'
+import type { DemoDirectory } from './demo-directory.ts'
 import { OwnedProcess, unlessAborted } from './owned-process.ts'
 
 /** The timeout for one run of the CLI. */
 const TIMEOUT_MS = 60_000
 
-/** How the CLI reaches the mirror. */
-export interface CliClientOptions {
-  /** Path of `terraform` or `tofu`. */
-  readonly program: string
-  /** Contains none of the user's own settings. */
-  readonly env: NodeJS.ProcessEnv
-  readonly cliConfigFile: string
-  readonly caBundleFile: string
-  readonly signal: AbortSignal
-  /** Shortens a path for the commands on the screen. */
-  readonly shorten: (path: string) => string
-}
-
 /**
- * The real `terraform` or `tofu`.
+ * The real `terraform` or `tofu`, whose path is `program`.
  * @throws Error if it does not run
  */
-export async function createCliClient(options: CliClientOptions): Promise<DemoClient> {
-  const { program, signal, shorten } = options
-  const command = program.slice(program.lastIndexOf('/') + 1)
-  const env = { ...options.env, TF_CLI_CONFIG_FILE: options.cliConfigFile, SSL_CERT_FILE: options.caBundleFile }
-  const run = (args: readonly string[], cwd: string) =>
-    runProgram(program, args, { cwd, env: { ...env, TF_DATA_DIR: join(cwd, '.terraform') }, signal })
-  const version = await run(['version', '-json'], '/')
+export async function createCliClient(options: {
+  readonly program: string
+  readonly directory: DemoDirectory
+  readonly signal: AbortSignal
+}): Promise<DemoClient> {
+  const { program, directory, signal } = options
+  const command = basename(program)
+  const run = (args: readonly string[], variables: NodeJS.ProcessEnv = {}) =>
+    runProgram(program, args, { cwd: directory.path, env: { ...directory.env, ...variables }, signal })
+  const version = await run(['version', '-json'])
   if (version.code !== 0) throw new Error(`${program} does not run:\n${version.lines.join('\n')}`)
   const { terraform_version: number } = JSON.parse(version.lines.join('')) as { terraform_version: string }
-  const initArgs = ({ upgrade }: DemoInstallOptions): string[] => ['init', ...(upgrade ? ['-upgrade'] : [])]
 
   return {
     program: command,
     name: `${command === 'tofu' ? 'OpenTofu' : 'Terraform'} ${number}`,
-    setUp: `export TF_CLI_CONFIG_FILE=${shorten(options.cliConfigFile)} SSL_CERT_FILE=${shorten(options.caBundleFile)}`,
-    command: (install) => `${command} ${initArgs(install).join(' ')}`,
-    async install(directory, install): Promise<InstallResult> {
-      const { code, lines } = await run(initArgs(install), directory)
-      return { ok: code === 0, transcript: lines.filter(isAboutProviders) }
+    command(installation) {
+      const variables = Object.entries(listVariables(installation, '$PWD')).map(([name, value]) => `${name}=${value}`)
+      return [variables.join(' '), [command, ...listArguments(installation)].join(' ')]
+    },
+    async install(installation) {
+      const { code, lines } = await run(listArguments(installation), listVariables(installation, directory.path))
+      return { ok: code === 0, transcript: code === 0 ? lines.filter(isAboutInstalledItem) : extractError(lines) }
     },
   }
+}
+
+function listArguments({ project, upgrade }: Installation): string[] {
+  return [`-chdir=${project.name}`, 'init', ...(upgrade ? ['-upgrade'] : [])]
+}
+
+/** The CA's path must be absolute, because clients read it after `-chdir`. */
+function listVariables({ cliConfigFile, caFile }: Installation, demoPath: string): Record<string, string> {
+  return { TF_CLI_CONFIG_FILE: cliConfigFile, ...(caFile !== undefined && { SSL_CERT_FILE: join(demoPath, caFile) }) }
 }
 
 async function runProgram(
@@ -60,7 +61,12 @@ async function runProgram(
   return { code, lines }
 }
 
-/** False for the lines of `init` about lock files, backends and next steps. */
-function isAboutProviders(line: string): boolean {
-  return /^- |^│ (Error: |.*\b(error|installing|bad response|returned from)\b)|^│ .*:\d+: /i.test(line)
+function isAboutInstalledItem(line: string): boolean {
+  return /^(Downloading|- Installed) /.test(line)
+}
+
+/** The text in the CLI's error box, or all output if it has no such box. */
+function extractError(lines: readonly string[]): string[] {
+  const boxed = lines.filter((line) => line.startsWith('│ '))
+  return boxed.length > 0 ? boxed : lines.filter((line) => line !== '')
 }

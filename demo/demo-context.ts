@@ -1,5 +1,5 @@
 import type { CacheReader } from './cache-reader.ts'
-import type { DemoClient, DemoProviderRequirement } from './client.ts'
+import type { DemoClient } from './client.ts'
 import type { DemoDirectory } from './demo-directory.ts'
 import type { DemoMirror } from './mirror.ts'
 import type { DemoOrigin } from './origin.ts'
@@ -13,5 +13,5 @@ export interface DemoContext {
   readonly mirror: DemoMirror
   readonly client: DemoClient
   readonly cache: CacheReader
-  readonly requirements: readonly DemoProviderRequirement[]
+  readonly signal: AbortSignal
 }

@@ -1,16 +1,19 @@
-import { cp, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
+import { freePort } from '../test/fixtures/free-port.ts'
 import { networkMirrorConfig } from '../test/fixtures/terraform-cli.ts'
-import { type DemoProviderRequirement, LOCK_FILE, MAIN_TF_FILE } from './client.ts'
 import type { OriginReadyMessage } from './origin-process.ts'
 
-/** The temporary directory for all files of the demo. It is removed on disposal. */
+/** The files that the mirror and the sidecar write for their users. */
+export const CA_FILE = 'data/trust/ca.pem'
+export const ADMIN_TOKEN_FILE = 'data/state/admin-token'
+export const SIDECAR_CLI_CONFIG_FILE = 'sidecar/cli.tfrc'
+
+/** The temporary directory for all files of the demo, whose paths are relative to it. It is removed on disposal. */
 export class DemoDirectory implements AsyncDisposable {
   readonly path: string
-  /** The shell variable that stands for the directory in the commands on the screen. */
-  readonly variable = '$demo'
 
   private constructor(path: string) {
     this.path = path
@@ -38,9 +41,6 @@ export class DemoDirectory implements AsyncDisposable {
     }
   }
 
-  /** Shortens a path for the commands on the screen. */
-  readonly shorten = (path: string): string => path.replace(this.path, this.variable)
-
   /** Writes the mirror's configuration and returns its path. */
   async writeMirrorConfig({ host, address, caPem }: OriginReadyMessage): Promise<string> {
     await writeFile(join(this.path, 'origin-ca.pem'), caPem)
@@ -57,27 +57,26 @@ export class DemoDirectory implements AsyncDisposable {
     )
   }
 
-  /** Writes the CLI configuration and returns its path. */
-  writeCliConfig(mirrorUrl: string): Promise<string> {
-    return this.#write('cli.tfrc', networkMirrorConfig(mirrorUrl))
-  }
-
-  /** Creates a directory with a configuration that requires these providers, and returns its path. */
-  async writeConfiguration(name: string, requirements: readonly DemoProviderRequirement[]): Promise<string> {
-    const lines = requirements.map(
-      ({ name, source, version }) => `    ${name} = { source = "${source}", version = "${version}" }\n`,
+  /** Writes the configuration of a sidecar like `example/sidecar.yaml`, and returns its path. */
+  async writeSidecarConfig(mirrorUrl: string, host: string): Promise<string> {
+    return this.#write(
+      'sidecar.yaml',
+      stringify({
+        parent: { url: new URL('/', mirrorUrl).href, caFile: CA_FILE },
+        origins: [host],
+        dataDir: 'sidecar/data',
+        clientConfigDir: 'sidecar',
+        // A sidecar needs a fixed port, which it writes into the CLI configuration.
+        listen: { port: await freePort(), tls: 'off' },
+        admin: 'off',
+        log: { format: 'json' },
+      }),
     )
-    await mkdir(join(this.path, name))
-    await this.#write(join(name, MAIN_TF_FILE), `terraform {\n  required_providers {\n${lines.join('')}  }\n}\n`)
-    return join(this.path, name)
   }
 
-  /** Copies only the configuration and the lock file of `from` to a new directory, and returns its path. */
-  async cloneConfiguration(from: string, name: string): Promise<string> {
-    const to = join(this.path, name)
-    await mkdir(to)
-    for (const file of [MAIN_TF_FILE, LOCK_FILE]) await cp(join(from, file), join(to, file))
-    return to
+  /** Writes the CLI configuration for the network mirror, and returns its path. */
+  writeCliConfig(mirrorUrl: string): Promise<string> {
+    return this.#write('mirror.tfrc', networkMirrorConfig(mirrorUrl))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -85,8 +84,7 @@ export class DemoDirectory implements AsyncDisposable {
   }
 
   async #write(name: string, text: string): Promise<string> {
-    const path = join(this.path, name)
-    await writeFile(path, text)
-    return path
+    await writeFile(join(this.path, name), text)
+    return name
   }
 }

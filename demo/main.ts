@@ -50,12 +50,15 @@ async function main(args: readonly string[]): Promise<number> {
 /** Runs the demo. Afterward its processes have stopped, and its directory is removed unless `keep` is set. */
 async function runDemo(screen: DemoScreen, { keep }: DemoOptions, signal: AbortSignal): Promise<void> {
   const directory = await DemoDirectory.create()
+  let results: string[]
   try {
-    await runDemoWalkthrough(screen, directory, signal)
+    results = await runDemoWalkthrough(screen, directory, signal)
   } finally {
-    if (!keep) await directory[Symbol.asyncDispose]()
+    if (keep) screen.facts('kept', [directory.path])
+    else await directory[Symbol.asyncDispose]()
   }
-  screen.print(keep ? `  kept: ${directory.path}` : `  removed: ${directory.path}`)
+  screen.heading('Results')
+  for (const result of results) screen.result(result)
 }
 
 /** Aborts on the first termination signal, or when the output pipe closes. Later signals are ignored. */

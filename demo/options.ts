@@ -12,17 +12,18 @@ export interface DemoOptions {
 export const DEMO_HELP = `Usage: npm run demo -- [--keep] [--plain] [--svg FILE]
        npm run demo -- --serve
 
-Starts an origin registry and a mirror on this machine, installs providers through the mirror with terraform (or tofu;
-without them it asks the mirror itself), lets the origin falsify a version, ends the origin, and installs again.
-Takes some seconds, uses free ports, and touches nothing outside a temporary folder.
+Starts an origin registry and a mirror on this machine. It installs a provider through the mirror, sees a tampered
+version rejected, warms a provider and a module, stops the origin, and installs both from a sidecar. The client is
+terraform, tofu or, without them, the demo itself. It takes some seconds, uses free ports, and changes nothing outside a
+temporary directory.
 
-  --keep      keep that folder (configurations and the mirror's data), and print its path
-  --plain     no colours and no pictures
+  --keep      keep that directory (configurations and cached data), and print its path
+  --plain     no colors and no pictures
   --svg FILE  also draw the output into FILE
   --serve     instead, run the mirror of a made-up company, to look at its catalog and console in a browser
   --help      this text
 
-Exit code: 0 all promises kept; 1 one was broken, or the demo failed; 2 wrong use; 130 interrupted.
+Exit code: 0 all checks passed; 1 a check or the demo failed; 2 invalid usage; 130 interrupted.
 `
 
 /** @throws TypeError if the arguments are invalid */

@@ -1,11 +1,11 @@
 import { startOrigin } from '../test/fixtures/origin/origin.ts'
-import { createOriginSigningKey } from '../test/fixtures/origin/origin-key.ts'
-import type { OriginRequestKind } from '../test/fixtures/origin/origin-request.ts'
+import { createZipArchive } from '../test/fixtures/origin/provider-archive.ts'
+import { fileReply } from '../test/fixtures/origin/reply.ts'
 import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
 
 /**
- * The demo's origin registry, a child process controlled by IPC messages. It publishes two providers, each signed with
- * its own key, and reports the requests that it receives. It exits with the demo.
+ * The demo's origin registry, a child process controlled by IPC messages. It publishes two signed providers and a
+ * module. Any message makes it publish a tampered version, which it reports. It exits with the demo.
  */
 
 /** The message that the origin sends once it is listening. */
@@ -14,70 +14,60 @@ export interface OriginReadyMessage {
   readonly address: string
   readonly host: string
   readonly caPem: string
-  readonly published: readonly PublishedVersionInfo[]
-}
-
-export interface PublishedVersionInfo {
-  readonly provider: string
-  readonly version: string
-  readonly platforms: readonly string[]
+  /** The key that signs the providers. */
   readonly keyId: string
+  readonly published: Readonly<Record<'widget' | 'gadget' | 'net', PublishedItem>>
 }
 
-export interface ReceivedOriginRequest {
-  readonly kind: OriginRequestKind
-  readonly provider?: string
-  readonly version?: string
-  readonly platform?: string
-  readonly status?: number
+/** One version of a provider or module. */
+export interface PublishedItem {
+  readonly kind: 'provider' | 'module'
+  /** The address without the host, such as `acme/widget` or `acme/net/aws`. */
+  readonly name: string
+  /** The address with the host. */
+  readonly source: string
+  readonly version: string
+  /** The `h1:` hash of its files, for this machine's platform. */
+  readonly h1: string | undefined
 }
-
-/** `requests` returns the requests so far. `tamper` publishes a new version and corrupts its archives. */
-export type OriginCommand = 'requests' | 'tamper'
 
 const HOST = 'registry.example.test'
-/** The second provider's other platform, besides this machine's. */
-const OTHER_PLATFORM = CURRENT_PLATFORM === 'darwin_arm64' ? 'linux_amd64' : 'darwin_arm64'
-/** The size of the second provider's binary, large enough to be worth showing. */
+/** The size of the warmed provider's binary, large enough to be worth showing. */
 const GADGET_BYTES = 6_000_000
 
 const origin = await startOrigin({ hosts: [HOST] })
-const gadgetKey = await createOriginSigningKey({ userId: 'Gadget Works <release@gadget.example>' })
-const widget = { provider: 'acme/widget', key: origin.key, platforms: listPlatforms('linux_arm64', 'windows_amd64') }
-const gadget = { provider: 'acme/gadget', key: gadgetKey, platforms: listPlatforms() }
 
-process.on('message', ({ id, order }: { id: number; order: OriginCommand }) => {
-  void runCommand(order).then((result) => process.send?.({ id, result }))
-})
+process.on('message', () => void publishTamperedVersion().then((item) => process.send?.(item)))
 process.once('disconnect', () => void origin[Symbol.asyncDispose]())
 
-const published = [await publish(widget, '1.0.0'), await publish({ ...gadget, archiveBytes: GADGET_BYTES }, '0.3.0')]
-process.send?.({ address: origin.address, host: HOST, caPem: origin.caPem, published } satisfies OriginReadyMessage)
+process.send?.({
+  address: origin.address,
+  host: HOST,
+  caPem: origin.caPem,
+  keyId: origin.key.keyId,
+  published: {
+    widget: await publishProvider('acme/widget', '1.0.0'),
+    gadget: await publishProvider('acme/gadget', '0.3.0', GADGET_BYTES),
+    net: await publishModule('acme/net/aws', '1.0.0'),
+  },
+} satisfies OriginReadyMessage)
 
-function listPlatforms(...more: string[]): string[] {
-  return [...new Set([CURRENT_PLATFORM, OTHER_PLATFORM, ...more])]
+async function publishProvider(name: string, version: string, bytes?: number): Promise<PublishedItem> {
+  const platforms = [CURRENT_PLATFORM]
+  const release = await origin.publish({ provider: name, version, platforms, archiveBytes: () => bytes })
+  return { kind: 'provider', name, source: `${HOST}/${name}`, version, h1: release.package(CURRENT_PLATFORM).h1 }
 }
 
-async function publish(
-  what: typeof widget & { archiveBytes?: number },
-  version: string,
-): Promise<PublishedVersionInfo> {
-  const release = await origin.publish({ ...what, version })
-  const platforms = release.packages.map(({ platform }) => platform)
-  return { provider: what.provider, version, platforms, keyId: what.key.keyId }
+async function publishModule(name: string, version: string): Promise<PublishedItem> {
+  const { body, sha256, h1 } = await createZipArchive({ 'main.tf': Buffer.from('output "name" { value = "net" }\n') })
+  const location = '/files/module.zip'
+  origin.page(HOST, location, fileReply(body, sha256))
+  origin.publishModule({ module: name, version, location })
+  return { kind: 'module', name, source: `${HOST}/${name}`, version, h1 }
 }
 
-async function runCommand(order: OriginCommand): Promise<PublishedVersionInfo | ReceivedOriginRequest[]> {
-  if (order === 'tamper') {
-    const facts = await publish(widget, '1.1.0')
-    origin.fault({ kind: 'archive', provider: facts.provider, version: facts.version }, { wrongBytes: true })
-    return facts
-  }
-  return origin.requests.map(({ kind, provider, version, platform, status }) => ({
-    kind,
-    ...(provider === undefined ? {} : { provider }),
-    ...(version === undefined ? {} : { version }),
-    ...(platform === undefined ? {} : { platform }),
-    ...(status === undefined ? {} : { status }),
-  }))
+async function publishTamperedVersion(): Promise<PublishedItem> {
+  const [provider, version] = ['acme/widget', '1.1.0']
+  origin.fault({ kind: 'archive', provider, version }, { wrongBytes: true })
+  return publishProvider(provider, version)
 }

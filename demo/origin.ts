@@ -1,10 +1,5 @@
 import { fileURLToPath } from 'node:url'
-import type {
-  OriginCommand,
-  OriginReadyMessage,
-  PublishedVersionInfo,
-  ReceivedOriginRequest,
-} from './origin-process.ts'
+import type { OriginReadyMessage, PublishedItem } from './origin-process.ts'
 import { OwnedProcess, unlessAborted } from './owned-process.ts'
 
 /** Controls the origin registry's process. All data here comes from that process. */
@@ -12,8 +7,6 @@ export class DemoOrigin implements AsyncDisposable {
   readonly facts: OriginReadyMessage
   readonly #process: OwnedProcess
   readonly #signal: AbortSignal
-  #lastCommandId = 0
-  #requestsRead = 0
 
   private constructor(process: OwnedProcess, facts: OriginReadyMessage, signal: AbortSignal) {
     this.#process = process
@@ -48,17 +41,17 @@ export class DemoOrigin implements AsyncDisposable {
     return this.#process.pid
   }
 
-  /** The requests received since the last call, oldest first. */
-  async newRequests(): Promise<ReceivedOriginRequest[]> {
-    const requests = (await this.#send('requests')) as ReceivedOriginRequest[]
-    const fresh = requests.slice(this.#requestsRead)
-    this.#requestsRead = requests.length
-    return fresh
-  }
-
   /** Publishes a new, correctly signed version, but serves its archives with one byte changed. */
-  async tamper(): Promise<PublishedVersionInfo> {
-    return (await this.#send('tamper')) as PublishedVersionInfo
+  async tamper(): Promise<PublishedItem> {
+    const { child, ended } = this.#process
+    const reply = new Promise<PublishedItem>((resolve) => {
+      child.once('message', (item) => resolve(item as PublishedItem))
+    })
+    child.send('tamper')
+    const died = ended.then((how) => {
+      throw new Error(`the origin ended with ${how}`)
+    })
+    return unlessAborted(Promise.race([reply, died]), this.#signal)
   }
 
   /** Stops the process, and returns the exit code or signal. */
@@ -68,27 +61,5 @@ export class DemoOrigin implements AsyncDisposable {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.#process[Symbol.asyncDispose]()
-  }
-
-  async #send(order: OriginCommand): Promise<unknown> {
-    const { child, ended } = this.#process
-    this.#lastCommandId += 1
-    const id = this.#lastCommandId
-    const reply = Promise.withResolvers<unknown>()
-    const onMessage = (message: unknown): void => {
-      const { id: of, result } = message as { id: number; result: unknown }
-      if (of === id) reply.resolve(result)
-    }
-    child.on('message', onMessage)
-    child.send({ id, order })
-    const died = ended.then((how) => {
-      throw new Error(`the origin ended with ${how}`)
-    })
-    died.catch(() => undefined)
-    try {
-      return await unlessAborted(Promise.race([reply.promise, died]), this.#signal)
-    } finally {
-      child.off('message', onMessage)
-    }
   }
 }

@@ -12,6 +12,8 @@ export interface DemoScreenOptions {
 
 /** The width at which the value of a fact is wrapped. */
 const FACT_WIDTH = 88
+/** The width at which a command continues on the next line. */
+const COMMAND_WIDTH = 92
 
 const ASCII: Readonly<Record<string, string>> = {
   '─': '-',
@@ -21,7 +23,6 @@ const ASCII: Readonly<Record<string, string>> = {
   '▼': 'v',
   '▲': '^',
   '✔': 'ok:',
-  '✘': 'FAILED:',
   '·': '-',
   '…': '...',
 }
@@ -45,9 +46,14 @@ export class DemoScreen {
     this.#line(styleText(['bold', 'cyan'], `─── ${text} ${'─'.repeat(Math.max(3, 95 - text.length))}`, FORCE))
   }
 
-  /** A command as a user would type it. */
-  command(text: string): void {
-    this.#line(`  ${styleText('dim', '$', FORCE)} ${styleText('bold', text, FORCE)}`)
+  /** A command as a user would type it, in parts. It continues on a new line where the next part does not fit. */
+  command(parts: readonly string[]): void {
+    const lines = fillLines(parts, COMMAND_WIDTH)
+    lines.forEach((line, index) => {
+      const prompt = index === 0 ? styleText('dim', '$', FORCE) : '   '
+      const continuation = index < lines.length - 1 ? ' \\' : ''
+      this.#line(`  ${prompt} ${styleText('bold', line + continuation, FORCE)}`)
+    })
   }
 
   /** A program's output. */
@@ -57,15 +63,15 @@ export class DemoScreen {
 
   /** Prints facts under one label, each on its own line. Long facts are wrapped. */
   facts(name: string, facts: readonly string[]): void {
-    const lines = facts.flatMap((fact) => wrap(fact, FACT_WIDTH))
+    const lines = facts.flatMap((fact) => fillLines(fact.split(' '), FACT_WIDTH))
     lines.forEach((line, index) => {
       this.#line(`  ${styleText('yellow', (index === 0 ? name : '').padEnd(9), FORCE)} ${line}`)
     })
   }
 
-  /** Shows whether the mirror passed a check. */
-  checkResult(passed: boolean, text: string): void {
-    this.#line(`  ${passed ? styleText('green', `✔ ${text}`, FORCE) : styleText('red', `✘ ${text}`, FORCE)}`)
+  /** A result that has passed its checks. */
+  result(text: string): void {
+    this.#line(`  ${styleText('green', `✔ ${text}`, FORCE)}`)
   }
 
   /** A drawing with box characters. */
@@ -73,7 +79,6 @@ export class DemoScreen {
     if (!this.#options.pictures) return
     this.#line('')
     for (const line of lines) this.#line(`  ${styleText('cyan', line, FORCE)}`)
-    this.#line('')
   }
 
   #line(styled: string): void {
@@ -84,18 +89,13 @@ export class DemoScreen {
   }
 }
 
-/** Breaks between words, and keeps the indentation; breaks words that are longer than a line. */
-function wrap(text: string, width: number): string[] {
-  const indent = /^ */.exec(text)?.[0] ?? ''
+/** Joins parts with spaces, and starts a new line before a part that would exceed the width. */
+function fillLines(parts: readonly string[], width: number): string[] {
   const lines: string[] = []
-  const chunkPattern = new RegExp(`.{1,${width - indent.length}}`, 'g')
-  for (const word of text
-    .trimStart()
-    .split(' ')
-    .flatMap((word) => word.match(chunkPattern) ?? [])) {
+  for (const part of parts) {
     const last = lines.at(-1)
-    if (last === undefined || last.length + 1 + word.length > width) lines.push(indent + word)
-    else lines[lines.length - 1] = `${last} ${word}`
+    if (last === undefined || last.length + 1 + part.length > width) lines.push(part)
+    else lines[lines.length - 1] = `${last} ${part}`
   }
   return lines
 }

@@ -1,15 +1,14 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
-import { createHash } from 'node:crypto'
 import { once } from 'node:events'
-import { glob, mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { readKey } from 'openpgp'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { formatSize } from '../demo/traffic-diagram.ts'
+import { findPrograms } from './clients.ts'
 import { MIRROR_PROCESS_ENV } from './fixtures/mirror-fixture.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from './fixtures/terraform-cli.ts'
+import { hasPrograms } from './prerequisites.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const terraform = terraformAvailable()
@@ -74,8 +73,15 @@ function expectProcessesGone(output: string): void {
   for (const pid of pids) expect(() => process.kill(pid, 0)).toThrow('ESRCH')
 }
 
-async function readJson(...path: string[]) {
-  return JSON.parse(await readFile(join(...path), 'utf8'))
+/** Asserts that the output ends with one line for each thing that the demo shows. */
+function expectResults(output: string, client: string): void {
+  const lastLines = output.trimEnd().split('\n').slice(-4)
+  expect(lastLines.map((line) => line.replace(/^ {2}(ok:|✔) /, ''))).toEqual([
+    `Network mirror: ${client} installed acme/widget 1.0.0, which the mirror verified and cached`,
+    'Tampering: the mirror rejected acme/widget 1.1.0, so it was neither cached nor installed',
+    'Warming: one request cached the provider acme/gadget 0.3.0 and the module acme/net/aws 1.0.0',
+    `Sidecar: with the origin down, ${client} installed both on a runner, byte for byte`,
+  ])
 }
 
 describe('the demo without terraform and tofu on the path', () => {
@@ -87,30 +93,27 @@ describe('the demo without terraform and tofu on the path', () => {
   })
 
   test('acts as the client itself, says so, and succeeds', () => {
-    expect(run.output()).toContain('client    this program itself (neither terraform nor tofu is on the path)')
-    expect(run.output()).toMatch(
-      /get https:\/\/localhost:\d+\/providers\/registry\.example\.test\/acme\/gadget\/0\.3\.0\.json/,
-    )
-    expect(run.output()).toContain('ok: demo installed the same 2 providers from the cache, byte for byte')
-    expect(code).toBe(0)
+    expect(code, run.output()).toBe(0)
+    expect(run.output()).toContain('client    the demo itself (neither terraform nor tofu is on the path)')
+    expectResults(run.output(), 'the demo')
   })
 
   test('leaves no process or directory behind', async () => {
     expectProcessesGone(run.output())
-    expect(run.output()).toMatch(/process \d+/)
+    expect(run.output().match(/process \d+/g)).toHaveLength(3)
     expect(await readdir(run.tempDir)).toEqual([])
   })
 
   test('prints plain ASCII in the C locale, and no colors without a terminal', () => {
     expect(run.output()).toMatch(/^[\n\x20-\x7e]+$/)
-    expect(run.output()).toContain('| Terramirror |')
+    expect(run.output()).toContain('| sidecar |')
   })
 
   test('writes the same output to an SVG file with --svg', async () => {
     const svg = await readFile(join(directory, 'demo.svg'), 'utf8')
-    const [, keyId = 'none'] = /acme\/widget 1\.0\.0 by key (\w+)/.exec(run.output()) ?? []
-    expect(svg).toContain(keyId)
-    expect(svg).toContain('>Terramirror</text>')
+    const [address = 'none'] = /127\.0\.0\.1:\d+/.exec(run.output()) ?? []
+    expect(svg).toContain(address)
+    expect(svg).toContain('installed both on a runner, byte for byte</text>')
   })
 })
 
@@ -122,7 +125,7 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
   beforeAll(async () => {
     run = await startDemo(['--keep', '--plain'], programs, { LC_ALL: 'C.UTF-8' })
     code = await run.code()
-    kept = /^ {2}kept: (.*)$/m.exec(run.output())?.[1] ?? run.tempDir
+    kept = /^ {2}kept +(.*)$/m.exec(run.output())?.[1] ?? run.tempDir
   })
 
   test('succeeds with --keep, and leaves only the directory that it prints', async () => {
@@ -130,48 +133,19 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
     expect((await readdir(run.tempDir)).map((name) => join(run.tempDir, name))).toEqual([kept])
     expectProcessesGone(run.output())
     expect(run.output()).toMatch(/client +Terraform \d+\.\d+\.\d+/)
+    expectResults(run.output(), 'terraform')
   })
 
-  test.each(['acme/widget/versions/1.0.0', 'acme/gadget/versions/0.3.0'])(
-    'names the key that signed %s',
-    async (path) => {
-      const records = join(kept, 'data/records/providers/registry.example.test')
-      const { platforms } = await readJson(records, path, 'release.json')
-      const signingKeys: string = platforms[CURRENT_PLATFORM].signingKeys
-      const { gpg_public_keys: keys } = await readJson(kept, 'data/blobs/sha256', signingKeys.slice(0, 2), signingKeys)
-      const key = await readKey({ armoredKey: keys[0].ascii_armor })
-      const name = path.replace('/versions/', ' ')
-      const keyId = key.getKeyID().toHex().toUpperCase()
-      expect(run.output()).toContain(`${name} by key ${keyId}, ${key.getUserIDs()[0]}`)
-      expect(run.output()).toMatch(new RegExp(`${name} for \\d platforms, signed with key ${keyId}`))
-    },
-  )
-
-  test('prints the real hashes and sizes of the cached archives, and the hashes in the lock file', async () => {
-    const records = join(kept, 'data/records/providers')
-    let archives = 0
-    for await (const path of glob('*/*/*/versions/*/archives/*.json', { cwd: records })) {
-      const { digest, filename } = await readJson(records, path)
-      const blob = join(kept, 'data/blobs/sha256', digest.slice(0, 2), digest)
-      const actual = createHash('sha256')
-        .update(await readFile(blob))
-        .digest('hex')
-      expect(run.output()).toContain(`  zh:${actual}\n`)
-      expect(run.output()).toContain(`${filename}, ${formatSize((await stat(blob)).size)}`)
-      archives += 1
-    }
-    expect(archives).toBe(2)
-    const lock = await readFile(join(kept, 'second/.terraform.lock.hcl'), 'utf8')
-    const locked = [...lock.matchAll(/"(h1:[^"]+)"/g)].map(([, hash]) => hash)
-    expect(locked).toHaveLength(2)
-    for (const hash of locked) expect(run.output()).toContain(`  ${hash}\n`)
+  test("leaves the warmed provider and module on the runner and in the sidecar's cache", async () => {
+    const provider = join(kept, 'runner/.terraform/providers/registry.example.test/acme/gadget/0.3.0', CURRENT_PLATFORM)
+    expect(await readdir(provider)).toEqual(['terraform-provider-gadget_v0.3.0'])
+    expect(await readdir(join(kept, 'runner/.terraform/modules/net'))).toEqual(['main.tf'])
+    const records = join(kept, 'sidecar/data/records')
+    expect(await readdir(join(records, 'providers/registry.example.test/acme'))).toEqual(['gadget'])
+    expect(await readdir(join(records, 'modules/registry.example.test/acme'))).toEqual(['net'])
   })
 
-  test('prints request counts, and why the tampered version was rejected', () => {
-    expect(run.output()).toContain('requests  2 index.json, 2 VERSION.json, 2 archive (HEAD), 2 archive')
-    expect(run.output()).toMatch(
-      /fetched {3}1 discovery, \d version list, 6 download, 2 SHA256SUMS, 2 signature, 2 archive/,
-    )
+  test('prints why the tampered version was rejected', () => {
     expect(run.output()).toContain('502 CHECKSUM_MISMATCH')
     expect(run.output()).toContain('bad response code: 502')
   })
@@ -181,14 +155,32 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
     expect(run.output()).toContain('✔')
   })
 
-  test('fails if the mirror loses its cache before the second installation', async () => {
-    const losesBlobs = `#!/bin/sh\ncase "$PWD" in */second) /bin/rm -rf ../data/blobs/sha256 ;; esac\nexec ${terraform} "$@"\n`
-    const broken = await startDemo([], { terraform: losesBlobs })
+  test.each([
+    [
+      'the mirror loses the warmed items',
+      `/bin/rm -rf data/blobs/sha256; ${terraform} "$@"`,
+      'terraform failed in the directory runner',
+    ],
+    [
+      "the runner's module is not the origin's",
+      `${terraform} "$@" && echo >>runner/.terraform/modules/net/main.tf`,
+      "the installed files of acme/net/aws 1.0.0 differ from the origin's",
+    ],
+  ])('fails without results if %s', async (_fault, onRunner, failure) => {
+    const script = `#!/bin/sh\nif [ "$1" = -chdir=runner ]; then ${onRunner}; else exec ${terraform} "$@"; fi\n`
+    const broken = await startDemo([], { terraform: script })
     expect(await broken.code()).toBe(1)
-    expect(broken.output()).toMatch(/a check failed: terraform installed the same/)
+    expect(broken.output()).toContain(`demo: a check failed: ${failure}\n`)
+    expect(broken.output()).not.toContain('ok:')
     expect(await readdir(broken.tempDir)).toEqual([])
     expectProcessesGone(broken.output())
   })
+})
+
+test.runIf(hasPrograms('tofu'))('the demo succeeds with only the real tofu', async () => {
+  const run = await startDemo([], { tofu: findPrograms('tofu')[0] ?? '' })
+  expect(await run.code(), run.output()).toBe(0)
+  expectResults(run.output(), 'tofu')
 })
 
 describe('the demo with a fake tofu', () => {
@@ -200,8 +192,8 @@ describe('the demo with a fake tofu', () => {
     const run = await startDemo([], { tofu: tofu("echo '- Installed all'") })
     expect(await run.code()).toBe(1)
     expect(run.output()).toContain('client    OpenTofu 1.10.0')
-    expect(run.output()).toContain('$ tofu init\n')
-    expect(run.output()).toContain('FAILED: tofu installed 0 providers')
+    expect(run.output()).toContain(' tofu -chdir=laptop init\n')
+    expect(run.output()).toContain('a check failed: tofu did not install acme/widget 1.0.0')
     expect(await readdir(run.tempDir)).toEqual([])
     expectProcessesGone(run.output())
   })
@@ -217,17 +209,14 @@ describe('the demo with a fake tofu', () => {
   })
 })
 
-test.each(['--- 1. Start', '$ kill'])(
-  'Ctrl-C after the demo prints "%s" cleans up and exits with code 130',
-  async (text) => {
-    const run = await startDemo([])
-    await run.until(text)
-    run.child.kill('SIGINT')
-    expect(await run.code()).toBe(130)
-    expect(await readdir(run.tempDir)).toEqual([])
-    expectProcessesGone(run.output())
-  },
-)
+test.each(['$ cd ', '$ kill'])('Ctrl-C after the demo prints "%s" cleans up and exits with code 130', async (text) => {
+  const run = await startDemo([])
+  await run.until(text)
+  run.child.kill('SIGINT')
+  expect(await run.code()).toBe(130)
+  expect(await readdir(run.tempDir)).toEqual([])
+  expectProcessesGone(run.output())
+})
 
 describe('the command line of the demo', () => {
   test.each([
