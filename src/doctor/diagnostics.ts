@@ -36,6 +36,7 @@ import { diagnoseSeedImport } from './seed.ts'
 import { diagnoseServedCertificate } from './served-certificate.ts'
 import { diagnoseDiskSpace } from './space.ts'
 import { diagnoseTransparentCertificate, diagnoseTransparentHosts } from './transparent.ts'
+import { diagnoseUnsignedProvidersAtSidecar } from './unsigned-providers.ts'
 
 const CHECK_TIMEOUT_MS = 30_000
 
@@ -165,6 +166,7 @@ async function diagnoseMirror(options: DiagnosticsOptions): Promise<readonly Doc
     ...createBucketChecks(context),
     ...createDoctorOriginChecks(context),
     ...(config.parent ? [{ name: 'parent', run: (signal: AbortSignal) => diagnoseParentMirror(context, signal) }] : []),
+    { name: 'unsigned providers', run: async () => diagnoseUnsignedProvidersAtSidecar(config) },
     ...clientChecks,
   ]
   const all = await run(checks)

@@ -91,7 +91,7 @@ export function addClientConfigCommand(program: Command): void {
       new Option('--for <client>', 'the client that reads it').choices(['terraform', 'tofu']).default('terraform'),
     )
     .addOption(
-      new Option('--protocol <name>', 'network mirror or host blocks; use "both" only for unsigned providers')
+      new Option('--protocol <name>', 'network mirror or host blocks; "both" is rarely needed')
         .choices(PROTOCOLS)
         .default('mirror'),
     )

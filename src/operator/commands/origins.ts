@@ -13,7 +13,7 @@ const columns: readonly TextTableColumn<OriginState>[] = [
   { title: 'ORIGIN', cell: ({ host }) => host },
   { title: 'HEALTH', cell: formatHealth },
   { title: 'LAST RESPONSE', cell: ({ lastAnswerAt }) => formatTimeAgo(lastAnswerAt) },
-  { title: 'SIGNATURES', cell: ({ host, signatures }) => (/^(?:git|parent)::/.test(host) ? '' : signatures) },
+  { title: 'SIGNATURES', cell: formatSignatures },
   {
     title: 'PACKAGES',
     align: 'right',
@@ -61,4 +61,9 @@ function formatHealth({ health, retryAt }: OriginState): string {
 
 function formatError({ lastError }: Pick<OriginState, 'lastError'>): string {
   return lastError === null ? '' : `${formatTimeAgo(lastError.at)}: ${lastError.error} (${lastError.code})`
+}
+
+function formatSignatures({ host, signatures, addsSignatures }: OriginState): string {
+  if (/^(?:git|parent)::/.test(host)) return ''
+  return addsSignatures ? 'addIfMissing' : signatures
 }

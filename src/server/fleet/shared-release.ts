@@ -167,6 +167,7 @@ function mergeReleases(base: ProviderReleaseRecord, other: ProviderReleaseRecord
 
 function authenticationStrength(published: ReleasePackage | undefined): number {
   const rules = ['stated-checksum', 'unsigned-checksums', 'signed-checksums']
-  const isUnconfirmed = published && (published.derived || 'lockFile' in published.authentication)
+  const isUnconfirmed =
+    published && (published.derived || published.exportedFromLockFile || 'lockFile' in published.authentication)
   return rules.indexOf(published?.authentication.rule ?? '') - (isUnconfirmed ? 0.5 : 0)
 }

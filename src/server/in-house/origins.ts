@@ -116,7 +116,7 @@ export class InHouseOriginSet {
       }
       this.#origins = opened
       if (opened.size > 0) this.#first.resolve()
-      if (Object.values(config.origins).some(({ networkMirror }) => networkMirror !== undefined)) {
+      if (Object.values(config.origins).some(signsOnRequest)) {
         // Creating the key takes too long for a request. If it fails, the request that needs it reports why.
         this.#starting = Promise.allSettled([this.#starting, this.#openOwnKey()])
       }
@@ -170,6 +170,10 @@ export class InHouseOriginSet {
     })
     return this.#ownKey
   }
+}
+
+function signsOnRequest({ networkMirror, verification }: Config['origins'][string]): boolean {
+  return networkMirror !== undefined || verification.signatures === 'addIfMissing'
 }
 
 /** This record exists once a key file has worked. */

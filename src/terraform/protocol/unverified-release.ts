@@ -45,6 +45,8 @@ export interface OriginPlatformMetadata {
   readonly documentUrl: string
   /** Set if a mirror derived the metadata from that of another platform. */
   readonly derived?: true | undefined
+  /** Set if the metadata is from an export whose mirror knew the package only from a lock file. */
+  readonly exportedFromLockFile?: true
 }
 
 /** The origin's response for one platform. */

@@ -14,6 +14,7 @@ import {
   credentialsConfig,
   terraformAvailable,
 } from '../../fixtures/terraform-cli.ts'
+import { findPrograms } from '../../clients.ts'
 import { createTokenConfig, getTestToken } from '../access/two-teams.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
 import { generatePatchVersions } from './fleet-client.ts'
@@ -76,3 +77,36 @@ describe.runIf(terraformAvailable()).each([
     expect(victim.child.signalCode).toBe('SIGKILL')
   })
 })
+
+test.runIf(terraformAvailable())(
+  'with addIfMissing and a token, both clients install an unsigned provider whose files come from different replicas',
+  async () => {
+    await using fleet = await openFleet()
+    const config = { auth, origins: { [REGISTRY_HOST]: { verification: { signatures: 'addIfMissing' } } } }
+    const replicas = [await fleet.start({ config }), await fleet.start({ config }), await fleet.start({ config })]
+    await using balancer = await startRoundRobinBalancer(replicas)
+    const { url, caPem } = balancer
+    const cliConfig = providerAndModuleHostBlock(url) + credentialsConfig(REGISTRY_HOST, getTestToken('ci'))
+    const platforms = [CURRENT_PLATFORM, 'plan9_386']
+    const shapes: Partial<Parameters<typeof fleet.origin.publish>[0]>[] = [
+      { key: null },
+      { document: ({ shasums_url, shasums_signature_url, signing_keys, ...onlyShasum }) => onlyShasum },
+    ]
+    const programs = ['terraform', 'tofu'].flatMap((name) => findPrograms(name).slice(0, 1))
+    // Each run has its own version, so that only one replica has seen it when the client follows the links.
+    const runs = programs.flatMap((program) => shapes.map((shape) => ({ program, shape })))
+    const releases = await Promise.all(
+      runs.map(({ shape }, i) =>
+        fleet.origin.publish({ ...shape, provider: WIDGET_PROVIDER, version: `1.0.${i}`, platforms }),
+      ),
+    )
+    for (const [i, { program }] of runs.entries()) {
+      const providers = requireWidgetProvider(`1.0.${i}`)
+      await using workspace = await createWorkspace({ providers, cliConfig, caPem, program })
+      const { code, output } = await workspace.run(['init'])
+      expect(code, output).toBe(0)
+      for (const platform of platforms)
+        expect(await workspace.lockFile()).toContain(`zh:${releases[i]?.package(platform).sha256}`)
+    }
+  },
+)

@@ -185,6 +185,7 @@ function createPackage(offered: AuthenticatedPackage, verificationFiles: Map<Sha
     document,
     documentUrl: published.documentUrl,
     ...(published.derived && { derived: true }),
+    ...(published.exportedFromLockFile && { exportedFromLockFile: true }),
     ...(signingKeysBlob === undefined ? {} : { signingKeys: signingKeysBlob }),
     ...(packagesBlob === undefined ? {} : { packages: packagesBlob }),
   }

@@ -58,6 +58,11 @@ const releasePackageSchema = z.object({
    * prediction.
    */
   derived: z.literal(true).exactOptional(),
+  /**
+   * Set if the package came from an export whose mirror knew it only from a lock file. Unlike
+   * `authentication.lockFile`, it exempts the package from no rule.
+   */
+  exportedFromLockFile: z.literal(true).exactOptional(),
   /** Blob: `signing_keys` of the metadata as JSON text, if it had any. */
   signingKeys: storedSha256Schema.optional(),
   /**

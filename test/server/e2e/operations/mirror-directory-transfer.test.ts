@@ -6,6 +6,7 @@ import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.t
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
+import { requestDownloadMetadata } from '../../../fixtures/registry-client.ts'
 import { type CommandResult, runCommand } from '../../../fixtures/run-command.ts'
 import { CURRENT_PLATFORM, createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 
@@ -144,6 +145,34 @@ test('a sealed mirror imports a mirror directory only with checksums from an ear
   expect((await run(other, 'import', tar)).code).toBe(0)
   expect((await run(other, 'purge', WIDGET, '--yes')).code).toBe(0)
   expect(await importDirectory(other)).toMatchObject({ exitCode: 0, outcome: 'done' })
+})
+
+test('after any number of exports, a provider from a lock file is signed, and a merely unsigned one is not', async () => {
+  const withSignatures = (signatures: string) => ({ origins: { [REGISTRY_HOST]: { verification: { signatures } } } })
+  const countKeys = async (mirror: TestMirror, provider: string) => {
+    const response = await requestDownloadMetadata(mirror, provider, '1.0.0', PLATFORM)
+    expect(response.status).toBe(200)
+    return response.json().signing_keys?.gpg_public_keys.length ?? 0
+  }
+  await using registry = await startOrigin()
+  await registry.publish({
+    provider: 'acme/unsigned',
+    version: '1.0.0',
+    document: ({ os, arch, filename, download_url, shasum }) => ({ os, arch, filename, download_url, shasum }),
+  })
+  await using mirrors = new AsyncDisposableStack()
+  let mirror = mirrors.use(await startMirror({ origin: registry, config: withSignatures('whenListed') }))
+  expect((await mirror.archive('acme/unsigned', '1.0.0', PLATFORM)).status).toBe(200)
+  await importDirectory(mirror, directory, '--lock-file', await writeLock(`zh:${published.sha256}`))
+
+  for (const name of ['first.tar', 'second.tar']) {
+    expect((await run(mirror, 'export', join(root, name))).code).toBe(0)
+    mirror = mirrors.use(await startMirror({ origin, config: { ...withSignatures('whenListed'), mode: 'sealed' } }))
+    expect((await run(mirror, 'import', join(root, name), '--strict')).code).toBe(0)
+    expect([await countKeys(mirror, 'acme/widget'), await countKeys(mirror, 'acme/unsigned')]).toEqual([1, 0])
+  }
+  await mirror.reload({ ...withSignatures('required'), mode: 'sealed' })
+  expect(await countKeys(mirror, 'acme/widget')).toBe(0)
 })
 
 test('import accepts an h1: hash from a lock file inside the mirror directory', async () => {

@@ -1,7 +1,9 @@
-import { describe, expect, test } from 'vitest'
-import { startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { HOPS_HEADER } from '../../../../src/terraform/protocol/hops.ts'
+import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
+import { startMirror, type InProcessTestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
-import { startOrigin } from '../../../fixtures/origin/origin.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { downloadMetadataPath, fetchVerificationFiles, resolveMirrorLink } from '../../../fixtures/registry-client.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
@@ -65,5 +67,101 @@ describe('a provider that was cached before its origin left networkMirror', () =
       .toEqual(release.signature)
     const link = resolveMirrorLink(downloadMetadataPath(...PACKAGE), document.shasums_signature_url)
     expect((await mirror.request(link)).body).toEqual(signature.body)
+  })
+})
+
+describe('signatures: addIfMissing', () => {
+  const opened = new AsyncDisposableStack()
+  const AS_MIRROR = { headers: { [HOPS_HEADER]: 'child' } }
+  const PATH = downloadMetadataPath(...PACKAGE)
+  let origin: TestOrigin
+  let mirror: InProcessTestMirror
+
+  const configure = (signatures: string, settings = {}) => ({
+    origins: { [REGISTRY_HOST]: { verification: { signatures }, ...settings } },
+  })
+  const listKeys = async (path: string, options = {}, server = mirror) => {
+    const response = await server.request(path, options)
+    expect(response.status).toBe(200)
+    return response.json().signing_keys?.gpg_public_keys ?? []
+  }
+  async function fetchSignatureLink(): Promise<string> {
+    await mirror.reload(configure('addIfMissing'))
+    const { document, signature } = await fetchVerificationFiles(mirror, ...PACKAGE)
+    expect([signature.status, document.signing_keys.gpg_public_keys.length]).toEqual([200, 1])
+    return resolveMirrorLink(PATH, document.shasums_signature_url)
+  }
+
+  beforeAll(async () => {
+    origin = opened.use(await startOrigin())
+    await origin.publish({ provider: 'acme/widget', version: '1.0.0', key: null })
+    mirror = opened.use(await startMirror({ origin, config: configure('addIfMissing') }))
+    expect((await mirror.archive(...PACKAGE)).status).toBe(200)
+  })
+  afterAll(() => opened.disposeAsync())
+
+  test('another mirror gets neither our key nor our signature', async () => {
+    const link = await fetchSignatureLink()
+    expect(await listKeys(PATH, AS_MIRROR)).toEqual([])
+    expect((await mirror.request(link, AS_MIRROR)).status).toBe(404)
+  })
+
+  test('a provider from a network mirror is also signed only for clients', async () => {
+    await using old = await startMirror({
+      origin,
+      config: { ...configure('whenListed'), listen: { port: 0, tls: 'off' } },
+    })
+    const settings = { networkMirror: old.baseUrl, allowHttp: true, allowPrivateAddresses: true }
+    await mirror.reload(configure('addIfMissing', settings))
+    await origin.publish({ provider: 'acme/moved', version: '1.0.0', key: null })
+    const path = downloadMetadataPath('acme/moved', '1.0.0', 'linux_amd64')
+    expect(await listKeys(path)).toHaveLength(1)
+    expect(await listKeys(path, AS_MIRROR)).toEqual([])
+  })
+
+  test.each(['required', 'whenListed'])('a reload to %s stops the signing, also for earlier links', async (value) => {
+    const link = await fetchSignatureLink()
+    await mirror.reload(configure(value))
+    expect(await listKeys(PATH)).toEqual([])
+    expect((await mirror.request(link)).status).toBe(404)
+  })
+
+  test('our signature does not satisfy policy.signers, even if that names our key', async () => {
+    await fetchSignatureLink()
+    const [{ key_id: keyId }] = await listKeys(PATH)
+    const policy = { signers: { [`${REGISTRY_HOST}/acme/*`]: [keyId] } }
+    await mirror.reload({ ...configure('addIfMissing'), policy })
+    expect((await mirror.request(PATH)).status).toBe(404)
+  })
+
+  test('explain still says unsigned, and origins shows the setting without a new value in its JSON', async () => {
+    await fetchSignatureLink()
+    const run = async (...args: string[]) => (await runAdminCommand(mirror, ...args)).stdout
+    expect(await run('explain', `${REGISTRY_HOST}/acme/widget`, '1.0.0')).toContain('unsigned')
+    expect(await run('origins')).toContain('addIfMissing')
+    expect(JSON.parse(await run('origins', '--json')).items[0]).toMatchObject({
+      signatures: 'whenListed',
+      addsSignatures: true,
+    })
+  })
+
+  test("a signed release keeps the publisher's signature, and later unsigned ones are rejected", async () => {
+    await mirror.reload(configure('addIfMissing'))
+    const signed = await origin.publish({ provider: 'acme/signed', version: '1.0.0' })
+    await origin.publish({ provider: 'acme/signed', version: '2.0.0', key: null })
+    const { signature } = await fetchVerificationFiles(mirror, 'acme/signed', '1.0.0', 'linux_amd64')
+    expect(signature.body).toEqual(signed.signature)
+    const unsigned = await mirror.request(downloadMetadataPath('acme/signed', '2.0.0', 'linux_amd64'))
+    expect(unsigned.json().code).toBe('SIGNATURE_REQUIRED')
+  })
+
+  test('with whenListed, the log names the value once for a release that clients will reject', async () => {
+    await using lenient = await startMirror({ origin, config: configure('whenListed') })
+    const countWarnings = () => lenient.logText.split('addIfMissing').length - 1
+    await listKeys(PATH, AS_MIRROR, lenient)
+    expect(countWarnings()).toBe(0)
+    await listKeys(PATH, {}, lenient)
+    await listKeys(PATH, {}, lenient)
+    expect(countWarnings()).toBe(1)
   })
 })

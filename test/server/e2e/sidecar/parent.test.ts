@@ -497,10 +497,15 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     expect((await moved.archive(`${SHARED_REGISTRY_HOST}/acme/widget`, '1.0.0', 'linux_arm64')).status).toBe(200)
   })
 
-  test('doctor reports a rejected token, origins that the parent does not offer, and settings without effect', async () => {
+  test('doctor reports a rejected token, origins that the parent does not offer, whenListed, and settings without effect', async () => {
     const { sidecar, network, tokenFile } = await startPair(
       {},
-      { origins: { [SHARED_REGISTRY_HOST]: { token: 'own' }, 'tf.acme.test': {} } },
+      {
+        origins: {
+          [SHARED_REGISTRY_HOST]: { token: 'own', verification: { signatures: 'addIfMissing' } },
+          'tf.acme.test': { verification: { signatures: 'whenListed' } },
+        },
+      },
     )
     const check = async () => {
       const findings = await runDiagnostics({
@@ -513,6 +518,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
       return findings.map(({ verdict, text }) => `${verdict} ${text}`).join('\n')
     }
     const report = await check()
+    expect(report.match(/^warning .*cannot install its unsigned providers/gm)).toHaveLength(1)
     expect(report).toMatch(/^warning the parent does not offer tf\.acme\.test$/m)
     expect(report).toMatch(/^warning .*token: has no effect/m)
     expect(report).not.toMatch(/^problem/m)

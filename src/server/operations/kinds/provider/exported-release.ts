@@ -78,7 +78,8 @@ export function exportedToUnverifiedRelease(
     const document = { ...facts, signing_keys: readKeys(platform, verificationFiles) } as JsonObject
     const { sumsUrl, signatureUrl, ...published } = parseDownloadMetadata(document, source)
     if (sumsUrl === undefined) {
-      platforms.push({ ...published, checksums: undefined })
+      const isFromLockFile = 'lockFile' in platform.authentication || platform.exportedFromLockFile
+      platforms.push({ ...published, checksums: undefined, ...(isFromLockFile && { exportedFromLockFile: true }) })
       continue
     }
     const { sums, signature } = getDigestsOfChecksumFiles(platform)
