@@ -62,7 +62,7 @@ origins:
     # Rules for this origin. Omitted settings come from the verification section below. Most providers of this
     # registry are not signed, so whenListed is its default, even in your own list.
     verification:
-      signatures: whenListed # required, or whenListed: if the origin lists no keys, checksums are enough
+      signatures: whenListed # required, whenListed or addIfMissing
       #expiredKeys: refuse # accept: if a registry lists it, or it signed while valid; refuse: reject expired keys
   #registry.acme.example:
     #token: ${env:ACME_TOKEN} # sent to this host, and to the service URLs in its discovery response
@@ -151,7 +151,7 @@ archives:
 
 # How providers are verified, unless their origin overrides it.
 verification:
-  signatures: required # required: the origin must list signing keys; whenListed: if it lists none, checksums are enough
+  signatures: required # or whenListed: without listed keys, checksums are enough; addIfMissing: the mirror also signs them
   expiredKeys: accept # accept: if a registry lists it, or it signed while valid; refuse: reject expired keys
 
 # High availability: several replicas share an S3 bucket or an Azure Blob container, see docs/high-availability.md.

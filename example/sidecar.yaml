@@ -5,6 +5,8 @@ parent:
 
 # It serves the two public registries. To serve others, list them all:
 # origins: [registry.terraform.io, registry.opentofu.org, registry.example.com]
+# For unsigned providers, repeat the parent's setting:
+# origins: { registry.acme.example: { verification: { signatures: addIfMissing } } }
 
 dataDir: sidecar/data
 # The sidecar writes cli.tfrc here, for the runner.
