@@ -151,7 +151,7 @@ archives:
 
 # How providers are verified, unless their origin overrides it.
 verification:
-  signatures: required # or whenListed: without listed keys, checksums are enough; addIfMissing: the mirror also signs them
+  signatures: required # whenListed: without listed keys, checksums are enough; addIfMissing: the mirror signs them too
   expiredKeys: accept # accept: if a registry lists it, or it signed while valid; refuse: reject expired keys
 
 # High availability: several replicas share an S3 bucket or an Azure Blob container, see docs/high-availability.md.

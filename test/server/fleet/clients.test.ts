@@ -1,6 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { findPrograms } from '../../clients.ts'
 import { REGISTRY_HOST, requireWidgetProvider } from '../../fixtures/mirror-workspace.ts'
 import {
   formatModuleCalls,
@@ -14,7 +15,6 @@ import {
   credentialsConfig,
   terraformAvailable,
 } from '../../fixtures/terraform-cli.ts'
-import { findPrograms } from '../../clients.ts'
 import { createTokenConfig, getTestToken } from '../access/two-teams.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
 import { generatePatchVersions } from './fleet-client.ts'

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { HOPS_HEADER } from '../../../../src/terraform/protocol/hops.ts'
 import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
-import { startMirror, type InProcessTestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { type InProcessTestMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { downloadMetadataPath, fetchVerificationFiles, resolveMirrorLink } from '../../../fixtures/registry-client.ts'
