@@ -39,3 +39,9 @@ export type PackageAuthentication =
    * digest of an imported archive that a lock file accepts.
    */
   | { readonly rule: 'stated-checksum'; readonly digest: Sha256; readonly lockFile?: true }
+
+/**
+ * `required` rejects a provider without listed keys. For the others, its checksums are enough. They differ only in
+ * what clients get: with `addIfMissing`, the mirror signs those checksums.
+ */
+export type SignaturePolicy = 'required' | 'whenListed' | 'addIfMissing'

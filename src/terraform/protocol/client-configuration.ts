@@ -35,7 +35,7 @@ export const CA_PATH_PLACEHOLDER = '/path/to/ca-bundle.pem'
 
 const BOTH_PROTOCOLS_NOTICE = [
   "# With both protocols, lock files get one platform only, and modules bypass the mirror under Terragrunt's provider cache.",
-  '# "terramirror client-config --protocol host" avoids that. Unsigned providers then need signatures: addIfMissing at the mirror.',
+  '# "terramirror client-config --protocol host" avoids that, but unsigned providers then need signatures: addIfMissing at the mirror.',
 ]
 
 /** True for the syntax of RFC 6750. Such a token needs no escaping in any configuration. */
