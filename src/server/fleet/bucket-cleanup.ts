@@ -35,6 +35,13 @@ export interface BucketCleanupParts extends Pick<FleetParts, 'store' | 'sharedPi
   readonly limits: BucketEvictionLimits | undefined
 }
 
+interface Plan {
+  /** The items to evict. An only copy has the reason why it cannot be fetched again. */
+  readonly chosen: ReadonlyMap<string, string | undefined>
+  /** The bytes that the bucket will have afterward. */
+  readonly size: number
+}
+
 /** Deletes archives from the bucket. Every method throws MirrorError `BUCKET_*` and `STORAGE_*`. */
 export class BucketCleanup {
   readonly #parts: BucketCleanupParts
@@ -106,15 +113,34 @@ export class BucketCleanup {
 
   /** Deletes blobs that no record needs, and evicts items until the bucket is within its limits. */
   async run(): Promise<void> {
-    const { store, usage, pins, sharedPins, limits, log } = this.#parts
+    const { usage, limits, shutdown, log } = this.#parts
     if (limits === undefined) return void (await this.deleteBlobs())
-    const { maxSize = Infinity, maxAge = Infinity } = limits
+    let plan = await this.#planEviction(limits)
+    if (plan !== undefined && plan.chosen.size > 0) {
+      // An item that looks unused may be in use at a replica whose next report is minutes away.
+      await usage.collect(shutdown)
+      plan = await this.#planEviction(limits)
+    }
+    if (plan === undefined) return
+    const { chosen, size } = plan
+    const { maxSize = Infinity } = limits
+    if (chosen.size > 0) await this.#evict(chosen)
+    if (size > maxSize)
+      log.warn(
+        { size, maxSize },
+        'the bucket exceeds shared.maxSize; the rest is pinned or in use, or cannot be fetched again',
+      )
+  }
+
+  /** Also deletes the blobs that no record needs. Undefined if nothing may be evicted. */
+  async #planEviction({ maxSize = Infinity, maxAge = Infinity }: BucketEvictionLimits): Promise<Plan | undefined> {
+    const { store, usage, pins, sharedPins, log } = this.#parts
     const { index, sizes } = await this.deleteBlobs()
     await usage.startTracking()
     await sharedPins.readAll()
     if (pins.damaged.length > 0) {
       log.warn({ sets: pins.damaged }, 'evicted nothing from the bucket, which has no copy of these damaged pin sets')
-      return
+      return undefined
     }
     const now = store.bucket.now()
     let size = [...sizes.values()].reduce((sum, each) => sum + each, 0)
@@ -140,12 +166,7 @@ export class BucketCleanup {
       chosen.set(name, cause)
       size -= bytes
     }
-    if (chosen.size > 0) await this.#evict(chosen)
-    if (size > maxSize)
-      log.warn(
-        { size, maxSize },
-        'the bucket exceeds shared.maxSize; the rest is pinned or in use, or cannot be fetched again',
-      )
+    return { chosen, size }
   }
 
   async #findCause(owners: readonly CachedItem[]): Promise<string | undefined> {

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
 import { z } from 'zod'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
@@ -11,6 +12,9 @@ const SHARDS = 16
 /** Beyond this, a record forgets its least recently used items. */
 const MAX_USES = 20_000
 const MAX_BATCH_IDS = 64
+const TOPIC = 'usage'
+/** However rarely the replicas look for changes, `collect` waits no longer than this. */
+const MAX_COLLECT_MS = 60_000
 
 const Shard = z.object({
   /** When the record was created. Nothing is known about earlier uses. */
@@ -42,6 +46,8 @@ export class SharedUsageTracker {
       this.#unsent.set(shard, uses)
       add(uses, name, { lastUsedAt: store.bucket.now(), hits })
     })
+    const report = async () => store.retryPolicy.runInBackground('report usage to the bucket', this.flush())
+    store.changes.follow(TOPIC, { changed: report, changedAll: report })
   }
 
   /**
@@ -86,6 +92,16 @@ export class SharedUsageTracker {
   async flush(): Promise<void> {
     const shards = new Set([...this.#batches.keys(), ...this.#unsent.keys()])
     await Promise.all(Array.from(shards, (shard) => this.#serial.run(shard, () => this.#send(shard))))
+  }
+
+  /**
+   * Asks all replicas to report their new uses, and gives them time to do so. Older replicas ignore the request.
+   * @throws the signal's abort reason
+   */
+  async collect(signal: AbortSignal): Promise<void> {
+    const { changes, timing } = this.#store
+    await changes.announce(TOPIC, [''])
+    await sleep(Math.min(2 * timing.syncEvery, MAX_COLLECT_MS), undefined, { signal })
   }
 
   /**

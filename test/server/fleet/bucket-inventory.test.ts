@@ -221,7 +221,7 @@ describe('bucket cleanup', () => {
     },
   )
 
-  test('evicts from the bucket down to maxSize, keeping pinned and recently used items', async () => {
+  test('evicts from the bucket down to maxSize, keeping pinned items and those that another replica used', async () => {
     await using testbed = await openFleetWithClock()
     const { fleet, advance } = testbed
     const user = await fleet.start()
@@ -231,13 +231,24 @@ describe('bucket cleanup', () => {
       digests.push(await cacheWidgetInBucket(fleet, user, version, { archiveBytes: 100_000 }))
     await expectAdminSuccess(user, 'PUT /pins/base', { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER} 1.0.0`] })
     await advance(DAY, user)
+    // The replica's next regular report of this use is not due before the eviction.
     await downloadWidgetProvider(user, '1.0.1')
-    await user.restart()
     await advance(DAY, user)
     await verify(await fleet.start({ shared: { maxSize: '1kB' }, config: { mode: 'sealed' } }))
     expect(await fleet.objects('blobs/')).toHaveLength(3)
 
-    await fleet.start({ shared: { maxSize: '250kB' } })
+    const readUsage = async () =>
+      (await Promise.all((await fleet.objects('usage/')).map((name) => fleet.read(name)))).join()
+    const reported = Promise.withResolvers<void>()
+    let hasAnnounced = false
+    // However busy this machine is, the other replica reports before the cleanup continues.
+    async function awaitReport(request: string): Promise<undefined> {
+      if (hasAnnounced) await reported.promise
+      hasAnnounced ||= request === 'PUT changes.json'
+    }
+    await fleet.start({ shared: { maxSize: '250kB' }, fault: awaitReport })
+    await expect.poll(readUsage).toContain(' 1.0.1 ')
+    reported.resolve()
     await expect.poll(() => fleet.objects('blobs/')).toEqual(digests.slice(0, 2).map(blobObjectName).sort())
     await expect
       .poll(() => listLocallyCachedItems(user))
@@ -249,7 +260,7 @@ describe('bucket cleanup', () => {
   test('evicts nothing until a damaged pin set that the bucket lacks is deleted', async () => {
     await using testbed = await openFleetWithClock()
     const { fleet, advance } = testbed
-    const replica = await fleet.start({ shared: { maxAge: '30d', syncEvery: '1h' } })
+    const replica = await fleet.start({ shared: { maxAge: '30d' } })
     await cacheWidgetInBucket(fleet, replica, '1.0.0')
     await verify(replica)
     await mkdir(join(replica.dataDir, 'state/records/pins'))
@@ -270,7 +281,7 @@ describe('bucket cleanup', () => {
     const versions = ['1.0.0', '2.0.0', '3.0.0']
     for (const version of versions) await publishWidgetProvider(fleet.origin, version)
     for (const version of versions) await cacheWidgetInBucket(fleet, holder, version)
-    const replica = await fleet.start({ shared: { maxAge: '30d', syncEvery: '1h' } })
+    const replica = await fleet.start({ shared: { maxAge: '30d' } })
     await holder.restart()
     await verify(replica)
     await advance(20 * DAY, replica)
@@ -294,7 +305,7 @@ describe('bucket cleanup', () => {
     await fetchModuleFiles(holder, NET_MODULE, '1.0.0')
     // Like a replica of an older release, it reports no usage.
     holder.link.fault = () => 'reset'
-    const replica = await fleet.start({ shared: { maxAge: '30d', syncEvery: '1h' } })
+    const replica = await fleet.start({ shared: { maxAge: '30d' } })
     await verify(replica)
     await advance(100 * DAY, replica)
     for (const name of await fleet.objects('usage/')) await fleet.bucket.delete(name)
