@@ -20,6 +20,7 @@ import { createFleetModuleAdapter, createSharedModuleVersionLists } from '../fle
 import { ModuleBucketSync } from '../fleet/module-sync.ts'
 import { createFleetProviderAdapter, createSharedProviderVersionLists } from '../fleet/provider-sharing.ts'
 import { ReleaseBucketSync } from '../fleet/release-sync.ts'
+import { listItemsRemovedFromBucket } from '../fleet/removed-items.ts'
 import { BUCKET_GIT_RECORD_SUMMARIZER } from '../fleet/repository-sharing.ts'
 import { copyAuditLineToBucket, createSharedActivityStore } from '../fleet/shared-activity.ts'
 import { createSharedOnlyCopyStore } from '../fleet/shared-only-copies.ts'
@@ -132,6 +133,8 @@ export function createFleetServices(
     exchange: (id: ItemVersion) =>
       store.retryPolicy.retryUntilOutageTimeout(() => dispatchByItemKind(kinds, id).exchange(id.version)),
     isPurged: (id: ItemVersion) => dispatchByItemKind(kinds, id).isPurged(id),
+    listRemoved: (names: readonly string[], signal: AbortSignal) =>
+      listItemsRemovedFromBucket(names, { store, pins, kinds, usage, inventory: infrastructure.inventory }, signal),
     async maintain(signal: AbortSignal) {
       await store.signAgain(signal)
       await awaitUnlessAborted(cleanup.run(), signal)

@@ -7,7 +7,8 @@ import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
-import type { TestFleet, TestReplica } from './fleet-fixture.ts'
+import { expectAdminSuccess, publishWidgetProvider, waitForFinishedJob } from './fleet-client.ts'
+import { NET_MODULE, publishNetModule, type TestFleet, type TestReplica, WIDGET_PROVIDER } from './fleet-fixture.ts'
 
 const ITEM = getGitItemName('net')
 const RECORD = `git/${REGISTRY_HOST}/git/acme/net.json`
@@ -70,6 +71,23 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
     expect(Date.parse(after.unusedSince)).toBeGreaterThan(Date.parse(before.unusedSince))
     expect((await purge(false)).removed).toEqual([ITEM])
     await expect.poll(async () => (await requestAdmin(holder, '/repositories')).json.items).toEqual([])
+  })
+
+  test('a warm fails for each kind of item that the bucket lost before the job ended', async () => {
+    const [owner, other] = await Promise.all([start(), start()])
+    const [provider, module] = [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`, `${REGISTRY_HOST}/${NET_MODULE}`]
+    for (const version of ['1.0.0', '2.0.0']) await publishWidgetProvider(testbed.origin, version)
+    publishNetModule(testbed.origin, '1.0.0')
+    const released = Promise.withResolvers<void>()
+    testbed.origin.fault({ kind: 'archive', version: '2.0.0' }, { until: released.promise })
+    const { id } = await expectAdminSuccess(owner, 'POST /warm', {
+      providers: [`${provider} 1.0.0`, `${provider} 2.0.0`],
+      modules: [{ source: module, version: '1.0.0' }, { source: ITEM }],
+    })
+    await expect.poll(async () => (await expectAdminSuccess(owner, `GET /jobs/${id}`)).outcomes.done).toBe(3)
+    for (const item of [`${provider} 1.0.0`, module, ITEM]) await run(other, 'purge', item, '--yes')
+    released.resolve()
+    expect(await waitForFinishedJob(owner, id)).toMatchObject({ outcomes: { done: 1, failed: 3 } })
   })
 
   test('a repository that is pinned during its purge at another replica goes back into the bucket', async () => {

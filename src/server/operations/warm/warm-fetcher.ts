@@ -36,6 +36,8 @@ import { WarmedGitRefTracker } from './warmed-refs.ts'
 const INVENTORY_MS = 5 * 60_000
 const EVICTED =
   'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree, beside pinned items and those that cannot be fetched again: allow more space, or warm fewer items'
+const EVICTED_FROM_BUCKET =
+  'it was purged or evicted from the bucket before the job ended. Warm it again, and if it was evicted, raise shared.maxSize or shared.maxAge'
 const MORE_SPACE = 'Or allow more space with archives.maxSize or archives.minFree, and restart the mirror.'
 /** A module's repository may have a long history. */
 const MODULE_MS = 20 * 60_000
@@ -50,6 +52,8 @@ export interface WarmFetcherParts {
   readonly eviction?:
     | { readonly ledger: DiskSpaceLedger; readonly evictor: CacheEvictor; readonly pins: PinSetStore }
     | undefined
+  /** Only in a fleet, where an item is lost when the bucket no longer has it. */
+  readonly listRemovedFromBucket?: ((names: readonly string[], signal: AbortSignal) => Promise<string[]>) | undefined
   readonly usage: ItemUsageObserver
   readonly view: CallerAccessView
   /** Says why clients will not see an item, although it is cached. */
@@ -159,18 +163,28 @@ export class WarmFetcher implements WarmItemProcessor {
 
   /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */
   async failEvictedItems(): Promise<void> {
-    const { inventory, repositories } = this.#parts
-    const copies = new Set((await repositories?.all())?.map(({ name }) => toPinKey(name)))
+    const { inventory, repositories, listRemovedFromBucket } = this.#parts
+    const copies = new Map((await repositories?.all())?.map(({ name }) => [toPinKey(name), name]))
+    if (listRemovedFromBucket !== undefined) {
+      // The bucket has a repository under the name of its copy, which can differ in case.
+      const toStoredName = (name: string): string => copies.get(toPinKey(name)) ?? name
+      const cached = [...this.#cached]
+      const removed = new Set(await listRemovedFromBucket(cached.map(toStoredName), this.signal))
+      for (const name of cached) if (removed.has(toStoredName(name))) this.#markLost(name, EVICTED_FROM_BUCKET)
+      return
+    }
     const listMissing = (): string[] =>
       [...this.#cached].filter((name) => !inventory.has(name) && !copies.has(toPinKey(name)))
     if (listMissing().length === 0) return
     // Only an inventory that was compared with the records can tell what is missing. Unreadable records prevent that.
     await settledWithin(inventory.whenReconciled(this.signal), INVENTORY_MS)
     if (!inventory.isReconciled || this.signal.aborted) return
-    for (const name of listMissing()) {
-      this.#job.markLost(name, EVICTED)
-      this.#failures.set(name, { outcome: 'failed', reason: EVICTED })
-    }
+    for (const name of listMissing()) this.#markLost(name, EVICTED)
+  }
+
+  #markLost(name: string, reason: string): void {
+    this.#job.markLost(name, reason)
+    this.#failures.set(name, { outcome: 'failed', reason })
   }
 
   /** Otherwise, the job's first downloads could evict the cached packages that it has not reached yet. */

@@ -34,7 +34,9 @@ const CHECK_MS = 5 * 60_000
 /** A dry run ends within one request, for which clients wait. */
 const PLAN_MS = 60_000
 
-export interface CacheWarmerParts extends OriginWarningParts, Pick<WarmFetcherParts, 'eviction' | 'usage'> {
+export interface CacheWarmerParts
+  extends OriginWarningParts,
+    Pick<WarmFetcherParts, 'eviction' | 'listRemovedFromBucket' | 'usage'> {
   readonly providers: ProviderService
   readonly modules: ModuleService
   /** Undefined if no git repositories are served. */
