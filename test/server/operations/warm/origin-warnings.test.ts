@@ -31,7 +31,7 @@ test('a job does not wait for the checks of versions that it has not used', asyn
   const [other, own] = [await request('other'), await request('own')]
   // Only a module from git is checked again.
   const open = modulesUpstream.open.bind(modulesUpstream)
-  const revision = { kind: 'git', commit: 'a'.repeat(40), moving: false } as const
+  const revision = { kind: 'commit', commit: 'a'.repeat(40), moving: false } as const
   vi.spyOn(modulesUpstream, 'open').mockImplementation(async (location) => ({ ...(await open(location)), revision }))
   await runWarmJob(fixture, { modules: other.modules })
   clock.advance(24 * 3_600_000)
