@@ -16,13 +16,14 @@ interface ScheduledItem {
 }
 
 /**
- * Decides when the items of running jobs start. A job can always run one item, so nothing stops it. Its further items
- * wait while clients download, and while the jobs together are at their total.
+ * Decides when the items of running jobs start. A job can always run one item, so nothing stops it. While clients
+ * download, each item waits for the one before it. Further items also wait while the jobs together are at their total.
  */
 export class JobItemScheduler {
   readonly #clientWork: ForegroundOriginFetchCounter
   readonly #waiting = new Set<ScheduledItem>()
   readonly #running = new Set<ScheduledItem>()
+  readonly #lastStarted = new WeakMap<ScheduledJob, ScheduledItem>()
 
   constructor(clientWork: ForegroundOriginFetchCounter) {
     this.#clientWork = clientWork
@@ -58,6 +59,7 @@ export class JobItemScheduler {
     for (let item = this.#findNext(); item !== undefined; item = this.#findNext()) {
       this.#waiting.delete(item)
       this.#running.add(item)
+      this.#lastStarted.set(item.job, item)
       item.start()
     }
   }
@@ -70,7 +72,9 @@ export class JobItemScheduler {
 
   #mayStart({ job, yieldsToClients }: ScheduledItem): boolean {
     if (this.#countRunning(job) === 0) return true
-    if (yieldsToClients && !this.#clientWork.isIdle) return false
+    const previous = this.#lastStarted.get(job)
+    const isPreviousRunning = previous !== undefined && this.#running.has(previous)
+    if (isPreviousRunning && yieldsToClients && !this.#clientWork.isIdle) return false
     return this.#running.size < MAX_ITEMS
   }
 

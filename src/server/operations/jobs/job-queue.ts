@@ -105,9 +105,11 @@ export class JobQueue {
 
   #hasRoomFor(next: LiveJob): boolean {
     const running = Array.from(this.#running.values(), ({ live }) => live).filter(({ kind }) => kind === next.kind)
-    if (running.length >= CONCURRENCY[next.kind]) return false
-    const lengths = [...running, next].map(({ requestLength }) => Math.min(requestLength, MAX_COUNTED_LENGTH))
-    return lengths.reduce((sum, length) => sum + length) <= TOTAL_REQUEST_LENGTH
+    if (running.length >= CONCURRENCY[next.kind] || !fitTogether([...running, next])) return false
+    const first = [...this.#waiting.values()].find(({ kind }) => kind === next.kind) ?? next
+    if (first === next) return true
+    // Jobs that overtake the first one leave room for it, so it waits only for older jobs. Later ids are greater.
+    return fitTogether([first, ...running.filter(({ id }) => id > first.id), next])
   }
 
   async #runToEnd(running: RunningJob): Promise<void> {
@@ -189,6 +191,11 @@ export class JobQueue {
   #time(): string {
     return new Date(this.#parts.now()).toISOString()
   }
+}
+
+function fitTogether(jobs: readonly LiveJob[]): boolean {
+  const total = jobs.reduce((sum, { requestLength }) => sum + Math.min(requestLength, MAX_COUNTED_LENGTH), 0)
+  return total <= TOTAL_REQUEST_LENGTH
 }
 
 /** The message of an unexpected error may contain secrets, so only the log shows it. */

@@ -34,8 +34,9 @@ function createJobs() {
       if (handler === undefined) throw new Error(`no handler for ${kind}`)
       const { id } = await jobs.start(handler, { items: generateItemNames(itemCount).map((item) => `${name}:${item}`) })
       await flushEventLoop()
-      const endItem = async () => {
-        items.shift()?.()
+      const endItem = async (which: 'oldest' | 'newest' = 'oldest') => {
+        const end = which === 'oldest' ? items.shift() : items.pop()
+        end?.()
         await flushEventLoop()
       }
       return { id, endItem }
@@ -59,14 +60,17 @@ test.each(['warm', 'verify'] as const)(
   },
 )
 
-test('an item waits at most 30 s for clients, even behind an item that hangs', async () => {
-  const { clientWork, start, countRunning } = createJobs()
+test('beside a client, an item that hangs delays the rest of its job only once, by 30 s', async () => {
+  const { jobs, clientWork, start, countRunning } = createJobs()
   clientWork.count(1)
-  await start('warm', 9)
+  const job = await start('warm', 13)
   await vi.advanceTimersByTimeAsync(29_999)
   expect(countRunning()).toEqual([1])
   await vi.advanceTimersByTimeAsync(1)
   expect(countRunning()).toEqual([4])
+  for (let done = 0; done < 12; done++) await job.endItem('newest')
+  expect(countRunning()).toEqual([1])
+  expect(jobs.get(job.id).outcomes.done).toBe(12)
 })
 
 test('a job narrows when a client starts to download, and widens when the last download ends', async () => {
