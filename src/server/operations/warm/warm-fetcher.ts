@@ -1,6 +1,7 @@
 import { isJobItemSuccessful } from '../../../admin-api/job-failure.ts'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { pluralize } from '../../../base/plural.ts'
@@ -10,7 +11,7 @@ import {
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
-import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
+import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import { toPinKey } from '../../cache/pins/pinned-item.ts'
@@ -54,7 +55,7 @@ export interface WarmFetcherParts {
     | undefined
   /** Only in a fleet, where an item is lost when the bucket no longer has it. */
   readonly listRemovedFromBucket?: ((names: readonly string[], signal: AbortSignal) => Promise<string[]>) | undefined
-  readonly usage: ItemUsageObserver
+  readonly usage: Pick<ItemUsageTracker, 'touch' | 'flush'>
   readonly view: CallerAccessView
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiddenReason?: (name: string, how: { queriesOrigin: boolean }) => Promise<string | undefined>
@@ -104,6 +105,17 @@ export class WarmFetcher implements WarmItemProcessor {
     this.#job.settle(item, failure)
   }
 
+  /** Counts a use of the cached ones among these items, so that the job's downloads do not evict them first. */
+  async touchCached(names: Iterable<string>): Promise<void> {
+    const { inventory, usage } = this.#parts
+    for await (const name of withEventLoopYields(names)) {
+      const mayBeCached = inventory.has(name) || !inventory.isReconciled
+      if (mayBeCached && !this.#job.settled.has(name)) usage.touch(name, 0)
+    }
+    // A resumed job does not touch its finished items again, so these uses must survive a crash.
+    await usage.flush()
+  }
+
   async repository(address: RepositoryAddress): Promise<boolean> {
     const { repositories } = this.#parts
     if (repositories === undefined) return false
@@ -133,7 +145,7 @@ export class WarmFetcher implements WarmItemProcessor {
   async packages(packages: readonly PackageToWarm[]): Promise<void> {
     this.#job.add(packages.map(({ name }) => ({ item: name })))
     const pending = packages.filter(({ name }) => !this.#job.settled.has(name))
-    this.#touchCached(pending)
+    await this.touchCached(pending.map(({ name }) => name))
     const deferred: (() => Promise<void>)[] = []
     await this.#job.each(pending, (wanted) => this.#fetch(wanted, deferred))
     // Only now are the hashes of all requested platforms known.
@@ -185,15 +197,6 @@ export class WarmFetcher implements WarmItemProcessor {
   #markLost(name: string, reason: string): void {
     this.#job.markLost(name, reason)
     this.#failures.set(name, { outcome: 'failed', reason })
-  }
-
-  /** Otherwise, the job's first downloads could evict the cached packages that it has not reached yet. */
-  #touchCached(packages: readonly PackageToWarm[]): void {
-    const { inventory, usage } = this.#parts
-    for (const { name } of packages) {
-      const mayBeCached = inventory.has(name) || !inventory.isReconciled
-      if (mayBeCached) usage.touch(name, 0)
-    }
   }
 
   async #settle(name: string, result: JobItemResult): Promise<void> {

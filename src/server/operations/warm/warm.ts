@@ -15,6 +15,7 @@ import type { RepositoryOperations } from '../kinds/repository/repository-operat
 import { checkSentLockFiles } from '../pin/lock-file-check.ts'
 import type { PinSetOperations } from '../pin/pins.ts'
 import { WarmCoverageTracker } from './coverage.ts'
+import { listExactItems } from './exact-items.ts'
 import type { OriginWarningParts } from './origin-warnings.ts'
 import type { ParsedWarmRequest } from './parsed-warm-request.ts'
 import { addProgramsFromVersionFiles } from './pinned-programs.ts'
@@ -135,6 +136,7 @@ export class CacheWarmer {
   async #run(request: WarmJobRequest, job: JobContext, audit?: AuditEffects): Promise<void> {
     const parsed = await this.#parse(request, job.signal)
     const fetcher = new WarmFetcher(job, { ...this.#parts, audit }, new WarmCoverageTracker(parsed))
+    await fetcher.touchCached(listExactItems(parsed))
     await this.#walk(parsed, fetcher)
     await fetcher.warnOfLowSpace({ willPin: request.pin !== undefined })
     await fetcher.failEvictedItems()

@@ -1,4 +1,5 @@
-import { rm } from 'node:fs/promises'
+import { randomBytes } from 'node:crypto'
+import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../../src/terraform/protocol/diagnostic-request.ts'
@@ -58,9 +59,9 @@ async function publishProvider(options: { archiveBytes?: number } = {}): Promise
   }
 }
 
-async function publishModule(): Promise<Item> {
+async function publishModule(files: Record<string, string> = {}): Promise<Item> {
   const module = `acme/item${count++}/aws`
-  publishModuleFiles(testbed.origin, module, '1.0.0', { 'main.tf': `# ${module}` })
+  publishModuleFiles(testbed.origin, module, '1.0.0', { 'main.tf': `# ${module}`, ...files })
   const name = `${REGISTRY_HOST}/${module}`
   return {
     name,
@@ -251,19 +252,41 @@ describe.runIf(findGitHttpBackend() && requires('terraform', clients.length > 0)
       await publishProvider(),
       await publishProvider(),
     ]
+    const cached = await publishProvider()
+    await cached.download(mirror)
     const when = ({ provider = '' }) => stalled.name.endsWith(provider)
     const stall = testbed.origin.fault({ kind: 'archive', when }, { hang: true })
-    const body = { modules: [repository.name], providers: [provider.name, stalled.name], platforms: [CURRENT_PLATFORM] }
+    const body = {
+      modules: [repository.name],
+      providers: [provider.name, cached.name, stalled.name],
+      platforms: [CURRENT_PLATFORM],
+    }
     const { id } = (await requestAdmin(mirror, '/warm', { method: 'POST', body })).json
     const getJob = async () => (await requestAdmin(mirror, `/jobs/${id}`)).json
-    await expect.poll(async () => [(await getJob()).outcomes.done, stall.hitCount]).toEqual([2, 1])
+    await expect.poll(async () => [(await getJob()).progress.done, stall.hitCount]).toEqual([3, 1])
     const listUses = async () => (await listRows([repository, provider])).map((row) => row?.lastUsedAt)
     const before = await listUses()
+    // A crash at this point must not lose the use of a provider that the job found in the cache.
+    expect(await readFile(join(mirror.dataDir, 'state/journals/usage.ndjson'), 'utf8')).toContain(cached.name)
     stall.clear()
     await mirror.restart()
     await expect.poll(getJob).toMatchObject({ succeeded: true })
     expect(await listUses()).toEqual(before)
   })
+
+  test.each(['arguments', 'a root'])(
+    'a job with %s does not evict its cached items for its new modules',
+    async (form) => {
+      const publishLargeModule = () => publishModule({ data: randomBytes(400_000).toString('base64') })
+      const cached = [await publishProvider(), await publishModule()]
+      await downloadAll([...cached, ...(await publishLarge(10))])
+      const items = [...(await Array.fromAsync({ length: 5 }, publishLargeModule)), ...cached]
+      await using laptop = await TestLaptop.create()
+      const args =
+        form === 'a root' ? [await laptop.project(toRootFiles(items))] : items.flatMap((item) => item.warmArgs)
+      expect((await warm(...args)).stdout).toContain('5 fetched, 2 already cached')
+    },
+  )
 
   test('pins a root without a warning beside a dripping download, so that init works in an outage', async () => {
     const [oldest, added] = [await publishLarge(1), await publishLarge(5)]

@@ -209,7 +209,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
       isReconciled: true,
       whenReconciled: async () => undefined,
     },
-    usage: { touch: () => undefined },
+    usage: { touch: () => undefined, flush: async () => undefined },
     calls,
     defaultOrigin: parseHostname(HOST),
   })
