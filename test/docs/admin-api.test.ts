@@ -117,6 +117,9 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
     expect(coverage.roots).toMatchObject(
       ['app', 'modules/locked', 'modules/unit'].map((each) => ({ path: `infra/${each}` })),
     )
+
+    await symlink('../gone.tf', join(cwd, 'infra/app/dangling.tf'))
+    await expect(execute('sh', ['-euc', script], { cwd })).rejects.toThrow('returned error: 400')
   })
 
   test('the page covers every route of the admin API', async () => {
