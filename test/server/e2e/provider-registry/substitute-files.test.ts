@@ -119,6 +119,33 @@ describe('signatures: addIfMissing', () => {
     expect(await listKeys(path, AS_MIRROR)).toEqual([])
   })
 
+  test('checksums that lack a failing platform are not signed, and complete ones outlast an outage', async () => {
+    const clock = new TestClock()
+    await using failing = await startOrigin()
+    await failing.publish({
+      provider: 'acme/widget',
+      version: '1.0.0',
+      key: null,
+      document: ({ shasums_url: _sums, shasums_signature_url: _signature, ...document }) => document,
+    })
+    const config = (signatures: string) => ({ ...configure(signatures), upstream: { retries: 0 } })
+    await using server = await startMirror({ origin: failing, now: clock.now, config: config('whenListed') })
+    const countChecksums = async () =>
+      (await fetchVerificationFiles(server, ...PACKAGE)).sums.body.toString().trim().split('\n').length
+    failing.fault({ kind: 'download', platform: 'darwin_arm64' }, { status: 503 })
+    expect((await server.archive(...PACKAGE)).status).toBe(200)
+    expect(await listKeys(PATH, {}, server)).toEqual([])
+    await server.reload(config('addIfMissing'))
+    expect((await server.request(PATH)).json()).toMatchObject({ code: 'UPSTREAM_STATUS', upstream_status: 503 })
+    // A child finds out for itself.
+    expect(await listKeys(PATH, AS_MIRROR, server)).toEqual([])
+    failing.reset()
+    expect(await countChecksums()).toBe(4)
+    failing.fault({}, { status: 503 })
+    clock.advance(86_400_000)
+    expect(await countChecksums()).toBe(4)
+  })
+
   test.each(['required', 'whenListed'])('a reload to %s stops the signing, also for earlier links', async (value) => {
     const link = await fetchSignatureLink()
     await mirror.reload(configure(value))
