@@ -106,7 +106,7 @@ describe('signatures: addIfMissing', () => {
     expect((await mirror.request(link, AS_MIRROR)).status).toBe(404)
   })
 
-  test('a provider from a network mirror is also signed only for clients', async () => {
+  test('a provider from a network mirror stays signed for another mirror, which remembers that it was', async () => {
     await using old = await startMirror({
       origin,
       config: { ...configure('whenListed'), listen: { port: 0, tls: 'off' } },
@@ -116,7 +116,9 @@ describe('signatures: addIfMissing', () => {
     await origin.publish({ provider: 'acme/moved', version: '1.0.0', key: null })
     const path = downloadMetadataPath('acme/moved', '1.0.0', 'linux_amd64')
     expect(await listKeys(path)).toHaveLength(1)
-    expect(await listKeys(path, AS_MIRROR)).toEqual([])
+    const { signing_keys: keys, shasums_signature_url: link } = (await mirror.request(path, AS_MIRROR)).json()
+    expect(keys.gpg_public_keys).toHaveLength(1)
+    expect((await mirror.request(resolveMirrorLink(path, link), AS_MIRROR)).status).toBe(200)
   })
 
   test('checksums that lack a failing platform are not signed, and complete ones outlast an outage', async () => {
