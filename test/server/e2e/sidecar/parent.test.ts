@@ -497,6 +497,18 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     expect((await moved.archive(`${SHARED_REGISTRY_HOST}/acme/widget`, '1.0.0', 'linux_arm64')).status).toBe(200)
   })
 
+  test("doctor checks a --provider through the parent, by the sidecar's own rules", async () => {
+    const { sidecar } = await startPair({ verification: { signatures: 'addIfMissing' } })
+    const provider = `${SHARED_REGISTRY_HOST}/acme/unsigned`
+    await testbed.origin.publish({ provider, version: '1.0.0', key: null })
+    const providers = [provider, `${SHARED_REGISTRY_HOST}/acme/widget`, 'tf.acme.test/acme/widget']
+    const findings = await runDiagnostics({ set: [], cwd: sidecar.directory, env: {}, isOffline: false, providers })
+    const report = findings.map(({ verdict, text }) => `${verdict} ${text}`).join('\n')
+    expect(report).toMatch(/^problem acme\/unsigned 1\.0\.0: .* addIfMissing/m)
+    expect(report).toMatch(/^ok acme\/widget \S+ is signed by key/m)
+    expect(report).toMatch(/^warning this sidecar does not serve tf\.acme\.test$/m)
+  })
+
   test('doctor reports a rejected token, origins that the parent does not offer, whenListed, and settings without effect', async () => {
     const { sidecar, network, tokenFile } = await startPair(
       {},
