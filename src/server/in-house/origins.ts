@@ -117,8 +117,14 @@ export class InHouseOriginSet {
       this.#origins = opened
       if (opened.size > 0) this.#first.resolve()
       if (Object.values(config.origins).some(signsOnRequest)) {
-        // Creating the key takes too long for a request. If it fails, the request that needs it reports why.
-        this.#starting = Promise.allSettled([this.#starting, this.#openOwnKey()])
+        // Creating the key takes too long for a request.
+        const opening = this.#openOwnKey().catch((err: unknown) => {
+          this.#parts.log.warn(
+            { err },
+            'the mirror cannot use its signing key, so the providers that it signs will fail',
+          )
+        })
+        this.#starting = Promise.allSettled([this.#starting, opening])
       }
     }
   }

@@ -17,6 +17,10 @@ export const SIGNATURE_BACKDATE_MS = 3_600_000
  * @throws MirrorError `CONFIGURATION`
  */
 export async function readInHouseSigningKeyFile(file: string, key: string): Promise<PrivateKey> {
+  return await readSigningKey(file, key, 'export a key without a passphrase with gpg --armor --export-secret-keys')
+}
+
+async function readSigningKey(file: string, key: string, advice: string): Promise<PrivateKey> {
   const armoredKey = await readOpenPgpKeyFile(file, key)
   const blocks = armoredKey.split(/(?=-----BEGIN PGP PRIVATE KEY)/)
   const { openpgp } = await loadOpenPgp()
@@ -29,7 +33,6 @@ export async function readInHouseSigningKeyFile(file: string, key: string): Prom
     if ((await getSigningKeyExpiry(privateKey)) > 0) await sign(Buffer.from('test'), privateKey, Date.now())
     return privateKey
   } catch (error) {
-    const advice = 'export a key without a passphrase with gpg --armor --export-secret-keys'
     const message = `${key}: ${file} cannot sign (${getErrorMessage(error)}); ${advice}`
     throw new MirrorError('CONFIGURATION', message, { key }, error)
   }
@@ -68,7 +71,8 @@ export async function loadOrCreateInHouseSigningKey(stateDir: string): Promise<P
   })
   const armored = (await directory.read(KEY_FILE)) ?? (await generateInHouseSigningKey()).armor()
   await directory.write(KEY_FILE, armored, 0o600)
-  return await readInHouseSigningKeyFile(directory.file(KEY_FILE), 'stateDir')
+  const advice = 'restore this file from a backup, or delete it so that the mirror creates a new key'
+  return await readSigningKey(directory.file(KEY_FILE), 'stateDir', advice)
 }
 
 /** Creates an RSA key that never expires. Older versions of Terraform read no other type. */

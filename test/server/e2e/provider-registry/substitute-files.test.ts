@@ -1,3 +1,5 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { HOPS_HEADER } from '../../../../src/terraform/protocol/hops.ts'
 import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
@@ -182,6 +184,14 @@ describe('signatures: addIfMissing', () => {
     expect(signature.body).toEqual(signed.signature)
     const unsigned = await mirror.request(downloadMetadataPath('acme/signed', '2.0.0', 'linux_amd64'))
     expect(unsigned.json().code).toBe('SIGNATURE_REQUIRED')
+  })
+
+  test('a damaged key is reported at the start, with advice for a key that the mirror created', async () => {
+    await using damaged = await startMirror({ origin, config: configure('whenListed') })
+    await writeFile(join(damaged.dataDir, 'state', 'signing-key.asc'), 'damaged')
+    await damaged.reload(configure('addIfMissing'))
+    await expect.poll(() => damaged.logText).toMatch(/cannot use its signing key/)
+    expect(damaged.logText).toContain('restore this file from a backup, or delete it')
   })
 
   test('with whenListed, the log names the value once for a release that clients will reject', async () => {
