@@ -66,5 +66,7 @@ async function diagnoseProvider(
     metadataTimeoutMs: upstream.metadataTimeout,
     now: context.now(),
   }
-  return await diagnoseRegistryProtocol(inputs, signal)
+  const findings = await diagnoseRegistryProtocol(inputs, signal)
+  // The sidecar may still serve the provider from its cache, and scripts rely on the exit code.
+  return findings.map((finding) => (finding.verdict === 'problem' ? { ...finding, verdict: 'warning' } : finding))
 }

@@ -504,7 +504,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const providers = [provider, `${SHARED_REGISTRY_HOST}/acme/widget`, 'tf.acme.test/acme/widget']
     const findings = await runDiagnostics({ set: [], cwd: sidecar.directory, env: {}, isOffline: false, providers })
     const report = findings.map(({ verdict, text }) => `${verdict} ${text}`).join('\n')
-    expect(report).toMatch(/^problem acme\/unsigned 1\.0\.0: .* addIfMissing/m)
+    expect(report).toMatch(/^warning acme\/unsigned 1\.0\.0: .* addIfMissing/m)
     expect(report).toMatch(/^ok acme\/widget \S+ is signed by key/m)
     expect(report).toMatch(/^warning this sidecar does not serve tf\.acme\.test$/m)
   })
