@@ -123,7 +123,7 @@ describe('signatures: addIfMissing', () => {
     expect((await mirror.request(resolveMirrorLink(path, link), AS_MIRROR)).status).toBe(200)
   })
 
-  test('checksums that lack a failing platform are not signed, and complete ones outlast an outage', async () => {
+  test('checksums that lack a failing platform are signed only if the release is cached, here or at a parent', async () => {
     const clock = new TestClock()
     await using failing = await startOrigin()
     await failing.publish({
@@ -137,14 +137,18 @@ describe('signatures: addIfMissing', () => {
     const countChecksums = async () =>
       (await fetchVerificationFiles(server, ...PACKAGE)).sums.body.toString().trim().split('\n').length
     failing.fault({ kind: 'download', platform: 'darwin_arm64' }, { status: 503 })
-    expect((await server.archive(...PACKAGE)).status).toBe(200)
     expect(await listKeys(PATH, {}, server)).toEqual([])
     await server.reload(config('addIfMissing'))
     expect((await server.request(PATH)).json()).toMatchObject({ code: 'UPSTREAM_STATUS', upstream_status: 503 })
     // A child finds out for itself.
     expect(await listKeys(PATH, AS_MIRROR, server)).toEqual([])
+    expect((await server.archive(...PACKAGE)).status).toBe(200)
+    expect(await countChecksums()).toBe(3)
+    const parent = { url: server.url, caFile: join(server.dataDir, 'trust/ca.pem') }
+    await using sidecar = await startMirror({ origin: failing, config: { ...config('addIfMissing'), parent } })
+    expect(await listKeys(PATH, {}, sidecar)).toHaveLength(1)
     failing.reset()
-    expect(await countChecksums()).toBe(4)
+    await expect.poll(countChecksums).toBe(4)
     failing.fault({}, { status: 503 })
     clock.advance(86_400_000)
     expect(await countChecksums()).toBe(4)
