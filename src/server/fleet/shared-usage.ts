@@ -46,8 +46,11 @@ export class SharedUsageTracker {
       this.#unsent.set(shard, uses)
       add(uses, name, { lastUsedAt: store.bucket.now(), hits })
     })
-    const report = async () => store.retryPolicy.runInBackground('report usage to the bucket', this.flush())
-    store.changes.follow(TOPIC, { changed: report, changedAll: report })
+    store.changes.follow(TOPIC, {
+      changed: async () => store.retryPolicy.runInBackground('report usage to the bucket', this.flush()),
+      // A request that this replica has missed is over, and the next regular report follows.
+      changedAll: async () => undefined,
+    })
   }
 
   /**
