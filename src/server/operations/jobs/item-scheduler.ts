@@ -1,6 +1,6 @@
 import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
 
-/** Items of all jobs that run in parallel. More would queue ahead of clients, at the limits of an origin. */
+/** Parallel items of the jobs of one kind. More would queue ahead of clients, at the limits of an origin. */
 const MAX_ITEMS = 8
 /** An item waits no longer than this for the downloads of clients. */
 const MAX_YIELD_MS = 30_000
