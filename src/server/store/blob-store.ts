@@ -10,7 +10,7 @@ export interface BlobStat {
   readonly diskBytes: number
   /** When it was stored, or last changed by another program. Milliseconds since 1970. */
   readonly modifiedAt: number
-  /** Changes whenever another program changes the file in a way that the file system shows. */
+  /** Changes whenever another program writes to the file. A new owner, mode or hard link changes it too. */
   readonly fingerprint: string
   /** Set if `seedInPlace` has left the blob in this file so far. */
   readonly seedFile?: string

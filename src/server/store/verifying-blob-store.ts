@@ -125,11 +125,11 @@ export class VerifyingBlobStore implements BlobStore {
     return this.#inner.list(prefix)
   }
 
-  /** An existing copy is kept and has not been hashed, so it is checked at its next use. */
+  /** An existing copy of the right size is kept and has not been hashed, so it is checked at its next use. */
   async #commit(digest: string, commit: () => Promise<BlobStat>): Promise<BlobStat> {
     const before = await this.#inner.stat(digest)
     const stat = await commit()
-    if (before?.fingerprint !== stat.fingerprint) this.#markChecked(stat)
+    if (before?.size !== stat.size) this.#markChecked(stat)
     return stat
   }
 
@@ -166,13 +166,15 @@ export class VerifyingBlobStore implements BlobStore {
     digest: string,
     onBytes?: (count: number) => Promise<void>,
   ): Promise<BlobStat | { actual: string; size: number } | undefined> {
-    for (let tries = 0; tries < MAX_TRIES; tries += 1) {
+    for (let tries = 1; tries <= MAX_TRIES; tries += 1) {
       const before = await this.#inner.stat(digest)
       const actual = await this.#hash(digest, onBytes)
       const after = await this.#inner.stat(digest)
       if (before === undefined || after === undefined) return undefined
-      // The file changed during the check, so the result is outdated.
-      if (actual === undefined || before.fingerprint !== after.fingerprint) continue
+      const isOutdated = before.fingerprint !== after.fingerprint
+      // Repeated changes of the owner or of links must not fail a download. The next use checks the blob again.
+      if (isOutdated && actual === digest && tries === MAX_TRIES) return after
+      if (isOutdated || actual === undefined) continue
       if (actual === digest) {
         this.#markChecked(after)
         return after

@@ -8,10 +8,7 @@ export function getBlobPath(dataDir: string, digest: string): string {
   return join(dataDir, 'blobs', 'sha256', digest.slice(0, 2), digest)
 }
 
-/**
- * Damages something in the data directory. No request may be pending. While the mirror runs, the damage is visible in
- * the file's metadata, because a bit flip that keeps the mtime is only detected after the next start.
- */
+/** Damages something in the data directory. No request may be pending. */
 export async function damageRandomData(chaos: ChaosRun): Promise<void> {
   const { random } = chaos
   const version = random.pickLate([...pickPublishedProvider(chaos).versions.values()])
@@ -33,7 +30,7 @@ async function damageBlob(chaos: ChaosRun, version: OriginVersionModel): Promise
   if (!(await exists(file))) return
   cacheModel.loseBlob(digest)
   chaos.damagedDigests.add(digest)
-  if (how === 'flip a bit') await flipBit(file, { keepTime: !mirror.running })
+  if (how === 'flip a bit') await flipBit(file)
   else await damageFile(file, how)
 }
 
@@ -71,7 +68,8 @@ async function loseLists(chaos: ChaosRun): Promise<void> {
   }
 }
 
-async function flipBit(file: string, { keepTime }: { keepTime: boolean }): Promise<void> {
+/** Keeps the size and the modification time. */
+async function flipBit(file: string): Promise<void> {
   const { atime, mtime, size } = await stat(file)
   if (size === 0) return
   await chmod(file, 0o644)
@@ -86,7 +84,7 @@ async function flipBit(file: string, { keepTime }: { keepTime: boolean }): Promi
     await handle.close()
   }
   await chmod(file, 0o444)
-  if (keepTime) await utimes(file, atime, mtime)
+  await utimes(file, atime, mtime)
 }
 
 async function damageFile(file: string, how: 'cut' | 'empty' | 'delete'): Promise<void> {

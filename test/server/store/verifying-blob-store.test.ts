@@ -1,8 +1,8 @@
-import { randomBytes } from 'node:crypto'
-import { access, chmod, open, readFile, rm, stat, truncate, utimes, writeFile } from 'node:fs/promises'
+import { randomBytes, randomUUID } from 'node:crypto'
+import { access, chmod, link, open, readFile, rm, stat, truncate, utimes, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import type { BlobStore, OpenBlobHandle } from '../../../src/server/store/blob-store.ts'
+import type { BlobStat, BlobStore, OpenBlobHandle } from '../../../src/server/store/blob-store.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
 import { DurableDirectoryTree } from '../../../src/server/store/disk/durable-directories.ts'
 import { VerifyingBlobStore } from '../../../src/server/store/verifying-blob-store.ts'
@@ -74,6 +74,37 @@ class CountingStore extends DiskBlobStore {
   }
 }
 
+/** Shows no change of a file, as when the disk itself damages it. */
+class BitRotStore extends DiskBlobStore {
+  override async stat(digest: string): Promise<BlobStat | undefined> {
+    const found = await super.stat(digest)
+    return found && { ...found, fingerprint: 'unchanged' }
+  }
+}
+
+/** Runs `change` each time that a blob has been opened. */
+function changingOnOpen(change: (digest: string) => Promise<unknown>): BlobStore {
+  class ChangingStore extends DiskBlobStore {
+    override async open(digest: string): Promise<OpenBlobHandle | undefined> {
+      const blob = await super.open(digest)
+      await change(digest)
+      return blob
+    }
+  }
+  return new ChangingStore(new DurableDirectoryTree(directory.path))
+}
+
+/** Repeats `change` until the file's change time has moved, because the kernel's clock for files is coarse. */
+async function untilCtimeMoves(digest: string, change: () => Promise<unknown>): Promise<void> {
+  const readCtime = async () => (await stat(pathOf(digest), { bigint: true })).ctimeNs
+  const before = await readCtime()
+  do await change()
+  while ((await readCtime()) === before)
+}
+
+const addHardLink = (digest: string): Promise<void> =>
+  untilCtimeMoves(digest, () => link(pathOf(digest), join(directory.path, randomUUID())))
+
 test('a flipped bit in a blob is detected on first use after startup', async () => {
   const { digest } = await store.put(randomBytes(3_000_000))
   await flipBit(digest)
@@ -83,10 +114,38 @@ test('a flipped bit in a blob is detected on first use after startup', async () 
   expect(await inner.stat(digest)).toBeUndefined()
 })
 
-test("corruption that keeps a blob's size and mtime is detected after the recheck interval", async () => {
+test("a write that keeps a blob's size and mtime is detected on its next use", async () => {
   const { digest } = await store.put(randomBytes(5000))
-  // utimes cannot keep nanoseconds: settle the fingerprint before the damage.
-  await utimes(pathOf(digest), 1000, 1000)
+  const setOldMtime = () => utimes(pathOf(digest), 1000, 1000)
+  await setOldMtime()
+  expect(await canOpen(store, digest)).toBe(true)
+  await untilCtimeMoves(digest, setOldMtime)
+  await flipBit(digest)
+  expect(await canOpen(store, digest)).toBe(false)
+  expect(damaged).toEqual([digest])
+})
+
+test('a new hard link costs one more check, and fails no read', async () => {
+  const counting = new CountingStore(new DurableDirectoryTree(directory.path))
+  const fresh = checked(counting)
+  const { digest } = await fresh.put(randomBytes(5000))
+  await addHardLink(digest)
+  for (let use = 0; use < 3; use++) expect(await fresh.localFile(digest)).toBeDefined()
+  expect(counting.opened).toBe(1)
+})
+
+test('a blob that gets a new hard link during every check is served, but does not count as checked', async () => {
+  const { digest } = await inner.put(randomBytes(5000))
+  const fresh = checked(changingOnOpen(addHardLink))
+  expect(await canOpen(fresh, digest)).toBe(true)
+  expect(fresh.checkedAt(digest)).toBeUndefined()
+  await flipBit(digest)
+  await expect(fresh.open(digest)).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
+})
+
+test('corruption that the file system does not show is detected after the recheck interval', async () => {
+  store = checked(new BitRotStore(new DurableDirectoryTree(directory.path)))
+  const { digest } = await inner.put(randomBytes(5000))
   expect(await canOpen(store, digest)).toBe(true)
   await flipBit(digest)
   nowMs = RECHECK_MS - 1
@@ -97,8 +156,8 @@ test("corruption that keeps a blob's size and mtime is detected after the rechec
 })
 
 test('a clock that is set back does not delay the next check', async () => {
-  const { digest } = await store.put(randomBytes(5000))
-  await utimes(pathOf(digest), 1000, 1000)
+  store = checked(new BitRotStore(new DurableDirectoryTree(directory.path)))
+  const { digest } = await inner.put(randomBytes(5000))
   expect(await canOpen(store, digest)).toBe(true)
   await flipBit(digest)
   nowMs = -1
@@ -169,6 +228,21 @@ test('storing the same content again does not mark an existing damaged blob as v
   expect(await fresh.read(digest)).toEqual(bytes)
 })
 
+test('a damaged blob that gets a hard link while its content is stored again does not count as checked', async () => {
+  const bytes = randomBytes(5000)
+  const { digest } = await inner.put(bytes)
+  await flipBit(digest)
+  class LinkingStore extends DiskBlobStore {
+    override async put(content: Uint8Array): Promise<BlobStat> {
+      await addHardLink(digest)
+      return super.put(content)
+    }
+  }
+  const fresh = checked(new LinkingStore(new DurableDirectoryTree(directory.path)))
+  await fresh.put(bytes)
+  expect(await canOpen(fresh, digest)).toBe(false)
+})
+
 test('a new blob is not hashed again, and concurrent readers share one verification', async () => {
   const counting = new CountingStore(new DurableDirectoryTree(directory.path))
   const fresh = checked(counting)
@@ -195,18 +269,7 @@ test('a blob that is repaired during its verification is not quarantined', async
   const { digest } = await inner.put(bytes)
   await chmod(pathOf(digest), 0o644)
   await truncate(pathOf(digest), 1_500_000)
-  let replaced = false
-  class ReplacingStore extends DiskBlobStore {
-    override async open(requested: string): Promise<OpenBlobHandle | undefined> {
-      const blob = await super.open(requested)
-      if (!replaced) {
-        replaced = true
-        await inner.put(bytes)
-      }
-      return blob
-    }
-  }
-  const fresh = checked(new ReplacingStore(new DurableDirectoryTree(directory.path)))
+  const fresh = checked(changingOnOpen(() => inner.put(bytes)))
   expect(await canOpen(fresh, digest)).toBe(true)
   expect(damaged).toEqual([])
 })

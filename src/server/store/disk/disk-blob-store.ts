@@ -178,7 +178,8 @@ function blobStat(digest: string, stats: BigIntStats): BlobStat {
     size: Number(stats.size),
     diskBytes: Number(stats.blocks) * STAT_BLOCK_BYTES,
     modifiedAt: Number(stats.mtimeMs),
-    fingerprint: `${stats.size}-${stats.mtimeNs}-${stats.ino}`,
+    // `cp -p` and `touch -r` restore the modification time, but no program can set the change time.
+    fingerprint: `${stats.size}-${stats.mtimeNs}-${stats.ctimeNs}-${stats.ino}`,
   }
 }
 
