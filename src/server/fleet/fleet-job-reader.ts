@@ -12,8 +12,10 @@ import { readJobJournalChunks, SharedJobRecord } from './shared-journal.ts'
 const CONCURRENT_READS = 16
 const WATCH_EVERY_MS = 500
 
+type JobSummary = Pick<SharedJobRecord, 'job' | 'owner' | 'pieces'>
+
 /** A job of any replica, as the last listing showed it. */
-export interface ListedFleetJob extends Pick<SharedJobRecord, 'job' | 'owner'> {
+export interface ListedFleetJob extends JobSummary {
   /** The minimum time since the job's record was last written, on this replica's monotonic clock. */
   readonly unchangedForMs: number
 }
@@ -22,7 +24,7 @@ export interface ListedFleetJob extends Pick<SharedJobRecord, 'job' | 'owner'> {
 export class FleetJobReader {
   readonly #store: FleetStore
   readonly #closing: AbortSignal
-  #seen = new Map<string, { etag: string; since: number; shared: Pick<SharedJobRecord, 'job' | 'owner'> | undefined }>()
+  #seen = new Map<string, { etag: string; since: number; shared: JobSummary | undefined }>()
 
   constructor(store: FleetStore, closing: AbortSignal) {
     this.#store = store
@@ -44,7 +46,7 @@ export class FleetJobReader {
         seen.set(key.join('/'), {
           etag,
           since: performance.now(),
-          shared: read && { job: read.job, owner: read.owner },
+          shared: read && { job: read.job, owner: read.owner, pieces: read.pieces },
         })
       },
     )
@@ -96,13 +98,18 @@ export class FleetJobReader {
     }
   }
 
-  /** Deletes the finished jobs in `listed` that exceed the retention limits. */
+  /** Deletes the ended jobs in `listed` that exceed the retention limits, and the chunks that ended jobs do not use. */
   async prune(listed: readonly ListedFleetJob[]): Promise<void> {
     const { records, bucket } = this.#store
-    for (const [rank, { job }] of listed.filter(({ job }) => isFinalJobState(job.state)).entries()) {
-      if (!isEndedJobExpired(job, { rank, now: bucket.now() })) continue
-      for (const { key } of await records.list(['journals', job.id])) await records.delete(key)
-      await records.delete(['jobs', job.id])
+    const ended = listed.filter(({ job }) => isFinalJobState(job.state))
+    if (ended.length === 0) return
+    const expired = ended.filter(({ job }, rank) => isEndedJobExpired(job, { rank, now: bucket.now() }))
+    const usedChunks = new Map(ended.map((each) => [each.job.id, expired.includes(each) ? [] : each.pieces]))
+    for (const { key } of await records.list(['journals'])) {
+      const [, id = '', chunk = ''] = key
+      const used = usedChunks.get(id)
+      if (used !== undefined && !used.includes(chunk)) await records.delete(key)
     }
+    for (const { job } of expired) await records.delete(['jobs', job.id])
   }
 }

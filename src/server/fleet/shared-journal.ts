@@ -81,9 +81,17 @@ export class SharedJobJournal implements Journal {
     yield* this.#content.entries
   }
 
-  replace(entries: Iterable<unknown>): Promise<void> {
+  /**
+   * Deletes the first of the old chunks, because it has the job's request, which can contain secrets.
+   * `FleetJobReader.prune` deletes the others, and that one too if it is left behind.
+   */
+  async replace(entries: Iterable<unknown>): Promise<void> {
+    const { store, id } = this.#parts
+    const { pieces } = this.#content
     this.#content = { entries: [...entries], pieces: [], entriesInChunks: 0 }
-    return this.flush()
+    await this.flush()
+    const [withRequest] = pieces
+    if (withRequest !== undefined) await store.records.delete(['journals', id, withRequest]).catch(() => undefined)
   }
 
   /** Writes the job's current state, which also serves as a heartbeat. Calls during a write share the next write. */

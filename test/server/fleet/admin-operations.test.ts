@@ -1,6 +1,7 @@
 import { hostname } from 'node:os'
 import { describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { fetchModuleFiles, formatModuleCalls, requestModuleDownload } from '../../fixtures/module-client.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
@@ -15,10 +16,12 @@ import {
   publishWidgetProvider,
   waitForFinishedJob,
 } from './fleet-client.ts'
-import { LINUX_PLATFORM, NET_MODULE, publishNetModule, WIDGET_PROVIDER } from './fleet-fixture.ts'
+import { LINUX_PLATFORM, NET_MODULE, publishNetModule, type TestFleet, WIDGET_PROVIDER } from './fleet-fixture.ts'
 import { startStalledWarmJob } from './jobs.suite.ts'
 
 const openFleet = useFleetS3Server('memory')
+const PASSWORD = 'made-up-password'
+const LARGE_JOB_ITEMS = 60
 const PACKAGE = `${WIDGET_PROVIDER} 1.0.0 ${LINUX_PLATFORM}`
 
 describe('admin operations at a replica that has nothing cached', () => {
@@ -191,6 +194,44 @@ describe('jobs in a fleet', () => {
       state: 'done',
       outcomes: { done: 2, failed: 0 },
     })
+    expect(await fleet.objects('journals/')).toEqual([])
+  })
+
+  /** Runs a job whose request and items are each too large for the job's record. Returns its ID. */
+  async function runLargeJob(replica: TestMirror): Promise<string> {
+    const names = Array.from({ length: LARGE_JOB_ITEMS }, (_, index) => `${'m'.repeat(50)}${index}`)
+    const calls = names.map((name) => [name, { source: `${REGISTRY_HOST}/acme/${name}/aws`, version: '1.0.0' }])
+    const configuration = {
+      'main.tf': `# ${PASSWORD} ${'x'.repeat(20_000)}\n${formatModuleCalls(Object.fromEntries(calls))}`,
+    }
+    const { id } = await expectAdminSuccess(replica, 'POST /warm', { configuration })
+    await waitForFinishedJob(replica, id)
+    return id
+  }
+
+  async function hasPassword(fleet: TestFleet): Promise<boolean> {
+    const texts = await Promise.all((await fleet.objects()).map((name) => fleet.read(name)))
+    return texts.some((text) => text.includes(PASSWORD))
+  }
+
+  test('a replica that stops right after a job leaves no request in the bucket', async () => {
+    await using fleet = await openFleet()
+    const owner = await fleet.start({ shared: { syncEvery: '1h' } })
+    await runLargeJob(owner)
+    await owner[Symbol.asyncDispose]()
+    expect(await hasPassword(fleet)).toBe(false)
+  })
+
+  test("a request that its replica could not delete is deleted by another, which keeps the job's items", async () => {
+    await using fleet = await openFleet()
+    const owner = await fleet.start({ fault: (request) => (request.startsWith('DELETE journals/') ? 403 : undefined) })
+    const id = await runLargeJob(owner)
+    await owner[Symbol.asyncDispose]()
+    expect(await hasPassword(fleet)).toBe(true)
+    const other = await fleet.start()
+    await expect.poll(() => hasPassword(fleet)).toBe(false)
+    await expect.poll(() => fleet.objects('journals/')).toHaveLength(1)
+    expect((await expectAdminSuccess(other, `GET /jobs/${id}?limit=500`)).items).toHaveLength(LARGE_JOB_ITEMS)
   })
 })
 
