@@ -1,5 +1,5 @@
 import { LRUCache } from 'lru-cache'
-import type { MirrorError } from '../../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -9,7 +9,7 @@ import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseI
 export type ArchiveRejectionsToForget = Pick<ProviderReleaseId, 'address'> & Partial<Pick<ProviderReleaseId, 'version'>>
 
 /** How long a rejected archive is not downloaded again. */
-const REJECTION_TTL_MS = 5 * 60_000
+const REJECTION_TTL_MINUTES = 5
 
 /**
  * Archives that were rejected because their origin keeps sending the same wrong bytes. Without this cache, each client
@@ -29,11 +29,15 @@ export class ArchiveRejectionCache {
     this.#rejections.set(formatPackageId(id), { at: this.#now(), published, error })
   }
 
-  /** @throws MirrorError the cached reason, if the archive was rejected recently */
+  /** @throws MirrorError with the code and reason of the rejection, if the archive was rejected recently */
   assertNotRejected(id: PackageId, published: Sha256): void {
     const rejection = this.#rejections.get(formatPackageId(id))
-    if (rejection?.published === published && isFresh(this.#now() - rejection.at, REJECTION_TTL_MS))
-      throw rejection.error
+    if (rejection?.published !== published) return
+    if (!isFresh(this.#now() - rejection.at, REJECTION_TTL_MINUTES * 60_000)) return
+    const { code, message, fields, cause } = rejection.error
+    const notice = `This rejection is from an earlier download, and is remembered for ${REJECTION_TTL_MINUTES} minutes`
+    const remedy = `To try again sooner, the mirror's operator can run "terramirror refresh ${formatReleaseId(id)}"`
+    throw new MirrorError(code, `${message}. ${notice}. ${remedy}`, fields, cause)
   }
 
   /** Forgets the rejected archives of a version; without a version, those of the whole provider. */

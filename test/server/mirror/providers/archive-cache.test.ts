@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import type { PackageId } from '../../../../src/server/cache/item-name.ts'
+import { formatReleaseId, type PackageId } from '../../../../src/server/cache/item-name.ts'
 import type { ProviderArchiveRecord } from '../../../../src/server/mirror/providers/release-record.ts'
 import type { IncomingBlob, OpenBlobHandle } from '../../../../src/server/store/blob-store.ts'
 import type { RecordKey } from '../../../../src/server/store/record-store.ts'
@@ -207,6 +207,21 @@ describe('checksum mismatches', () => {
     await parts.upstream.publish('1.0.0', { generation: 2 })
     await parts.releases.refresh(widgetV1ReleaseId, createTestContext())
     expect((await open(parts)).text).toContain('generation 2')
+  })
+
+  it('a remembered rejection keeps its reason, says that it is remembered, and names refresh', async () => {
+    const parts = await published()
+    parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
+    const { code, message, fields } = await captureRejection(open(parts))
+    expect(message).not.toContain('remembered')
+    const notice = 'This rejection is from an earlier download, and is remembered for 5 minutes.'
+    const remedy = `To try again sooner, the mirror's operator can run "terramirror refresh ${formatReleaseId(widgetV1ReleaseId)}"`
+    for (let repeat = 0; repeat < 2; repeat++)
+      expect(await captureRejection(open(parts))).toMatchObject({
+        code,
+        fields,
+        message: `${message}. ${notice} ${remedy}`,
+      })
   })
 })
 
