@@ -71,9 +71,16 @@ export function createUpstreamAuthSelector(
 
 /** The forms in which a server can echo credentials. */
 export function listSecrets({ token, basic }: { token?: string | undefined; basic?: string | undefined }): string[] {
-  const password = basic?.slice(basic.indexOf(':') + 1)
-  const encoded = basic === undefined ? undefined : Buffer.from(basic).toString('base64')
-  return [token, encoded, basic, password].filter((secret) => secret !== undefined)
+  const ofBasic = basic === undefined ? [] : [Buffer.from(basic).toString('base64'), basic, findSecretPart(basic)]
+  return token === undefined ? ofBasic : [token, ...ofBasic]
+}
+
+/** Some hosts take a token as the user, with a placeholder for the password, as in `TOKEN:x`. */
+function findSecretPart(basic: string): string {
+  const [user = '', ...rest] = basic.split(':')
+  const password = rest.join(':')
+  const isPlaceholder = password.length <= 1 || password === 'x-oauth-basic'
+  return isPlaceholder ? user : password
 }
 
 function formatAuthorization({ token, basic }: HostCredentials): string | undefined {

@@ -152,6 +152,18 @@ test.each([
   expect((await fetchStatus(401)).body.toString()).toMatch(redacted)
 })
 
+test.each([`ci:${SECRET}`, `${SECRET}:x`, `${SECRET}:X`, `${SECRET}:`, `${SECRET}:x-oauth-basic`])(
+  'of the login %s, only the secret part is redacted',
+  async (basic) => {
+    await using server = await startRecordingServer((_request, response) =>
+      response.writeHead(401).end(`ci: ${SECRET} has expired, see X-Reason`),
+    )
+    await using client = await createTestOriginClient(server, { hosts: new Map([[TEST_ORIGIN_HOST, { basic }]]) })
+    const { body } = await client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`))
+    expect(body.toString()).toBe('ci: (redacted) has expired, see X-Reason')
+  },
+)
+
 test.each([
   ['ends with its connection', '', 'got origin-tok', 'got …'],
   ['is longer than what is read', 'content-length: 4098\r\n', `${'got'.padEnd(4_086)}origin-token`, 'got …'],
