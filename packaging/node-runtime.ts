@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { PROJECT_ROOT } from './bundle.ts'
 import { getLockedNpmPackage } from './lock-file.ts'
+import { createNestedNpmEnv } from './npm-environment.ts'
 
 /** The CPU architecture, as Node.js names it. */
 export type CpuArchitecture = 'x64' | 'arm64'
@@ -67,5 +68,5 @@ async function install(architecture: CpuArchitecture, tempDirectory: string): Pr
     '--cpu',
     architecture,
   ]
-  await promisify(execFile)('npm', ['ci', ...options], { cwd: tempDirectory })
+  await promisify(execFile)('npm', ['ci', ...options], { cwd: tempDirectory, env: createNestedNpmEnv(process.env) })
 }

@@ -11,6 +11,8 @@ import { join } from 'node:path'
 const OLDEST_NODE = 24
 
 const { npm_config_global: _global, npm_config_location: _location, ...env } = process.env
+// npm 11 exports this setting of ~/.npmrc to scripts, but `npm ci` rejects it as a variable (npm/cli#9912).
+delete env.npm_config_allow_scripts
 
 /**
  * Before npm packs a git dependency, it runs `npm install` in the clone. That command inherits `--global`

@@ -161,6 +161,7 @@ test.each([
   'export NODE_ENV=production && npm ci && npm start',
   'npm ci --omit=dev && npm start',
   'npm ci --ignore-scripts && npm prune --omit=dev && npm start',
+  'export HOME=$PWD/home && mkdir ~ && echo allow-scripts=terramirror > ~/.npmrc && npm start',
 ])('"%s" installs the build tools once, and starts', async (commands) => {
   const cwd = await mkdtemp(join(directory, 'project-'))
   await mkdir(join(cwd, 'node_modules'))

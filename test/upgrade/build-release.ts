@@ -2,6 +2,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { PROJECT_ROOT } from '../../packaging/bundle.ts'
+import { createNestedNpmEnv } from '../../packaging/npm-environment.ts'
 import { tryOrUndefined } from '../../src/base/errors.ts'
 import { cliUsageError } from '../../src/command-line/command-error.ts'
 
@@ -43,7 +44,13 @@ export function buildRelease(release: string, source: string, npmEnv = process.e
   const installed = readLockedPackages(PROJECT_ROOT)
   if (readLockedPackages(source).every((each) => installed.includes(each)))
     symlinkSync(join(PROJECT_ROOT, 'node_modules'), join(source, 'node_modules'))
-  else run('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'], source, npmEnv)
+  else
+    run(
+      'npm',
+      ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'],
+      source,
+      createNestedNpmEnv(npmEnv),
+    )
   return runNpmBuild(source)
 }
 
