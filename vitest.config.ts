@@ -7,7 +7,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
 import { CLIENT_PROGRAM, type Client, findClients } from './test/clients.ts'
 import { PassedFilesReporter } from './test/passed-files.ts'
 import { IS_CI } from './test/prerequisites.ts'
-import { FailuresReporter, summaryReporter } from './test/reporter.ts'
+import { FailuresReporter, progressReporter, summaryReporter } from './test/reporter.ts'
 import { SLOW_TESTS } from './test/slow-tier.ts'
 
 // Processes and threads that tests start need not compile the same files again.
@@ -148,10 +148,11 @@ const passedFiles = mode === 'large' ? new PassedFilesReporter('build/large-pass
 
 export default defineConfig({
   test: {
-    // A CI log gets a line for each file, to show progress. Elsewhere only failures are printed.
+    // A CI log gets a line for each file, to show progress. Elsewhere only files that fail get one.
     reporters: [
       summaryReporter(`build/test-durations/${tier}.tsv`),
       IS_CI ? 'default' : new FailuresReporter(),
+      ...(process.stdout.isTTY ? [] : [progressReporter()]),
       ...(passedFiles === undefined ? [] : [passedFiles]),
     ],
     passWithNoTests: passedFiles?.isResuming ?? false,

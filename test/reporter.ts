@@ -4,11 +4,35 @@ import type { UserConsoleLog } from 'vitest'
 import { DefaultReporter, type Reporter, type TestModule } from 'vitest/node'
 import { SKIPPED } from './prerequisites.ts'
 
+const PROGRESS_EVERY_SECONDS = 30
+
 /** Vitest's default reporter, with its live progress on a terminal, but without a line for each file that passes. */
 export class FailuresReporter extends DefaultReporter {
   protected override printTestModule(module: TestModule): void {
     if (module.state() === 'failed') super.printTestModule(module)
   }
+}
+
+/** Prints a line every half minute, for output that is not a terminal. The run would otherwise look hung. */
+export function progressReporter(print: (line: string) => void = console.log) {
+  let timer: NodeJS.Timeout | undefined
+  let finished = 0
+  return {
+    onTestRunStart(files: readonly unknown[]): void {
+      let seconds = 0
+      finished = 0
+      timer = setInterval(() => {
+        seconds += PROGRESS_EVERY_SECONDS
+        print(`${finished} of ${files.length} test files finished after ${seconds} s`)
+      }, PROGRESS_EVERY_SECONDS * 1_000).unref()
+    },
+    onTestModuleEnd(): void {
+      finished += 1
+    },
+    onTestRunEnd(): void {
+      clearInterval(timer)
+    },
+  } satisfies Reporter
 }
 
 /**
