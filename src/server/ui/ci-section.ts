@@ -56,9 +56,11 @@ function authenticatedJobs(options: CiSetupOptions): HtmlMarkup {
   const takesJwts = identities.length > 0
   // Audiences that differ may name other teams.
   const audience = findCommonAudience(identities, baseUrl) ?? OIDC_AUDIENCE_PLACEHOLDER
-  return html`<p>This job contains no secret, so you can commit it.${hasPrivateCa && html` First give it a copy of <a href="${baseUrl}ca-bundle.pem">ca-bundle.pem</a>, and replace <code>${CA_PATH_PLACEHOLDER}</code> with its path.`}</p>
+  const caAdvice = html` First give it a copy of <a href="${baseUrl}ca-bundle.pem">ca-bundle.pem</a>, and replace <code>${CA_PATH_PLACEHOLDER}</code> with its path.`
+  const jwtNote = html`<p class="note" data-credentials="jwt">The job needs no stored secret. Ask the people who run this mirror whether it accepts your jobs, and for which audience.</p>`
+  return html`<p>This job contains no secret, so you can commit it.${hasPrivateCa && caAdvice}</p>
 <div class="choices">${renderRadioGroup(CI_SYSTEM_RADIO_GROUP)}${takesJwts && renderRadioGroup(CI_CREDENTIALS_RADIO_GROUP)}</div>
-${takesJwts && html`<p class="note" data-credentials="jwt">The job needs no stored secret. Ask the people who run this mirror whether it accepts your jobs, and for which audience.</p>`}
+${takesJwts && jwtNote}
 ${jobBlocks(options, { kind: 'token' })}
 ${takesJwts && jobBlocks(options, { kind: 'jwt', audience })}`
 }

@@ -10,6 +10,7 @@ export function renderExecSteps(setup: SetupInstructionOptions, servesInstaller 
   const install = servesInstaller
     ? installFromHere(setup)
     : html`<p>This mirror does not serve the <code>terramirror</code> command. Install it <a href="${manual}install.md">with npm or from a package</a>.</p>`
+  const furtherReading = html`The manual covers <a href="${manual}laptop.md">daily use</a> and <a href="${manual}other-tools.md#terragrunt">Terragrunt</a>.`
   return [
     renderStep(['exec', 'sidecar'], 'Install Terramirror', install),
     // A command that was installed from the mirror remembers its URL and CA.
@@ -17,7 +18,7 @@ export function renderExecSteps(setup: SetupInstructionOptions, servesInstaller 
     setup.withToken && renderStep(['exec'], 'Sign in', signIn(setup)),
     renderStep(['exec'], 'Run init', [
       renderClientCode('In your project', (client) => `terramirror exec -- ${client} init\n`),
-      html`<p class="note">Your CLI configuration and your machine’s CAs stay unchanged. The manual covers <a href="${manual}laptop.md">daily use</a> and <a href="${manual}other-tools.md#terragrunt">Terragrunt</a>.</p>`,
+      html`<p class="note">Your CLI configuration and your machine’s CAs stay unchanged. ${furtherReading}</p>`,
     ]),
   ]
 }

@@ -21,8 +21,10 @@ export function renderGitSetupSection(
     hasPrivateCa,
     token,
   })
-  const content = html`<p>Modules with a <code>git::</code> source are fetched by git. With <a href="${baseUrl.href}docs/client-configuration.md#git-modules">these rules</a>, they come from this mirror too.</p>
+  const rulesLink = html`<a href="${baseUrl.href}docs/client-configuration.md#git-modules">these rules</a>`
+  const caNote = html`<p class="note">Replace <code>${CA_PATH_PLACEHOLDER}</code> with the path of your copy of <a href="${baseUrl.href}ca-bundle.pem">ca-bundle.pem</a>.</p>`
+  const content = html`<p>Modules with a <code>git::</code> source are fetched by git. With ${rulesLink}, they come from this mirror too.</p>
 ${renderCodeBlock({ caption: 'Add to ~/.gitconfig', code })}
-${hasPrivateCa && html`<p class="note">Replace <code>${CA_PATH_PLACEHOLDER}</code> with the path of your copy of <a href="${baseUrl.href}ca-bundle.pem">ca-bundle.pem</a>.</p>`}`
+${hasPrivateCa && caNote}`
   return html`<div data-setup="mirror host">${renderDetails('Git modules', content)}</div>`
 }

@@ -66,7 +66,8 @@ function fitTables(content: string): string {
 }
 
 function searchForm({ root }: PublicSiteInfo, query = ''): HtmlMarkup {
-  return html`<form class="search" role="search" action="${root}docs/"><input type="search" name="q" value="${query}" maxlength="${MAX_MANUAL_SEARCH_QUERY_LENGTH}" aria-label="Search the manual" placeholder="Search the manual"><button>Search</button></form>`
+  const input = html`<input type="search" name="q" value="${query}" maxlength="${MAX_MANUAL_SEARCH_QUERY_LENGTH}" aria-label="Search the manual" placeholder="Search the manual">`
+  return html`<form class="search" role="search" action="${root}docs/">${input}<button>Search</button></form>`
 }
 
 function resultList(results: readonly DocumentationSearchResult[], { root }: PublicSiteInfo): HtmlMarkup {

@@ -124,7 +124,9 @@ function wrongPathNotice({ kind, baseUrl }: NonNullable<SetupPageRequest['wrongP
 }
 
 function plainHttpNotice(): HtmlMarkup {
-  return html`<div class="notice"><p><strong>This address is plain http.</strong> The <code>network_mirror</code> and sidecar setups need https, and so does a token that crosses the network. For those, put a reverse proxy that terminates TLS in front of the mirror, and set <code>publicUrl</code> to the address of the proxy.</p></div>`
+  const problem = html`The <code>network_mirror</code> and sidecar setups need https, and so does a token that crosses the network.`
+  const remedy = html`For those, put a reverse proxy that terminates TLS in front of the mirror, and set <code>publicUrl</code> to the address of the proxy.`
+  return html`<div class="notice"><p><strong>This address is plain http.</strong> ${problem} ${remedy}</p></div>`
 }
 
 function footer({ version, manual }: SetupPageMirrorInfo, { baseUrl, auth }: SetupPageRequest): HtmlMarkup {

@@ -37,7 +37,10 @@ export function renderSetupChoice(baseUrl: URL, { hasLogin }: { readonly hasLogi
   const selected = hasLogin ? 'exec' : usable[0]?.value
   const rows = SETUPS.map((setup) => {
     const { value, label, goal } = setup
-    return html`<label><input type="radio" name="${name}" value="${value}" id="${name}-${value}"${value === selected && ' checked'}${!usable.includes(setup) && ' disabled'}><span>${goal} <code>${label}</code></span></label>`
+    const checked = value === selected && ' checked'
+    const disabled = !usable.includes(setup) && ' disabled'
+    const input = html`<input type="radio" name="${name}" value="${value}" id="${name}-${value}"${checked}${disabled}>`
+    return html`<label>${input}<span>${goal} <code>${label}</code></span></label>`
   })
   const table = html`<fieldset class="setups"><legend>${legend}</legend><div>${rows}</div></fieldset>`
   return renderSection('Choose a setup', undefined, [table, renderRadioGroup(TERRAFORM_CLI_RADIO_GROUP)])
@@ -51,6 +54,11 @@ export function renderStep(setups: readonly SetupName[], title: string, content:
 /** Content that only some visitors need, and that is collapsed at first. */
 export function renderDetails(summary: string, content: HtmlContent): HtmlMarkup {
   return html`<details><summary>${summary}</summary>${content}</details>\n`
+}
+
+/** A sentence for the setups in which the mirror serves registry modules. */
+export function renderLineEndingsAdvice(baseUrl: URL): HtmlMarkup {
+  return html`Read the first plan, because a registry module’s <a href="${baseUrl.href}docs/setups.md#line-endings">line endings</a> can differ.`
 }
 
 /** A code block that follows the choice of client. */

@@ -3,7 +3,7 @@ import type { MirroredGitHosts } from '../../terraform/protocol/git-rules.ts'
 import { renderCodeBlock } from './code-block.ts'
 import type { HtmlContent } from './elements.ts'
 import type { SetupPageOrigin } from './served-section.ts'
-import { renderClientCode, renderStep, type SetupInstructionOptions } from './setup-steps.ts'
+import { renderClientCode, renderLineEndingsAdvice, renderStep, type SetupInstructionOptions } from './setup-steps.ts'
 
 interface SidecarSetup extends SetupInstructionOptions {
   readonly origins: readonly SetupPageOrigin[]
@@ -16,16 +16,18 @@ const RUNNER_VARIABLES =
 /** The steps for a sidecar whose parent is this mirror. */
 export function renderSidecarSteps(setup: SidecarSetup): HtmlContent {
   const manual = `${setup.baseUrl.href}docs/`
+  const containerAdvice = html`For containers, the manual has <a href="${manual}sidecar.md">Helm, Kustomize and Compose files</a>.`
+  const ownConfigurationAdvice = html`If the runner has a CLI configuration of its own, <a href="${manual}sidecar-recipes.md#keep-your-own-cli-configuration">keep it with a symbolic link</a>.`
   return [
     renderStep(['sidecar'], 'Start the sidecar', [
-      html`<p>A sidecar is a second mirror that runs beside the runner, and connects only to this mirror. For containers, the manual has <a href="${manual}sidecar.md">Helm, Kustomize and Compose files</a>.</p>`,
+      html`<p>A sidecar is a second mirror that runs beside the runner, and connects only to this mirror. ${containerAdvice}</p>`,
       renderCodeBlock({ caption: 'Save as sidecar.yaml', code: formatSettings(setup) }),
       setup.withToken && html`<p>Save the runner’s token beside that file, as <code>parent-token</code>.</p>`,
       renderCodeBlock({ caption: 'Keep this running', code: 'terramirror serve --config sidecar.yaml\n' }),
     ]),
     renderStep(['sidecar'], 'Run init', [
       renderClientCode('In the same directory', (client) => `${RUNNER_VARIABLES}${client} -chdir=YOUR_PROJECT init\n`),
-      html`<p class="note">The sidecar writes both files. If the runner has a CLI configuration of its own, <a href="${manual}sidecar-recipes.md#keep-your-own-cli-configuration">keep it with a symbolic link</a>. Read the first plan, because a registry module’s <a href="${manual}setups.md#line-endings">line endings</a> can differ.</p>`,
+      html`<p class="note">The sidecar writes both files. ${ownConfigurationAdvice} ${renderLineEndingsAdvice(setup.baseUrl)}</p>`,
     ]),
   ]
 }

@@ -42,7 +42,8 @@ export function renderTrustSteps({ baseUrl, caFingerprint }: SetupInstructionOpt
   if (baseUrl.protocol !== 'https:') return undefined
   const manual = `${baseUrl.href}docs/client-configuration.md#trust-the-certificate`
   if (caFingerprint === undefined) {
-    const advice = html`<p>The certificate for this address was not issued by the mirror’s own CA, so your machine may already trust it. If not, ask the people who run this mirror for the CA certificate, and <a href="${manual}">install it</a>.</p>`
+    const remedy = html`If not, ask the people who run this mirror for the CA certificate, and <a href="${manual}">install it</a>.`
+    const advice = html`<p>The certificate for this address was not issued by the mirror’s own CA, so your machine may already trust it. ${remedy}</p>`
     return renderStep(ALL_SETUPS, 'Check the certificate', advice)
   }
   return [
@@ -58,7 +59,8 @@ export function renderTrustSteps({ baseUrl, caFingerprint }: SetupInstructionOpt
 function download(address: string, fingerprint: string): HtmlMarkup {
   const code = `curl --insecure --output ca.pem ${address}\nopenssl x509 -in ca.pem -noout -fingerprint -sha256\n`
   const breakable = fingerprint.split(/(?<=:)/).map((pair) => html`${pair}<wbr>`)
-  return html`<p>This mirror has its own certificate authority (CA), so a browser warns about its certificate until it trusts that CA. Download <a href="${address}" download="ca.pem"><code>ca.pem</code></a>, and confirm its SHA-256 fingerprint with the people who run this mirror.</p>
+  const instruction = html`Download <a href="${address}" download="ca.pem"><code>ca.pem</code></a>, and confirm its SHA-256 fingerprint with the people who run this mirror.`
+  return html`<p>This mirror has its own certificate authority (CA), so a browser warns about its certificate until it trusts that CA. ${instruction}</p>
 ${renderCodeBlock({ caption: 'Download it, and print its fingerprint', code })}
 <p class="fingerprint"><code>${breakable}</code></p>`
 }

@@ -80,14 +80,23 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
     context.site.mode === 'sealed'
       ? `This mirror is sealed: it serves ${describeWhatSealedMirrorServes(context.site)}.`
       : `These are cached${context.site.hasInHouse && context.listsAll ? ' or in-house' : ''}. Others are fetched on first use.`
+  const placeholder = hasPackages ? 'Name, version or platform' : kind === 'module' ? 'Name or version' : 'Name'
+  const results =
+    page.rows.length === 0 ? nothingFound(context, kind, page) : html`${list}${renderPager(url, summary, page)}`
+  const listsOnlyPublicItems = !context.listsAll && kind !== 'program'
   return html`${renderPageHeading(title, lead)}${page.isIncomplete && context.listsAll && CATALOG_INCOMPLETE_NOTICE}
 <form class="search" role="search">
-<input type="search" name="q" value="${query.q}" aria-label="Search ${path}" placeholder="${hasPackages ? 'Name, version or platform' : kind === 'module' ? 'Name or version' : 'Name'}">
+<input type="search" name="q" value="${query.q}" aria-label="Search ${path}" placeholder="${placeholder}">
 ${renderOriginSelect(page, query.origin)}
 <button class="primary">Search</button>
 </form>
-${page.rows.length === 0 ? nothingFound(context, kind, page) : html`${list}${renderPager(url, summary, page)}`}
-${!context.listsAll && kind !== 'program' && html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. <a href="${context.site.root}docs/console.md#catalog-and-manual">Operators can change this.</a></p>`}`
+${results}
+${listsOnlyPublicItems && publicItemsNotice(context)}`
+}
+
+function publicItemsNotice({ site }: CatalogPageContext): HtmlMarkup {
+  const manualLink = html`<a href="${site.root}docs/console.md#catalog-and-manual">Operators can change this.</a>`
+  return html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. ${manualLink}</p>`
 }
 
 /** The newest cached version, and how many there are. */
@@ -118,10 +127,11 @@ function nothingFound(
   { suggestion }: CatalogSearchResults,
 ): HtmlMarkup {
   const { q, origin, cursor } = readCatalogQuery(context.url)
+  const command = kind === 'program' ? 'terramirror install' : 'terraform init'
   const advice =
     context.site.mode === 'sealed'
       ? html`<p class="soft">${getSealedMirrorAdvice(context)}</p>`
-      : html`<p class="soft">Once <a href="${context.site.root}">your client is set up</a>, the mirror fetches a ${kind} during <code>${kind === 'program' ? 'terramirror install' : 'terraform init'}</code>.</p>`
+      : html`<p class="soft">Once <a href="${context.site.root}">your client is set up</a>, the mirror fetches a ${kind} during <code>${command}</code>.</p>`
   if (q + origin + cursor === '') return renderEmptyState(`No ${kind} is listed yet`, advice)
   return renderEmptyState(
     q === '' ? `No cached ${kind} matches` : `No cached ${kind} matches “${q}”`,

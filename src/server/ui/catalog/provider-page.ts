@@ -24,6 +24,11 @@ import {
 import type { CatalogPageContext } from './catalog-page-context.ts'
 
 const USUAL_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
+const LEGEND_ENTRIES = [
+  renderStatusBadge('good', 'Cached'),
+  html`${renderStatusBadge('open', 'Available')} on first use`,
+  renderStatusBadge('none', 'Not available'),
+]
 
 /** Shows a provider or program: its snippet, signer, cached versions by platform, and the packages of one version. */
 export async function renderCatalogProviderPage(
@@ -55,7 +60,7 @@ export async function renderCatalogProviderPage(
     'Signed by': renderSigner(packages[0]?.authentication, { withKey: true }),
     Cached: renderCachedVersionCount(cached, versions),
   }
-  const legend = html`<ul class="legend"><li>${renderStatusBadge('good', 'Cached')}</li><li>${renderStatusBadge('open', 'Available')} on first use</li><li>${renderStatusBadge('none', 'Not available')}</li></ul>`
+  const legend = html`<ul class="legend">${LEGEND_ENTRIES.map((entry) => html`<li>${entry}</li>`)}</ul>`
   const packageTable = renderHtmlTable(`Packages of version ${version}`, packages, [
     { title: 'Platform', style: 'line', cell: ({ platform }) => platform },
     { title: 'SHA-256', cell: ({ digest }) => html`<code>${digest}</code>` },

@@ -61,10 +61,14 @@ ${items.length === 0 ? renderEmptyState('No entry matches', false) : entryTable(
   })
   const field = (label: string, name: string, type: 'search' | 'date', placeholder?: string) =>
     html`<label>${label}<input type="${type}" name="${name}" value="${getParam(name)}"${placeholder && html` placeholder="${placeholder}"`}></label>`
+  const resultOptions = AUDIT_RESULTS.map((value) => {
+    const selected = value === getParam('result') && html` selected`
+    return html`<option value="${value}"${selected}>${RESULTS[value].word}</option>`
+  })
   const main = html`${renderPageHeading('Audit log', 'What operators changed and exported, including denied and failed attempts, and changes of settings and seeds.')}
 <form class="search filters" role="search" aria-label="Filter the audit log">
 ${field('Who', 'who', 'search', 'Name or IP')}${field('Action', 'action', 'search', 'purge')}${field('Target', 'target', 'search', 'hashicorp/aws')}
-<label>Result<select name="result"><option value="">Any</option>${AUDIT_RESULTS.map((value) => html`<option value="${value}"${value === getParam('result') && html` selected`}>${RESULTS[value].word}</option>`)}</select></label>
+<label>Result<select name="result"><option value="">Any</option>${resultOptions}</select></label>
 ${field('From', 'since', 'date')}${field('Through', 'until', 'date')}
 <button class="primary">Filter</button></form>
 ${list}`
@@ -76,12 +80,7 @@ function entryTable(context: ConsolePageContext, lines: readonly AuditLogLine[])
     { title: 'When', style: 'short', cell: ({ at }) => `${formatDate(at)} ${at.slice(11, 19)}` },
     { title: 'Who', cell: whoCell },
     { title: 'What', cell: (line) => whatCell(context, line) },
-    {
-      title: 'Result',
-      style: 'short',
-      cell: ({ result, code, failures, attempts = 1 }) =>
-        html`${renderStatusBadge(failures && result === 'done' ? 'warning' : RESULTS[result].state, RESULTS[result].word)} ${code && html`<small><code>${code}</code></small>`} ${failures && html`<small>${formatCountWithNoun(failures, 'item')} failed</small>`} ${attempts > 1 && html`<small>${formatCountWithNoun(attempts, 'attempt')}</small>`}`,
-    },
+    { title: 'Result', style: 'short', cell: resultCell },
   ])
 }
 
@@ -96,7 +95,25 @@ function whatCell(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
     (name) => html`<div><small>${renderItemLink(context, name)}</small></div>`,
   )
   const effect = line.effect && (EFFECTS[line.effect] ?? line.effect)
-  return html`${renderAuditSentence(context, line)}${part && ', continued'} ${signer && html`<small>signed by ${signer}</small>`} ${sha256 && html`<small>SHA-256 <code>${sha256}</code></small>`}
-${versionCount && html`<details${versionCount <= SHOWN_VERSIONS && html` open`}><summary>${[formatCountWithNoun(versionCount, 'version'), effect].join(' ').trim()}</summary>${names}</details>`}
+  const signature = signer && html`<small>signed by ${signer}</small>`
+  const checksum = sha256 && html`<small>SHA-256 <code>${sha256}</code></small>`
+  return html`${renderAuditSentence(context, line)}${part && ', continued'} ${signature} ${checksum}
+${versionCount && versionList(versionCount, effect, names)}
 <small>action ${action}, request <code>${requestId}</code></small>`
+}
+
+function versionList(count: number, effect: string | undefined, names: HtmlContent): HtmlMarkup {
+  const open = count <= SHOWN_VERSIONS && html` open`
+  const summary = [formatCountWithNoun(count, 'version'), effect].join(' ').trim()
+  return html`<details${open}><summary>${summary}</summary>${names}</details>`
+}
+
+function resultCell({ result, code, failures, attempts = 1 }: AuditLogLine): HtmlMarkup {
+  const { state, word } = RESULTS[result]
+  const isPartlyDone = failures && result === 'done'
+  const badge = renderStatusBadge(isPartlyDone ? 'warning' : state, word)
+  const errorCode = code && html`<small><code>${code}</code></small>`
+  const failureCount = failures && html`<small>${formatCountWithNoun(failures, 'item')} failed</small>`
+  const attemptCount = attempts > 1 && html`<small>${formatCountWithNoun(attempts, 'attempt')}</small>`
+  return html`${badge} ${errorCode} ${failureCount} ${attemptCount}`
 }

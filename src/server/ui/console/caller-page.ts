@@ -3,6 +3,7 @@ import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-addre
 import type { ActivityHistory, CallerItemUsageSummary } from '../../operations/activity/activity-history.ts'
 import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import { toCallerAndItemKey } from '../../operations/activity/fetch-query.ts'
+import type { HtmlMarkup } from '../code-block.ts'
 import { type HtmlContent, renderEmptyState, renderHtmlTable, renderPageHeading, renderSection } from '../elements.ts'
 import { formatDayAndTime } from '../format.ts'
 import {
@@ -46,20 +47,29 @@ export function renderRecentRequests(context: ConsolePageContext, history: Activ
   const shown = rows.slice(0, MAX_ROWS)
   const list = renderHtmlTable('Served requests, the most recent first', shown, [
     { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },
-    {
-      title: 'Request',
-      cell: (row) =>
-        lists.has(row)
-          ? html`${hasGitSourcePrefix(row.item) ? 'List of refs' : 'Version list'} ${isUnused(row) && html`<small>No fetch followed.</small>`} ${row.hidden && html`<small>Hidden from this caller: ${row.hidden}.</small>`}`
-          : 'Fetch',
-    },
+    { title: 'Request', cell: (row) => (lists.has(row) ? listRequest(row, { isUnused: isUnused(row) }) : 'Fetch') },
     { title: 'Caller', cell: ({ caller, project }) => renderCallerLink(project === name ? caller : project || caller) },
     { title: 'When', style: 'short', cell: ({ lastAt }) => formatDayAndTime(lastAt, context.now) },
   ])
   const content = html`${list}
-${shown.some(isUnused) && html`<p class="note">If no fetch followed a version list, the client either had the version already, or did not find it in the list. If the job needs a version that was not hidden, search for its address and version, to see whether the mirror lacks it.</p>`}
+${shown.some(isUnused) && unusedListNote()}
 ${rows.length > shown.length && html`<div class="pager"><a href="${buildConsoleUrl('usage', { caller: name })}">Show all fetches</a></div>`}`
   return renderSection('Served requests', name, content)
+}
+
+function listRequest({ item, hidden }: CallerItemUsageSummary, { isUnused }: { isUnused: boolean }): HtmlMarkup {
+  const kind = hasGitSourcePrefix(item) ? 'List of refs' : 'Version list'
+  const unusedNote = isUnused && html`<small>No fetch followed.</small>`
+  const hiddenNote = hidden && html`<small>Hidden from this caller: ${hidden}.</small>`
+  return html`${kind} ${unusedNote} ${hiddenNote}`
+}
+
+function unusedListNote(): HtmlMarkup {
+  const causes =
+    'If no fetch followed a version list, the client either had the version already, or did not find it in the list.'
+  const advice =
+    'If the job needs a version that was not hidden, search for its address and version, to see whether the mirror lacks it.'
+  return html`<p class="note">${causes} ${advice}</p>`
 }
 
 function isBy(name: string): (requests: CallerItemUsageSummary) => boolean {

@@ -65,8 +65,11 @@ export function renderExplanationSteps(findings: readonly DeepReadonly<ExplainFi
       const parts = group.flatMap(({ part }) => part?.name ?? [])
       const signer = group[0]?.authentication
       const details = [parts.join(', '), group[0]?.code].filter(Boolean)
-      return html`<p>${renderLogMessageAsHtml(text)} ${details.map((detail) => html`<small><code>${detail}</code></small> `)}${signer?.rule === 'signed-checksums' && html`<small>signed by ${signer.signer.userId}</small>`}</p>`
+      const detailLabels = details.map((detail) => html`<small><code>${detail}</code></small> `)
+      const signature = signer?.rule === 'signed-checksums' && html`<small>signed by ${signer.signer.userId}</small>`
+      return html`<p>${renderLogMessageAsHtml(text)} ${detailLabels}${signature}</p>`
     })
-    return html`<li class="${getWorstExplainFindingSeverity(facts)}">${renderStatusIcon(getWorstExplainFindingSeverity(facts))}<div><h3>${question}</h3>${lines}</div></li>`
+    const severity = getWorstExplainFindingSeverity(facts)
+    return html`<li class="${severity}">${renderStatusIcon(severity)}<div><h3>${question}</h3>${lines}</div></li>`
   })}</ol>`
 }

@@ -97,8 +97,10 @@ function callers(context: ConsolePageContext, subject: ConsoleItem, history: Act
     fetches.length > MAX_CALLERS &&
     html`<div class="pager"><a href="${buildConsoleUrl('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
   const none = html`<p class="soft">${activity.recordsCallers ? 'No fetch is recorded.' : CALLERS_NOT_RECORDED_NOTICE}</p>`
+  const fetchList = fetches.length === 0 ? none : renderUsageHistoryTable(context, fetches.slice(0, MAX_CALLERS))
+  const caveats = activity.recordsCallers && renderUsageCaveats(context, all.coverage)
   return html`${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
-${renderSection('Last fetched by', '', html`${fetches.length === 0 ? none : renderUsageHistoryTable(context, fetches.slice(0, MAX_CALLERS))}${more}${activity.recordsCallers && renderUsageCaveats(context, all.coverage)}`)}`
+${renderSection('Last fetched by', '', html`${fetchList}${more}${caveats}`)}`
 }
 
 function actions({ catalog }: ConsolePageContext, { name, cached }: ConsoleItem): HtmlMarkup {

@@ -49,12 +49,19 @@ export async function renderItemListPage({ catalog, url, now }: ConsolePageConte
     `No cached ${kind} matches`,
     html`<p class="soft">Items appear here when a client or a job fetches them.</p>`,
   )
+  const kindLinks = CATALOG_KINDS.map((each) => {
+    const current = each === kind && html` aria-current="true"`
+    return html`<a href="${updateQueryString(url, { kind: each, origin: '' })}"${current}>${CATALOG_SECTIONS[each].title}</a>`
+  })
+  const orderOptions = Object.entries(ORDERS).map(
+    ([value, label]) => html`<option value="${value}"${value === order && html` selected`}>${label}</option>`,
+  )
   const main = html`${renderPageHeading('Items', 'What is cached or published in-house, by size and last use.')}${page.isIncomplete && CATALOG_INCOMPLETE_NOTICE}
-<nav class="filter" aria-label="Kinds">${CATALOG_KINDS.map((each) => html`<a href="${updateQueryString(url, { kind: each, origin: '' })}"${each === kind && html` aria-current="true"`}>${CATALOG_SECTIONS[each].title}</a>`)}</nav>
+<nav class="filter" aria-label="Kinds">${kindLinks}</nav>
 <form class="search" role="search" aria-label="Search items"><input type="hidden" name="kind" value="${kind}">
 <input type="search" name="q" value="${query.q}" aria-label="Search items" placeholder="Name, version or platform">
 ${renderOriginSelect(page, query.origin)}
-<select name="order" aria-label="Order">${Object.entries(ORDERS).map(([value, label]) => html`<option value="${value}"${value === order && html` selected`}>${label}</option>`)}</select>
+<select name="order" aria-label="Order">${orderOptions}</select>
 <button class="primary">Show</button></form>
 ${page.rows.length === 0 ? empty : html`${list}${renderPager(url, formatCountWithNoun(page.total ?? 0, kind), page)}`}`
   return { title: 'Items', tab: 'Items', main }

@@ -57,9 +57,11 @@ export async function renderJobListPage(context: ConsolePageContext): Promise<Re
     { title: 'Finished', style: 'short', cell: ({ finishedAt }) => finishedAt && formatDayAndTime(finishedAt, now) },
     { title: 'Took', style: 'number', cell: (job) => job.startedAt && formatDuration(elapsedMs(job, now)) },
   ])
-  const main = html`${renderPageHeading('Jobs', undefined, hasWriteRole(context) && html`<a class="button" href="#text">Warm the cache</a>`)}
+  const warmButton = hasWriteRole(context) && html`<a class="button" href="#text">Warm the cache</a>`
+  const finishedJobs = finished.length === 0 ? html`<p class="soft">No job has finished yet.</p>` : list
+  const main = html`${renderPageHeading('Jobs', undefined, warmButton)}
 <div data-live="jobs">${running.length > 0 && renderSection('Running', formatCountWithNoun(running.length, 'job'), running)}
-${renderSection('Finished', '', html`${finished.length === 0 ? html`<p class="soft">No job has finished yet.</p>` : list}${renderForwardOnlyPager(url, next)}`)}</div>
+${renderSection('Finished', '', html`${finishedJobs}${renderForwardOnlyPager(url, next)}`)}</div>
 ${hasWriteRole(context) && renderSection('Warm the cache', 'Fetches packages before anyone needs them.', renderWarmForm(context))}`
   return { title: 'Jobs', tab: 'Jobs', main }
 }
@@ -118,11 +120,13 @@ export async function renderJobPage(context: ConsolePageContext): Promise<Render
     },
   ])
   const title = nameJob(context, job)
+  const filterBar = html`<nav class="filter" aria-label="Items by result">${filters}</nav>`
+  const matchingItems = items.length === 0 ? html`<p class="soft">There are no such items.</p>` : list
   const main = html`<div class="head"><div><p class="up"><a href="jobs">Jobs</a></p><h1 class="job">${renderBreakableName(title)}</h1><p class="soft">${describeStart(job, now)}</p></div>
 <div data-live="cancel">${isRunning(job) && hasWriteRole(context) && cancel}</div></div>
-<div data-live="progress">${isRunning(job) ? renderSection(job.state === 'queued' ? 'Queued' : 'Running', '', progress(job, now)) : renderSection('Result', '', html`<p>${result(job)}</p>`)}
+<div data-live="progress">${stateSection(job, now)}
 ${notCovered(job)}${warnings(job)}</div>
-<div data-live="items">${renderSection('Items', '', html`<nav class="filter" aria-label="Items by result">${filters}</nav>${items.length === 0 ? html`<p class="soft">There are no such items.</p>` : list}${renderForwardOnlyPager(url, next)}`)}</div>`
+<div data-live="items">${renderSection('Items', '', html`${filterBar}${matchingItems}${renderForwardOnlyPager(url, next)}`)}</div>`
   return { title, tab: 'Jobs', main }
 }
 
@@ -161,13 +165,19 @@ function elapsedMs({ startedAt, finishedAt }: DeepReadonly<Job>, now: number): n
   return startedAt === undefined ? 0 : (finishedAt === undefined ? now : Date.parse(finishedAt)) - Date.parse(startedAt)
 }
 
+function stateSection(job: DeepReadonly<Job>, now: number): HtmlMarkup {
+  if (!isRunning(job)) return renderSection('Result', '', html`<p>${result(job)}</p>`)
+  return renderSection(job.state === 'queued' ? 'Queued' : 'Running', '', progress(job, now))
+}
+
 function progress(job: DeepReadonly<Job>, now: number): HtmlMarkup {
   const { done, total, bytes, totalBytes } = job.progress
   const seconds = elapsedMs(job, now) / 1_000
   // Sizes become known only when downloads start, so they cannot be the measure of a large job.
   const share = Math.min(totalBytes ? bytes / totalBytes : 1, (done + 1) / (total + 1))
+  const speed = seconds >= 1 && html`<span>${formatSizeForPage(bytes / seconds)}/s</span>`
   return html`<div class="live" data-running><progress max="1" value="${total === 0 ? 0 : share.toFixed(3)}" aria-label="Progress"></progress>
-<p class="row soft"><span>${done} of ${formatCountWithNoun(total, 'item')}</span> <span>${formatSizeForPage(bytes)}</span> ${seconds >= 1 && html`<span>${formatSizeForPage(bytes / seconds)}/s</span>`}</p>
+<p class="row soft"><span>${done} of ${formatCountWithNoun(total, 'item')}</span> <span>${formatSizeForPage(bytes)}</span> ${speed}</p>
 <noscript><p><a href="">Reload</a> to see the progress.</p></noscript></div>`
 }
 

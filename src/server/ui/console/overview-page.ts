@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { HOUR_MS, type HourlyTraffic } from '../../operations/activity/activity-history.ts'
+import { type ActivityHistory, HOUR_MS, type HourlyTraffic } from '../../operations/activity/activity-history.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { renderErrorNotice, renderHtmlTable, renderSection, renderStatusBadge } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime, formatRelativeTime } from '../format.ts'
@@ -52,14 +52,18 @@ export async function renderOverviewPage(context: ConsolePageContext): Promise<R
     ([noun, total]) =>
       total === undefined ? [] : total.count === null ? 'counting…' : formatCountWithNoun(total.count, noun),
   )
-  const recent = rejections.filter(({ lastAt }) => now - lastAt < WEEK_MS)
   const level = alerts.length === 0 ? 'ok' : 'warn'
+  const summary = html`${statistics.mode === 'sealed' && 'Sealed. '}Cached: ${[...new Set(counts)].join(', ')}.`
+  const rejectedRequests = failures.get('history') ?? recentRejections(context, rejections)
+  const traffic =
+    activity && renderSection('Traffic', renderRadioGroup(TIME_RANGE_RADIO_GROUP), renderTrafficPlots(hours, now))
+  const bucketUsage = failures.get('bucket') ?? (fleet && bucket(fleet))
   const main = html`<div class="head"><div><h1 class="${level}">${renderStatusIcon(level)}${title}</h1>
-<p class="soft">${statistics.mode === 'sealed' && 'Sealed. '}Cached: ${[...new Set(counts)].join(', ')}.</p></div><p class="soft">${formatDayAndTime(now, now)}</p></div>
+<p class="soft">${summary}</p></div><p class="soft">${formatDayAndTime(now, now)}</p></div>
 ${alerts.length > 0 && renderAlerts(alerts)}${failures.get('jobs')}
-${renderSection('Rejected requests', 'The last 7 days', failures.get('history') ?? (recent.length === 0 ? html`<p class="soft">No request was rejected.</p>` : renderRejectedRequestsTable(context, recent)))}
-${activity && renderSection('Traffic', renderRadioGroup(TIME_RANGE_RADIO_GROUP), renderTrafficPlots(hours, now))}
-${operations.fleet && renderSection('Bucket', 'Shared by all replicas', failures.get('bucket') ?? (fleet && bucket(fleet)))}
+${renderSection('Rejected requests', 'The last 7 days', rejectedRequests)}
+${traffic}
+${operations.fleet && renderSection('Bucket', 'Shared by all replicas', bucketUsage)}
 ${diskSection(context, statistics, hours)}
 ${originSection(context, origins)}`
   return { title, tab: 'Overview', main }
@@ -72,13 +76,20 @@ function tooSlow(part: string): MirrorError {
 }
 
 function renderAlerts(alerts: readonly ConsoleAlert[]): HtmlMarkup {
+  const shown = alerts.slice(0, MAX_ALERTS).map(renderAlert)
   const more = alerts.length - MAX_ALERTS
-  return html`<ul class="concerns">${alerts
-    .slice(0, MAX_ALERTS)
-    .map(
-      ({ severity, title, text, link }) =>
-        html`<li><span class="${severity} square"></span><div><strong>${title}</strong><p>${renderLogMessageAsHtml(text)}</p></div>${link && html`<a class="button" href="${link.href}">${link.label}</a>`}</li>`,
-    )}${more > 0 && html`<li>And ${more} more.</li>`}</ul>`
+  return html`<ul class="concerns">${shown}${more > 0 && html`<li>And ${more} more.</li>`}</ul>`
+}
+
+function renderAlert({ severity, title, text, link }: ConsoleAlert): HtmlMarkup {
+  const button = link && html`<a class="button" href="${link.href}">${link.label}</a>`
+  return html`<li><span class="${severity} square"></span><div><strong>${title}</strong><p>${renderLogMessageAsHtml(text)}</p></div>${button}</li>`
+}
+
+function recentRejections(context: ConsolePageContext, rejections: ActivityHistory['rejections']): HtmlMarkup {
+  const recent = rejections.filter(({ lastAt }) => context.now - lastAt < WEEK_MS)
+  if (recent.length === 0) return html`<p class="soft">No request was rejected.</p>`
+  return renderRejectedRequestsTable(context, recent)
 }
 
 function bucket({
@@ -107,16 +118,24 @@ function diskSection(
     evicted('evictedItems') === 0
       ? `Nothing was evicted${where} in the last 7 days.`
       : `Evicted${where} in the last 7 days: ${formatCountWithNoun(evicted('evictedItems'), 'item')}, ${formatSizeForPage(evicted('evictedBytes'))}.`
-  return renderSection(
-    'Disk',
-    `${used === null ? 'Counting…' : `${formatSizeForPage(used)} of ${formatSizeForPage(capacity)} used`}${operations.replica === undefined ? '' : ' at this replica'}`,
-    html`${used !== null && meter(used, capacity)}<p>${eviction}${quarantine.files > 0 && ` The quarantine contains ${formatCountWithNoun(quarantine.files, 'damaged file')}.`} <a href="items">See what is using the space.</a></p>`,
-  )
+  const usage = used === null ? 'Counting…' : formatUsage(used, capacity)
+  const scope = operations.replica === undefined ? '' : ' at this replica'
+  const damage =
+    quarantine.files > 0 && ` The quarantine contains ${formatCountWithNoun(quarantine.files, 'damaged file')}.`
+  const details = html`<p>${eviction}${damage} <a href="items">See what is using the space.</a></p>`
+  return renderSection('Disk', `${usage}${scope}`, html`${used !== null && meter(used, capacity)}${details}`)
+}
+
+function formatUsage(used: number, capacity: number): string {
+  return `${formatSizeForPage(used)} of ${formatSizeForPage(capacity)} used`
 }
 
 function meter(used: number, capacity: number): HtmlMarkup {
-  return html`<svg class="disk" width="100%" height="16" role="img" aria-label="${formatSizeForPage(used)} of ${formatSizeForPage(capacity)} used"><rect class="free" width="100%" height="16"/><rect width="${formatSvgPercent(used, Math.max(used, capacity, 1))}" height="16"/></svg>
-<ul class="legend"><li><span class="swatch">Used</span> ${formatSizeForPage(used)}</li><li><span class="swatch free">Free</span> ${formatSizeForPage(Math.max(0, capacity - used))}</li></ul>`
+  const usedWidth = formatSvgPercent(used, Math.max(used, capacity, 1))
+  const bars = html`<rect class="free" width="100%" height="16"/><rect width="${usedWidth}" height="16"/>`
+  const free = Math.max(0, capacity - used)
+  return html`<svg class="disk" width="100%" height="16" role="img" aria-label="${formatUsage(used, capacity)}">${bars}</svg>
+<ul class="legend"><li><span class="swatch">Used</span> ${formatSizeForPage(used)}</li><li><span class="swatch free">Free</span> ${formatSizeForPage(free)}</li></ul>`
 }
 
 function originSection({ operations, now }: ConsolePageContext, origins: OverviewPageData['origins']): HtmlMarkup {

@@ -65,11 +65,16 @@ function hitFigure(overall: number, points: readonly Point[], labels: unknown): 
     hitRate === undefined ? [] : { label, hitRate, x: step + 0.5, y: ((1 - hitRate) / (1 - floor)) * HEIGHT },
   )
   const since = spots[0]?.label
+  const vertices = spots.map(({ x, y }) => `${x},${y.toFixed(1)}`).join(' ')
+  const line = html`<svg y="${TOP}" width="100%" height="${HEIGHT}" overflow="visible" viewBox="0 0 ${points.length} ${HEIGHT}" preserveAspectRatio="none"><polyline points="${vertices}"/></svg>`
+  const dots = spots.map(({ x, y, label, hitRate }) => {
+    const tooltip = html`<title>${label}: ${formatPercent(hitRate)}</title>`
+    return html`<circle cx="${formatSvgPercent(x, points.length)}" cy="${(TOP + y).toFixed(1)}" r="2.5">${tooltip}</circle>`
+  })
   const chart = plot(
     `Hit rate since ${since}: between ${formatPercent(Math.min(...rates))} and ${formatPercent(Math.max(...rates))}.`,
     [floor, (1 + floor) / 2, 1].map(formatPercent),
-    html`<svg y="${TOP}" width="100%" height="${HEIGHT}" overflow="visible" viewBox="0 0 ${points.length} ${HEIGHT}" preserveAspectRatio="none"><polyline points="${spots.map(({ x, y }) => `${x},${y.toFixed(1)}`).join(' ')}"/></svg>
-${spots.map(({ x, y, label, hitRate }) => html`<circle cx="${formatSvgPercent(x, points.length)}" cy="${(TOP + y).toFixed(1)}" r="2.5"><title>${label}: ${formatPercent(hitRate)}</title></circle>`)}${labels}`,
+    html`${line}\n${dots}${labels}`,
   )
   return html`<figure class="plot"><figcaption><strong>${formatPercent(overall)}</strong> of provider downloads were cache hits since ${since}</figcaption>${chart}</figure>`
 }
@@ -78,10 +83,14 @@ function savedPlot(points: readonly Point[], labels: unknown): HtmlMarkup {
   const most = Math.max(...points.map(({ savedBytes }) => savedBytes))
   const unit = 10 ** Math.floor(Math.log10(Math.max(most, 1_000)))
   const top = ([1, 2, 4, 6, 8].find((factor) => factor * unit >= most) ?? 10) * unit
+  const width = formatSvgPercent(0.7, points.length)
   const bars = points.map(({ label, savedBytes }, step) => {
     const height = Math.ceil((savedBytes / top) * HEIGHT)
+    const x = formatSvgPercent(step + 0.15, points.length)
+    const y = TOP + HEIGHT - height
     const isRunning = step === points.length - 1
-    return html`<rect x="${formatSvgPercent(step + 0.15, points.length)}" y="${TOP + HEIGHT - height}" width="${formatSvgPercent(0.7, points.length)}" height="${height}" class="${isRunning && 'now'}"><title>${label}: ${formatSizeForPage(savedBytes)}${isRunning && ' so far'}</title></rect>`
+    const tooltip = html`<title>${label}: ${formatSizeForPage(savedBytes)}${isRunning && ' so far'}</title>`
+    return html`<rect x="${x}" y="${y}" width="${width}" height="${height}" class="${isRunning && 'now'}">${tooltip}</rect>`
   })
   return plot(
     `Bytes saved since ${points[0]?.label}: up to ${formatSizeForPage(most)} per bar.`,
