@@ -1,3 +1,16 @@
+/*
+ * Which function makes which input safe to show:
+ *
+ * | input | function |
+ * |---|---|
+ * | an absolute URL, such as that of an upstream request | `redactUrl` |
+ * | a module source, or a link from a response, which may be relative | `redactSource` |
+ * | a module source from a configuration, whose host nothing has confirmed | `redactUnknownSource` |
+ * | one value from a user or client that may be malformed, such as a name or prefix | `redactInput` |
+ * | free text that may contain URLs, such as an audit target or an error message | `redactUrlsInText` |
+ * | text that must stay whole apart from known secrets, such as a setting or an error body | `redactSecrets` |
+ */
+
 const MAX_SEGMENT = 150
 const MAX_SOURCE = 1_000
 
