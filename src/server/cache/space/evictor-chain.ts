@@ -51,12 +51,12 @@ interface TrimOptions {
 export class EvictorChain {
   archives: EvictFunction = async () => ({ freed: 0, mayFreeMore: false, pinned: 0 })
   others: NonArchiveEvictors | undefined
-  spare: EvictFirstBlobs | undefined
+  evictFirstBlobs: EvictFirstBlobs | undefined
   onlyCopies: LastEvictFunction | undefined
   readonly #mayEvictItems: () => boolean
   #isTrimming = false
 
-  /** Spare blobs can be rebuilt, so they are evicted even while `mayEvictItems` returns false. */
+  /** `evictFirstBlobs` can be rebuilt, so they are evicted even while `mayEvictItems` returns false. */
   constructor(mayEvictItems = () => true) {
     this.#mayEvictItems = mayEvictItems
   }
@@ -67,8 +67,8 @@ export class EvictorChain {
 
   /** Uses the first evictor that has something to evict. */
   readonly evict: EvictFunction = async (options) => {
-    const { others, spare } = this
-    const freed = spare && (await spare.evict())
+    const { others, evictFirstBlobs } = this
+    const freed = evictFirstBlobs && (await evictFirstBlobs.evict())
     if (freed) return { freed, mayFreeMore: true, pinned: 0 }
     if (!this.#mayEvictItems()) return { freed: 0, mayFreeMore: false, pinned: 0 }
     if (others === undefined) return await this.archives(options)
@@ -88,8 +88,8 @@ export class EvictorChain {
     if (this.#isTrimming) return
     this.#isTrimming = true
     try {
-      // Spare blobs are never the reason to evict anything else.
-      while (this.spare && (await this.spare.evict()) > 0) if ((await excess('high')) <= 0) return
+      // These blobs are never the reason to evict anything else.
+      while (this.evictFirstBlobs && (await this.evictFirstBlobs.evict()) > 0) if ((await excess('high')) <= 0) return
       for (let freed = 1; freed > 0 && mayContinue(); ) {
         const bytes = await excess('low')
         if (bytes <= 0) return

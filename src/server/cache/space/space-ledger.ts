@@ -31,7 +31,7 @@ export interface DiskSpaceLedgerParts {
    * @throws MirrorError `STORAGE_FAILED`
    */
   readonly diskFree: () => Promise<number>
-  /** While there are any, only spare blobs are evicted. */
+  /** While there are any, only `EvictFirstBlobs` are evicted. */
   readonly damagedPinSets?: () => readonly string[]
   /** Rejects all waiting requests. */
   readonly shutdown: AbortSignal
@@ -119,9 +119,9 @@ export class DiskSpaceLedger implements DiskReservationLedger {
   }
 
   /** Sets the eviction function, and what is evicted before and after everything else. */
-  setEvictor(evict: EvictFunction, spare?: EvictFirstBlobs, onlyCopies?: LastEvictFunction): void {
+  setEvictor(evict: EvictFunction, evictFirstBlobs?: EvictFirstBlobs, onlyCopies?: LastEvictFunction): void {
     this.#evictors.onlyCopies = onlyCopies
-    this.#evictors.spare = spare
+    this.#evictors.evictFirstBlobs = evictFirstBlobs
     this.#evictors.archives = evict
     this.reevaluate()
   }
@@ -276,7 +276,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
 
   async #refresh(): Promise<void> {
     if (this.limits.minFree === undefined) return
-    const free = (this.#evictors.spare?.almostFree ?? 0) + (await this.#parts.diskFree())
+    const free = (this.#evictors.evictFirstBlobs?.almostFree ?? 0) + (await this.#parts.diskFree())
     this.#usage = { ...this.#usage, free }
   }
 
