@@ -7,7 +7,11 @@ import { EVENTS, FORMS, generateScenario, type Root, type Scenario } from './sce
 import { type WarmReport, warm } from './warm.ts'
 
 const { HEAVY, SEED } = process.env
-/** These few rounds have a cause for each warning. If you change the generator, look for another such range. */
+/**
+ * These few rounds produce each phrase of `WARNINGS` that the last test requires, but not from every cause:
+ * `warm-warnings.test.ts` covers a stale branch and a republished module. If you change the generator, look for another
+ * such range.
+ */
 const SHORT_RUN = '2717-2730'
 /** `SEED` is one round, such as `7`, or a range, such as `100-399`. */
 const [FIRST = 1, LAST = FIRST] = (SEED ?? (HEAVY ? '1-210' : SHORT_RUN)).split('-').map(Number)
