@@ -76,7 +76,10 @@ and writes the same lock files as a plain \`init\`. It starts a Node.js process 
 
 The peer is nginx, with the same files and TLS in the same run. The mirror verifies an archive before it sends it, so a first
 download takes longer. \`host\` blocks, \`exec\` and sidecars use the registry protocol. Its download metadata is built for each request, which a client
-sends once for each provider. The first ratio is noisy: separate runs range from 0.5 to 1.2.
+sends once for each provider.
+
+**nginx is faster on some machines, but \`init\` takes about as long with either server.** The first ratio is the best of all runs, and others were as low as 0.4.
+On one machine, the ratio for a single client's archives was 0.64.
 
 Clients send no token unless a row says so. A request with a token, as in the [company setup](company-setup.md), takes a slower path through the server.
 `,

@@ -21,10 +21,8 @@ test.runIf(terraformAvailable())('the guide moves providers in and out, and thei
   await using directory = await createTempDirectory()
   await using origin = await startOrigin({ hosts: [PUBLIC, PRIVATE, TOOLS] })
   const at = (name: string) => join(directory.path, name)
-  const machine = await SimulatedUserMachine.create(directory.path, {
-    SSL_CERT_FILE: at('ca.pem'),
-    ACME_TOKEN: 'secret',
-  })
+  const machine = await SimulatedUserMachine.create(directory.path, { SSL_CERT_FILE: at('ca.pem') })
+  await machine.write('acme-token', 'secret')
   await machine.write('ca.pem', origin.caPem)
   await machine.write('.terraformrc', origin.hosts.map((host) => formatHostBlock(host, origin.services(host))).join(''))
   for (const [name, host] of Object.entries(SOURCES)) {
