@@ -13,17 +13,22 @@ import { SLOW_TESTS } from './test/slow-tier.ts'
 // Processes and threads that tests start need not compile the same files again.
 process.env.NODE_COMPILE_CACHE ??= fileURLToPath(new URL('node_modules/.cache/compiled', import.meta.url))
 
-/** Files that use larger inputs or more cases in `npm run test:large`, through `HEAVY` or `sampleClients`. */
+/** Files that have larger inputs, more cases or more clients in `npm run test:large`. */
 const LARGE = [
+  'test/client/differential/clients.slow.test.ts',
+  'test/client/differential/fallback.slow.test.ts',
+  'test/client/differential/git.slow.test.ts',
   'test/client/differential/unlocked.slow.test.ts',
   'test/client/exec.slow.test.ts',
   'test/client/failed-init.slow.test.ts',
   'test/client/lock.slow.test.ts',
   'test/client/login.slow.test.ts',
   'test/client/prepare.slow.test.ts',
+  'test/demo.slow.test.ts',
   'test/deploy/real-names.test.ts',
   'test/docs/setups/setups.test.ts',
   'test/doctor/cli-config-check.slow.test.ts',
+  'test/fixtures/origin/main.test.ts',
   'test/live/install-through-mirror.slow.test.ts',
   'test/operator/e2e/strict-warm/strict-warm.test.ts',
   'test/operator/e2e/weekly-transfers/**/*.test.ts',
@@ -31,9 +36,15 @@ const LARGE = [
   'test/server/access/team-isolation.slow.test.ts',
   'test/server/chaos/**/*.test.ts',
   'test/server/e2e/clients/big-provider.test.ts',
+  'test/server/e2e/durability/damaged-archives.test.ts',
+  'test/server/e2e/git/hosts.test.ts',
+  'test/server/e2e/git/subprocesses.test.ts',
   'test/server/e2e/modules/large-modules.test.ts',
   'test/server/e2e/modules/parity-with-origin.test.ts',
+  'test/server/e2e/modules/terraform-init.test.ts',
+  'test/server/e2e/operations/admin-api.test.ts',
   'test/server/e2e/origin-faults/origin-faults.test.ts',
+  'test/server/e2e/process/shutdown.test.ts',
   'test/server/e2e/protocol/uncompressed.test.ts',
   'test/server/e2e/resources/full-cache.test.ts',
   'test/server/e2e/resources/memory.test.ts',
@@ -42,15 +53,19 @@ const LARGE = [
   'test/server/e2e/sidecar/long-lived.test.ts',
   'test/server/e2e/sidecar/lost-export.test.ts',
   'test/server/e2e/transfers/incremental-exports.test.ts',
+  'test/server/e2e/verification/progressive-integrity.test.ts',
   'test/server/fleet/azurite.test.ts',
+  'test/server/fleet/clients.test.ts',
   'test/server/fleet/incremental-export.test.ts',
   'test/server/fleet/memory-s3.test.ts',
   'test/server/fleet/minio.test.ts',
   'test/server/fleet/seaweedfs.test.ts',
   'test/server/in-house/clients.slow.test.ts',
   'test/server/in-house/shared-hostname.test.ts',
+  'test/server/installer/bare-machine.slow.test.ts',
   'test/server/interleavings/**/*.test.ts',
   'test/server/operations/audit/effects.slow.test.ts',
+  'test/server/upgrade/upgrade.test.ts',
   'test/terraform/registry-data/**/*.test.ts',
   'test/terraform/verify/hash-parity.slow.test.ts',
   'test/terraform/verify/package-safety.test.ts',
@@ -94,10 +109,12 @@ const CLIENT_TESTS = [
   'test/server/e2e/clients/!(old-terraform|outage|registry-tools|tampering|trust).test.ts',
   'test/server/e2e/git/air-gapped.test.ts',
   'test/server/e2e/modules/parity-with-origin.test.ts',
-  'test/server/e2e/modules/terraform-init.test.ts',
   'test/server/e2e/provider-registry/terraform-commands.test.ts',
   'test/docs/troubleshooting.test.ts',
 ]
+
+/** Also repeated with OpenTofu, except in `npm run test:slow`: the mirror gives both clients the same archives. */
+const FURTHER_CLIENT_TESTS = ['test/server/e2e/modules/terraform-init.test.ts']
 
 /** Repeated with each additional version of Terraform, except in `npm run test:slow`, which CI runs. */
 const VERSION_TESTS = [
@@ -176,7 +193,8 @@ function findOtherClients(): Client[] {
 
 function createClientProjects({ name, product, program }: Client): TestProjectInlineConfiguration[] {
   const env = { [CLIENT_PROGRAM]: program }
-  const repeated = findFiles(product === 'OpenTofu' ? CLIENT_TESTS : VERSION_TESTS)
+  const withOpenTofu = tier === 'slow' ? CLIENT_TESTS : [...CLIENT_TESTS, ...FURTHER_CLIENT_TESTS]
+  const repeated = findFiles(product === 'OpenTofu' ? withOpenTofu : VERSION_TESTS)
   const selected = new Set(mode === 'large' && product === 'Terraform' ? repeated : findFiles(include))
   const files = repeated.filter((file) => selected.has(file))
   return createProjects(name, files, env)

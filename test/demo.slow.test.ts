@@ -9,6 +9,7 @@ import { findPrograms } from './clients.ts'
 import { MIRROR_PROCESS_ENV } from './fixtures/mirror-fixture.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from './fixtures/terraform-cli.ts'
 import { hasPrograms } from './prerequisites.ts'
+import { repetitions } from './repetitions.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const terraform = terraformAvailable()
@@ -156,11 +157,11 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
   })
 
   test.each([
-    [
+    ...repetitions<[string, string, string]>([
       'the mirror loses the warmed items',
       `/bin/rm -rf data/blobs/sha256; ${terraform} "$@"`,
       'terraform failed in the directory runner',
-    ],
+    ]),
     [
       "the runner's module is not the origin's",
       `${terraform} "$@" && echo >>runner/.terraform/modules/net/main.tf`,
@@ -209,14 +210,17 @@ describe('the demo with a fake tofu', () => {
   })
 })
 
-test.each(['$ cd ', '$ kill'])('Ctrl-C after the demo prints "%s" cleans up and exits with code 130', async (text) => {
-  const run = await startDemo([])
-  await run.until(text)
-  run.child.kill('SIGINT')
-  expect(await run.code()).toBe(130)
-  expect(await readdir(run.tempDir)).toEqual([])
-  expectProcessesGone(run.output())
-})
+test.each(['$ cd ', ...repetitions('$ kill')])(
+  'Ctrl-C after the demo prints "%s" cleans up and exits with code 130',
+  async (text) => {
+    const run = await startDemo([])
+    await run.until(text)
+    run.child.kill('SIGINT')
+    expect(await run.code()).toBe(130)
+    expect(await readdir(run.tempDir)).toEqual([])
+    expectProcessesGone(run.output())
+  },
+)
 
 describe('the command line of the demo', () => {
   test.each([

@@ -32,6 +32,7 @@ import type { TestProviderRelease } from '../fixtures/origin/release.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
 import { hasPrograms, requires, runsAsRoot } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
+import { RUNS_REPETITIONS, repetitions, takeTurns } from '../repetitions.ts'
 import { formatRequiredProviders, getClientCommandName, LOCK_FILE, TestLaptop, waitForProcessResult } from './laptop.ts'
 
 const clients = findClients()
@@ -182,7 +183,9 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     },
   ]
 
-  describe.each(sampleClients(clients))('init with $name', (client) => {
+  const sampled = sampleClients(clients)
+  describe.each(sampled)('init with $name', (client) => {
+    const runsAllTests = RUNS_REPETITIONS || client === sampled.at(-1)
     let laptop: TestLaptop
     beforeAll(async () => {
       laptop = await openLaptop(client)
@@ -192,10 +195,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     })
     afterAll(() => laptop?.[Symbol.asyncDispose]())
 
-    // In CI, the clients take turns.
-    const turn = sampleClients(clients).indexOf(client)
-    const turns = process.env.HEAVY === undefined ? sampleClients(clients).length : 1
-    test.each(CASES.filter((_, index) => index % turns === turn % turns))(
+    test.each(takeTurns(CASES, client, sampled))(
       'preparing providers does not change the result of init for $name',
       async ({ lock, main = MAIN, args = [], code = 0, prepared }) => {
         const [plain, fast] = await Promise.all(
@@ -214,7 +214,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
       },
     )
 
-    test.runIf(requires('terraform-provider-random', realProvider !== undefined))(
+    test.runIf(runsAllTests && requires('terraform-provider-random', realProvider !== undefined))(
       'plan runs a real provider from a .terraform that was archived and moved',
       async () => {
         const files = { 'terraform-provider-random_v3.0.0': await readFile(realProvider ?? '') }
@@ -595,7 +595,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
 
   test.each([
     'export TF_DATA_DIR=other',
-    'set -- -chdir=inner "$@"',
+    ...repetitions('set -- -chdir=inner "$@"'),
     '. ./ci.env',
     'cd inner',
     'data=.terraform\nrm -rf $data',

@@ -9,6 +9,7 @@ import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { RUNS_REPETITIONS, takeTurns } from '../../repetitions.ts'
 import {
   formatRequiredProviders,
   getClientCommandName,
@@ -61,6 +62,7 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
 
   describe.each(clients)('$name', (client) => {
     const name = getClientCommandName(client)
+    const runsAllTests = RUNS_REPETITIONS || client === clients.at(-1)
     let laptop: TestLaptop
     let lock: string
 
@@ -92,7 +94,7 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
       'by its full path': ['env', client.program, 'init'],
       ...(hasPrograms('terragrunt') && { 'by Terragrunt': [terragrunt, 'init'] }),
     }
-    test.each(Object.entries(STARTS))(
+    test.each(takeTurns(Object.entries(STARTS), client, clients))(
       'leaves the same output, lock file and .terraform when started %s',
       async (how, command) => {
         const files = { Makefile: `init:\n\t${name} init\n`, 'terragrunt.hcl': '' }
@@ -114,20 +116,23 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
       expect(run).toMatchObject({ code: 0, summary: expect.not.stringContaining('hashicorp/gone') })
     })
 
-    test('a failing init gives the same output and files with and without exec', async () => {
+    test.runIf(runsAllTests)('a failing init gives the same output and files with and without exec', async () => {
       const files = { 'broken.tf': 'module "m" {}\n', [LOCK_FILE]: lock.replace(/.*h1:.*\n/, '') }
       expect((await compare([name, 'init'], files)).code).toBe(1)
     })
 
-    test.runIf(hasPrograms('terragrunt'))('receives a Terragrunt input whose name has a hyphen', async () => {
-      const cwd = await laptop.project({
-        'main.tf': WITH_INPUT,
-        'terragrunt.hcl': 'inputs = {\n  instance-count = 3\n}\n',
-      })
-      const command = [terragrunt, 'plan', '-detailed-exitcode', '-no-color']
-      const { code, stdout } = await world.compare(laptop, command, { cwd, observe: normalizeClientOutput })
-      expect({ code, stdout }).toEqual({ code: 2, stdout: expect.stringContaining('count = "3"') })
-    })
+    test.runIf(runsAllTests && hasPrograms('terragrunt'))(
+      'receives a Terragrunt input whose name has a hyphen',
+      async () => {
+        const cwd = await laptop.project({
+          'main.tf': WITH_INPUT,
+          'terragrunt.hcl': 'inputs = {\n  instance-count = 3\n}\n',
+        })
+        const command = [terragrunt, 'plan', '-detailed-exitcode', '-no-color']
+        const { code, stdout } = await world.compare(laptop, command, { cwd, observe: normalizeClientOutput })
+        expect({ code, stdout }).toEqual({ code: 2, stdout: expect.stringContaining('count = "3"') })
+      },
+    )
 
     test.runIf(hasPrograms('terragrunt'))(
       "installs through the mirror behind Terragrunt's provider cache",
@@ -149,12 +154,15 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
     )
 
     const CACHE = 'plugin_cache_dir = "$PWD/cache"\n'
-    test.each([
+    const NAMED_FILES = [
       ['that the command names', `export TF_CLI_CONFIG_FILE=own.tfrc; ${name} init`],
       [
         'that the command names unless one is set',
         `export TF_CLI_CONFIG_FILE=\${TF_CLI_CONFIG_FILE:-own.tfrc}; ${name} init`,
       ],
+    ]
+    test.each([
+      ...takeTurns(NAMED_FILES, client, clients),
       ['that the command writes', `export HOME=$PWD; cp own.tfrc .${name}rc; ${name} init; rm -rf .terraform.d`],
     ])('reads the CLI configuration %s, and still uses the mirror', async (_, script) => {
       const files = { 'own.tfrc': CACHE, 'cache/.keep': '' }
@@ -163,7 +171,7 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
       expect(directConnections).toBe(0)
     })
 
-    test('reads a CLI configuration from a pipe', async () => {
+    test.runIf(runsAllTests)('reads a CLI configuration from a pipe', async () => {
       const cwd = await laptop.project({ 'main.tf': MAIN, 'own.tfrc': CACHE, 'cache/.keep': '' })
       const wrapper = ['bash', '-c', 'TF_CLI_CONFIG_FILE=<(cat own.tfrc) "$@"', 'bash']
       const observe = () => readdir(join(cwd, 'cache'))
@@ -171,14 +179,14 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
       expect(run).toMatchObject({ code: 0, directConnections: 0 })
     })
 
-    test('uses the mirror when a provisioner runs init', async () => {
+    test.runIf(runsAllTests)('uses the mirror when a provisioner runs init', async () => {
       const provisioner = `resource "terraform_data" "a" {\n  provisioner "local-exec" {\n    command = "${name} -chdir=inner init"\n  }\n}\n`
       const cwd = await laptop.project({ 'main.tf': provisioner, 'inner/main.tf': MAIN })
       const env = { https_proxy: 'http://127.0.0.1:1' }
       expect((await laptop.exec([name, 'apply', '-auto-approve'], { cwd, env })).code).toBe(0)
     })
 
-    test('the summary reports a client that bypasses the mirror', async () => {
+    test.runIf(runsAllTests)('the summary reports a client that bypasses the mirror', async () => {
       const wrapper = `#!/bin/sh\nTF_CLI_CONFIG_FILE=/dev/null exec "${client.program}" "$@"\n`
       const cwd = await laptop.project({ 'main.tf': MAIN, [name]: wrapper })
       await waitForProcessResult(laptop.start(['chmod', '+x', name], { cwd }))

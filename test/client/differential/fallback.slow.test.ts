@@ -9,6 +9,7 @@ import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { fetchModuleFiles, formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { RUNS_REPETITIONS } from '../../repetitions.ts'
 import { formatRequiredProviders, getClientCommandName, LOCK_FILE, type TestLaptop } from '../laptop.ts'
 import { ExecComparisonFixture } from './exec-comparison.ts'
 
@@ -68,6 +69,7 @@ describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin",
 
   describe.each(clients)('$name', (client) => {
     const init = [getClientCommandName(client), 'init']
+    const runsAllTests = RUNS_REPETITIONS || client === clients.at(-1)
     let laptop: TestLaptop
 
     beforeAll(async () => {
@@ -92,7 +94,7 @@ describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin",
       expect(summary).toContain(`${REGISTRY_HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`)
     })
 
-    test('exec does not fall back to the origin unless the mirror allows it', async () => {
+    test.runIf(runsAllTests)('exec does not fall back to the origin unless the mirror allows it', async () => {
       await using strict = await world.stage.start({ origins: { [REGISTRY_HOST]: { token: TOKEN, allowedHosts: [] } } })
       await using other = await world.addUser(client)
       await other.useMirror(strict)
@@ -105,14 +107,17 @@ describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin",
       })
     })
 
-    test("the built-in mirror fetches a private provider with the client's registry token", async () => {
-      await laptop.configureBuiltIn(world.stage.origin)
-      expect(await compare(WIDGET, { TERRAMIRROR_URL: '' })).toMatchObject({
-        code: 0,
-        summary: expect.stringMatching(
-          /^0 cache hits, 1 download through the built-in mirror\. Not prepared: [^;]* registry tokens, did not choose it$/,
-        ),
-      })
-    })
+    test.runIf(runsAllTests)(
+      "the built-in mirror fetches a private provider with the client's registry token",
+      async () => {
+        await laptop.configureBuiltIn(world.stage.origin)
+        expect(await compare(WIDGET, { TERRAMIRROR_URL: '' })).toMatchObject({
+          code: 0,
+          summary: expect.stringMatching(
+            /^0 cache hits, 1 download through the built-in mirror\. Not prepared: [^;]* registry tokens, did not choose it$/,
+          ),
+        })
+      },
+    )
   })
 })

@@ -14,6 +14,7 @@ import type { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { hasPrograms, runsAsRoot } from '../../prerequisites.ts'
+import { repetitions } from '../../repetitions.ts'
 import {
   getClientCommandName,
   type LaptopRunOptions,
@@ -120,7 +121,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   }
 
   const locations = fc.sample(fc.constantFrom(...Object.keys(SETTING_LOCATIONS)), { numRuns: 5 })
-  test.each(Object.keys(CREDENTIALS).map((way, index) => [way, locations[index] ?? '']))(
+  const ways = [
+    'a rule without a slash',
+    'a rule for the owner',
+    'a rule to ssh',
+    ...repetitions('a header', 'a helper'),
+  ]
+  test.each(ways.map((way, index) => [way, locations[index] ?? '']))(
     'clones a private module and submodule with %s in %s, and a public one through the mirror',
     async (way, location) => {
       const script = SETTING_LOCATIONS[location]?.(CREDENTIALS[way] ?? []) ?? ''
@@ -431,7 +438,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       })
     })
 
-    test.each(['a rule without a slash', 'a rule to ssh', 'a header'])(
+    test.each([...repetitions('a rule without a slash'), 'a rule to ssh', 'a header'])(
       'clones a private submodule with %s',
       async (way) => {
         const settings = CREDENTIALS[way] ?? []
@@ -440,7 +447,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       },
     )
 
-    test.each(['GIT_SSH=~/ssh', `GIT_SSH_COMMAND="~/ssh -i 'my key'"`])(
+    test.each([...repetitions('GIT_SSH=~/ssh'), `GIT_SSH_COMMAND="~/ssh -i 'my key'"`])(
       'uses %s for a private repository that the mirror cannot fetch',
       async (variable) => {
         const source = (each: string) => ({ source: `git::ssh://git@${REGISTRY_HOST}/git/acme/${each}.git` })
@@ -575,7 +582,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     })
   })
 
-  test.each([`${BASE}/live.git`, `git@${REGISTRY_HOST}:git/acme/live.git`])(
+  test.each([`${BASE}/live.git`, ...repetitions(`git@${REGISTRY_HOST}:git/acme/live.git`)])(
     "behaves as it does without exec in the user's own repository: %s",
     async (url) => {
       const cwd = await laptop.project({ 'README.md': '' })

@@ -9,6 +9,7 @@ import { getGitItemName } from '../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { RUNS_REPETITIONS, takeTurns } from '../../repetitions.ts'
 import {
   formatRequiredProviders,
   getClientCommandName,
@@ -150,6 +151,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
 
   describe.each(clients)('$name', (client) => {
     const init = [getClientCommandName(client), 'init']
+    const runsAllTests = RUNS_REPETITIONS || client === clients.at(-1)
     let laptop: TestLaptop
 
     beforeAll(async () => {
@@ -174,7 +176,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       return world.compare(laptop, [...init, ...args], { cwd, env, observe })
     }
 
-    test.each(CASES)(
+    test.each(takeTurns(CASES, client, clients))(
       'init gives the same result with and without exec for $name',
       async ({ main, earlier, lock, args = [], code = 0, summary }) => {
         const cwd = earlier === undefined ? await laptop.project({}) : await initialize(earlier)
@@ -188,14 +190,18 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       },
     )
 
-    test('keeps the locked hashes if an upgraded module rules out the expected version', async () => {
-      const call = (version: string) => formatModuleCalls({ net: { source: `${REGISTRY_HOST}/acme/net/aws`, version } })
-      const cwd = await initialize(formatRequiredProviders({ widget: '1.0.0' }) + call('1.0.0'))
-      const lock = (await readFile(join(cwd, LOCK_FILE), 'utf8')).replace('"h1:', '"h1:OtherPlatform=",\n    "h1:')
-      await laptop.write({ 'main.tf': ANY_WIDGET + call('~> 1.0'), [LOCK_FILE]: lock }, cwd)
-      const { code, stderr } = await compare(cwd, ['-upgrade'], { read: () => [] })
-      expect({ code, stderr }).toEqual({ code: 0, stderr: expect.stringContaining('running init again') })
-    })
+    test.runIf(runsAllTests)(
+      'keeps the locked hashes if an upgraded module rules out the expected version',
+      async () => {
+        const call = (version: string) =>
+          formatModuleCalls({ net: { source: `${REGISTRY_HOST}/acme/net/aws`, version } })
+        const cwd = await initialize(formatRequiredProviders({ widget: '1.0.0' }) + call('1.0.0'))
+        const lock = (await readFile(join(cwd, LOCK_FILE), 'utf8')).replace('"h1:', '"h1:OtherPlatform=",\n    "h1:')
+        await laptop.write({ 'main.tf': ANY_WIDGET + call('~> 1.0'), [LOCK_FILE]: lock }, cwd)
+        const { code, stderr } = await compare(cwd, ['-upgrade'], { read: () => [] })
+        expect({ code, stderr }).toEqual({ code: 0, stderr: expect.stringContaining('running init again') })
+      },
+    )
 
     test('sends no extra request to the backend, and installs providers that only the state needs', async () => {
       const cwd = await initialize(BACKEND, `${address}/old`)
@@ -213,21 +219,24 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       expect((await compare(cwd, ['-upgrade', address])).observed.files[LOCK_FILE]).toContain('# A comment.')
     })
 
-    test("completes a lock file that is a read-only hard link, as in Terragrunt's content store", async () => {
-      const cwd = await initialize(ANY_WIDGET)
-      const script = `rm -r .terraform; grep -v h1: ${LOCK_FILE} >stored; chmod 444 stored; ln -f stored ${LOCK_FILE}; "$@"`
-      const options = { cwd, wrapper: ['sh', '-ec', script, 'sh'], observe: () => snapshotDirectory(cwd) }
-      expect((await world.compare(laptop, init, options)).summary).toMatch(prepared(1))
-    })
+    test.runIf(runsAllTests)(
+      "completes a lock file that is a read-only hard link, as in Terragrunt's content store",
+      async () => {
+        const cwd = await initialize(ANY_WIDGET)
+        const script = `rm -r .terraform; grep -v h1: ${LOCK_FILE} >stored; chmod 444 stored; ln -f stored ${LOCK_FILE}; "$@"`
+        const options = { cwd, wrapper: ['sh', '-ec', script, 'sh'], observe: () => snapshotDirectory(cwd) }
+        expect((await world.compare(laptop, init, options)).summary).toMatch(prepared(1))
+      },
+    )
 
-    test('the trial init leaves no local workspace directory behind', async () => {
+    test.runIf(runsAllTests)('the trial init leaves no local workspace directory behind', async () => {
       const backend = 'terraform {\n  backend "local" {\n    workspace_dir = "states"\n  }\n}\n'
       const cwd = await laptop.project({ 'main.tf': backend + ANY_WIDGET, 'states/blue/.keep': '' })
       const run = await compare(cwd, [], { env: { TF_WORKSPACE: 'blue' } })
       expect(run).toMatchObject({ code: 0, summary: expect.stringMatching(prepared(1)) })
     })
 
-    test('does not create a misspelled workspace beside the existing ones', async () => {
+    test.runIf(runsAllTests)('does not create a misspelled workspace beside the existing ones', async () => {
       const main = `terraform {\n  backend "local" {}\n}\n${ANY_WIDGET}`
       const cwd = await laptop.project({ 'main.tf': main, 'terraform.tfstate.d/blue/.keep': '' })
       const options = { cwd, env: { TF_WORKSPACE: 'bleu' }, observe: () => readdir(join(cwd, 'terraform.tfstate.d')) }

@@ -13,6 +13,7 @@ import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { CURRENT_PLATFORM, formatHostBlock, networkMirrorConfig } from '../../fixtures/terraform-cli.ts'
 import { requires } from '../../prerequisites.ts'
+import { takeTurns } from '../../repetitions.ts'
 import {
   buildExecutableZip,
   buildPublishArguments,
@@ -77,7 +78,7 @@ describe.runIf(requires('terraform', clients.length > 0))(
     })
 
     describe.each(sampleClients(clients))('$name', (client) => {
-      test.each(['network mirror', 'registry'])(
+      test.each(takeTurns(['network mirror', 'registry'], client, sampleClients(clients)))(
         'installs and locks only correctly signed in-house providers, over the %s protocol',
         async (protocol) => {
           await using laptop = await TestLaptop.create(client)

@@ -13,6 +13,7 @@ import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { startReleaseSite } from '../../fixtures/release-site.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { RUNS_REPETITIONS } from '../../repetitions.ts'
 import { chrootCommandPrefix, createMinimalRootFs } from './bare-machine.ts'
 
 const TOKEN = 'a-token-that-is-long-enough-for-the-mirror'
@@ -104,16 +105,20 @@ describe.runIf(ready).each([
       expect(stdout).not.toMatch(/^(?:LD_|NODE_|MALLOC_|TERRAMIRROR_(?:URL|CA|COMMAND))/m)
     })
 
-    test('the installed CLI can start a mirror, whose install.sh works too', async () => {
-      const script = [
-        'terramirror exec --local -- env >/dev/null && terramirror local stop',
-        'terramirror serve --set listen.port=9000 --set listen.tls=off --set admin=off >/dev/null 2>&1 & server=$!',
-        `trap 'kill $server; wait' EXIT`,
-        `until ${download} http://127.0.0.1:9000/install.sh >install.sh; do kill -0 $server; sleep 1; done`,
-        'sh install.sh second && second/terramirror --version',
-      ]
-      const { code, stdout, stderr } = await run('sh', '-ec', script.join('\n'))
-      expect({ code, stdout }, stderr).toEqual({ code: 0, stdout: expect.stringMatching(/^\d+\.\d+\.\d+/m) })
-    })
+    // BusyBox is the harder case, because the CLI has to pass its own libraries on.
+    test.runIf(RUNS_REPETITIONS || system === 'BusyBox')(
+      'the installed CLI can start a mirror, whose install.sh works too',
+      async () => {
+        const script = [
+          'terramirror exec --local -- env >/dev/null && terramirror local stop',
+          'terramirror serve --set listen.port=9000 --set listen.tls=off --set admin=off >/dev/null 2>&1 & server=$!',
+          `trap 'kill $server; wait' EXIT`,
+          `until ${download} http://127.0.0.1:9000/install.sh >install.sh; do kill -0 $server; sleep 1; done`,
+          'sh install.sh second && second/terramirror --version',
+        ]
+        const { code, stdout, stderr } = await run('sh', '-ec', script.join('\n'))
+        expect({ code, stdout }, stderr).toEqual({ code: 0, stdout: expect.stringMatching(/^\d+\.\d+\.\d+/m) })
+      },
+    )
   },
 )

@@ -9,6 +9,7 @@ import { GitTestbed } from '../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { repetitions } from '../../repetitions.ts'
 import { expectAdminSuccess, listLocallyCachedItems, waitForFinishedJob } from '../fleet/fleet-client.ts'
 import { LINUX_PLATFORM, NET_MODULE, publishNetModule, TestFleet, WIDGET_PROVIDER } from '../fleet/fleet-fixture.ts'
 import { createMemoryS3 } from '../fleet/memory-s3.ts'
@@ -20,8 +21,8 @@ import {
   snapshotServedContent,
 } from './recording.ts'
 
-/** Each recording is also opened at a later date, so that nothing in it can expire unnoticed. */
-const YEARS_LATER = [0, 20]
+/** Each recording is opened at a later date, so that nothing in it can expire unnoticed. */
+const YEARS_LATER = [...repetitions(0), 20]
 const YEAR_MS = 365 * 86_400_000
 
 const cases = globSync('*.json', { cwd: RECORDED_RELEASES_DIRECTORY }).flatMap((file) => {

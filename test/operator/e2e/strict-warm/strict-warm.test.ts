@@ -7,15 +7,11 @@ import { EVENTS, FORMS, generateScenario, type Root, type Scenario } from './sce
 import { type WarmReport, warm } from './warm.ts'
 
 const { HEAVY, SEED } = process.env
-/**
- * These few rounds produce each phrase of `WARNINGS` that the last test requires, but not from every cause:
- * `warm-warnings.test.ts` covers a stale branch and a republished module. If you change the generator, look for another
- * such range.
- */
-const SHORT_RUN = '2717-2730'
-/** `SEED` is one round, such as `7`, or a range, such as `100-399`. */
-const [FIRST = 1, LAST = FIRST] = (SEED ?? (HEAVY ? '1-210' : SHORT_RUN)).split('-').map(Number)
-const SEEDS = Array.from({ length: LAST - FIRST + 1 }, (_, index) => FIRST + index)
+/** These few rounds have each event, each form and a cause for each warning. If you change the generator, look for another such range. */
+const SHORT_RUN = ['2718-2724']
+const LONG_RUN = ['1-210', '2717-2730']
+const DEFAULT_RUN = HEAVY ? LONG_RUN : SHORT_RUN
+const SEEDS = SEED === undefined ? DEFAULT_RUN.flatMap(listSeeds) : listSeeds(SEED)
 const IS_LONG_RUN = SEEDS.length >= 100
 
 /** A phrase of each kind of warning. */
@@ -72,6 +68,12 @@ describe.runIf(hasPrograms('git', 'terraform', 'tofu'))('a strict warm hides not
     for (const phrase of phrases) expect(warnings.join('\n')).toContain(phrase)
   })
 })
+
+/** `rounds` is one round, such as `7`, or a range, such as `100-399`. */
+function listSeeds(rounds: string): number[] {
+  const [first = 1, last = first] = rounds.split('-').map(Number)
+  return Array.from({ length: last - first + 1 }, (_, index) => first + index)
+}
 
 function isClean({ succeeded, warnings }: WarmReport): boolean {
   return succeeded && warnings.length === 0

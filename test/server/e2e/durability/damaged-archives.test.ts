@@ -23,6 +23,7 @@ import {
 } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
+import { repetitions } from '../../../repetitions.ts'
 
 const HOUR_MS = 3_600_000
 
@@ -56,7 +57,7 @@ const damages: { name: string; damage: (file: string) => Promise<void>; setAside
   { name: 'changed by one bit with the same mtime', damage: flipBit, setAside: true, unnoticed: true },
   { name: 'emptied', damage: (file) => truncate(file, 0), setAside: true },
   { name: 'deleted', damage: (file) => rm(file), setAside: false },
-  { name: 'truncated by half', damage: (file) => truncate(file, 500_000), setAside: true },
+  ...repetitions({ name: 'truncated by half', damage: (file: string) => truncate(file, 500_000), setAside: true }),
   { name: 'longer than it was', damage: (file) => appendFile(file, 'more'), setAside: true },
   {
     name: 'replaced by another file',
@@ -234,7 +235,7 @@ test('damaged checksum and signature files do not stop the mirror from serving a
   await assertDigestListed(mirror, archive)
 })
 
-test.each(['shrinks', 'is emptied'])(
+test.each(['shrinks', ...repetitions('is emptied')])(
   'if a blob %s while it is served, the connection is aborted instead of ending cleanly',
   async (how) => {
     const consoleError = vi.spyOn(console, 'error')

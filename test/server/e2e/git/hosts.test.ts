@@ -8,6 +8,7 @@ import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.t
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { findSshd, TestSshServer } from '../../../fixtures/origin/ssh-host.ts'
 import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
+import { repetitions } from '../../../repetitions.ts'
 import { createTokenConfig, getTestToken } from '../../access/two-teams.ts'
 
 const HOST = 'git.example.test'
@@ -125,16 +126,19 @@ describe.runIf(findGitHttpBackend())('git hosts', () => {
     expect(stdout + stderr + mirror.logText).not.toMatch(/askpass|prompt/)
   })
 
-  test.each([400, 403, 404, 503])('a token that a git host echoes with status %i is redacted', async (status) => {
-    await using forge = await FakeGitForge.start(HOST)
-    const encoded = btoa('x-access-token:planted')
-    forge.failure = { status, text: `bad planted in Basic ${encoded}\n` }
-    await using mirror = await startMirror(forge.options({}, { token: 'planted' }))
-    const { stdout, stderr } = await runAdminCommand(mirror, 'warm', `git::${URL}?ref=v1.0.0`)
-    const shown = stdout + stderr + (await forge.checkOut(mirror, URL)) + mirror.logText
-    for (const secret of ['planted', encoded]) expect(shown).not.toContain(secret)
-    expect(shown).toContain('bad (redacted) in Basic (redacted)')
-  })
+  test.each([403, 503, ...repetitions(400, 404)])(
+    'a token that a git host echoes with status %i is redacted',
+    async (status) => {
+      await using forge = await FakeGitForge.start(HOST)
+      const encoded = btoa('x-access-token:planted')
+      forge.failure = { status, text: `bad planted in Basic ${encoded}\n` }
+      await using mirror = await startMirror(forge.options({}, { token: 'planted' }))
+      const { stdout, stderr } = await runAdminCommand(mirror, 'warm', `git::${URL}?ref=v1.0.0`)
+      const shown = stdout + stderr + (await forge.checkOut(mirror, URL)) + mirror.logText
+      for (const secret of ['planted', encoded]) expect(shown).not.toContain(secret)
+      expect(shown).toContain('bad (redacted) in Basic (redacted)')
+    },
+  )
 
   test.each([
     ['bitbucket.org', 'ATCTT-planted', `Basic ${btoa('x-token-auth:ATCTT-planted')}`],

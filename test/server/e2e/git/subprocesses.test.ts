@@ -10,6 +10,7 @@ import { fetchModuleFiles } from '../../../fixtures/module-client.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { isProcessRunning, listChildPids } from '../../../fixtures/processes.ts'
 import { PROGRAM } from '../../../programs.ts'
+import { repetitions } from '../../../repetitions.ts'
 
 const REFS = `/git/${REGISTRY_HOST}/git/acme/net.git/info/refs?service=git-upload-pack`
 
@@ -143,7 +144,7 @@ describe.runIf(findGitHttpBackend())("the mirror's git subprocesses", () => {
 
   test.each([
     ['is killed', 'kill -9 $$'],
-    ['crashes', 'kill -SEGV $$'],
+    ...repetitions<[string, string]>(['crashes', 'kill -SEGV $$']),
     ['may not be executed', 'exit 126'],
     ['runs out of memory', 'echo "fatal: mmap failed: Cannot allocate memory" >&2; exit 128'],
   ])('verify keeps a repository if the git process that checks it %s', async (_, fault) => {

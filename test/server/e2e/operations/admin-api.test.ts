@@ -8,6 +8,7 @@ import { openAdminStream, readAdminToken, requestAdmin } from '../../../fixtures
 import { spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { publishSampleModules } from '../../../fixtures/origin/sample-modules.ts'
+import { RUNS_REPETITIONS } from '../../../repetitions.ts'
 import { arbitraryAdminRequest } from '../../admin/fuzz-requests.ts'
 import { createOpenApiValidator } from '../../admin/openapi-validator.ts'
 
@@ -208,7 +209,7 @@ test('fuzzed admin requests never cause a 500, and the mirror keeps serving', as
     else await response.toArray()
     expect([200, 201, 202, 204, 400, 404, 405, 409, 422, 502, 503, 504]).toContain(response.statusCode)
   })
-  await fc.assert(property, { numRuns: 400 })
+  await fc.assert(property, { numRuns: RUNS_REPETITIONS ? 400 : 150 })
   expect(mirror.logLines.filter(({ level }) => level === 'error').map(({ err }) => err)).toEqual([])
   expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
 }, 180_000)

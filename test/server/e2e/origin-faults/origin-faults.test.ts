@@ -8,7 +8,6 @@ import { BLOCK_PAGE, FAULTS, type FaultCase, listCases, nameRequest, REQUESTS } 
 import { FaultTestbed, type InitResult, NEW_VERSION, OLD_VERSION } from './testbed.ts'
 
 const IS_LARGE = process.env.HEAVY !== undefined
-const SAMPLES_PER_FAULT = 3
 
 /** The last version of each product. */
 const CASES = listCases([...new Map(findClients().map((client) => [client.product, client])).values()])
@@ -23,12 +22,11 @@ function describeCase({ client, item, fault, request, setup, cache }: FaultCase)
   return `${client.name}, ${item}, ${fault} for ${request}, ${setup}, cache ${cache}`
 }
 
+/** One case for each fault. */
 function sampleCases(): FaultCase[] {
   const rank = (each: FaultCase) => hash('sha256', `${process.env.TEST_SEED ?? 1} ${describeCase(each)}`)
   const shuffled = CASES.toSorted((a, b) => rank(a).localeCompare(rank(b)))
-  return Object.keys(FAULTS).flatMap((name) =>
-    shuffled.filter(({ fault }) => fault === name).slice(0, SAMPLES_PER_FAULT),
-  )
+  return Object.keys(FAULTS).flatMap((name) => shuffled.find(({ fault }) => fault === name) ?? [])
 }
 
 /** What the client does about a fault without a mirror. */

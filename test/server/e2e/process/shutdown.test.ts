@@ -12,6 +12,7 @@ import { freePort } from '../../../fixtures/free-port.ts'
 import { type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
+import { repetitions } from '../../../repetitions.ts'
 
 const PROVIDER = 'acme/widget'
 const PLATFORM = 'linux_amd64'
@@ -54,7 +55,7 @@ async function assertReleased(mirror: SpawnedMirror): Promise<void> {
   expect(mirror.logLines.filter(({ level }) => level === 'error' || level === 'fatal')).toEqual([])
 }
 
-describe.each<NodeJS.Signals>(['SIGTERM', 'SIGINT'])('graceful shutdown on %s', (name) => {
+describe.each<NodeJS.Signals>(['SIGTERM', ...repetitions('SIGINT')])('graceful shutdown on %s', (name) => {
   test('the mirror finishes running downloads, refuses new connections, and then exits with 0', async () => {
     await using mirror = await spawnOnReservedPort()
     await mirror.request(archivePath(mirror))
@@ -154,7 +155,7 @@ test.each<[NodeJS.Signals, NodeJS.Signals]>([
   expect((await download.end).complete).toBe(false)
 })
 
-test.each<NodeJS.Signals>(['SIGINT', 'SIGTERM'])(
+test.each<NodeJS.Signals>(['SIGINT', ...repetitions('SIGTERM')])(
   'a %s that npm forwards a second time still lets running downloads finish',
   async (name) => {
     await using mirror = await spawnOnReservedPort()

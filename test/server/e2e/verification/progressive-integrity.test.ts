@@ -4,11 +4,12 @@ import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.t
 import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
+import { RUNS_REPETITIONS } from '../../../repetitions.ts'
 
 const PROVIDER = 'acme/widget'
 const PLATFORM = 'linux_amd64'
 const BYTES = 400_000
-const ROUNDS = 20
+const ROUNDS = RUNS_REPETITIONS ? 20 : 10
 const CLIENTS = 4
 
 let origin: TestOrigin
