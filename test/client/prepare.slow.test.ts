@@ -185,6 +185,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
 
   const sampled = sampleClients(clients)
   describe.each(sampled)('init with $name', (client) => {
+    /** CI gives a test that does not depend on the client to the last one only. */
     const runsAllTests = RUNS_REPETITIONS || client === sampled.at(-1)
     let laptop: TestLaptop
     beforeAll(async () => {

@@ -62,6 +62,7 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
 
   describe.each(clients)('$name', (client) => {
     const name = getClientCommandName(client)
+    /** CI gives a test that does not depend on the client to the last one only. */
     const runsAllTests = RUNS_REPETITIONS || client === clients.at(-1)
     let laptop: TestLaptop
     let lock: string

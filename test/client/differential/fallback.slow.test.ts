@@ -69,6 +69,7 @@ describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin",
 
   describe.each(clients)('$name', (client) => {
     const init = [getClientCommandName(client), 'init']
+    /** CI gives a test that does not depend on the client to the last one only. */
     const runsAllTests = RUNS_REPETITIONS || client === clients.at(-1)
     let laptop: TestLaptop
 

@@ -151,6 +151,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
 
   describe.each(clients)('$name', (client) => {
     const init = [getClientCommandName(client), 'init']
+    /** CI gives a test that does not depend on the client to the last one only. */
     const runsAllTests = RUNS_REPETITIONS || client === clients.at(-1)
     let laptop: TestLaptop
 

@@ -5,6 +5,7 @@ import { readAdminToken, requestAdmin } from '../../fixtures/admin-client.ts'
 import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
+import { repetitions } from '../../repetitions.ts'
 import { signInToConsole } from '../../server/ui/console-client.ts'
 
 const HOST = 'git.example.test'
@@ -65,17 +66,19 @@ async function submitToRoutes(source: string): Promise<unknown[]> {
 test.for(
   [
     `git::https://first.last:123/SECRET@${HOST}/net.git`,
-    `git::https://first.last:/SECRET@${HOST}/net.git?ref=v1`,
     `git::https://me@corp.example.test:123/SECRET//a@${HOST}/net.git`,
     `git::https://first.last:123/SECRET?ref=a@${HOST}/net.git`,
-    `git::https://first.last:123/SECRET SECRET@${HOST}/net.git`,
-    `git::ssh://first.last:123/~SECRET@${HOST}/net.git`,
-    'git::https://ci:123/SECRET/@gitlab/net.git',
     `git::https://ci:123/SECRET@${HOST}`,
-    `https://ci:123/SECRET@${HOST}`,
-    `git::https://ci:pa@s.s/SECRET@${HOST}`,
     `https://SECRET/SECRET@${HOST}`,
-    `https://ci:123/SECRET SECRET@${HOST}/net.zip`,
+    ...repetitions(
+      `git::https://first.last:/SECRET@${HOST}/net.git?ref=v1`,
+      `git::https://first.last:123/SECRET SECRET@${HOST}/net.git`,
+      `git::ssh://first.last:123/~SECRET@${HOST}/net.git`,
+      'git::https://ci:123/SECRET/@gitlab/net.git',
+      `https://ci:123/SECRET@${HOST}`,
+      `git::https://ci:pa@s.s/SECRET@${HOST}`,
+      `https://ci:123/SECRET SECRET@${HOST}/net.zip`,
+    ),
   ].map((form, index) => [form, `planted${index}`] as const),
 )('the password of %s is neither shown nor stored', async ([form, secret]) => {
   const source = form.replaceAll('SECRET', secret)

@@ -10,6 +10,7 @@ import {
 } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { repetitions } from '../../../repetitions.ts'
 
 const HOUR_MS = 3_600_000
 const OTHER = CURRENT_PLATFORM === 'darwin_arm64' ? 'linux_amd64' : 'darwin_arm64'
@@ -17,8 +18,10 @@ const OTHER = CURRENT_PLATFORM === 'darwin_arm64' ? 'linux_amd64' : 'darwin_arm6
 describe.skipIf(terraformAvailable() === undefined)('terraform during an origin outage', () => {
   test.each([
     ['immediately', 0, false],
-    ['a day later', 24 * HOUR_MS, false],
-    ['after a restart of the mirror', 0, true],
+    ...repetitions<[string, number, boolean]>(
+      ['a day later', 24 * HOUR_MS, false],
+      ['after a restart of the mirror', 0, true],
+    ),
     ['after a restart, a month later', 30 * 24 * HOUR_MS, true],
   ])('a cached provider installs while the origin is down: %s', async (_, passedMs, restarted) => {
     let now = Date.now()
