@@ -8,7 +8,7 @@ import { type WarmReport, warm } from './warm.ts'
 
 const { HEAVY, SEED } = process.env
 /** These few rounds have each event, each form and a cause for each warning. A new generator needs another range. */
-const SHORT_RUN = ['2718-2724']
+const SHORT_RUN = ['2717-2724']
 const LONG_RUN = ['1-210', '2717-2730']
 const DEFAULT_RUN = HEAVY ? LONG_RUN : SHORT_RUN
 const SEEDS = SEED === undefined ? DEFAULT_RUN.flatMap(listSeeds) : listSeeds(SEED)
