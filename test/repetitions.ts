@@ -14,3 +14,8 @@ export function takeTurns<Case, Variant>(
 ): Case[] {
   return cases.filter((_, index) => RUNS_REPETITIONS || variants[index % variants.length] === variant)
 }
+
+/** Whether a variant runs the tests that do not depend on it. In CI, only the last variant does. */
+export function runsCommonTests<Variant>(variant: Variant, variants: readonly Variant[]): boolean {
+  return RUNS_REPETITIONS || variant === variants.at(-1)
+}

@@ -32,7 +32,7 @@ import type { TestProviderRelease } from '../fixtures/origin/release.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
 import { hasPrograms, requires, runsAsRoot } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
-import { RUNS_REPETITIONS, repetitions, takeTurns } from '../repetitions.ts'
+import { repetitions, runsCommonTests, takeTurns } from '../repetitions.ts'
 import { formatRequiredProviders, getClientCommandName, LOCK_FILE, TestLaptop, waitForProcessResult } from './laptop.ts'
 
 const clients = findClients()
@@ -185,8 +185,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
 
   const sampled = sampleClients(clients)
   describe.each(sampled)('init with $name', (client) => {
-    /** CI gives a test that does not depend on the client to the last one only. */
-    const runsAllTests = RUNS_REPETITIONS || client === sampled.at(-1)
+    const runsAllTests = runsCommonTests(client, sampled)
     let laptop: TestLaptop
     beforeAll(async () => {
       laptop = await openLaptop(client)

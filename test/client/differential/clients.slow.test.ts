@@ -9,7 +9,7 @@ import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { RUNS_REPETITIONS, takeTurns } from '../../repetitions.ts'
+import { runsCommonTests, takeTurns } from '../../repetitions.ts'
 import {
   formatRequiredProviders,
   getClientCommandName,
@@ -62,8 +62,7 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
 
   describe.each(clients)('$name', (client) => {
     const name = getClientCommandName(client)
-    /** CI gives a test that does not depend on the client to the last one only. */
-    const runsAllTests = RUNS_REPETITIONS || client === clients.at(-1)
+    const runsAllTests = runsCommonTests(client, clients)
     let laptop: TestLaptop
     let lock: string
 

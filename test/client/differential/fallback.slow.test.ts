@@ -9,7 +9,7 @@ import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { fetchModuleFiles, formatModuleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { RUNS_REPETITIONS } from '../../repetitions.ts'
+import { runsCommonTests } from '../../repetitions.ts'
 import { formatRequiredProviders, getClientCommandName, LOCK_FILE, type TestLaptop } from '../laptop.ts'
 import { ExecComparisonFixture } from './exec-comparison.ts'
 
@@ -69,8 +69,7 @@ describe.runIf(hasPrograms('terraform', 'git'))("exec's fallback to the origin",
 
   describe.each(clients)('$name', (client) => {
     const init = [getClientCommandName(client), 'init']
-    /** CI gives a test that does not depend on the client to the last one only. */
-    const runsAllTests = RUNS_REPETITIONS || client === clients.at(-1)
+    const runsAllTests = runsCommonTests(client, clients)
     let laptop: TestLaptop
 
     beforeAll(async () => {

@@ -9,7 +9,7 @@ import { getGitItemName } from '../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../fixtures/module-client.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { RUNS_REPETITIONS, takeTurns } from '../../repetitions.ts'
+import { runsCommonTests, takeTurns } from '../../repetitions.ts'
 import {
   formatRequiredProviders,
   getClientCommandName,
@@ -151,8 +151,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
 
   describe.each(clients)('$name', (client) => {
     const init = [getClientCommandName(client), 'init']
-    /** CI gives a test that does not depend on the client to the last one only. */
-    const runsAllTests = RUNS_REPETITIONS || client === clients.at(-1)
+    const runsAllTests = runsCommonTests(client, clients)
     let laptop: TestLaptop
 
     beforeAll(async () => {

@@ -7,7 +7,10 @@ import { EVENTS, FORMS, generateScenario, type Root, type Scenario } from './sce
 import { type WarmReport, warm } from './warm.ts'
 
 const { HEAVY, SEED } = process.env
-/** These few rounds have each event, each form and a cause for each warning. A new generator needs another range. */
+/**
+ * These few rounds have each event, each form and each phrase that the last test requires, but not each cause of a
+ * warning: `warm-warnings.test.ts` covers a stale branch and a republished module. A new generator needs another range.
+ */
 const SHORT_RUN = ['2717-2724']
 const LONG_RUN = ['1-210', '2717-2730']
 const DEFAULT_RUN = HEAVY ? LONG_RUN : SHORT_RUN
