@@ -11,6 +11,8 @@ import { readJobJournalChunks, SharedJobRecord } from './shared-journal.ts'
 
 const CONCURRENT_READS = 16
 const WATCH_EVERY_MS = 500
+/** A large request is written before its job's record. A chunk that has no job after this long never gets one. */
+const ORPHAN_AFTER_MS = 3_600_000
 
 type JobSummary = Pick<SharedJobRecord, 'job' | 'owner' | 'pieces'>
 
@@ -98,17 +100,18 @@ export class FleetJobReader {
     }
   }
 
-  /** Deletes the ended jobs in `listed` that exceed the retention limits, and the chunks that ended jobs do not use. */
+  /** Deletes the ended jobs in `listed` that exceed the retention limits, and the chunks that no job uses. */
   async prune(listed: readonly ListedFleetJob[]): Promise<void> {
     const { records, bucket } = this.#store
     const ended = listed.filter(({ job }) => isFinalJobState(job.state))
     if (ended.length === 0) return
     const expired = ended.filter(({ job }, rank) => isEndedJobExpired(job, { rank, now: bucket.now() }))
     const usedChunks = new Map(ended.map((each) => [each.job.id, expired.includes(each) ? [] : each.pieces]))
-    for (const { key } of await records.list(['journals'])) {
+    for (const { key, modifiedAt } of await records.list(['journals'])) {
       const [, id = '', chunk = ''] = key
-      const used = usedChunks.get(id)
-      if (used !== undefined && !used.includes(chunk)) await records.delete(key)
+      const isLeftOver = usedChunks.get(id)?.includes(chunk) === false
+      const isOrphan = !this.#seen.has(`jobs/${id}`) && bucket.now() - modifiedAt > ORPHAN_AFTER_MS
+      if (isLeftOver || isOrphan) await records.delete(key)
     }
     for (const { job } of expired) await records.delete(['jobs', job.id])
   }

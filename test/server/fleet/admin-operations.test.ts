@@ -17,6 +17,7 @@ import {
   waitForFinishedJob,
 } from './fleet-client.ts'
 import { LINUX_PLATFORM, NET_MODULE, publishNetModule, type TestFleet, WIDGET_PROVIDER } from './fleet-fixture.ts'
+import { openFleetWithClock } from './fleet-with-clock.ts'
 import { startStalledWarmJob } from './jobs.suite.ts'
 
 const openFleet = useFleetS3Server('memory')
@@ -232,6 +233,28 @@ describe('jobs in a fleet', () => {
     await expect.poll(() => hasPassword(fleet)).toBe(false)
     await expect.poll(() => fleet.objects('journals/')).toHaveLength(1)
     expect((await expectAdminSuccess(other, `GET /jobs/${id}?limit=500`)).items).toHaveLength(LARGE_JOB_ITEMS)
+  })
+
+  test("the request of a job that was never created is deleted after an hour, but not a running job's", async () => {
+    await using testbed = await openFleetWithClock()
+    const { fleet } = testbed
+    const replica = await fleet.start()
+    const warmLargeRoot = (version: string) => {
+      const call = formatModuleCalls({ net: { source: `${REGISTRY_HOST}/${NET_MODULE}`, version } })
+      return expectAdminSuccess(replica, 'POST /warm', {
+        configuration: { 'main.tf': `# ${'x'.repeat(20_000)}\n${call}` },
+      })
+    }
+    for (const version of ['1.0.0', '2.0.0']) publishNetModule(fleet.origin, version)
+    await waitForFinishedJob(replica, (await warmLargeRoot('1.0.0')).id)
+    fleet.origin.fault({ when: ({ url }) => url.endsWith('net-2.0.0.zip') }, { hang: true })
+    const running = await warmLargeRoot('2.0.0')
+    await fleet.overwrite('journals/old/chunk.json', PASSWORD)
+    await testbed.advance(3_700_000, replica)
+    await fleet.overwrite('journals/recent/chunk.json', PASSWORD)
+    await expect
+      .poll(() => fleet.objects('journals/'))
+      .toEqual([expect.stringContaining(running.id), 'journals/recent/chunk.json'])
   })
 })
 

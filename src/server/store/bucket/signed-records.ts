@@ -26,6 +26,8 @@ export interface ListedBucketRecord {
   readonly key: RecordKey
   /** Changes with every write. */
   readonly etag: string
+  /** On the clock of the bucket, in milliseconds since 1970. */
+  readonly modifiedAt: number
 }
 
 /** One state of a record. */
@@ -130,11 +132,11 @@ export class SignedRecordStore {
 
   /** Like `list`, with one page in memory at a time. */
   async *scan(prefix: RecordKey): AsyncIterable<ListedBucketRecord> {
-    for await (const { name, etag } of this.#parts.bucket.list(
+    for await (const { name, etag, modifiedAt } of this.#parts.bucket.list(
       prefix.length === 0 ? '' : `${recordDirectoryPath(prefix)}/`,
     )) {
       const key = parseRecordFilePath(name)
-      if (key !== undefined) yield { key, etag }
+      if (key !== undefined) yield { key, etag, modifiedAt }
     }
   }
 
