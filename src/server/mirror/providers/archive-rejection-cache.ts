@@ -35,9 +35,10 @@ export class ArchiveRejectionCache {
     if (rejection?.published !== published) return
     if (!isFresh(this.#now() - rejection.at, REJECTION_TTL_MINUTES * 60_000)) return
     const { code, message, fields, cause } = rejection.error
-    const notice = `This rejection is from an earlier download, and is remembered for ${REJECTION_TTL_MINUTES} minutes`
-    const remedy = `To try again sooner, the mirror's operator can run "terramirror refresh ${formatReleaseId(id)}"`
-    throw new MirrorError(code, `${message}. ${notice}. ${remedy}`, fields, cause)
+    const refresh = `"terramirror refresh ${formatReleaseId(id)}"`
+    const notice = `this rejection is remembered for ${REJECTION_TTL_MINUTES} minutes, or until ${refresh} runs at the mirror that made it`
+    // The notice comes first, because OpenTofu and sidecars show only the start of a message.
+    throw new MirrorError(code, `${notice}: ${message}`, fields, cause)
   }
 
   /** Forgets the rejected archives of a version; without a version, those of the whole provider. */

@@ -209,18 +209,18 @@ describe('checksum mismatches', () => {
     expect((await open(parts)).text).toContain('generation 2')
   })
 
-  it('a remembered rejection keeps its reason, says that it is remembered, and names refresh', async () => {
+  it('a remembered rejection first says that it is remembered and names refresh, and then gives its reason', async () => {
     const parts = await published()
     parts.upstream.toChunks = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
     const { code, message, fields } = await captureRejection(open(parts))
     expect(message).not.toContain('remembered')
-    const notice = 'This rejection is from an earlier download, and is remembered for 5 minutes.'
-    const remedy = `To try again sooner, the mirror's operator can run "terramirror refresh ${formatReleaseId(widgetV1ReleaseId)}"`
+    const refresh = `"terramirror refresh ${formatReleaseId(widgetV1ReleaseId)}"`
+    const notice = `this rejection is remembered for 5 minutes, or until ${refresh} runs at the mirror that made it`
     for (let repeat = 0; repeat < 2; repeat++)
       expect(await captureRejection(open(parts))).toMatchObject({
         code,
         fields,
-        message: `${message}. ${notice} ${remedy}`,
+        message: `${notice}: ${message}`,
       })
   })
 })
