@@ -3,6 +3,9 @@ import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { GitCredentials } from '../git-credentials.ts'
 import { redactErrorBody } from './error-body.ts'
 
+/** A shorter user is a name, and masking it would garble other words. */
+const MIN_TOKEN_LENGTH = 8
+
 /** Credentials for one host: a bearer token or `user:password`. */
 export interface HostCredentials {
   readonly token?: string
@@ -72,15 +75,16 @@ export function createUpstreamAuthSelector(
 /** The forms in which a server can echo credentials. */
 export function listSecrets({ token, basic }: { token?: string | undefined; basic?: string | undefined }): string[] {
   const ofBasic = basic === undefined ? [] : [Buffer.from(basic).toString('base64'), basic, findSecretPart(basic)]
-  return token === undefined ? ofBasic : [token, ...ofBasic]
+  return [token, ...ofBasic].filter((secret) => secret !== undefined)
 }
 
 /** Some hosts take a token as the user, with a placeholder for the password, as in `TOKEN:x`. */
-function findSecretPart(basic: string): string {
+function findSecretPart(basic: string): string | undefined {
   const [user = '', ...rest] = basic.split(':')
   const password = rest.join(':')
   const isPlaceholder = password.length <= 1 || password === 'x-oauth-basic'
-  return isPlaceholder ? user : password
+  if (!isPlaceholder) return password
+  return user.length >= MIN_TOKEN_LENGTH ? user : undefined
 }
 
 function formatAuthorization({ token, basic }: HostCredentials): string | undefined {

@@ -164,6 +164,13 @@ test.each([`ci:${SECRET}`, `${SECRET}:x`, `${SECRET}:X`, `${SECRET}:`, `${SECRET
   },
 )
 
+test('a login of a short name and a placeholder garbles no word of an error', async () => {
+  await using server = await startRecordingServer((_request, response) => response.writeHead(401).end('explicitly'))
+  await using client = await createTestOriginClient(server, { hosts: new Map([[TEST_ORIGIN_HOST, { basic: 'ci:x' }]]) })
+  const { body } = await client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`))
+  expect(body.toString()).toBe('explicitly')
+})
+
 test.each([
   ['ends with its connection', '', 'got origin-tok', 'got …'],
   ['is longer than what is read', 'content-length: 4098\r\n', `${'got'.padEnd(4_086)}origin-token`, 'got …'],
