@@ -36,7 +36,7 @@ export class ArchiveRejectionCache {
     if (!isFresh(this.#now() - rejection.at, REJECTION_TTL_MINUTES * 60_000)) return
     const { code, message, fields, cause } = rejection.error
     const refresh = `"terramirror refresh ${formatReleaseId(id)}"`
-    const notice = `this rejection is remembered for ${REJECTION_TTL_MINUTES} minutes, or until ${refresh} runs at the mirror that made it`
+    const notice = `this rejection (${code}) is remembered for ${REJECTION_TTL_MINUTES} minutes, or until ${refresh} runs at the mirror that made it`
     // The notice comes first, because OpenTofu and sidecars show only the start of a message.
     throw new MirrorError(code, `${notice}: ${message}`, fields, cause)
   }

@@ -215,7 +215,7 @@ describe('checksum mismatches', () => {
     const { code, message, fields } = await captureRejection(open(parts))
     expect(message).not.toContain('remembered')
     const refresh = `"terramirror refresh ${formatReleaseId(widgetV1ReleaseId)}"`
-    const notice = `this rejection is remembered for 5 minutes, or until ${refresh} runs at the mirror that made it`
+    const notice = `this rejection (CHECKSUM_MISMATCH) is remembered for 5 minutes, or until ${refresh} runs at the mirror that made it`
     for (let repeat = 0; repeat < 2; repeat++)
       expect(await captureRejection(open(parts))).toMatchObject({
         code,
