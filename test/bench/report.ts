@@ -78,8 +78,8 @@ The peer is nginx, with the same files and TLS in the same run. The mirror verif
 download takes longer. \`host\` blocks, \`exec\` and sidecars use the registry protocol. Its download metadata is built for each request, which a client
 sends once for each provider.
 
-**nginx is faster on some machines, but \`init\` takes about as long with either server.** The first ratio is the best of all runs, and others were as low as 0.4.
-On one machine, the ratio for a single client's archives was 0.64.
+**nginx is faster on some machines, but \`init\` takes about as long with either server.** The table shows our best run for metadata.
+On another machine, the ratios fell to 0.4 for metadata, and to 0.64 for one client's archives.
 
 Clients send no token unless a row says so. A request with a token, as in the [company setup](company-setup.md), takes a slower path through the server.
 `,
