@@ -50,10 +50,11 @@ test('read never returns damaged bytes', async () => {
   expect(await store.read(digest)).toBeUndefined()
 })
 
-test("a blob's fingerprint changes when its file is modified", async () => {
+test("a blob's fingerprint changes when its file is modified, but not when it is read", async () => {
   const { digest, fingerprint } = await store.put(Buffer.from('hello'))
-  await chmod(pathOf(digest), 0o644)
+  await store.read(digest)
   expect((await store.stat(digest))?.fingerprint).toBe(fingerprint)
+  await chmod(pathOf(digest), 0o644)
   await writeFile(pathOf(digest), 'hellx')
   expect((await store.stat(digest))?.fingerprint).not.toBe(fingerprint)
 })
