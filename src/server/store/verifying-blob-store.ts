@@ -171,12 +171,13 @@ export class VerifyingBlobStore implements BlobStore {
       const actual = await this.#hash(digest, onBytes)
       const after = await this.#inner.stat(digest)
       if (before === undefined || after === undefined) return undefined
-      const isOutdated = before.fingerprint !== after.fingerprint
-      // Repeated changes of the owner or of links must not fail a download. The next use checks the blob again.
-      if (isOutdated && actual === digest && tries === MAX_TRIES) return after
+      const wasWritten = before.size !== after.size || before.modifiedAt !== after.modifiedAt
+      // The last try ignores a new owner or link, so that a series of them fails no download.
+      const isOutdated = tries < MAX_TRIES ? before.fingerprint !== after.fingerprint : wasWritten
       if (isOutdated || actual === undefined) continue
       if (actual === digest) {
-        this.#markChecked(after)
+        // If the fingerprint has changed since, the next use checks the blob again.
+        this.#markChecked(before)
         return after
       }
       await this.quarantine(digest)

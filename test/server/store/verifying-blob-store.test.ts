@@ -134,13 +134,29 @@ test('a new hard link costs one more check, and fails no read', async () => {
   expect(counting.opened).toBe(1)
 })
 
-test('a blob that gets a new hard link during every check is served, but does not count as checked', async () => {
+test('a blob that gets a new hard link during every check is served if intact, and quarantined if not', async () => {
   const { digest } = await inner.put(randomBytes(5000))
   const fresh = checked(changingOnOpen(addHardLink))
   expect(await canOpen(fresh, digest)).toBe(true)
-  expect(fresh.checkedAt(digest)).toBeUndefined()
   await flipBit(digest)
+  expect(await canOpen(fresh, digest)).toBe(false)
+  expect(damaged).toEqual([digest])
+})
+
+test('a blob that changed during its last check is checked again at its next use', async () => {
+  const { digest } = await inner.put(randomBytes(5000))
+  let opens = 0
+  const fresh = checked(changingOnOpen(async () => ++opens <= 3 && (await addHardLink(digest))))
+  for (let use = 0; use < 3; use++) expect(await fresh.localFile(digest)).toBeDefined()
+  expect(opens).toBe(3 + 1)
+})
+
+test('a blob that is written during every check is neither served nor quarantined', async () => {
+  const { digest } = await inner.put(randomBytes(5000))
+  let seconds = 1000
+  const fresh = checked(changingOnOpen(() => utimes(pathOf(digest), 1000, ++seconds)))
   await expect(fresh.open(digest)).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
+  expect(damaged).toEqual([])
 })
 
 test('corruption that the file system does not show is detected after the recheck interval', async () => {
