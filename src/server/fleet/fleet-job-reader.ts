@@ -107,7 +107,7 @@ export class FleetJobReader {
     if (ended.length === 0) return
     const expired = ended.filter(({ job }, rank) => isEndedJobExpired(job, { rank, now: bucket.now() }))
     const usedChunks = new Map(ended.map((each) => [each.job.id, expired.includes(each) ? [] : each.pieces]))
-    for (const { key, modifiedAt } of await records.list(['journals'])) {
+    for await (const { key, modifiedAt } of records.scan(['journals'])) {
       const [, id = '', chunk = ''] = key
       const isLeftOver = usedChunks.get(id)?.includes(chunk) === false
       const isOrphan = !this.#seen.has(`jobs/${id}`) && bucket.now() - modifiedAt > ORPHAN_AFTER_MS
