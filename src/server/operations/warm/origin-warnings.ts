@@ -86,7 +86,7 @@ export function describeMovedTag(repository: string, { tag, cached, offered }: M
 export function describeWithdrawn(name: string, range: string): WarmWarning {
   return {
     reason: `${name}: the origin no longer lists this version, but "${range}" still selects it because it is cached`,
-    remedy: `Ask the publisher why. To stop using it, ban it with policy.versions, or run "terramirror purge ${name}". Then warm again.`,
+    remedy: `Ask the publisher why. To stop using it, ban it with policy.versions, or unpin it and run "terramirror purge ${name}". Then warm again.`,
   }
 }
 
