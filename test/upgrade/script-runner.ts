@@ -64,6 +64,8 @@ export async function runScriptWithBothBuilds(script: UpgradeTestScript, builds:
   await using stage = await GitTestbed.open()
   await using site = await startReleaseSite()
   for (const version of ['1.0.0', '1.1.0']) await stage.origin.publish({ provider: 'acme/widget', version })
+  if (script.steps.includes('addIfMissing'))
+    await stage.origin.publish({ provider: 'acme/unsigned', version: '1.0.0', key: null })
   publishNetModule(stage.origin, '1.0.0')
   await stage.publish('net')
   if (script.steps.includes(APP_MODULE_ADDRESS)) await publishAppModule(stage)

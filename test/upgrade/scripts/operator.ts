@@ -287,6 +287,15 @@ export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
       terramirror warm . --local --strict --platform ${CURRENT_PLATFORM} --json`,
   },
   {
+    name: 'unsigned-provider',
+    since: '529c307',
+    files: { 'main.tf': formatRequiredProviders({ unsigned: '1.0.0' }) },
+    env: 'CONFIG="$HOME/.config/terramirror/config.yaml"',
+    steps: `
+      sed -i '0,/address: /s||verification: { signatures: addIfMissing }\\n    &|' "$CONFIG"; grep addIfMissing "$CONFIG"
+      terramirror exec -- terraform init`,
+  },
+  {
     name: 'warm-terragrunt-stack',
     since: 'f8ed328',
     mirror: {},
