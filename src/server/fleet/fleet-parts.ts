@@ -1,5 +1,6 @@
 import type { Log } from '../../base/log.ts'
 import type { AddressByItemKind, ItemAddress, ItemKind } from '../../terraform/protocol/item-address.ts'
+import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { ItemRemover } from '../cache/inventory/item-remover.ts'
@@ -67,6 +68,8 @@ export interface SharedVersionOperations {
   forget?(): Promise<boolean>
   /** Makes sure that the bucket has a cached item. */
   publish(part: VersionAndPlatform): Promise<void>
+  /** True if the bucket's record names this archive for the item, so that replicas can restore the item from it. */
+  isRecorded(part: VersionAndPlatform, digest: Sha256): Promise<boolean>
   /** True if an operator has purged an item, and no replica has fetched it since. */
   isPurged(part: VersionAndPlatform): Promise<boolean>
 }

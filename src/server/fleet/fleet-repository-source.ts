@@ -94,6 +94,13 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
     await this.#bundles.publish(address, { ...update, maxAgeMs: Infinity })
   }
 
+  /** See `PinnedCopy.isInBucket`. */
+  async isInBucket(address: RepositoryAddress): Promise<boolean> {
+    const { store, shutdown } = this.#parts
+    const check = () => this.#bundles.hasAllReleases(address, shutdown).catch(skipInvalidBucketRecord)
+    return (await store.retryPolicy.retryUntilOutageTimeout(check)) === true
+  }
+
   async isShared(address: RepositoryAddress): Promise<boolean> {
     return (await this.#sharedTags.read(address).catch(skipInvalidBucketRecord)) !== EMPTY_SHARED_REPOSITORY_RECORD
   }

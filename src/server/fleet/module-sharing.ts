@@ -22,6 +22,10 @@ export function createFleetModuleAdapter(
       accept: (version, refresh) => sync.accept({ address, version }, refresh),
       purge: (version, purge) => sync.purge({ address, version }, purge),
       publish: ({ version }) => store.retryPolicy.retryUntilOutageTimeout(() => sync.exchange({ address, version })),
+      async isRecorded({ version }, digest) {
+        const shared = await sync.read({ address, version })
+        return shared?.purged === false && shared.record?.state.digest === digest
+      },
       isPurged: async ({ version }) => (await sync.read({ address, version }))?.purged === true,
     }),
   }

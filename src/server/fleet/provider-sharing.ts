@@ -28,6 +28,8 @@ export function createFleetProviderAdapter(
       purge: (version, purge) => sync.purge({ address, version }, purge),
       forget: () => trust.forget(address),
       publish: async ({ version, platform }) => platform && (await archives.publish({ address, version, platform })),
+      isRecorded: async ({ version, platform }, digest) =>
+        platform !== undefined && (await sync.isStored({ address, version, platform }, digest)),
       isPurged: async ({ version, platform }) =>
         platform !== undefined && (await sync.isPurged({ address, version, platform })),
     }),

@@ -11,7 +11,7 @@ import type { ProviderVersionRecords } from '../mirror/providers/provider-record
 import type { ProviderStore } from '../mirror/providers/provider-store.ts'
 import type { ProviderReleaseCache } from '../mirror/providers/release-cache.ts'
 import { releaseChangedError } from '../mirror/providers/release-merge.ts'
-import { getVerificationFileDigests, toCachedPackageItem } from '../mirror/providers/release-record.ts'
+import { getVerificationFileDigests, isFromLockFile, toCachedPackageItem } from '../mirror/providers/release-record.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
 import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import type { FleetParts, FleetVersionPurgeOptions } from './fleet-parts.ts'
@@ -70,18 +70,23 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
     return isPackagePurgedInFleet(shared, id)
   }
 
+  /** True if the record says that this archive was uploaded. */
+  async isStored(id: PackageId, digest: Sha256): Promise<boolean> {
+    return (await this.#findState(id, digest)) === 'stored'
+  }
+
   /** See `FleetArchiveSync.wasFetched`. */
   async wasFetched(id: PackageId, digest: Sha256): Promise<boolean> {
-    const shared = await this.#parts.store.records.read(fleetProviderReleaseKey(id), SharedReleaseRecord)
-    const platform = formatPlatform(id.platform)
-    const state = shared?.archives[platform]?.state ?? 'purged'
-    return shared?.release?.platforms[platform]?.digest === digest && state !== 'purged'
+    const state = await this.#findState(id, digest)
+    return state !== undefined && state !== 'purged'
   }
 
   /** Applies the bucket's record to this replica. Returns true if the bucket has the release. */
   async pull(id: ProviderReleaseId): Promise<boolean> {
     const shared = await this.#update(id, async () => undefined)
-    if (!shared?.release) await this.#parts.trust.pull(id.address)
+    // Whether a sidecar gets a signature for a version from a lock file depends on the provider's other versions.
+    const needsTrust = !shared?.release || Object.values(shared.release.platforms).some(isFromLockFile)
+    if (needsTrust) await this.#parts.trust.pull(id.address)
     return Boolean(shared?.release)
   }
 
@@ -209,6 +214,13 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
       for (const version of await records.versions(address))
         await this.repair({ address, version }).catch(skipInvalidBucketRecord)
     }
+  }
+
+  /** Undefined unless the record has this archive for the package. */
+  async #findState(id: PackageId, digest: Sha256) {
+    const shared = await this.#parts.store.records.read(fleetProviderReleaseKey(id), SharedReleaseRecord)
+    const platform = formatPlatform(id.platform)
+    return shared?.release?.platforms[platform]?.digest === digest ? shared.archives[platform]?.state : undefined
   }
 
   #update(

@@ -90,6 +90,21 @@ export class SharedGitBundleStore {
     return await this.#parts.space.use(address, publish)
   }
 
+  /**
+   * True if the bucket's bundle has every release of the local copy. Uploads nothing, because creating a bundle needs
+   * disk space.
+   * @throws MirrorError `BUCKET_*`, `STORAGE_*`
+   */
+  async hasAllReleases(address: RepositoryAddress, signal: AbortSignal): Promise<boolean> {
+    const { gitStore, tags, store } = this.#parts
+    const record = await this.#sharedTags.read(address)
+    const { bundle, releases } = record
+    if (bundle === undefined || !(await gitStore.has(address))) return false
+    const isFrozenAlike = [...(await tags.read(address))].every(([tag, commit]) => releases[tag] === commit)
+    const own = summarizeRefs(await gitStore.commits(address, signal), record)
+    return isFrozenAlike && bundle.releases >= own.releases && (await store.blobs.isSafelyStored(bundle.digest))
+  }
+
   async #publish(address: RepositoryAddress, { seen, maxAgeMs, signal }: GitBundleUploadOptions): Promise<boolean> {
     const { gitStore, store } = this.#parts
     const record = await this.#sharedTags.read(address)

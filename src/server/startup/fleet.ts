@@ -4,6 +4,7 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { PackageId } from '../cache/item-name.ts'
 import type { OnlyCopyLookup } from '../cache/space/eviction-order.ts'
+import { PinnedCopyEvictor } from '../cache/space/pinned-copy-evictor.ts'
 import { ProviderArchiveBucketSync } from '../fleet/archive-replicator.ts'
 import { BucketCacheRemover } from '../fleet/bucket-cache-remover.ts'
 import { BucketCleanup, type BucketEvictionLimits } from '../fleet/bucket-cleanup.ts'
@@ -22,6 +23,7 @@ import { createFleetProviderAdapter, createSharedProviderVersionLists } from '..
 import { ReleaseBucketSync } from '../fleet/release-sync.ts'
 import { listItemsRemovedFromBucket } from '../fleet/removed-items.ts'
 import { BUCKET_GIT_RECORD_SUMMARIZER } from '../fleet/repository-sharing.ts'
+import { saveItemInBucket } from '../fleet/saved-items.ts'
 import { copyAuditLineToBucket, createSharedActivityStore } from '../fleet/shared-activity.ts'
 import { createSharedOnlyCopyStore } from '../fleet/shared-only-copies.ts'
 import { SharedPinStore } from '../fleet/shared-pins.ts'
@@ -101,6 +103,11 @@ export function createFleetServices(
   const limits = findLimits(infrastructure)
   const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, limits, onlyCopies })
   const operatorParts = { ...parts, kinds, cleanup, defaultHost: config.defaultOrigin }
+  const pinnedCopies = new PinnedCopyEvictor({ log })
+  pinnedCopies.addSource(() =>
+    infrastructure.evictor.listPinnedCopies((item) => saveItemInBucket(item, { store, kinds })),
+  )
+  infrastructure.space.ledger.setPinnedCopyEvictor(pinnedCopies)
   const replica = hostname()
   return {
     /** The name of this replica: that of its pod or machine. */
@@ -121,6 +128,7 @@ export function createFleetServices(
     /** The clock of the bucket. */
     now: () => store.bucket.now(),
     pins: sharedPins,
+    pinnedCopies,
     usage,
     inventory: new FleetInventory({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize }),
     jobs: new FleetBackgroundJobService(store, { clientWork, observer: metrics.jobs, log }),

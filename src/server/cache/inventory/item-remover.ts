@@ -15,10 +15,11 @@ export interface ItemRemoverParts {
 }
 
 /**
- * An item is `purged` by an operator, and `dropped` in the same way by the mirror itself. Only an `invalid` item is
- * removed despite a pin: it was unpublished or replaced, or its archive is lost for good.
+ * An item is `purged` by an operator, and `dropped` in the same way by the mirror itself. Two reasons apply despite a
+ * pin. An `invalid` item was unpublished or replaced, or its archive is lost for good. A `displaced` item is evicted
+ * from a replica, and stays in the bucket.
  */
-export type ItemRemovalReason = 'evicted' | 'purged' | 'dropped' | 'invalid'
+export type ItemRemovalReason = 'evicted' | 'displaced' | 'purged' | 'dropped' | 'invalid'
 
 /**
  * Removes cached items, and the blobs that only they need. The record goes first, so that a crash leaves at worst a
@@ -39,13 +40,14 @@ export class ItemRemover {
       // First, so that a crash cannot leave a removed item with the wrong reason.
       if (purges) await purges.set(item.name, { isPurged: reason === 'purged' })
       // The disk frees a file only when it is closed, so an eviction leaves an item that is being read.
-      const despiteReaders = reason !== 'evicted'
+      const despiteReaders = reason !== 'evicted' && reason !== 'displaced'
       if (despiteReaders) await deleteRecord()
       let freed = await holds.deleteIfUnused(item.digest, despiteReaders ? { despiteReaders } : { deleteRecord })
       for (const digest of item.earlier ?? []) freed += await holds.deleteIfUnused(digest, { despiteReaders })
       return freed
     }
-    return reason === 'invalid' ? remove() : pins.unlessPinned(item.name, remove)
+    const despitePins = reason === 'invalid' || reason === 'displaced'
+    return despitePins ? remove() : pins.unlessPinned(item.name, remove)
   }
 
   /** Removes an item that was chosen without its lock, unless it was stored again since. Returns the freed bytes. */

@@ -42,6 +42,8 @@ export interface EvictionItemLookups {
 
 /** The maximum number of candidates per scan. A higher number means fewer scans. */
 const MAX_CANDIDATES = 512
+/** The maximum number of small items that are evicted concurrently. */
+const MAX_BATCH_SIZE = 8
 /** The scan yields to the event loop after this many items. */
 const ITEMS_PER_TICK = 1_000
 
@@ -76,6 +78,18 @@ export async function findEvictionCandidates(
     }
   }
   return { candidates: oldest(candidates, limit), isBusy, pinned }
+}
+
+/** Removes enough candidates from the start of the list to total `bytes`, up to `MAX_BATCH_SIZE`. */
+export function takeEvictionBatch<T extends { readonly size: number }>(candidates: T[], bytes: number): T[] {
+  let count = 0
+  let sum = 0
+  for (const { size } of candidates.slice(0, MAX_BATCH_SIZE)) {
+    if (sum >= bytes) break
+    count += 1
+    sum += size
+  }
+  return candidates.splice(0, Math.max(1, count))
 }
 
 function oldest(candidates: EvictionCandidate[], limit: number): EvictionCandidate[] {

@@ -1,3 +1,5 @@
+import type { PinnedCopyEvictor } from './pinned-copy-evictor.ts'
+
 /** Sizes are in bytes. */
 export interface EvictionResult {
   /** Zero if nothing can be evicted now. */
@@ -44,6 +46,8 @@ interface TrimOptions {
   readonly excess: (mark: 'high' | 'low') => Promise<number>
   /** The bytes above the limit itself. A water mark is no reason to lose an only copy. */
   readonly overLimit: () => number
+  /** The same for `maxSize` alone. */
+  readonly overMaxSize: () => number
   readonly mayContinue: () => boolean
 }
 
@@ -53,6 +57,8 @@ export class EvictorChain {
   others: NonArchiveEvictors | undefined
   evictFirstBlobs: EvictFirstBlobs | undefined
   onlyCopies: LastEvictFunction | undefined
+  /** Only in a fleet. */
+  pinnedCopies: PinnedCopyEvictor | undefined
   readonly #mayEvictItems: () => boolean
   #isTrimming = false
 
@@ -83,8 +89,14 @@ export class EvictorChain {
     return (await this.onlyCopies?.(options)) ?? 0
   }
 
+  /** See `PinnedCopyEvictor.evict`. */
+  async evictPinnedCopies(excess: () => number): Promise<boolean> {
+    if (!this.#mayEvictItems()) return false
+    return (await this.pinnedCopies?.evict(excess)) ?? false
+  }
+
   /** Evicts until usage has fallen from the high to the low water mark. Does nothing while an earlier call runs. */
-  async trim({ excess, overLimit, mayContinue }: TrimOptions): Promise<void> {
+  async trim({ excess, overLimit, overMaxSize, mayContinue }: TrimOptions): Promise<void> {
     if (this.#isTrimming) return
     this.#isTrimming = true
     try {
@@ -93,9 +105,11 @@ export class EvictorChain {
       for (let freed = 1; freed > 0 && mayContinue(); ) {
         const bytes = await excess('low')
         if (bytes <= 0) return
-        freed = (await this.evict({ urgent: false, bytes })).freed
-        if (freed === 0 && overLimit() > 0 && !this.others?.isBusy?.())
-          freed = await this.evictOnlyCopies({ bytes: overLimit(), mayWait: true })
+        const eviction = await this.evict({ urgent: false, bytes })
+        freed = eviction.freed
+        if (freed > 0 || overLimit() <= 0 || this.others?.isBusy?.()) continue
+        if (!eviction.mayFreeMore && !eviction.isLoading) await this.evictPinnedCopies(overMaxSize)
+        freed = await this.evictOnlyCopies({ bytes: overLimit(), mayWait: true })
       }
     } finally {
       this.#isTrimming = false

@@ -14,16 +14,16 @@ import {
   findEvictionCandidates,
   ONLY_COPY_EVICTED,
   type OnlyCopyLookup,
+  takeEvictionBatch,
 } from './eviction-order.ts'
 import type { EvictionResult } from './evictor-chain.ts'
 import type { OrphanBlobSweeper } from './orphan-sweep.ts'
+import type { PinnedCopySource } from './pinned-copy-evictor.ts'
 
 /** Time between two searches for orphans. The first one is at the first eviction. */
 const SWEEP_EVERY_MS = 6 * 3_600_000
 /** A scan is reused for this multiple of its duration. It lacks the items that were pinned or open at that time. */
 const SCAN_REUSE_FACTOR = 10
-/** The maximum number of small items that are evicted concurrently. */
-const MAX_BATCH_SIZE = 8
 
 /** When items were used last. Milliseconds since 1970. */
 export interface LastUsedTimes {
@@ -44,9 +44,16 @@ export interface CacheEvictorParts {
   readonly log: Log
 }
 
+interface ScanOptions {
+  /** Includes the items that cannot be fetched again. */
+  readonly onlyCopies?: boolean
+  readonly despitePins?: boolean
+  readonly limit?: number
+}
+
 /**
- * Evicts the least recently used items and, in the background, orphans (blobs without a record). Items that are pinned,
- * being read or being stored are never evicted, but slow clients are disconnected if a download is waiting for space.
+ * Evicts the least recently used items and, in the background, orphans (blobs without a record). It skips items that
+ * are pinned, being read or being stored, but disconnects slow clients if a download is waiting for space.
  * Release records stay, so an archive that is fetched again must have the same digest.
  */
 export class CacheEvictor {
@@ -74,7 +81,7 @@ export class CacheEvictor {
     // Until all usage times are loaded, this could evict the most recently used item.
     if (!this.#isReady) return { freed: swept, mayFreeMore: true, pinned: 0, isLoading: true }
     const freed = swept > 0 ? swept : await this.#mutex.run(() => this.#evictNext(bytes))
-    if (urgent && freed === 0) this.#dropSlowClients()
+    if (urgent && freed === 0) this.#dropSlowClients({ despitePins: false })
     return { freed, mayFreeMore: this.#lastScan.isBusy, pinned: this.#lastScan.pinned }
   }
 
@@ -90,9 +97,25 @@ export class CacheEvictor {
       let freed = await this.#evictNext(bytes)
       if (freed > 0 || (mayWait && this.#lastScan.isBusy)) return freed
       const { candidates } = await this.#findCandidates({ onlyCopies: true })
-      for (const candidate of candidates) if (freed < bytes) freed += await this.#remove(candidate, { isLast: true })
+      for (const candidate of candidates) if (freed < bytes) freed += await this.#remove(candidate, 'onlyCopy')
       return freed
     })
+  }
+
+  /** The pinned archives, for a replica. `isInBucket` throws MirrorError `BUCKET_*`. */
+  async listPinnedCopies(isInBucket: (item: CachedItem) => Promise<boolean>): ReturnType<PinnedCopySource> {
+    const { inventory } = this.#parts
+    const { candidates, isBusy } = await this.#findCandidates({ despitePins: true, limit: Number.POSITIVE_INFINITY })
+    const copies = candidates
+      .filter(({ digest }) => this.#isAnyPinned(inventory.ownersOf(digest)))
+      .map((candidate) => ({
+        ...candidate,
+        isInBucket: async () =>
+          (await Promise.all(inventory.ownersOf(candidate.digest).map(isInBucket))).every(Boolean),
+        evict: () => this.#mutex.run(() => this.#remove(candidate, 'pinnedCopy')),
+      }))
+    if (copies.length === 0) this.#dropSlowClients({ despitePins: true })
+    return { copies, isBusy }
   }
 
   /**
@@ -113,7 +136,7 @@ export class CacheEvictor {
     const { inventory } = this.#parts
     const items = names.flatMap((name) => inventory.get(name) ?? [])
     const firstUse = items.reduce((first, item) => Math.min(first, this.#lastUseOf(item)), Number.POSITIVE_INFINITY)
-    const { candidates } = await this.#findCandidates({ onlyCopies: false, limit: Number.POSITIVE_INFINITY })
+    const { candidates } = await this.#findCandidates({ limit: Number.POSITIVE_INFINITY })
     let freeable = 0
     for (const { digest, size, usedAt } of candidates) {
       if (freeable >= bytes || usedAt >= firstUse) break
@@ -125,11 +148,11 @@ export class CacheEvictor {
   }
 
   /** Makes one more blob evictable. Releasing its holds triggers the next eviction. */
-  #dropSlowClients(): void {
-    const { inventory, pins, holds } = this.#parts
+  #dropSlowClients({ despitePins }: { despitePins: boolean }): void {
+    const { inventory, holds } = this.#parts
     const dropped = holds.dropSlowClients((digest) => {
       const owners = inventory.ownersOf(parseSha256OrThrow(digest))
-      return owners.length > 0 && !owners.some((item) => pins.isPinned(item.name))
+      return owners.length > 0 && (despitePins || !this.#isAnyPinned(owners))
     })
     if (dropped !== undefined) this.#nextScanAt = Number.NEGATIVE_INFINITY
   }
@@ -169,17 +192,17 @@ export class CacheEvictor {
 
   async #scan(): Promise<void> {
     const began = performance.now()
-    this.#lastScan = await this.#findCandidates({ onlyCopies: false })
+    this.#lastScan = await this.#findCandidates()
     const now = performance.now()
     this.#nextScanAt = now + SCAN_REUSE_FACTOR * (now - began)
   }
 
-  #findCandidates({ onlyCopies, limit }: { onlyCopies: boolean; limit?: number }): Promise<EvictionScanResult> {
+  #findCandidates({ onlyCopies, despitePins, limit }: ScanOptions = {}): Promise<EvictionScanResult> {
     const { inventory, pins } = this.#parts
     const lookups: EvictionItemLookups = {
       ownersOf: (item) => inventory.ownersOf(item.digest),
       lastUsed: (item) => this.#lastUseOf(item),
-      isPinned: (item) => pins.isPinned(item.name),
+      isPinned: (item) => !despitePins && pins.isPinned(item.name),
       isSpared: (item) => !onlyCopies && this.onlyCopies?.isKnown(item) === true,
       isBusy: (item) => this.#isBusy(item),
     }
@@ -190,7 +213,7 @@ export class CacheEvictor {
   async #evictFirst(bytes: number): Promise<number> {
     const { candidates } = this.#lastScan
     while (candidates.length > 0) {
-      const batch = takeBatch(candidates, bytes)
+      const batch = takeEvictionBatch(candidates, bytes)
       if (candidates.length === 0) this.#nextScanAt = Number.NEGATIVE_INFINITY
       const freed = await Promise.all(batch.map((candidate) => this.#remove(candidate)))
       const sum = freed.reduce((total, each) => total + each, 0)
@@ -199,11 +222,12 @@ export class CacheEvictor {
     return 0
   }
 
-  async #remove({ digest, usedAt }: EvictionCandidate, { isLast = false } = {}): Promise<number> {
-    const { inventory, pins, removal, observer, log } = this.#parts
+  async #remove({ digest, usedAt }: EvictionCandidate, lastResort?: 'onlyCopy' | 'pinnedCopy'): Promise<number> {
+    const { inventory, removal, observer, log } = this.#parts
     const owners = inventory.ownersOf(digest)
     const isUsedSince = (): boolean => owners.some((item) => this.#lastUseOf(item) > usedAt)
-    if (isUsedSince() || owners.some((item) => pins.isPinned(item.name))) return 0
+    const despitePins = lastResort === 'pinnedCopy'
+    if (isUsedSince() || (!despitePins && this.#isAnyPinned(owners))) return 0
     if (owners.some((item) => this.#isBusy(item))) {
       this.#lastScan = { ...this.#lastScan, isBusy: true }
       return 0
@@ -214,11 +238,11 @@ export class CacheEvictor {
       cause = await this.#findOnlyCopyCause(owners)
       // A use without a download, such as a warm, takes no hold that would stop the removal.
       if (isUsedSince()) return 0
-      if (cause !== undefined && !isLast) {
+      if (cause !== undefined && lastResort !== 'onlyCopy') {
         this.#spared += 1
         return 0
       }
-      for (const item of owners) freed += await removal.remove(item, 'evicted')
+      for (const item of owners) freed += await removal.remove(item, despitePins ? 'displaced' : 'evicted')
     } catch (error) {
       log.warn({ items: owners.map(({ name }) => name), err: error }, 'could not evict')
     }
@@ -236,6 +260,10 @@ export class CacheEvictor {
     return cause
   }
 
+  #isAnyPinned(items: readonly CachedItem[]): boolean {
+    return items.some(({ name }) => this.#parts.pins.isPinned(name))
+  }
+
   #lastUseOf({ name, cachedAt }: CachedItem): number {
     return this.#parts.usage.of(name).lastUsedAt ?? cachedAt
   }
@@ -243,15 +271,4 @@ export class CacheEvictor {
   #isBusy(item: CachedItem): boolean {
     return [...getItemBlobs(item)].some((digest) => this.#parts.holds.isHeld(digest))
   }
-}
-
-/** Removes enough candidates from the start of the list to total `bytes`, up to `MAX_BATCH_SIZE`. */
-function takeBatch(candidates: EvictionCandidate[], bytes: number): EvictionCandidate[] {
-  let [count, sum] = [0, 0]
-  for (const { size } of candidates.slice(0, MAX_BATCH_SIZE)) {
-    if (sum >= bytes) break
-    count += 1
-    sum += size
-  }
-  return candidates.splice(0, Math.max(1, count))
 }

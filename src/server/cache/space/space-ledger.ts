@@ -8,6 +8,7 @@ import {
   type LastEvictFunction,
   type NonArchiveEvictors,
 } from './evictor-chain.ts'
+import type { PinnedCopyEvictor } from './pinned-copy-evictor.ts'
 import { cacheFullError, tooLargeForCacheError, tooLargeForDiskError } from './space-errors.ts'
 import {
   type DiskSpaceLimits,
@@ -129,6 +130,12 @@ export class DiskSpaceLedger implements DiskReservationLedger {
   /** Sets further ways to make space. */
   setOtherEvictors(others: NonArchiveEvictors): void {
     this.#evictors.others = others
+  }
+
+  /** Lets a replica evict pinned copies, if nothing else gets it below `maxSize`. */
+  setPinnedCopyEvictor(evictor: PinnedCopyEvictor): void {
+    this.#evictors.pinnedCopies = evictor
+    this.reevaluate()
   }
 
   /**
@@ -338,6 +345,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
     const othersRun = this.#openCount > this.#queue.size
     if (mayFreeMore || othersRun) this.#mayFreeMoreAt = performance.now()
     if (await this.#evictOnlyCopies(head, mayFreeMore || othersRun)) return
+    if (!eviction.isLoading) await this.#evictPinnedCopies(head, mayFreeMore || othersRun)
     this.#queue.reject(
       full,
       (request) => this.#hasTimedOut(request),
@@ -348,11 +356,29 @@ export class DiskSpaceLedger implements DiskReservationLedger {
 
   /** An only copy is lost for good, so a request first waits for other items to become evictable. */
   async #evictOnlyCopies(head: DiskSpaceRequest, mayFreeMore: boolean): Promise<boolean> {
-    const waitedMs = performance.now() - getOrCompute(this.#blockedSince, head.reservation, () => head.since)
+    const waitedMs = this.#blockedForMs(head)
     const mayWait = waitedMs < ONLY_COPY_WAIT_MS && !this.#hasTimedOut(head)
     if (mayWait && (mayFreeMore || waitedMs < NOTHING_EVICTABLE_TIMEOUT_MS)) return false
     const bytes = Math.max(1, getBytesOverLimit(getArchiveSpaceLimits(this.limits), this.#usage, 0))
     return Boolean(await this.#evictors.evictOnlyCopies({ bytes, mayWait }))
+  }
+
+  /** A pinned copy can be restored, so a request waits only briefly for other items to become evictable. */
+  async #evictPinnedCopies(head: DiskSpaceRequest, mayFreeMore: boolean): Promise<void> {
+    if (mayFreeMore && this.#blockedForMs(head) < NOTHING_EVICTABLE_TIMEOUT_MS) return
+    if (await this.#evictors.evictPinnedCopies(() => this.#bytesOverMaxSize())) this.#mayFreeMoreAt = performance.now()
+  }
+
+  #blockedForMs({ reservation, since }: DiskSpaceRequest): number {
+    return performance.now() - getOrCompute(this.#blockedSince, reservation, () => since)
+  }
+
+  /** Ignores `minFree`: if other programs fill the disk, a pinned copy that was evicted could not be stored again. */
+  #bytesOverMaxSize(): number {
+    const limits = { maxSize: this.limits.maxSize, minFree: undefined }
+    const { head } = this.#queue
+    if (head !== undefined) return getBytesOverLimit(getArchiveSpaceLimits(limits), this.#usage, head.bytes)
+    return this.#openCount > 0 ? 0 : getBytesOverLimit(limits, this.#usage, 0)
   }
 
   /**
@@ -382,6 +408,7 @@ export class DiskSpaceLedger implements DiskReservationLedger {
         return getBytesOverLimit(getWaterMarkLimits(this.limits, mark), this.#usage, 0)
       },
       overLimit: () => (this.#openCount > 0 ? 0 : getBytesOverLimit(this.limits, this.#usage, 0)),
+      overMaxSize: () => this.#bytesOverMaxSize(),
       // Trimming resumes once the waiting requests are served.
       mayContinue: () => this.#queue.size === 0 && !this.#parts.shutdown.aborted,
     })

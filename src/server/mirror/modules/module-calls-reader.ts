@@ -46,6 +46,9 @@ export interface CachedModuleHclFiles extends SourceDirectory {
   readonly pointers?: readonly LfsPointer[]
 }
 
+/** The part of a record that leads to a module's files. */
+export type ReadableModule = Pick<ModuleRecord, 'address' | 'version' | 'state'>
+
 /** Reads the configuration files of cached modules. A summary for listings is recorded as `calls/DIGEST`. */
 export class ModuleCallsReader {
   readonly #parts: ModuleCallsReaderParts
@@ -67,7 +70,7 @@ export class ModuleCallsReader {
    * Unpacks a module's configuration files into memory. Null if the archive is unreadable, undefined if not cached.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async open({ address, version, state }: ModuleRecord): Promise<CachedModuleHclFiles | null | undefined> {
+  async open({ address, version, state }: ReadableModule): Promise<CachedModuleHclFiles | null | undefined> {
     const { blobs, shutdown, log } = this.#parts
     await using blob = await blobs.open(state.digest)
     if (blob === undefined) return undefined

@@ -75,6 +75,11 @@ const releasePackageSchema = z.object({
 /** One package of a release: what the origin published for one platform, and how it was authenticated. */
 export type ReleasePackage = z.infer<typeof releasePackageSchema>
 
+/** True if only a lock file has verified the package, here or at the mirror that exported it. */
+export function isFromLockFile({ authentication, exportedFromLockFile }: ReleasePackage): boolean {
+  return exportedFromLockFile === true || 'lockFile' in authentication
+}
+
 /** The authenticated metadata of one version, for all platforms. SHA256SUMS, signatures and keys are separate blobs. */
 export const ProviderReleaseRecord = z.object({
   format: z.literal(1),

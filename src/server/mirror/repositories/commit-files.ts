@@ -32,12 +32,13 @@ export interface CommitConfigFiles {
  *   of the signal
  */
 export async function resolveRefToCommit(
-  { gitStore, space, sources, updates }: RepositoryParts,
+  parts: RepositoryParts,
   address: RepositoryAddress,
   { ref }: { readonly ref?: string | undefined; readonly subfolder: string | undefined },
   signal: AbortSignal,
 ): Promise<GitRefLookupResult & { readonly repository: string }> {
-  const found = await space.use(address, async () => {
+  const { gitStore, sources, updates } = parts
+  const found = await useCopy(parts, address, async () => {
     const known = await gitStore.resolve(address, ref, signal)
     if (known !== undefined || !sources.canFetch(address.host) || ref === undefined || !isFullCommitId(ref))
       return known
@@ -54,14 +55,14 @@ export async function resolveRefToCommit(
  * @throws MirrorError `MODULE_INVALID`, also when a directory is listed; the reason of the signal
  */
 export async function openCommitConfigFiles(
-  { gitStore, space }: RepositoryParts,
+  parts: RepositoryParts,
   address: RepositoryAddress,
   { ref, commit }: { readonly ref: string | undefined; readonly commit: string },
   signal: AbortSignal,
 ): Promise<CommitConfigFiles> {
   const withTree = <T>(work: (tree: CommitTree) => Promise<T>) =>
-    space.use(address, async () => {
-      await using tree = await gitStore.open(address, commit, signal)
+    useCopy(parts, address, async () => {
+      await using tree = await parts.gitStore.open(address, commit, signal)
       return await work(tree)
     })
   const { names, submodules, lfsFile } = await withTree(async (tree) => ({
@@ -148,4 +149,16 @@ function unknownRef(repository: RepositoryAddress, ref: string): MirrorError<'VE
   const address = formatRepositoryAddress(repository)
   const message = `${address} has no tag, branch or commit ${JSON.stringify(ref)}`
   return new MirrorError('VERSION_NOT_FOUND', message, { address, version: ref })
+}
+
+/** A full replica may have evicted the copy since the last read, and then restores it from the bucket. */
+function useCopy<T>(
+  { gitStore, space, updates }: RepositoryParts,
+  address: RepositoryAddress,
+  work: () => Promise<T>,
+): Promise<T> {
+  return space.use(address, async () => {
+    if (!(await gitStore.has(address))) await updates.restore(address)
+    return await work()
+  })
 }

@@ -3,6 +3,7 @@ import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraf
 import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import type { CacheEvictionObserver } from '../../cache/observer.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
+import type { PinnedCopySource } from '../../cache/space/pinned-copy-evictor.ts'
 import type {
   GitRepositoryStore,
   RepositoryHealthRecorder,
@@ -105,20 +106,45 @@ export class RepositoryDiskSpaceTracker {
    */
   async evict({ usedBefore = Number.POSITIVE_INFINITY } = {}): Promise<number> {
     if (this.#evicting !== undefined) return await this.#evicting
-    const { pins, usage, observer, log } = this.#parts
-    const isEvictable = ({ name }: NamedRepositoryCopy): boolean => !this.#uses.has(name) && !pins.isPinned(name)
-    // A copy's own time is that of its last fetch, and not every use causes one.
-    const [oldest] = [...this.#known.values()]
-      .filter(isEvictable)
-      .map((copy) => ({ ...copy, usedAt: Math.max(copy.usedAt, usage.of(copy.name).lastUsedAt ?? 0) }))
-      .sort((a, b) => a.usedAt - b.usedAt)
+    const oldest = this.#listUnused().find(({ name }) => !this.#parts.pins.isPinned(name))
     if (oldest === undefined || oldest.usedAt >= usedBefore) return 0
-    this.#evicting = this.delete(oldest.address).finally(() => {
+    this.#evicting = this.#evict(oldest).finally(() => {
       this.#evicting = undefined
     })
-    const bytes = await this.#evicting
+    return await this.#evicting
+  }
+
+  /** The pinned copies, for a replica. `isInBucket` throws MirrorError `BUCKET_*`. */
+  async listPinnedCopies(isInBucket: (address: RepositoryAddress) => Promise<boolean>): ReturnType<PinnedCopySource> {
+    await this.load()
+    const pinned = this.#listUnused().filter(({ name }) => this.#parts.pins.isPinned(name))
+    const copies = pinned.map((copy) => {
+      const listed = this.#known.get(copy.name)
+      // After a fetch, the copy may have more than the bucket.
+      const isUntouched = () => !this.#uses.has(copy.name) && this.#known.get(copy.name) === listed
+      return {
+        size: copy.bytes,
+        usedAt: copy.usedAt,
+        isInBucket: () => isInBucket(copy.address),
+        evict: async () => (isUntouched() ? await this.#evict(copy) : 0),
+      }
+    })
+    return { copies, isBusy: this.isBusy }
+  }
+
+  /** Least recently used first. A copy's own time is that of its last fetch, and not every use causes one. */
+  #listUnused(): NamedRepositoryCopy[] {
+    return [...this.#known.values()]
+      .filter(({ name }) => !this.#uses.has(name))
+      .map((copy) => ({ ...copy, usedAt: Math.max(copy.usedAt, this.#parts.usage.of(copy.name).lastUsedAt ?? 0) }))
+      .sort((a, b) => a.usedAt - b.usedAt)
+  }
+
+  async #evict({ address, name, usedAt }: NamedRepositoryCopy): Promise<number> {
+    const { observer, log } = this.#parts
+    const bytes = await this.delete(address)
     observer.evicted({ reason: 'unused', bytes })
-    log.info({ items: [oldest.name], bytes, usedAt: new Date(oldest.usedAt).toISOString() }, 'evicted to make space')
+    log.info({ items: [name], bytes, usedAt: new Date(usedAt).toISOString() }, 'evicted to make space')
     return bytes
   }
 

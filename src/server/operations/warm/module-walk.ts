@@ -20,8 +20,11 @@ import { formatModuleAddress } from '../../../terraform/protocol/module-address.
 import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
-import type { CachedModuleHclFiles, ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
-import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import type {
+  CachedModuleHclFiles,
+  ModuleCallsReader,
+  ReadableModule,
+} from '../../mirror/modules/module-calls-reader.ts'
 import type { CommitConfigFiles } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryOperations } from '../kinds/repository/repository-operations.ts'
 import { resolveModuleCallTarget } from './call-target.ts'
@@ -79,7 +82,7 @@ export class ModuleCallWalker {
   readonly #needsLfs: boolean
   readonly #separate: CallTreeProviders[] = []
   readonly #chosen = new Map<string, Promise<Version | undefined>>()
-  readonly #fetched = new Map<string, Promise<ModuleRecord | undefined>>()
+  readonly #fetched = new Map<string, Promise<ReadableModule | undefined>>()
   readonly #used = new Map<string, ModuleVersionId>()
   readonly #cloned = new Map<string, Promise<boolean>>()
   readonly #found = new Map<string, ReturnType<RepositoryOperations['findCommit']>>()

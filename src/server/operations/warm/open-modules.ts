@@ -1,5 +1,8 @@
 import { LRUCache } from 'lru-cache'
+import { parseModuleAddressText } from '../../../terraform/protocol/module-address.ts'
+import type { ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 
 /** Characters of configuration files. Once they are parsed, they take three to four times as many bytes. */
 const MAX_LENGTH = 16_000_000
@@ -16,6 +19,22 @@ export function keepModulesOpen(calls: Pick<ModuleCallsReader, 'open'>): Pick<Mo
       // The cache accepts a new size only with a new value.
       modules.set(key, Promise.resolve(files), { size: Math.min(files?.length || 1, MAX_LENGTH) })
       return files
+    },
+  }
+}
+
+/** Calls `fetch` for a module that is gone. A replica that is full of pinned copies evicts any other item at once. */
+export function refetchEvictedModules(
+  { calls, holds }: { readonly calls: Pick<ModuleCallsReader, 'open'>; readonly holds: Pick<BlobHoldTracker, 'hold'> },
+  fetch: (id: ModuleVersionId) => Promise<unknown>,
+): Pick<ModuleCallsReader, 'open'> {
+  return {
+    async open(record) {
+      await using _notEvicted = await holds.hold(record.state.digest, 'reading')
+      const files = await calls.open(record)
+      if (files !== undefined) return files
+      await fetch({ address: parseModuleAddressText(record.address), version: record.version })
+      return await calls.open(record)
     },
   }
 }

@@ -5,6 +5,7 @@ import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { pluralize } from '../../../base/plural.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import {
   formatRepositoryAddress,
   hasGitSourcePrefix,
@@ -17,7 +18,7 @@ import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import { toPinKey } from '../../cache/pins/pinned-item.ts'
 import type { CacheEvictor } from '../../cache/space/evictor.ts'
 import type { DiskSpaceLedger } from '../../cache/space/space-ledger.ts'
-import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import type { ReadableModule } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import { createBackgroundRequestContext } from '../../mirror/request-context.ts'
@@ -36,7 +37,7 @@ import { WarmedGitRefTracker } from './warmed-refs.ts'
 /** Time limit for the inventory to become complete. */
 const INVENTORY_MS = 5 * 60_000
 const EVICTED =
-  'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree, beside pinned items and those that cannot be fetched again: allow more space, or warm fewer items'
+  'it was purged, or evicted from the full cache, before the job ended. If it was evicted, allow more space with archives.maxSize or archives.minFree, delete a pin set, or warm fewer items'
 const EVICTED_FROM_BUCKET =
   'it was purged or evicted from the bucket before the job ended. Warm it again, and if it was evicted, raise shared.maxSize or shared.maxAge'
 const MORE_SPACE = 'Or allow more space with archives.maxSize or archives.minFree, and restart the mirror.'
@@ -123,8 +124,8 @@ export class WarmFetcher implements WarmItemProcessor {
     this.#job.add([{ item: name }])
     const warm = () => awaitUnlessAborted(repositories.warm(address, this.#parts.audit), this.signal)
     // A resumed job updates it again, because this process knows neither its outage nor, at another replica, its files.
-    const outcome = this.#failures.has(name) ? undefined : await runWarmStepOrRecordFailure(this, name, warm)
-    const copy = await repositories.find(address)
+    const warmed = this.#failures.has(name) ? undefined : await runWarmStepOrRecordFailure(this, name, warm)
+    const { outcome, copy = await repositories.find(address) } = warmed ?? {}
     // The copy's name can differ in case.
     if (copy !== undefined && !this.#job.settled.has(name)) this.#parts.usage.touch(copy.name, 0)
     if (outcome !== undefined)
@@ -132,13 +133,12 @@ export class WarmFetcher implements WarmItemProcessor {
     return copy !== undefined
   }
 
-  async module(id: ModuleVersionId): Promise<ModuleRecord | undefined> {
+  async module(id: ModuleVersionId): Promise<ReadableModule | undefined> {
     const { modules, view } = this.#parts
     const name = formatModuleVersionId(id)
     this.#job.add([{ item: name }])
     return await runWarmStepOrRecordFailure(this, name, async () => {
-      if (!this.#failures.has(name)) await this.#fetchModule(id)
-      return await modules.find(view, id)
+      return this.#failures.has(name) ? await modules.find(view, id) : await this.#fetchModule(id)
     })
   }
 
@@ -154,7 +154,7 @@ export class WarmFetcher implements WarmItemProcessor {
 
   /**
    * Call this before `failEvictedItems`, so that a trim that ends in between is reported by one of them. It never waits
-   * for the trim, because `warm --pin` pins only after the job has ended.
+   * for the trim, which could evict what the job is about to pin.
    */
   async warnOfLowSpace({ willPin }: { willPin: boolean }): Promise<void> {
     const { eviction } = this.#parts
@@ -165,7 +165,7 @@ export class WarmFetcher implements WarmItemProcessor {
     const warn = (reason: string, remedy: string) => this.coverage.add({ file: '', reason, remedy, isExtra: true })
     if (unpinned.length > 0 && !willPin) {
       const reason = `the cache is nearly full and about to be trimmed, which may evict ${pluralize(unpinned.length, 'unpinned item')} of this job, such as ${unpinned[0]}`
-      warn(reason, `Once they are pinned, warm again to fetch any that were evicted before the pin. ${MORE_SPACE}`)
+      warn(reason, `To keep them, warm again with --pin. ${MORE_SPACE}`)
     } else if (eviction.ledger.isFull && cached.some(hasGitSourcePrefix)) {
       const reason =
         "the cache is full: unless something can be evicted, an export has no room for this job's git repositories"
@@ -206,7 +206,7 @@ export class WarmFetcher implements WarmItemProcessor {
   }
 
   /** As with repositories, a resumed job repeats this for the modules that it has settled. */
-  async #fetchModule(id: ModuleVersionId): Promise<void> {
+  async #fetchModule(id: ModuleVersionId): Promise<ReadableModule> {
     const { modules, view } = this.#parts
     const name = formatModuleVersionId(id)
     const context = createBackgroundRequestContext(this.signal, MODULE_MS)
@@ -215,12 +215,15 @@ export class WarmFetcher implements WarmItemProcessor {
       if (outcome === 'stale') this.coverage.warn(name, describeStale(name, reason))
       const cached = outcome === 'hit' || outcome === 'stale'
       await this.#settle(name, cached ? { outcome: 'held' } : { outcome: 'done', bytes: value.size })
+      return { address: formatModuleAddress(id.address), version: id.version, state: value }
     } catch (error) {
       // A settled item keeps its outcome, so this failure would go unreported.
       if (!this.#cached.has(name) || !isMirrorError(error)) throw error
       this.coverage.warn(name, describeStale(name, error))
       // Without a copy, its calls cannot be read, so the step must retry if it can.
-      if ((await modules.find(view, id)) === undefined) throw error
+      const record = await modules.find(view, id)
+      if (record === undefined) throw error
+      return record
     }
   }
 

@@ -2,7 +2,7 @@ import { isMirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { ModuleVersionId, PackageId } from '../../cache/item-name.ts'
-import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import type { ReadableModule } from '../../mirror/modules/module-calls-reader.ts'
 import { retryWhileOriginBusy } from '../../mirror/origin-wait.ts'
 import type { WarmCoverageTracker } from './coverage.ts'
 import { type JobItemFailure, toJobItemFailure } from './outcomes.ts'
@@ -40,7 +40,7 @@ export interface WarmItemProcessor {
   /** Handles a git repository that this mirror serves. Returns true if it is cached afterwards. */
   repository(address: RepositoryAddress): Promise<boolean>
   /** Handles a module version. Returns its record if it is cached afterwards, so that its calls can be read. */
-  module(id: ModuleVersionId): Promise<ModuleRecord | undefined>
+  module(id: ModuleVersionId): Promise<ReadableModule | undefined>
   /** Handles all provider packages of the request. Called once, without duplicates. */
   packages(packages: readonly PackageToWarm[]): Promise<void>
 }

@@ -9,6 +9,7 @@ import type { OnlyCopyTracker } from '../../mirror/only-copies.ts'
 import type { ProviderService } from '../../mirror/providers/provider-service.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { AuditEffects } from '../audit/audited-change.ts'
 import type { JobContext, JobHandler } from '../jobs/job-handler.ts'
 import type { RepositoryOperations } from '../kinds/repository/repository-operations.ts'
@@ -16,6 +17,7 @@ import { checkSentLockFiles } from '../pin/lock-file-check.ts'
 import type { PinSetOperations } from '../pin/pins.ts'
 import { WarmCoverageTracker } from './coverage.ts'
 import { listExactItems } from './exact-items.ts'
+import { refetchEvictedModules } from './open-modules.ts'
 import type { OriginWarningParts } from './origin-warnings.ts'
 import type { ParsedWarmRequest } from './parsed-warm-request.ts'
 import { addProgramsFromVersionFiles } from './pinned-programs.ts'
@@ -43,6 +45,7 @@ export interface CacheWarmerParts
   /** Undefined if no git repositories are served. */
   readonly repositories?: RepositoryOperations | undefined
   readonly calls: Pick<ModuleCallsReader, 'open'>
+  readonly holds: Pick<BlobHoldTracker, 'hold'>
   /** The origin of addresses without a host, except in files and if the request names the client. */
   readonly defaultOrigin: Hostname
   /** True for a host name under which clients reach this mirror. */
@@ -137,7 +140,11 @@ export class CacheWarmer {
     const parsed = await this.#parse(request, job.signal)
     const fetcher = new WarmFetcher(job, { ...this.#parts, audit }, new WarmCoverageTracker(parsed))
     await fetcher.touchCached(listExactItems(parsed))
-    await this.#walk(parsed, fetcher)
+    await this.#walk(
+      parsed,
+      fetcher,
+      refetchEvictedModules(this.#parts, (id) => fetcher.module(id)),
+    )
     await fetcher.warnOfLowSpace({ willPin: request.pin !== undefined })
     await fetcher.failEvictedItems()
     for (const [item, refs] of fetcher.refs.byItem()) job.recordRefs(item, refs)
@@ -159,7 +166,8 @@ export class CacheWarmer {
       : parsed
   }
 
-  #walk(parsed: ParsedWarmRequest, work: WarmItemProcessor): Promise<void> {
-    return walkWarmRequest(parsed, work, { ...this.#parts, versionResolver: new WarmVersionResolver(this.#parts) })
+  #walk(parsed: ParsedWarmRequest, work: WarmItemProcessor, calls = this.#parts.calls): Promise<void> {
+    const versionResolver = new WarmVersionResolver(this.#parts)
+    return walkWarmRequest(parsed, work, { ...this.#parts, calls, versionResolver })
   }
 }

@@ -25,6 +25,11 @@ test.each([
     requested.push(bytes)
     return 0
   }
-  await sources.trim({ excess: async () => 9, overLimit: () => overLimit, mayContinue: () => true })
+  await sources.trim({
+    excess: async () => 9,
+    overLimit: () => overLimit,
+    overMaxSize: () => 0,
+    mayContinue: () => true,
+  })
   expect(requested).toEqual(expected)
 })

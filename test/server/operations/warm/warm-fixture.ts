@@ -211,6 +211,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
     },
     usage: { touch: () => undefined, flush: async () => undefined },
     calls,
+    holds: parts.holds,
     defaultOrigin: parseHostname(HOST),
   })
   const store = options.store ?? new MemoryStateStore()

@@ -58,7 +58,12 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     repeatImport: withResolvedAddress(({ updates }, address, bundle: IncomingGitBundle) =>
       updates.repeatImport(address, bundle),
     ),
-    warm: withResolvedAddress(warmRepository),
+    warm: withResolvedAddress(({ space }, address, audit?: AuditEffects) =>
+      space.use(address, async () => ({
+        outcome: await warmRepository(parts, address, audit),
+        copy: await space.find(address),
+      })),
+    ),
     getRefStatus: withResolvedAddress(getRefStatus, { isLookup: true }),
     findExportedRefs: findPinnedRefsToExport.bind(undefined, parts),
     readExportRefs: withResolvedAddress(readExportRefs),
