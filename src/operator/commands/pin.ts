@@ -13,14 +13,13 @@ import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '..
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { readLockFileOptions } from '../lock-file-option.ts'
 import { printPaginatedList } from '../paginated-list.ts'
+import { printDroppedPins, warnIfPinSetIncomplete } from '../pin-set-notices.ts'
 import { checkRepositoryArgument, parseRepositoryWithoutRef, suggestRepository } from '../repository.ts'
 
 interface SetOptions extends AdminCommandOptions {
   readonly lockFile: readonly string[]
   readonly job: readonly string[]
 }
-
-const MAX_DROPPED = 3
 
 const columns = [
   { title: 'NAME', cell: ({ name }: PinSet) => name },
@@ -125,26 +124,6 @@ function defineDelete(command: Command): void {
     if (options.json) return printJson({ deleted: name })
     printNotice(`${name} is deleted; its items may be evicted now`)
   })
-}
-
-/** Says what an incomplete job did to a set. `whyOnlyAdded` is for a job that has succeeded. */
-export function warnIfPinSetIncomplete({ name, incomplete, dropped, refs }: PinSet, whyOnlyAdded?: string): void {
-  if (incomplete === undefined) return
-  const notice = `the pin set ${name} is incomplete, because ${incomplete}.`
-  if (dropped === undefined) {
-    const note =
-      whyOnlyAdded ?? (refs && `Git refs may keep their earlier commits; see "terramirror pin show ${name}".`)
-    printNotice(`${notice} Items were only added, and nothing was removed.${note ? ` ${note}` : ''}`)
-  } else printNotice(notice)
-}
-
-/** An upgrade drops many versions on purpose. An incomplete job may drop them by mistake, so all of those are named. */
-export function printDroppedPins({ name, incomplete, dropped = [] }: PinSet): void {
-  if (dropped.length === 0) return
-  const shown = incomplete === undefined ? dropped.slice(0, MAX_DROPPED) : dropped
-  const rest = shown.length < dropped.length ? `; "terramirror pin show ${name}" lists all of them` : ''
-  printNotice(`the pin set ${name} was replaced, and lost ${pluralize(dropped.length, 'name')}${rest}`)
-  for (const item of shown) printNotice(`dropped from ${name}: ${item}`)
 }
 
 function describe({ held, bytes, items }: PinSet): string {

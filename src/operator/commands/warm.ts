@@ -1,11 +1,10 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import { PinSet } from '../../admin-api/changes.ts'
 import { findJobFailure, findWarmPlanFailure } from '../../admin-api/job-failure.ts'
 import { type Job, JobWithItems } from '../../admin-api/jobs.ts'
 import { type WarmDryRunItem, WarmDryRunResponse, type WarmRequest, WarmStartedResponse } from '../../admin-api/warm.ts'
 import { cliUsageError, type ExitCode } from '../../command-line/command-error.ts'
-import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
+import { print, printJson } from '../../command-line/terminal/output.ts'
 import { TextTable, type TextTableColumn } from '../../command-line/terminal/table.ts'
 import { collectRepeatedOption } from '../../command-line/text-files.ts'
 import type { AdminClient } from '../api/client.ts'
@@ -15,8 +14,8 @@ import { formatWarmCoverage } from '../job/coverage-text.ts'
 import { formatJobItemResult } from '../job/progress-text.ts'
 import { printDetachedJob, printJobResult } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
+import { finishPin } from '../warm/finish-pin.ts'
 import { buildWarmRequest, type WarmCommandArguments } from '../warm/warm-request.ts'
-import { printDroppedPins, warnIfPinSetIncomplete } from './pin.ts'
 
 /** The sizes may have to be requested from many origins. */
 const PLAN_TIMEOUT_MS = 1_200_000
@@ -25,11 +24,6 @@ const PLAN_TIMEOUT_MS = 1_200_000
 const MAX_SHOWN = 30
 
 const CLIENT_NAMES = ['terraform', 'tofu']
-
-const ORIGIN_FAILED =
-  'An origin failed, so the old items may still be needed. Git branches did move, and their new commits may need what failed. If the failure lasts, fix the root that needs it, or skip that root with --exclude.'
-const MIRROR_TOO_OLD =
-  'Upgrade the mirror: if any item gets an upstream error, this version also keeps all git refs at their earlier commits.'
 
 const EXAMPLES = [
   "terramirror warm hashicorp/aws 'hashicorp/google@~> 6.0' hashicorp/random@3.7.2",
@@ -49,7 +43,7 @@ What to warm:
   stacks, and version files are read. What cannot be fetched or resolved is listed as "not covered".
   --from-file takes one item on each line; # begins a comment.
 
-Ctrl-C cancels the job, and finished downloads stay cached. Closing the terminal leaves the job running.`
+Ctrl-C cancels the job, and finished downloads stay cached. Closing the terminal stops neither the job nor its pin.`
 
 interface Options extends AdminCommandOptions, Omit<WarmCommandArguments, 'args'> {
   readonly detach: boolean
@@ -110,7 +104,7 @@ export function defineWarmCommand(command: Command): void {
       .option('--no-follow-modules', 'do not fetch the dependencies of modules')
       .option('--dry-run', 'only list what would be fetched; stops after one minute', false)
       .option('--detach', 'print the job ID without waiting', false)
-      .option('--pin <name>', 'when the job is done, pin its items and git commits under this name')
+      .option('--pin <name>', "pin the job's items and git commits under this name")
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
     NOTES,
@@ -135,36 +129,26 @@ async function warm(command: Command, args: readonly string[], options: Options)
     process.exitCode = await printPlan(client, request, options)
     return
   }
-  const start = (body: WarmRequest) =>
-    client.request({ method: 'POST', path: ['warm'], body, schema: WarmStartedResponse })
-  const job = await start({ ...request, ...(options.strict && { strict: true, wait: false }) }).catch((error) => {
-    // The job of an older mirror cannot be strict, so only the exit code below is.
-    if (options.strict && error instanceof MirrorTooOldError) return start(request)
-    throw error
-  })
+  const job = await startJob(client, request, options)
   if (detach) return printDetachedJob(job, options)
   const finished = await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' })
   const details = options.json ? '' : await formatCached(client, finished.job)
   const exitCode = await printJobResult(finished, { ...options, details })
   process.exitCode = exitCode || (findJobFailure(finished.job, options) === undefined ? 0 : 1)
-  if (pin !== undefined) await pinJob(client, pin, finished.job, process.exitCode === 0)
+  if (pin !== undefined) await finishPin(client, pin, finished.job, { hasSucceeded: process.exitCode === 0 })
 }
 
-async function pinJob(client: AdminClient, name: string, job: Job, hasSucceeded: boolean): Promise<void> {
-  if (job.state !== 'done') return printNotice(`the pin set ${name} was not changed, because the job is ${job.state}`)
-  const put = (options = {}) =>
-    client.request({ method: 'PUT', path: ['pins', name], body: { jobs: [job.id], ...options }, schema: PinSet })
-  let whyOnlyAdded = ORIGIN_FAILED
-  const set = await put(job.coverage?.notCoveredCount ? { allowUncovered: hasSucceeded } : {}).catch(
-    (error: unknown) => {
-      if (!(error instanceof MirrorTooOldError)) throw error
-      whyOnlyAdded = MIRROR_TOO_OLD
-      return put()
-    },
-  )
-  printNotice(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
-  warnIfPinSetIncomplete(set, hasSucceeded ? whyOnlyAdded : undefined)
-  printDroppedPins(set)
+async function startJob(client: AdminClient, request: WarmRequest, { strict, pin }: Options): Promise<Job> {
+  const start = (body: WarmRequest) =>
+    client.request({ method: 'POST', path: ['warm'], body, schema: WarmStartedResponse })
+  if (!strict && pin === undefined) return await start(request)
+  try {
+    return await start({ ...request, ...(strict && { strict }), pin, wait: false })
+  } catch (error) {
+    if (!(error instanceof MirrorTooOldError)) throw error
+    // The job of an older mirror can neither be strict nor pin, so this command does both afterward.
+    return await start(request)
+  }
 }
 
 /** Lists what is cached now, with full addresses: they show which registry it came from. */

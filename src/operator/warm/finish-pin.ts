@@ -1,0 +1,76 @@
+import prettyBytes from 'pretty-bytes'
+import { PinSet } from '../../admin-api/changes.ts'
+import type { Job } from '../../admin-api/jobs.ts'
+import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
+import type { AdminClient } from '../api/client.ts'
+import { AdminApiError, MirrorTooOldError } from '../api/errors.ts'
+import { printDroppedPins, warnIfPinSetIncomplete } from '../pin-set-notices.ts'
+
+const ORIGIN_FAILED =
+  'An origin failed, so the old items may still be needed. Git branches did move, and their new commits may need what failed. If the failure lasts, fix the root that needs it, or skip that root with --exclude.'
+const MIRROR_TOO_OLD =
+  'Upgrade the mirror: if any item gets an upstream error, this version also keeps all git refs at their earlier commits.'
+
+/**
+ * Reports what a job that has ended did to its pin set. Unless the job has replaced the set, this pins the job again:
+ * a job only adds to a set that changed while it ran, but a command that succeeds replaces that set too.
+ * @throws CommandError, with exit code 2 if nothing can be pinned
+ */
+export async function finishPin(
+  client: AdminClient,
+  name: string,
+  job: Job,
+  { hasSucceeded }: { readonly hasSucceeded: boolean },
+): Promise<void> {
+  // The pin is the only step that follows the coverage report.
+  const hasFailedToPin = job.state === 'failed' && job.coverage !== undefined
+  if (job.state !== 'done' && !hasFailedToPin) return await reportUnfinishedJob(client, name, job)
+  const hasItems = job.outcomes.done + job.outcomes.held > 0
+  if (hasFailedToPin && !hasItems) throw cliUsageError(`the job cached nothing, so there is nothing to pin as ${name}`)
+  const changed = hasSucceeded ? await findSetChangedSince(client, name, job) : undefined
+  const isReplaced = typeof changed === 'object' && changed.dropped !== undefined
+  const { set, whyOnlyAdded } = isReplaced ? { set: changed } : await pinJob(client, name, job, hasSucceeded)
+  printNotice(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
+  warnIfPinSetIncomplete(set, hasSucceeded ? whyOnlyAdded : undefined)
+  printDroppedPins(set)
+}
+
+/** A job that is canceled at its very end, or that was resumed after a restart, may have pinned already. */
+async function reportUnfinishedJob(client: AdminClient, name: string, job: Job): Promise<void> {
+  const isUnchanged = (await findSetChangedSince(client, name, job)) === 'unchanged'
+  if (isUnchanged) printNotice(`the pin set ${name} was not changed, because the job is ${job.state}`)
+  else
+    printNotice(`the job is ${job.state}, but may have changed the pin set first; see "terramirror pin show ${name}"`)
+}
+
+async function findSetChangedSince(
+  client: AdminClient,
+  name: string,
+  { createdAt }: Job,
+): Promise<PinSet | 'unchanged' | 'unknown'> {
+  try {
+    const set = await client.request({ path: ['pins', name], schema: PinSet })
+    return set.updatedAt >= createdAt ? set : 'unchanged'
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error
+    return error instanceof AdminApiError && error.status === 404 ? 'unchanged' : 'unknown'
+  }
+}
+
+async function pinJob(
+  client: AdminClient,
+  name: string,
+  job: Job,
+  hasSucceeded: boolean,
+): Promise<{ set: PinSet; whyOnlyAdded?: string }> {
+  const put = (options = {}) =>
+    client.request({ method: 'PUT', path: ['pins', name], body: { jobs: [job.id], ...options }, schema: PinSet })
+  try {
+    const set = await put(job.coverage?.notCoveredCount ? { allowUncovered: hasSucceeded } : {})
+    return { set, whyOnlyAdded: ORIGIN_FAILED }
+  } catch (error) {
+    if (!(error instanceof MirrorTooOldError)) throw error
+    return { set: await put(), whyOnlyAdded: MIRROR_TOO_OLD }
+  }
+}
