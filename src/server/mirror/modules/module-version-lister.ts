@@ -88,7 +88,8 @@ export class ModuleVersionLister {
       return failure === undefined ? { value, outcome: 'hit' } : { value, outcome: 'stale', reason: failure }
     }
     try {
-      const result = await this.#lists.get(address, context)
+      const hasCachedVersions = async () => (await withoutOrigin()).versions.length > 0
+      const result = await this.#lists.get(address, context, hasCachedVersions)
       const { versions, source } = result.value
       const unlisted = await this.#fleet.unlisted(address, versions, context)
       const all = sortKeepingTies([...versionsOf(versions), ...[...versionsOf(unlisted), ...cached].sort()])

@@ -135,7 +135,8 @@ export class ProviderVersionLister {
       return { value, outcome: 'hit', ...(!this.#sources.canFetch(address.hostname) && { isCurrent: always }) }
     }
     try {
-      const result = await this.#lists.get(address, context)
+      const hasCachedVersions = async () => (await withoutOrigin()).value.versions.length > 0
+      const result = await this.#lists.get(address, context, hasCachedVersions)
       const value = join(await this.#fleet.unlisted(address, result.value.versions, context), result.value)
       return addResponseCacheDeadline(this.#fleet.freshUntil(address), { ...result, value })
     } catch (error) {
