@@ -15,6 +15,7 @@ import type { OriginHealthTracker } from '../upstream/health/origin-health-track
 import { trackModuleUpstreamHealth, trackProviderUpstreamHealth } from '../upstream/health/upstream-health-tracking.ts'
 import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
 import type { TempWorkspaceFactory } from '../upstream/workspace.ts'
+import type { FleetSigningKey } from './fleet-signing-key.ts'
 import { type InHouseOrigin, openInHouseOrigin } from './origin.ts'
 import { loadOrCreateInHouseSigningKey, signChecksums } from './signing.ts'
 
@@ -40,6 +41,7 @@ export class InHouseOriginSet {
   #background: Promise<void> | undefined
   #origins: ReadonlyMap<Hostname, InHouseOrigin> = new Map()
   #ownKey: Promise<PrivateKey> | undefined
+  #fleetKey: Promise<FleetSigningKey> | undefined
   #starting: Promise<unknown> = Promise.resolve()
 
   constructor(parts: InHouseOriginSetParts) {
@@ -164,17 +166,19 @@ export class InHouseOriginSet {
   }
 
   /** After a failure, such as a full disk, the next call tries again. */
-  #openOwnKey(): Promise<PrivateKey> {
-    const { config, fleetStore } = this.#parts
-    const open = async (): Promise<PrivateKey> =>
-      fleetStore === undefined
-        ? await loadOrCreateInHouseSigningKey(config.stateDir)
-        : await (await import('./bucket-release-store.ts')).loadFleetInHouseSigningKey(fleetStore)
-    this.#ownKey ??= open().catch((error: unknown) => {
+  async #openOwnKey(): Promise<PrivateKey> {
+    const { config, fleetStore, records, log } = this.#parts
+    if (fleetStore !== undefined) {
+      this.#fleetKey ??= import('./fleet-signing-key.ts').then(
+        ({ FleetSigningKey }) => new FleetSigningKey({ fleetStore, records, log }),
+      )
+      return await (await this.#fleetKey).get()
+    }
+    this.#ownKey ??= loadOrCreateInHouseSigningKey(config.stateDir).catch((error: unknown) => {
       this.#ownKey = undefined
       throw error
     })
-    return this.#ownKey
+    return await this.#ownKey
   }
 }
 
