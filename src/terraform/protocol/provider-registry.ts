@@ -51,6 +51,7 @@ export function buildDownloadMetadata(
     readonly links: ProviderDownloadLinks
     readonly signingKeys: JsonValue | undefined
     readonly packages: JsonValue | undefined
+    readonly isSignedByMirror?: boolean
   },
 ): JsonObject {
   const metadata: JsonObject = {}
@@ -63,7 +64,13 @@ export function buildDownloadMetadata(
   if (isNonBlankString(originMetadata.shasums_signature_url)) metadata.shasums_signature_url = parts.links.signature
   add('signing_keys', parts.signingKeys)
   add('packages', parts.packages)
+  if (parts.isSignedByMirror) metadata.signed_by_mirror = true
   return metadata
+}
+
+/** True if download metadata says that a mirror has signed the release in place of its publisher. Clients ignore it. */
+export function claimsMirrorSignature(metadata: JsonObject): boolean {
+  return metadata.signed_by_mirror === true
 }
 
 export function isNonBlankString(value: JsonValue | undefined): boolean {

@@ -63,7 +63,7 @@ export function createProviderRegistryRoutes(
       id,
       createClientRequestContext(context, parts),
     )
-    const { document, signingKeys, packages, checksums } = result.value
+    const { document, checksums, ...fields } = result.value
     const { archive, sums, signature } = buildProviderDownloadLinks(
       id,
       checksums,
@@ -72,7 +72,7 @@ export function createProviderRegistryRoutes(
     const atAnyName = isGoUserAgent(context.req.header('user-agent'))
     const toAbsolute = (link: string): string => toAbsoluteLink(context, parts, link, atAnyName)
     const links = { archive: toAbsolute(archive), sums: toAbsolute(sums), signature: toAbsolute(signature) }
-    const value = buildDownloadMetadata(document, { links, signingKeys, packages })
+    const value = buildDownloadMetadata(document, { ...fields, links })
     return sendMetadataResponse(context, { ...result, value }, undefined, ['User-Agent'])
   })
 

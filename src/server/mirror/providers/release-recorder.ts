@@ -9,6 +9,8 @@ import { formatReleaseId } from '../../cache/item-name.ts'
 import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
+import type { AllowedUpstreamSources } from '../upstreams.ts'
+import { isSignedByParent } from './parent-signature.ts'
 import type { ProviderStore } from './provider-store.ts'
 import {
   buildReleaseRecord,
@@ -59,6 +61,7 @@ export interface VerifiedReleaseToStore extends ReleaseWithVerificationFiles {
 
 export interface ReleaseRecorderParts {
   readonly providerStore: ProviderStore
+  readonly sources: Pick<AllowedUpstreamSources, 'parentOf'>
   readonly holds: BlobHoldTracker
   readonly blobs: BlobStore
   /** Removes the archives of replaced generations. */
@@ -167,7 +170,7 @@ export class ReleaseRecorder {
     locked: ProviderVersionWriteLock,
     { release, verificationFiles }: ReleaseWithVerificationFiles,
   ): Promise<void> {
-    const { providerStore, holds, blobs } = this.#parts
+    const { providerStore, sources, holds, blobs } = this.#parts
     const { address } = locked.id
     await using held = new AsyncDisposableStack()
     for (const [digest, bytes] of verificationFiles) {
@@ -175,6 +178,7 @@ export class ReleaseRecorder {
       await blobs.put(bytes)
     }
     const signed = Object.values(release.platforms)
+      .filter((published) => !isSignedByParent(locked.id, published, sources))
       .map(({ authentication }) => authentication)
       .find((authentication) => authentication.rule === 'signed-checksums')
     if (signed !== undefined && (await providerStore.findTrust(address)) === undefined) {
