@@ -9,12 +9,12 @@ export class KeyedConcurrencyLimit {
     this.#maxPerKey = maxPerKey
   }
 
-  async run<T>(key: string, action: () => Promise<T>): Promise<T> {
+  async run<T>(key: string, action: () => Promise<T>, isBackground?: () => boolean): Promise<T> {
     const entry = this.#active.get(key) ?? { limit: new ConcurrencyLimit(this.#maxPerKey), actions: 0 }
     this.#active.set(key, entry)
     entry.actions += 1
     try {
-      return await entry.limit.run(action)
+      return await entry.limit.run(action, isBackground)
     } finally {
       entry.actions -= 1
       if (entry.actions === 0) this.#active.delete(key)

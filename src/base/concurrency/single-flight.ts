@@ -55,6 +55,11 @@ export class SingleFlight<T, Progress = undefined> {
     return { done: flight.done, joined: running !== undefined, ageMs: flight.ageMs, progress: () => flight.progress }
   }
 
+  /** True if work for `key` is running, and a caller without a `cancelSignal` has started or joined it. */
+  hasClient(key: string): boolean {
+    return this.#running.get(key)?.mustFinish === true
+  }
+
   /** Waits until nothing is running, or nothing whose key `matches`. */
   async idle(matches: (key: string) => boolean = () => true): Promise<void> {
     const listRunning = () => [...this.#all].filter(([, key]) => matches(key)).map(([done]) => done)
@@ -108,6 +113,10 @@ class RunningWork<T, Progress> {
 
   get ageMs(): number {
     return performance.now() - this.#startedAt
+  }
+
+  get mustFinish(): boolean {
+    return this.#mustFinish
   }
 
   join(cancelSignal: AbortSignal | undefined): void {

@@ -107,7 +107,7 @@ export class RepositoryUpdater {
       try {
         // Looking for changes is quick, and does not wait for clones of other repositories.
         const limit = (await gitStore.has(address)) ? this.#updateLimit : this.#cloneLimit
-        const updated = await limit.run(address.host, update)
+        const updated = await limit.run(address.host, update, () => !this.#hasClient(address))
         health.repositoryFetched(address)
         return updated
       } catch (error) {
@@ -194,6 +194,12 @@ export class RepositoryUpdater {
   async idle(): Promise<void> {
     while (this.#running.size > 0) await Promise.allSettled(this.#running)
     await this.#repacks.idle()
+  }
+
+  /** A client also waits for a job's fetch of its repository, because their changes run one after another. */
+  #hasClient(address: RepositoryAddress): boolean {
+    const name = formatRepositoryAddress(address)
+    return this.#flights.hasClient(name) || this.#restoring.hasClient(name)
   }
 
   async #forget(address: RepositoryAddress): Promise<void> {
