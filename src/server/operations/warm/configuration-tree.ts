@@ -18,7 +18,7 @@ import type { TerraformOrTofu } from '../../../terraform/protocol/client-configu
 import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import type { LockFileEntryWithLocation, WarmCallTreeRoot, WarmCoverageGap } from './parsed-warm-request.ts'
-import { warnOfUnreadDirectories } from './unread-directories.ts'
+import { warnOfUnreadDirectories, warnOfUnsentSources } from './unread-directories.ts'
 import { getRequestedTerraformClients, type WarmJobRequest } from './warm-request.ts'
 
 /** The preferred one first: a `.tofu` file decides for OpenTofu, even beside a `.tf` file. */
@@ -41,7 +41,8 @@ export async function scanRootModulesToWarm(
   const texts = new Map(Object.entries(request.configuration).map(([path, text]) => [cleanPath(path), text]))
   if (texts.size === 0) return { trees: [], warnings: [] }
   const readPaths = new Set<string>()
-  const tree = buildSourceTree(texts, request, readPaths)
+  const bareSources = new Set<string>()
+  const tree = buildSourceTree(texts, request, { readPaths, bareSources })
   const roots = await listRoots(tree)
   const named = getRequestedTerraformClients(request)
   const defaultClient = named[0] ?? findClientByDefaultRegistry(defaultOrigin) ?? 'terraform'
@@ -88,7 +89,10 @@ export async function scanRootModulesToWarm(
     }
   }
   if (roots.length === 1) rejectSyntaxErrors(trees)
-  return { trees, warnings: request.configurationRoots ? [] : warnOfUnreadDirectories(texts.keys(), readPaths) }
+  const unread = request.configurationRoots ? [] : warnOfUnreadDirectories(texts.keys(), readPaths)
+  // Only the command sends its location, and it has looked into those sources.
+  const unsent = request.checkout?.location ? [] : warnOfUnsentSources([...texts.keys()], bareSources)
+  return { trees, warnings: [...unread, ...unsent] }
 }
 
 /** For older mirrors, the command also lists the directories of a stack's lock files. They are not roots. */
@@ -131,11 +135,11 @@ async function isOverwritten(tree: SourceTree, path: string, copied: readonly st
   return names.filter(isConfiguration).every((name) => copied.includes(name))
 }
 
-/** The tree adds each path that is read to `readPaths`. */
+/** The tree adds each path that is read to `readPaths`, and each source without configuration to `bareSources`. */
 function buildSourceTree(
   texts: ReadonlyMap<string, string>,
   { configurationRoots = [''], checkout }: WarmJobRequest,
-  readPaths: Set<string>,
+  { readPaths, bareSources }: { readPaths: Set<string>; bareSources: Set<string> },
 ): SourceTree {
   const directories = new Set([''])
   for (const path of texts.keys()) {
@@ -156,7 +160,11 @@ function buildSourceTree(
       return texts.get(path)
     },
     exists,
-    hasEntries: exists,
+    hasEntries: (path) => {
+      if (!exists(path)) return false
+      bareSources.add(path)
+      return true
+    },
     realPath: (directory) => links.get(directory) ?? directory,
     isOptional: (path) => optional.has(path),
     roots: new Set(configurationRoots.map((path) => (path === '' ? '' : cleanPath(path)))),

@@ -103,8 +103,9 @@ export class WarmVersionResolver {
         this.#listForClients(list),
       )
       const version = choose(candidatesIn(visible), wanted.constraint) ?? chosen
-      // Keeping an exact version available is what a mirror is for.
-      if (exact === undefined) await this.#warnIfWithdrawn(name, version, wanted, coverage)
+      // Keeping an exact version available is what a mirror is for. Without a list, no other version could replace it.
+      const isListMissing = isNotFoundAtOriginError(listed.reason)
+      if (exact === undefined && !isListMissing) await this.#warnIfWithdrawn(name, version, wanted, coverage)
       return version
     }
     // Only the origin knows whether such a version exists.
