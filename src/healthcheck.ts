@@ -1,9 +1,9 @@
 import { parseArgs } from 'node:util'
 import { z } from 'zod'
 import { type ConfigCliOptions, listListenOverrides, loadConfigFromOptions } from './command-line/config-options.ts'
+import { readListenOverrides } from './command-line/listen-overrides.ts'
 import { printCommandFailure } from './command-line/report-failure.ts'
 import { findLocalHealthzProblem } from './server/startup/health-check.ts'
-import { readListenOverrides } from './server/startup/listen-overrides.ts'
 
 /** Undefined for `--help`, usage errors and a repeated `--config`, which need the whole command line. */
 export function parseHealthcheckOptions(args: string[]): ConfigCliOptions | undefined {

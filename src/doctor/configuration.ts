@@ -2,8 +2,9 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { isMirrorError } from '../base/errors.ts'
+import { loadConfigOfRunningMirror } from '../command-line/listen-overrides.ts'
 import { findMirrorConfigFile } from '../config/config-file.ts'
-import { type LoadConfigOptions, loadConfig } from '../config/load.ts'
+import type { LoadConfigOptions } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
 import { listNamedFiles } from '../server/startup/file-check.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
@@ -37,7 +38,7 @@ export async function loadConfigWithDoctorFindings(
   }
   try {
     const warnings: string[] = []
-    const config = await loadConfig({ ...options, read, onWarning: (text) => warnings.push(text) })
+    const config = await loadConfigOfRunningMirror({ ...options, read, onWarning: (text) => warnings.push(text) })
     const warn = (text: string) => report.warning(text, config.accessWarnings?.includes(text) ? FIX_ACCESS : LEAVE_IT)
     const mounts = await diagnoseMountedFiles([...sources, ...(await listNamedFiles(config))])
     return { config, findings: [report.ok(found), ...warnings.map(warn), ...mounts] }

@@ -6,8 +6,8 @@ import {
   isLockHolderAlive,
   parseLockHolder,
 } from '../base/files/lock-holder.ts'
+import { findLockDirectory } from '../base/files/lock-location.ts'
 import { DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS } from '../base/files/take-lock.ts'
-import { findLockDirectory } from '../server/store/disk/lock-directory.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 

@@ -2,7 +2,8 @@ import { type Command, Option } from 'commander'
 import { isLoopback } from '../../base/net/loopback.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
-import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
+import { addConfigCliOptions, type ConfigCliOptions } from '../../command-line/config-options.ts'
+import { loadConfigOfRunningMirror } from '../../command-line/listen-overrides.ts'
 import { listDefaultMirrorConfigFiles } from '../../config/config-file.ts'
 import type { Config } from '../../config/schema.ts'
 import {
@@ -199,7 +200,8 @@ function getMirrorInfo(options: Options): Promise<MirrorInfo> {
 
 async function readMirrorInfo(options: Options): Promise<MirrorInfo> {
   const given = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl, '--base-url', options)
-  const config = await loadConfigFromOptions(options)
+  const { config: file, set } = options
+  const config = await loadConfigOfRunningMirror({ file, set, cwd: process.cwd(), env: process.env })
   const baseUrl = given ?? configuredUrl(config, options)
   if (baseUrl === undefined) {
     throw cliUsageError('the URL of this mirror is unknown; give --base-url, or set publicUrl')

@@ -1,14 +1,13 @@
-import { existsSync } from 'node:fs'
 import { open, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parseLockHolder } from '../../../base/files/lock-holder.ts'
+import { LOCK_SUBDIRECTORY } from '../../../base/files/lock-location.ts'
 import { fallbackIfFileMissing } from '../../../base/files/storage-error.ts'
 import { INCOMPLETE_LOCK_TIMEOUT_MS } from '../../../base/files/take-lock.ts'
 import type { DurableDirectoryTree } from './durable-directories.ts'
 import { RESERVE_BYTES } from './start-reserve.ts'
 
-const SUBDIRECTORY = '.terramirror-files'
 const HEAD_BYTES = 4096
 
 /** Whether a mirror wrote the file. These can outlast a failed first start, or the deletion of everything else. */
@@ -16,12 +15,6 @@ const IS_OURS = {
   lock: (head: string) => parseLockHolder(head) !== undefined,
   reserve: (_head: string, size: number) => size === RESERVE_BYTES,
   'inventory.ndjson': (head: string) => head.startsWith('{"format":'),
-}
-
-/** Where a data or state directory has its `lock`, `reserve` and `inventory.ndjson`. Usually that directory itself. */
-export function findLockDirectory(root: string): string {
-  const subdirectory = join(root, SUBDIRECTORY)
-  return existsSync(subdirectory) ? subdirectory : root
 }
 
 /**
@@ -32,7 +25,7 @@ export async function avoidNameConflicts(directories: DurableDirectoryTree): Pro
   for (const [name, isOurs] of Object.entries(IS_OURS)) {
     const found = await inspect(join(directories.root, name))
     if (found === undefined || isOurs(found.head, found.size)) continue
-    return await directories.ensure(join(directories.root, SUBDIRECTORY))
+    return await directories.ensure(join(directories.root, LOCK_SUBDIRECTORY))
   }
 }
 

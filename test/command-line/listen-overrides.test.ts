@@ -1,8 +1,8 @@
 import { mkdtemp, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { createDirectoryLockHolder, type LockHolder } from '../../../src/base/files/lock-holder.ts'
-import { readListenOverrides } from '../../../src/server/startup/listen-overrides.ts'
+import { createDirectoryLockHolder, type LockHolder } from '../../src/base/files/lock-holder.ts'
+import { readListenOverrides } from '../../src/command-line/listen-overrides.ts'
 
 const serve = { configFile: '/etc/config.yaml', listenOverrides: ['listen.port=9000'] }
 
