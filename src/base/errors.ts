@@ -67,6 +67,8 @@ export interface ErrorFieldsByCode {
     detail?: string
     /** The body was another mirror's own error, and not that of a proxy in front of it. */
     isFromMirror?: true
+    /** That mirror, or one above it, rejected the origin's files with this code. */
+    subcode?: VerificationErrorCode
     /** The `base_url` of a mirror's error. */
     upstreamBaseUrl?: string
   }
@@ -292,6 +294,11 @@ export type VerificationErrorCode = (typeof VERIFICATION_ERROR_CODES)[number]
 /** True if the origin's files failed verification. A retry fails too, until the origin publishes other files. */
 export function isVerificationError(error: unknown): error is MirrorError<VerificationErrorCode> {
   return isMirrorError(error) && error.is(...VERIFICATION_ERROR_CODES)
+}
+
+/** True if the origin's files failed verification at another mirror, such as a sidecar's parent. */
+export function isUpstreamVerificationError(error: unknown): error is MirrorError<'UPSTREAM_STATUS'> {
+  return isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.subcode !== undefined
 }
 
 /** The codes for a client that fails authentication. */

@@ -10,6 +10,7 @@ export const GIT_ERROR_PREFIX = 'terramirror: '
 export interface MirrorErrorBody {
   /** Undefined in a response for git, which has the code in `GIT_ERROR_CODE_HEADER`. */
   readonly code: string | undefined
+  readonly subcode?: string
   readonly text: string
 }
 
@@ -17,6 +18,7 @@ export interface MirrorErrorBody {
 export function parseMirrorErrorBody(body: Buffer): MirrorErrorBody | undefined {
   const [firstLine = ''] = body.toString().split('\n', 1)
   if (firstLine.startsWith(GIT_ERROR_PREFIX)) return { code: undefined, text: firstLine.slice(GIT_ERROR_PREFIX.length) }
-  const { code, error, request_id: id } = parseJsonObject(body) ?? {}
-  return id && typeof code === 'string' && typeof error === 'string' ? { code, text: error } : undefined
+  const { code, subcode, error, request_id: id } = parseJsonObject(body) ?? {}
+  if (!id || typeof code !== 'string' || typeof error !== 'string') return undefined
+  return { code, ...(typeof subcode === 'string' && { subcode }), text: error }
 }

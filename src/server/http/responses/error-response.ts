@@ -1,4 +1,10 @@
-import { type ErrorCode, isMirrorError, isVerificationError, MirrorError } from '../../../base/errors.ts'
+import {
+  type ErrorCode,
+  isMirrorError,
+  isUpstreamVerificationError,
+  isVerificationError,
+  MirrorError,
+} from '../../../base/errors.ts'
 import { GIT_ERROR_PREFIX } from '../../../terraform/protocol/mirror-error.ts'
 import type { RequestCaller } from '../../access/caller-authenticator.ts'
 import { formatHttpReasonPhrase } from './reason-phrase.ts'
@@ -179,7 +185,8 @@ function withoutTotals(error: unknown): unknown {
 
 function toHttpStatus(error: unknown, retriesServerErrors: boolean): number {
   if (!isMirrorError(error)) return 500
-  return retriesServerErrors && isVerificationError(error) ? NON_RETRIED_STATUS : STATUS[error.code]
+  const isRejected = isVerificationError(error) || isUpstreamVerificationError(error)
+  return retriesServerErrors && isRejected ? NON_RETRIED_STATUS : STATUS[error.code]
 }
 
 /** Basic makes browsers and git prompt for a password. The admin API does not accept it. */

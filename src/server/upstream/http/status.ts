@@ -1,4 +1,4 @@
-import { MirrorError } from '../../../base/errors.ts'
+import { type ErrorFieldsByCode, MirrorError, VERIFICATION_ERROR_CODES } from '../../../base/errors.ts'
 import { parseMirrorErrorBody } from '../../../terraform/protocol/mirror-error.ts'
 import { parseRetryAfter } from './backoff.ts'
 import type { UpstreamAuthSelector } from './credentials.ts'
@@ -66,21 +66,29 @@ export async function readUpstreamStatusError(
   options: ResponseStatusCheckOptions,
 ): Promise<MirrorError<'UPSTREAM_STATUS'>> {
   const explanation = await readExplanation(response, options)
-  const { detail } = explanation
+  const { detail, subcode } = explanation
   const upstreamFields = toUpstreamErrorFields(response.url)
   const message = `${upstreamFields.upstreamUrl} returned status ${response.status}${detail === undefined ? '' : `: ${detail}`}`
   const fields = { ...upstreamFields, upstreamStatus: response.status, ...explanation }
+  if (subcode !== undefined) return new MirrorError('UPSTREAM_STATUS', describeRejection(subcode, detail), fields)
   const { redirectNote = '', note = '' } = response
   return new MirrorError('UPSTREAM_STATUS', message + redirectNote + note, fields)
 }
 
+/** Leaves out the URL, because OpenTofu and further sidecars show only the start of a message. */
+function describeRejection(code: string, detail = ''): string {
+  if (detail.startsWith(REJECTED_UPSTREAM)) return detail
+  return `${REJECTED_UPSTREAM}${detail.includes(code) ? '' : ` (${code})`}: ${detail}`
+}
+
+const REJECTED_UPSTREAM = 'rejected upstream'
 const maxDetailBytes = 4_096
 const detailTimeoutMs = 1_000
 
 async function readExplanation(
   response: StreamingOriginResponse,
   options: ResponseStatusCheckOptions,
-): Promise<{ detail?: string; isFromMirror?: true }> {
+): Promise<Pick<ErrorFieldsByCode['UPSTREAM_STATUS'], 'detail' | 'isFromMirror' | 'subcode'>> {
   const mediaType = getResponseMediaType(response)
   const isJson = mediaType === 'application/json' || mediaType.endsWith('+json')
   if (!isJson && mediaType !== 'text/plain') {
@@ -95,7 +103,13 @@ async function readExplanation(
   // JSON that was cut off cannot be parsed, so it is never quoted.
   const quotable = isJson || isKnownComplete(response, start) ? body : withoutLastWord(body)
   const detail = extractOriginErrorMessage(quotable, isJson ? 'json' : 'text')
-  return { ...(detail !== undefined && { detail }), ...(parseMirrorErrorBody(body) && { isFromMirror: true }) }
+  const mirrorError = parseMirrorErrorBody(body)
+  const subcode = VERIFICATION_ERROR_CODES.find((code) => code === mirrorError?.code || code === mirrorError?.subcode)
+  return {
+    ...(detail !== undefined && { detail }),
+    ...(mirrorError && { isFromMirror: true }),
+    ...(subcode && { subcode }),
+  }
 }
 
 /** Without a length or chunks, a broken connection looks like the end of the body. */
