@@ -36,7 +36,7 @@ export function createAuditMiddleware(
     const { status } = context.res
     // An export ends with its stream.
     if (isExport && status < 400) return
-    const result = status < 400 ? 'done' : status < 500 ? 'refused' : 'failed'
+    const result = getAuditResult(status, incoming)
     try {
       await change.end({ result, ...(request.error && { code: toAuditCode(request.error) }) })
     } catch (failure) {
@@ -46,6 +46,13 @@ export function createAuditMiddleware(
       throw failure
     }
   }
+}
+
+/** An upload that is cut off gets status 400, although nothing was wrong with it, and it may have had effects. */
+function getAuditResult(status: number, { complete, socket }: IncomingMessage): 'done' | 'refused' | 'failed' {
+  if (status < 400) return 'done'
+  const isCutOff = socket.destroyed && !complete
+  return status >= 500 || isCutOff ? 'failed' : 'refused'
 }
 
 /** A name prefix for an entry: as the operator typed it, but without a password. */

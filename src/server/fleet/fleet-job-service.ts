@@ -200,6 +200,8 @@ export class FleetBackgroundJobService {
     }
     const job = { ...shared.job, ...end, finishedAt: new Date(bucket.now()).toISOString() }
     await writeFinalJobState(journal, job, stored?.items ?? [])
+    const isNewlyCanceled = shared.isCancelled && stored !== undefined && stored.cancelledAt === undefined
+    if (isNewlyCanceled) await this.#local.skip(stored.request, { job, items: stored.items })
   }
 }
 

@@ -13,7 +13,7 @@ import {
   type ReadonlyJobEvent,
   type ReadonlyJobItem,
 } from './job.ts'
-import type { JobHandler } from './job-handler.ts'
+import type { JobHandler, JobSnapshot } from './job-handler.ts'
 import type { JobItemFilter, JobItemList, JobListingPage } from './job-items.ts'
 import { JobJournalStore } from './job-journal.ts'
 import { JobQueue } from './job-queue.ts'
@@ -133,6 +133,11 @@ export class BackgroundJobService {
     }
     this.#live.set(id, live)
     this.#queue.add(live)
+  }
+
+  /** See `JobQueue.skip`. For a job of a fleet that was canceled while no replica had it. */
+  skip(request: unknown, snapshot: JobSnapshot): Promise<void> {
+    return this.#queue.skip(request, snapshot)
   }
 
   /** Stops a job and forgets it, without writing to its journal: someone else continues it. */

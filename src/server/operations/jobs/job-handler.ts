@@ -20,6 +20,14 @@ export interface JobHandler<Request> {
    * `job.signal` has aborted because of a cancellation or shutdown. `audit` takes effects that its items do not show.
    */
   run(request: Request, job: JobContext, audit?: AuditEffects): Promise<void>
+  /** Called instead of `run` for a job that is canceled before its turn. Must not reject. */
+  skip?(request: Request, snapshot: JobSnapshot): Promise<void>
+}
+
+/** A job and all its items at one moment. */
+export interface JobSnapshot {
+  readonly job: ReadonlyJob
+  readonly items: readonly ReadonlyJobItem[]
 }
 
 export interface JobContext {
@@ -42,8 +50,7 @@ export interface JobContext {
   recordRefs(item: string, refs: readonly StoredWarmedGitRef[]): void
   /** Sets the coverage report of the job. It becomes durable when the job ends. */
   report(coverage: ReadonlyWarmCoverage): void
-  /** The job and all its items, as they are now. */
-  snapshot(): { readonly job: ReadonlyJob; readonly items: readonly ReadonlyJobItem[] }
+  snapshot(): JobSnapshot
   /**
    * Runs `work` for each item, a few in parallel, or one after another while clients download. Stops when the signal
    * aborts or `work` throws. `work` must not call `each`.

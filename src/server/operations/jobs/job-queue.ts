@@ -3,8 +3,8 @@ import type { Log } from '../../../base/log.ts'
 import type { ForegroundOriginFetchCounter } from '../../mirror/client-fetch-tracker.ts'
 import { JobItemScheduler } from './item-scheduler.ts'
 import type { JobKindName, ReadonlyJob } from './job.ts'
-import type { JobHandler } from './job-handler.ts'
-import { type JobJournalStore, readJobJournal, writeFinalJobState } from './job-journal.ts'
+import type { JobHandler, JobSnapshot } from './job-handler.ts'
+import { type JobJournalStore, readJobJournal, type StoredJob, writeFinalJobState } from './job-journal.ts'
 import { JobRun } from './job-run.ts'
 import type { LiveJob } from './live-job.ts'
 
@@ -71,6 +71,13 @@ export class JobQueue {
     run?.write({ cancelledAt: this.#time() })
     run?.end(running.stopReason)
     await running.done
+  }
+
+  /** Tells the handler of a job that it was canceled before its turn. Never rejects. */
+  async skip(request: unknown, snapshot: JobSnapshot): Promise<void> {
+    const handler = this.#parts.findHandler(snapshot.job.kind)
+    const parsed = handler?.request.safeParse(request)
+    if (parsed?.success) await handler?.skip?.(parsed.data, snapshot)
   }
 
   /** Takes one job out of the queue, or stops it as `close` does. */
@@ -159,6 +166,7 @@ export class JobQueue {
     try {
       const handler = findHandler(running.live.kind)
       if (handler === undefined) throw new Error(`unknown kind of job: ${running.live.kind}`)
+      if (running.stopReason?.is('JOB_CANCELLED')) await this.skip(request, run.snapshot())
       run.signal.throwIfAborted()
       await handler.run(handler.request.parse(request), run)
     } catch (error) {
@@ -177,13 +185,17 @@ export class JobQueue {
   async #cancelWaiting(live: LiveJob): Promise<void> {
     if (!this.#waiting.delete(live.id)) return
     const ended = { state: 'cancelled', finishedAt: this.#time() } as const
+    let stored: StoredJob | undefined
     try {
       await using journal = await this.#parts.journals.open(live.id)
+      // A job with a damaged journal can be canceled too.
+      stored = await readJobJournal(journal, { until: () => true }).catch(() => undefined)
       await writeFinalJobState(journal, { ...live.job, ...ended }, live.items.all())
     } catch (error) {
       this.add(live)
       throw error
     }
+    await this.skip(stored?.request, { job: live.job, items: [...live.items.all()] })
     live.change(ended)
     this.#parts.onEnd(live)
   }

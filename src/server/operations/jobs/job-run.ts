@@ -4,7 +4,7 @@ import type { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { JobItemScheduler } from './item-scheduler.ts'
 import type { JobItemResult, ReadonlyJobItem, ReadonlyWarmCoverage } from './job.ts'
-import type { JobContext } from './job-handler.ts'
+import type { JobContext, JobSnapshot } from './job-handler.ts'
 import type { JobJournalEntry } from './job-journal.ts'
 import type { LiveJob } from './live-job.ts'
 
@@ -69,7 +69,7 @@ export class JobRun implements JobContext {
     this.#live.change({ coverage })
   }
 
-  snapshot(): ReturnType<JobContext['snapshot']> {
+  snapshot(): JobSnapshot {
     return { job: this.#live.job, items: [...this.#live.items.all()] }
   }
 
