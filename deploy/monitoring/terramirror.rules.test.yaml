@@ -147,3 +147,51 @@ tests:
       - expr: 'count(ALERTS{alertname="TerramirrorStaleAnswers", alertstate="firing"})'
         eval_time: 110m
         exp_samples: []
+
+  - name: a download host or a bucket that keeps failing fires after 30 minutes, and clears 15 minutes after the last failure
+    interval: 1m
+    input_series:
+      - { series: 'terramirror_download_host_failing{instance="m", host="down"}', values: "1x90" }
+      - { series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="down"}', values: "0+60x40 2400x49" }
+      - { series: 'terramirror_bucket_failing{instance="m"}', values: "1x90" }
+      - { series: 'terramirror_bucket_last_error_timestamp_seconds{instance="m"}', values: "0+60x40 2400x49" }
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname=~".*Failing"})'
+        eval_time: 29m
+        exp_samples: []
+      - expr: 'count by (alertname, host) (ALERTS{alertname=~".*Failing", alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="TerramirrorDownloadHostFailing", host="down"}', value: 1 }
+          - { labels: '{alertname="TerramirrorBucketFailing"}', value: 1 }
+      - expr: 'count(ALERTS{alertname=~".*Failing"})'
+        eval_time: 55m
+        exp_samples: []
+
+  - name: a host that fails every hour fires, but not one short outage, or several with a success between them
+    interval: 1m
+    input_series:
+      - { series: 'terramirror_download_host_failing{instance="m", host="hourly"}', values: "1x90" }
+      - { series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="hourly"}', values: "0x59 3600x30" }
+      - { series: 'terramirror_download_host_failing{instance="m", host="short"}', values: "1x90" }
+      - { series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="short"}', values: "0+60x14 840x75" }
+      - { series: 'terramirror_download_host_failing{instance="m", host="flaky"}', values: "1x20 0 1x20 0 1x20 0x25" }
+      - { series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="flaky"}', values: "0+60x90" }
+    promql_expr_test:
+      - expr: 'count by (host) (max_over_time(ALERTS{alertname="TerramirrorDownloadHostFailing"}[90m]))'
+        eval_time: 90m
+        exp_samples: [{ labels: '{host="hourly"}', value: 1 }]
+
+  - name: a failed warm and a cache that is full of pins fire, unless they end soon
+    interval: 1m
+    input_series:
+      - { series: 'terramirror_failed_pin_sets{instance="m"}', values: "1x60" }
+      - { series: 'terramirror_cache_full_of_pins{instance="m"}', values: "1x60" }
+      - { series: 'terramirror_failed_pin_sets{instance="repeated"}', values: "1x20 0x40" }
+      - { series: 'terramirror_cache_full_of_pins{instance="repeated"}', values: "1x10 0x50" }
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (max_over_time(ALERTS{alertname=~".*Pin.*", alertstate="firing"}[35m]))'
+        eval_time: 35m
+        exp_samples:
+          - { labels: '{alertname="TerramirrorPinnedWarmFailed", instance="m"}', value: 1 }
+          - { labels: '{alertname="TerramirrorCacheFullOfPins", instance="m"}', value: 1 }

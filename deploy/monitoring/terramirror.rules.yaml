@@ -43,6 +43,29 @@ groups:
           description: "{{ $labels.origin }} has been failing for 15 minutes, as seen from {{ $labels.instance }}. Clients may get only cached items from this origin. Run terramirror origins to see what fails."
           runbook: docs/monitoring.md#terramirrororiginfailing
 
+      # No success for 30 minutes, and a failure in the last 15. With `for`, rare downloads would never fire it.
+      - alert: TerramirrorDownloadHostFailing
+        expr: |
+          min_over_time(terramirror_download_host_failing[30m]) == 1
+            and terramirror_download_host_failing offset 30m == 1
+            and time() - terramirror_download_host_last_error_timestamp_seconds < 900
+        labels: { severity: warning }
+        annotations:
+          summary: Downloads from a host are failing
+          description: "{{ $labels.instance }} has been unable to download from {{ $labels.host }} for 30 minutes. Its items install only if they are cached. Run terramirror stats to see the error."
+          runbook: docs/monitoring.md#terramirrordownloadhostfailing
+
+      - alert: TerramirrorBucketFailing
+        expr: |
+          min_over_time(terramirror_bucket_failing[30m]) == 1
+            and terramirror_bucket_failing offset 30m == 1
+            and time() - terramirror_bucket_last_error_timestamp_seconds < 900
+        labels: { severity: warning }
+        annotations:
+          summary: A replica cannot use its bucket
+          description: "Requests from {{ $labels.instance }} to the bucket have been failing for 30 minutes. Clients may get only what is on that replica's disk. Run terramirror doctor there."
+          runbook: docs/monitoring.md#terramirrorbucketfailing
+
       - alert: TerramirrorStaleAnswers
         expr: sum by (instance) (increase(terramirror_requests_total{outcome="stale"}[15m])) > 0
         for: 2h
@@ -68,6 +91,15 @@ groups:
           summary: Terramirror has no space for new downloads
           description: "{{ $labels.instance }} rejected downloads, because the cache is full and nothing could be evicted."
           runbook: docs/monitoring.md#terramirrorstoragefull
+
+      - alert: TerramirrorCacheFullOfPins
+        expr: terramirror_cache_full_of_pins == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Pinned items fill Terramirror's cache
+          description: "{{ $labels.instance }} cannot evict enough, so its next download will fail. Delete a pin set, or raise archives.maxSize."
+          runbook: docs/monitoring.md#terramirrorcachefullofpins
 
       - alert: TerramirrorEvictsAllTheTime
         expr: |
@@ -113,6 +145,16 @@ groups:
           summary: Terramirror has a damaged pin set
           description: "{{ $labels.instance }} evicts nothing until the set is replaced or deleted, so its cache will fill up."
           runbook: docs/monitoring.md#terramirrordamagedpinset
+
+      - alert: TerramirrorPinnedWarmFailed
+        expr: terramirror_failed_pin_sets > 0
+        # A pipeline may repeat its warm.
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: The last warm of a pin set failed
+          description: "A pin set on {{ $labels.instance }} may lack items that you need in an outage. Run terramirror stats to see the set and its job."
+          runbook: docs/monitoring.md#terramirrorpinnedwarmfailed
 
       - alert: TerramirrorCertificateExpires
         expr: |

@@ -267,6 +267,8 @@ export const FleetBucketStatistics = z.object({
 })
 export type FleetBucketStatistics = z.infer<typeof FleetBucketStatistics>
 
+const lastFailure = z.object({ at: adminApiTimestampSchema, error: z.string() })
+
 /** `GET /stats`. Counts are since startup, unless noted otherwise. */
 export const MirrorStatistics = z.object({
   replica,
@@ -313,6 +315,14 @@ export const MirrorStatistics = z.object({
   accessWarnings: z.array(z.string()).optional(),
   /** The pin sets whose records cannot be read, and which protect nothing. Missing if there are none. */
   damagedPinSets: z.array(z.string()).optional(),
+  /** The pin sets whose last warm failed, each with the ID of that job. Missing if there are none. */
+  failedPinSets: z.array(z.object({ name: z.string(), job: z.string() })).optional(),
+  /** True if pinned items fill `archives.maxSize` of a single mirror, and missing otherwise. */
+  isFullOfPins: z.boolean().optional(),
+  /** The hosts whose latest downloads have failed, up to 15 minutes ago. Missing if there are none. */
+  failingDownloadHosts: z.array(lastFailure.extend({ host: z.string() })).optional(),
+  /** The same for the bucket of a fleet. */
+  bucketError: lastFailure.optional(),
   /** Why the mirror could not read the records of all cached items since its start. Missing otherwise. */
   inventoryError: z.string().optional(),
   /** True if the mirror has `trustedExportKeys`, and missing otherwise. */

@@ -13,7 +13,12 @@ import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
 import { diagnosePortAvailable } from './public-listener.ts'
 
-const CacheStatsSchema = MirrorStatistics.pick({ damagedPinSets: true, inventoryError: true })
+const CacheStatsSchema = MirrorStatistics.pick({
+  damagedPinSets: true,
+  failedPinSets: true,
+  isFullOfPins: true,
+  inventoryError: true,
+})
 const ReloadStatsSchema = z.object({
   reload: z.object({ at: z.string(), error: z.string().nullable(), needsRestart: z.array(z.string()) }),
 })
@@ -112,16 +117,29 @@ async function checkSocketDirectory(path: string, report: DoctorFindingFactory):
   return report.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
 }
 
-/** Reports the unreadable records that the `/stats` response names. */
+/** Reports what the `/stats` response says about pins and unreadable records. */
 function checkCache(statistics: unknown): DoctorFinding[] {
   const report = createDoctorFindingFactory('cache')
-  const { damagedPinSets = [], inventoryError } = CacheStatsSchema.safeParse(statistics).data ?? {}
+  const {
+    damagedPinSets = [],
+    failedPinSets = [],
+    isFullOfPins,
+    inventoryError,
+  } = CacheStatsSchema.safeParse(statistics).data ?? {}
   const findings = damagedPinSets.map((name) =>
     report.warning(
       `the pin set "${name}" is damaged, so nothing is evicted`,
       'Replace it with "terramirror pin set", or use "terramirror pin delete".',
     ),
   )
+  for (const { name, job } of failedPinSets) {
+    const remedy = `"terramirror jobs show ${job}" names the cause. Fix it and warm the set again, or delete the set.`
+    findings.push(report.warning(`the last warm of the pin set "${name}" failed, so the set may lack items`, remedy))
+  }
+  if (isFullOfPins) {
+    const remedy = 'Delete a set that "terramirror pin list" shows, or raise archives.maxSize and restart the mirror.'
+    findings.push(report.warning('pinned items fill archives.maxSize, so new downloads fail', remedy))
+  }
   if (inventoryError !== undefined)
     findings.push(report.warning(inventoryError, 'Check the owner and mode of that path. The mirror keeps retrying.'))
   return findings

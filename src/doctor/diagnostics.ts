@@ -34,6 +34,7 @@ import { diagnosePublicListener } from './public-listener.ts'
 import { diagnoseSecretFilePermissions } from './secret-files.ts'
 import { diagnoseSeedImport } from './seed.ts'
 import { diagnoseServedCertificate } from './served-certificate.ts'
+import { diagnoseSigningKey } from './signing-key.ts'
 import { diagnoseDiskSpace } from './space.ts'
 import { diagnoseTransparentCertificate, diagnoseTransparentHosts } from './transparent.ts'
 import { diagnoseUnsignedProvidersAtSidecar } from './unsigned-providers.ts'
@@ -148,6 +149,7 @@ async function diagnoseMirror(options: DiagnosticsOptions): Promise<readonly Doc
   const checks: readonly DoctorCheck[] = [
     { name: 'files', run: () => diagnoseFiles(context) },
     { name: 'secret files', run: () => diagnoseSecretFilePermissions(context, file, cwd) },
+    { name: 'signing key', run: () => diagnoseSigningKey(context) },
     { name: 'folders', run: () => diagnoseDataAndStateDirectories(context) },
     { name: 'space', run: () => diagnoseDiskSpace(config) },
     { name: 'seed', run: (signal) => diagnoseSeedImport(context, signal) },

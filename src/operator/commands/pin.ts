@@ -91,6 +91,7 @@ function defineShow(command: Command): void {
       ['updated', `${set.updatedAt} (${formatTimeAgo(set.updatedAt)})`],
       ['includes', describe(set)],
       ['incomplete', set.incomplete],
+      ['failed job', set.failedJob],
       ['dropped', set.dropped],
       ['items', set.items],
       ['git refs', set.refs?.map(({ repository, ref, commit }) => `${repository} ${ref} ${commit}`)],

@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import type { PrivateKey } from 'openpgp'
 import { getErrorMessage, MirrorError } from '../../base/errors.ts'
 import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts'
@@ -71,8 +73,21 @@ export async function loadOrCreateInHouseSigningKey(stateDir: string): Promise<P
   })
   const armored = (await directory.read(KEY_FILE)) ?? (await generateInHouseSigningKey()).armor()
   await directory.write(KEY_FILE, armored, 0o600)
+  return await readOwnSigningKey(directory.file(KEY_FILE))
+}
+
+/**
+ * Reads the mirror's own key if it has one, and writes nothing.
+ * @throws MirrorError `CONFIGURATION` if the key cannot sign
+ */
+export async function checkOwnSigningKey(stateDir: string): Promise<void> {
+  const file = join(stateDir, KEY_FILE)
+  if (existsSync(file)) await readOwnSigningKey(file)
+}
+
+function readOwnSigningKey(file: string): Promise<PrivateKey> {
   const advice = 'restore this file from a backup, or delete it so that the mirror creates a new key'
-  return await readSigningKey(directory.file(KEY_FILE), 'stateDir', advice)
+  return readSigningKey(file, 'stateDir', advice)
 }
 
 /** Creates an RSA key that never expires. Older versions of Terraform read no other type. */

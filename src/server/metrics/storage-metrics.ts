@@ -1,6 +1,7 @@
-import { Counter, Gauge, type GaugeConfiguration, type Registry } from '@prometheus-io/client'
+import { Counter, Gauge, type Registry } from '@prometheus-io/client'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { CacheEvictionObserver, CacheVerificationObserver, EvictionReason } from '../cache/observer.ts'
+import { MeasuredGauge } from './measured-gauge.ts'
 import { sumMetricSeries } from './sum.ts'
 
 const KIND_LABELS: Record<ItemKind, string> = { provider: 'package', module: 'module' }
@@ -34,6 +35,8 @@ export class StorageMetrics implements CacheEvictionObserver, CacheVerificationO
   /** Total size of all stored archives and verification files. */
   readonly cacheBytes: MeasuredGauge
   readonly damagedPinSets: Gauge
+  readonly failedPinSets: Gauge
+  readonly fullOfPins: Gauge
   readonly #damaged: Counter
   readonly #evictedItems: Counter<'reason'>
   readonly #evictedBytes: Counter<'reason'>
@@ -61,6 +64,16 @@ export class StorageMetrics implements CacheEvictionObserver, CacheVerificationO
     this.damagedPinSets = new Gauge({
       name: 'terramirror_damaged_pin_sets',
       help: 'Pin sets that cannot be read. Nothing is evicted until they are replaced or deleted.',
+      registers,
+    })
+    this.failedPinSets = new Gauge({
+      name: 'terramirror_failed_pin_sets',
+      help: 'Pin sets whose last warm failed.',
+      registers,
+    })
+    this.fullOfPins = new Gauge({
+      name: 'terramirror_cache_full_of_pins',
+      help: '1 if pinned items fill archives.maxSize, so that new downloads fail; otherwise 0. Always 0 in a fleet.',
       registers,
     })
     this.#evictedItems = new Counter({
@@ -163,21 +176,5 @@ export class StorageMetrics implements CacheEvictionObserver, CacheVerificationO
   /** Updates the given values of the disk usage. */
   setDiskUsage(use: DiskGaugeValues): void {
     for (const [key, gauge] of this.#disk) if (key in use) gauge.set(use[key])
-  }
-}
-
-/** A gauge that is left out of the metrics while its value is unknown, instead of showing zero. */
-class MeasuredGauge {
-  readonly #gauge: Gauge
-
-  constructor(config: Omit<GaugeConfiguration<never>, 'labelNames'>) {
-    this.#gauge = new Gauge(config)
-    this.#gauge.remove()
-  }
-
-  /** Undefined for unknown. */
-  set(value: number | undefined): void {
-    if (value === undefined) this.#gauge.remove()
-    else this.#gauge.set(value)
   }
 }

@@ -1,5 +1,6 @@
 import { Counter, Gauge, Histogram, type Registry } from '@prometheus-io/client'
 import type { OriginState } from '../../admin-api/inventory.ts'
+import type { FailureStreak } from '../../base/runtime/failure-streak.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import type { UpstreamMetricsObserver } from '../upstream/http/observer.ts'
 import type { UpstreamRetryReason } from '../upstream/http/upstream-errors.ts'
@@ -18,6 +19,8 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
   readonly #lastResponse: Gauge<'origin'>
   readonly #lastError: Gauge<'origin'>
   readonly #keyExpiry: Gauge<'origin'>
+  readonly #hostFailing: Gauge<'host'>
+  readonly #hostLastError: Gauge<'host'>
   #origins: readonly string[]
   readonly #hosts = new Set<string>()
 
@@ -80,6 +83,18 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
       labelNames: ['origin'],
       registers,
     })
+    this.#hostFailing = new Gauge({
+      name: 'terramirror_download_host_failing',
+      help: 'Whether the latest downloads of archives, checksums or modules from a host have failed: 1 or 0. Missing before its first failure.',
+      labelNames: ['host'],
+      registers,
+    })
+    this.#hostLastError = new Gauge({
+      name: 'terramirror_download_host_last_error_timestamp_seconds',
+      help: 'When a download from a failing host last failed, in seconds since 1970; missing for other hosts.',
+      labelNames: ['host'],
+      registers,
+    })
   }
 
   /** Replaces the keys of the configured origins. */
@@ -119,6 +134,16 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
       this.#failing.set({ origin }, health === 'failing' || health === 'backingOff' ? 1 : 0)
       if (lastAnswerAt !== null) this.#lastResponse.set({ origin }, Date.parse(lastAnswerAt) / 1_000)
       if (lastError !== null) this.#lastError.set({ origin }, Date.parse(lastError.at) / 1_000)
+    }
+  }
+
+  /** Sets the current health of the download hosts. Hosts with the same label fail if any of them does. */
+  setDownloadHosts(hosts: readonly (readonly [host: string, streak: FailureStreak])[]): void {
+    for (const gauge of [this.#hostFailing, this.#hostLastError]) gauge.reset()
+    for (const [host, group] of Map.groupBy(hosts, ([name]) => this.hostLabel(name))) {
+      const times = group.flatMap(([, streak]) => streak.lastFailure?.at ?? [])
+      this.#hostFailing.set({ host }, times.length > 0 ? 1 : 0)
+      if (times.length > 0) this.#hostLastError.set({ host }, Math.max(...times) / 1_000)
     }
   }
 

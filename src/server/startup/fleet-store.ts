@@ -1,9 +1,11 @@
 import type { Log } from '../../base/log.ts'
+import type { FailureStreak } from '../../base/runtime/failure-streak.ts'
 import type { Config } from '../../config/schema.ts'
 import type { SharedBucketConfig } from '../../config/shared-schema.ts'
 import { BucketMetrics } from '../metrics/bucket-metrics.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { BlobStore } from '../store/blob-store.ts'
+import type { BucketMetricsObserver } from '../store/bucket/bucket.ts'
 import { FleetKeyring } from '../store/bucket/fleet-keys.ts'
 import { FleetStore } from '../store/bucket/fleet-store.ts'
 import { openBucket } from '../store/bucket/open-bucket.ts'
@@ -20,12 +22,13 @@ export async function openFleetStore(
     blobs: BlobStore
     config: Config
     metrics: Metrics
+    bucketHealth: FailureStreak
     shutdown: AbortSignal
     log: Log
   },
 ): Promise<FleetStore> {
-  const { config, state, blobs, metrics, shutdown, log } = parts
-  const observer = new BucketMetrics(metrics.registry)
+  const { config, state, blobs, shutdown, log } = parts
+  const observer = observeBucket(parts)
   const connection = await loadBucketSettings(shared, config.upstream, process.env, shutdown)
   await using opened = new AsyncDisposableStack()
   const store = new FleetStore({
@@ -43,6 +46,25 @@ export async function openFleetStore(
   warnAboutPerReplicaSecrets(config, log)
   opened.move()
   return store
+}
+
+function observeBucket({
+  metrics,
+  bucketHealth,
+}: {
+  metrics: Metrics
+  bucketHealth: FailureStreak
+}): BucketMetricsObserver {
+  const bucketMetrics = new BucketMetrics(metrics.registry)
+  metrics.onRead(() => bucketMetrics.setLastFailure(bucketHealth.lastFailure))
+  return {
+    requested(operation, result, error) {
+      bucketMetrics.requested(operation, result)
+      if (error === undefined) bucketHealth.succeeded(operation)
+      else bucketHealth.failed(operation, error)
+    },
+    rejected: (kind) => bucketMetrics.rejected(kind),
+  }
 }
 
 /** These defaults are right for sidecars, which share a bucket but no address. */

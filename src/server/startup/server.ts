@@ -12,6 +12,7 @@ import { openAdminServer } from './admin-server.ts'
 import { type AssembledMirror, assembleMirror } from './assemble-mirror.ts'
 import { populateClientConfigDir } from './client-files.ts'
 import { assertFilesUsable } from './file-check.ts'
+import { registerLastingFailureMetrics } from './lasting-failures.ts'
 import { OutdatedFileWatcher } from './outdated-files.ts'
 import { warnIfParentDenies } from './parent-check.ts'
 import { openPublicServer } from './public-server.ts'
@@ -74,6 +75,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   }
   let phase: ReadinessState = 'starting'
   const lifecycle = (): ReadinessState => (phase === 'ready' && !areOwnCodeFilesPresent() ? 'program-missing' : phase)
+  registerLastingFailureMetrics(mirror)
   registerLiveMetrics(mirror.metrics, {
     isReady: () => lifecycle() === 'ready',
     origins: () => mirror.origins.list([]),

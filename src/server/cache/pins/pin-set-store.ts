@@ -70,6 +70,11 @@ export class PinSetStore {
     return [...this.#damaged].sort()
   }
 
+  /** The sets whose last warm failed, sorted by name. */
+  get failed(): { name: string; job: string }[] {
+    return this.list().flatMap(({ name, failedJob }) => (failedJob === undefined ? [] : { name, job: failedJob }))
+  }
+
   /** Calls `recheck` regularly until the process stops. Never rejects. */
   async watch(signal: AbortSignal): Promise<void> {
     while (await nextPoll(signal, RECHECK_MS)) await this.recheck()

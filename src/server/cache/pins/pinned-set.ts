@@ -23,6 +23,8 @@ export const PinSetRecord = z.object({
   refs: z.array(StoredWarmedGitRef).optional(),
   /** Why the last job that was pinned did not provide all that was requested. */
   incomplete: z.string().optional(),
+  /** The ID of the last job that was pinned, if it failed. A job that succeeds can leave the set incomplete too. */
+  failedJob: z.string().optional(),
   /** What the last change removed, if it replaced the set. */
   dropped: z.array(z.string()).optional(),
 })
@@ -40,7 +42,7 @@ export function createPinSetRecord(
   contents: ReturnType<PinSetUpdateFunction>,
   now: number,
 ): PinSetRecord {
-  const { incomplete, dropped } = contents
+  const { incomplete, failedJob, dropped } = contents
   const items = [...new Set(contents.items.map(normalizePinnedItemName))].sort()
   const keys = new Set(items.map(toPinKey))
   const byRef = new Map(contents.refs?.map((each) => [`${each.repository} ${each.ref}`, each]))
@@ -52,6 +54,7 @@ export function createPinSetRecord(
     items,
     ...(refs.length > 0 && { refs }),
     ...(incomplete !== undefined && { incomplete }),
+    ...(failedJob !== undefined && { failedJob }),
     ...(dropped && { dropped }),
   }
 }

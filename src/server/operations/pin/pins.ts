@@ -24,8 +24,9 @@ import {
 } from '../../cache/pins/pinned-set.ts'
 import type { AuditEffects } from '../audit/audited-change.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from '../jobs/job.ts'
-import type { JobContext } from '../jobs/job-handler.ts'
+import type { JobSnapshot } from '../jobs/job-handler.ts'
 import type { RepositoryOperations } from '../kinds/repository/repository-operations.ts'
+import { findFailedJob, type JobSummary, type PinOptions, summarizeJob } from './job-summary.ts'
 import { checkLockFilesToPin } from './lock-file-check.ts'
 
 /** Yield to the event loop after this many items. */
@@ -34,8 +35,6 @@ const ITEMS_PER_BATCH = 5_000
 const INVENTORY_MS = 30_000
 /** How long a request waits for pinned archives to be copied from a seed. The copying then continues. */
 const SEED_COPY_MS = 20_000
-/** Includes the codes for checksums and signatures that an origin did not deliver. */
-const UPSTREAM_ERROR = /^(?:UPSTREAM_|PARENT_DENIED|CHECKSUMS_INVALID|SIGNATURE_MISSING)/
 
 export interface PinSetOperationsParts {
   readonly sets: PinSetStore
@@ -100,22 +99,17 @@ export class PinSetOperations {
     const { jobs, defaultHost } = this.#parts
     const named = [...readItems(request.items, defaultHost), ...(await this.#lockedItems(request.lockFiles))]
     const results: JobSummary[] = []
-    for (const id of request.jobs) results.push(summarize(await jobs.get(id), await jobs.itemsOf(id), request))
+    for (const id of request.jobs) results.push(summarizeJob(await jobs.get(id), await jobs.itemsOf(id), request))
     return await this.#put(name, named, results, audit)
   }
 
   /** As `put`, for a running job that has handled all its items. */
-  async putResult(
-    name: string,
-    { job, items }: ReturnType<JobContext['snapshot']>,
-    options: PinOptions,
-    audit?: AuditEffects,
-  ): Promise<void> {
+  async putResult(name: string, { job, items }: JobSnapshot, options: PinOptions, audit?: AuditEffects): Promise<void> {
     const ended = { ...job, state: 'done' } as const
-    const summary = summarize(ended, items, options)
+    const summary = summarizeJob(ended, items, options)
     // An error about the pin would hide why the job has failed.
     if (!items.some(isJobItemSuccessful) && findJobFailure(ended) !== undefined)
-      await this.#markIncomplete(name, summary.incomplete)
+      await this.#markIncomplete(name, [summary])
     else await this.#put(name, [], [summary], audit, job.createdAt)
   }
 
@@ -130,9 +124,9 @@ export class PinSetOperations {
     const cached = results.flatMap((result) => result.cached)
     const items = [...named, ...cached.map(({ item }) => item)]
     const refs = sortWarmedGitRefsOldestFirst(cached.flatMap((item) => item.refs ?? []))
-    const incomplete = results.find((result) => result.incomplete !== undefined)?.incomplete
+    const incomplete = findIncomplete(results)
     if (items.length === 0) {
-      const effect = (await this.#markIncomplete(name, incomplete))
+      const effect = (await this.#markIncomplete(name, results))
         ? '; the existing set keeps its items, and is now incomplete'
         : ''
       throw invalid([`the lock files, items and jobs of this request name nothing to pin${effect}`])
@@ -141,14 +135,15 @@ export class PinSetOperations {
     if (!replaces) await this.#assertNotDamaged(name, incomplete)
     return await this.#change(name, audit, (before = { name, updatedAt: '', items: [] }) => {
       const earlier = before.refs ?? []
+      const failedJob = findFailedJob(results, before.failedJob)
       if (requestedAt !== undefined && before.updatedAt > requestedAt) {
         const all = { items: [...before.items, ...items], refs: sortWarmedGitRefsOldestFirst([...earlier, ...refs]) }
-        return { ...all, incomplete: incomplete ?? before.incomplete }
+        return { ...all, incomplete: incomplete ?? before.incomplete, failedJob }
       }
-      if (replaces) return { items, refs, incomplete, dropped: listDropped(before, items, refs) }
+      if (replaces) return { items, refs, incomplete, failedJob, dropped: listDropped(before, items, refs) }
       // What failed may be just what the new commit of a branch needs, so the earlier commit stays.
       const merged = results.some(({ hasFailed }) => hasFailed) ? [...refs, ...earlier] : [...earlier, ...refs]
-      return { items: [...before.items, ...items], refs: merged, incomplete }
+      return { items: [...before.items, ...items], refs: merged, incomplete, failedJob }
     })
   }
 
@@ -162,11 +157,15 @@ export class PinSetOperations {
   }
 
   /** Stops an export from treating an outdated set as complete. Returns false if there is no such set or no reason. */
-  async #markIncomplete(name: string, incomplete: string | undefined): Promise<boolean> {
+  async #markIncomplete(name: string, results: readonly JobSummary[]): Promise<boolean> {
+    const incomplete = findIncomplete(results)
     if (incomplete === undefined) return false
     await this.#parts.fleet?.catchUp(name)
     if (this.#parts.sets.get(name) === undefined) return false
-    await this.#change(name, undefined, (before) => ({ items: [], ...before, incomplete, dropped: undefined }))
+    await this.#change(name, undefined, (before) => {
+      const failedJob = findFailedJob(results, before?.failedJob)
+      return { items: [], ...before, incomplete, failedJob, dropped: undefined }
+    })
     return true
   }
 
@@ -248,34 +247,8 @@ export class PinSetOperations {
   }
 }
 
-type PinOptions = Pick<PinRequest, 'allowUncovered'>
-
-interface JobSummary {
-  readonly cached: readonly ReadonlyJobItem[]
-  /** Why the job did not provide all that was requested. */
-  readonly incomplete?: string
-  /** False for gaps that a site can live with: optional items, and sources that are not mirrored. */
-  readonly hasFailed: boolean
-  /** False if the job may only add to a set. */
-  readonly replaces: boolean
-}
-
-function summarize(job: ReadonlyJob, items: readonly ReadonlyJobItem[], { allowUncovered }: PinOptions): JobSummary {
-  const { id, state, coverage } = job
-  const cached = items.filter(isJobItemSuccessful)
-  if (state !== 'done') return { cached, incomplete: `job ${id} did not finish`, hasFailed: true, replaces: false }
-  const { notCoveredCount = 0, pointerCount = 0, optionalFailures = 0, notMirrored = 0, outdated = 0 } = coverage ?? {}
-  // A module with Git LFS pointers is cached, so the set lacks nothing. But a strict warm has failed.
-  if (findJobFailure(job, { strict: notCoveredCount > pointerCount }) === undefined)
-    return { cached, hasFailed: false, replaces: pointerCount === 0 || allowUncovered !== false }
-  // An optional item can belong to a Terragrunt unit in production, which must not lose its pins in an outage.
-  const hasUpstreamError = outdated > 0 || items.some(({ code = '' }) => UPSTREAM_ERROR.test(code))
-  return {
-    cached,
-    incomplete: `job ${id} did not cover everything`,
-    hasFailed: items.length - cached.length > optionalFailures + notMirrored,
-    replaces: allowUncovered === true && findJobFailure(job) === undefined && !hasUpstreamError,
-  }
+function findIncomplete(results: readonly JobSummary[]): string | undefined {
+  return results.find(({ incomplete }) => incomplete !== undefined)?.incomplete
 }
 
 /** The items that a set loses, and the git refs that it loses of the repositories that stay. */

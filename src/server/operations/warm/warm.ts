@@ -153,9 +153,12 @@ export class CacheWarmer {
     // As part of the job, the pin survives a restart, and exists as soon as the job is done.
     job.signal.throwIfAborted()
     await this.#parts.pinSets?.putResult(request.pin, job.snapshot(), request, audit)
-    // A purge may have removed an item just before it was pinned.
+    // A purge or a trim may have removed an item just before it was pinned. Then the set must show that the job failed.
+    const failuresBefore = fetcher.failures.size
     await fetcher.failEvictedItems()
+    if (fetcher.failures.size === failuresBefore) return
     job.report(fetcher.coverage.report(fetcher.failures))
+    await this.#parts.pinSets?.putResult(request.pin, job.snapshot(), request, audit)
   }
 
   async #parse(request: WarmJobRequest, signal: AbortSignal): Promise<ParsedWarmRequest> {

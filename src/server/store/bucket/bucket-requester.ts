@@ -123,7 +123,7 @@ export class BucketRequester implements Disposable {
       const request = { operation, hasCredentials }
       const failure = isTimedOut ? { cause: 'no response in time', silentMs } : this.#protocol.explain(error, request)
       const explained = createBucketError(this.#protocol.name, request, failure)
-      this.#observer?.requested(operation, explained.code === 'BUCKET_REFUSED' ? 'refused' : 'unavailable')
+      this.#observer?.requested(operation, explained.code === 'BUCKET_REFUSED' ? 'refused' : 'unavailable', explained)
       throw explained
     } finally {
       clearTimeout(timer)

@@ -93,7 +93,8 @@ export function catchBucketFailure(error: unknown): MirrorError {
 
 /** Receives events for the metrics. Methods never throw. */
 export interface BucketMetricsObserver {
-  requested(operation: string, result: 'answered' | 'unavailable' | 'refused'): void
+  /** `error` is set unless the result is `answered`. */
+  requested(operation: string, result: 'answered' | 'unavailable' | 'refused', error?: Error): void
   /** An object failed verification. */
   rejected(kind: 'record' | 'blob'): void
 }

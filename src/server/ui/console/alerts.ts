@@ -5,19 +5,13 @@ import { VERIFICATION_ERROR_CODES } from '../../../base/errors.ts'
 import { HOUR_MS, type RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
 import { isCatalogItemCached } from '../../operations/catalog/catalog-entry.ts'
 import { formatCountWithNoun } from '../format.ts'
+import type { ConsoleAlert } from './console-alert.ts'
 import { readConsoleItemFromForm } from './console-item.ts'
 import { buildConsoleUrl, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
 import { countJobFailures } from './job-pages.ts'
+import { listLastingFailures } from './lasting-failures.ts'
 
 const RECENT_MS = 24 * HOUR_MS
-
-/** Something that an operator should look at. */
-export interface ConsoleAlert {
-  readonly severity: 'bad' | 'warn'
-  readonly title: string
-  readonly text: string
-  readonly link?: { readonly label: string; readonly href: string }
-}
 
 export type OverviewPageData = DeepReadonly<{
   statistics: MirrorStatistics
@@ -39,6 +33,7 @@ export async function findConsoleAlerts(
     ...origins.flatMap(checkSigningKey),
     ...checkStorage(recent),
     ...damagedPinSets.map(toDamagedPinSetAlert),
+    ...listLastingFailures(context, statistics),
     ...checkPendingRestart(reload),
     ...(await checkVerificationFailures(context, recent)),
     ...checkLatestJobs(jobs, context.now),

@@ -1,3 +1,4 @@
+import { isMirrorError } from '../../../base/errors.ts'
 import type { UnverifiedRelease } from '../../../terraform/protocol/unverified-release.ts'
 import { isCanceled } from '../http/upstream-errors.ts'
 import type { ModuleUpstream } from '../module-upstream.ts'
@@ -5,8 +6,10 @@ import type {
   ArchiveDownloadChunk,
   ArchiveDownloadStream,
   ProviderUpstream,
+  UpstreamArchiveLocation,
   UpstreamRequestContext,
 } from '../provider-upstream.ts'
+import type { LinkedDownload } from './download-host-tracker.ts'
 import type { OriginHealthRecorder } from './origin-health-tracker.ts'
 
 /** Wraps an upstream, so that it reports the result of each request to `health`. */
@@ -22,6 +25,7 @@ export function trackProviderUpstreamHealth(
       try {
         const metadata = await upstream.release(query, request)
         reportRelease(unlessCanceled(health, request), metadata)
+        if (query.stored?.sums === undefined) reportChecksums(unlessCanceled(health, request), metadata)
         return metadata
       } catch (error) {
         unlessCanceled(health, request).failed(error)
@@ -30,7 +34,9 @@ export function trackProviderUpstreamHealth(
     },
     async openArchive(published, request) {
       const recorder = unlessCanceled(health, request)
-      return new HealthTrackedArchive(await recordOutcome(recorder, upstream.openArchive(published, request)), recorder)
+      const download = toArchiveDownload(published)
+      const stream = await recordOutcome(recorder, upstream.openArchive(published, request), download)
+      return new HealthTrackedArchive(stream, recorder, download)
     },
   }
 }
@@ -43,7 +49,13 @@ export function trackModuleUpstreamHealth(upstream: ModuleUpstream, health: Orig
       recordOutcome(unlessCanceled(health, request), upstream.details(address, spelling, request)),
     locate: (address, spelling, request) =>
       recordOutcome(unlessCanceled(health, request), upstream.locate(address, spelling, request)),
-    open: (location, request) => recordOutcome(unlessCanceled(health, request), upstream.open(location, request)),
+    async open(location, request) {
+      const { url } = location.source
+      const download = { kind: 'module', url, item: url.pathname } as const
+      const tree = await recordOutcome(unlessCanceled(health, request), upstream.open(location, request), download)
+      health.downloaded(download)
+      return tree
+    },
     currentCommit: (location, request) =>
       recordOutcome(unlessCanceled(health, request), upstream.currentCommit(location, request)),
   }
@@ -51,7 +63,11 @@ export function trackModuleUpstreamHealth(upstream: ModuleUpstream, health: Orig
 
 /** Ignores the failure of a request that the mirror has canceled. */
 function unlessCanceled(health: OriginHealthRecorder, { signal }: UpstreamRequestContext): OriginHealthRecorder {
-  return { ...health, failed: (error) => (isCanceled(signal) ? undefined : health.failed(error)) }
+  return {
+    ...health,
+    failed: (error) => (isCanceled(signal) ? undefined : health.failed(error)),
+    downloaded: (download, error) => (isCanceled(signal) ? undefined : health.downloaded(download, error)),
+  }
 }
 
 function recordList<T>(health: OriginHealthRecorder, work: Promise<T>): Promise<T> {
@@ -59,13 +75,15 @@ function recordList<T>(health: OriginHealthRecorder, work: Promise<T>): Promise<
   return recordOutcome(health, work)
 }
 
-async function recordOutcome<T>(health: OriginHealthRecorder, work: Promise<T>): Promise<T> {
+/** A failure also ends the `download` that `work` begins. */
+async function recordOutcome<T>(health: OriginHealthRecorder, work: Promise<T>, download?: LinkedDownload): Promise<T> {
   try {
     const result = await work
     health.responded()
     return result
   } catch (error) {
     health.failed(error)
+    if (download !== undefined) health.downloaded(download, error)
     throw error
   }
 }
@@ -77,13 +95,31 @@ function reportRelease(health: OriginHealthRecorder, { platforms }: UnverifiedRe
   else health.failed(failure.error)
 }
 
+function reportChecksums(health: OriginHealthRecorder, { checksums }: UnverifiedRelease): void {
+  const [item = ''] = checksums.map(({ sumsUrl }) => withoutQuery(sumsUrl))
+  for (const { sumsUrl: url, sums } of checksums)
+    health.downloaded({ kind: 'checksums', url, item }, isMirrorError(sums) ? sums : undefined)
+}
+
+/** The URL of the metadata names the release, apart from a registry's suffix for the platform. */
+function toArchiveDownload({ archiveUrl: url, documentUrl = url }: UpstreamArchiveLocation): LinkedDownload {
+  return { kind: 'archive', url, item: withoutQuery(documentUrl).replace(/\/download\/\w+\/\w+[^/]*$/, '') }
+}
+
+/** The query of a signed link differs each time. */
+function withoutQuery(url: string): string {
+  return url.replace(/\?.*/, '')
+}
+
 class HealthTrackedArchive implements ArchiveDownloadStream {
   readonly #stream: ArchiveDownloadStream
   readonly #health: OriginHealthRecorder
+  readonly #download: LinkedDownload
 
-  constructor(stream: ArchiveDownloadStream, health: OriginHealthRecorder) {
+  constructor(stream: ArchiveDownloadStream, health: OriginHealthRecorder, download: LinkedDownload) {
     this.#stream = stream
     this.#health = health
+    this.#download = download
   }
 
   get size(): number | undefined {
@@ -93,8 +129,10 @@ class HealthTrackedArchive implements ArchiveDownloadStream {
   async *[Symbol.asyncIterator](): AsyncGenerator<ArchiveDownloadChunk, void, undefined> {
     try {
       for await (const chunk of this.#stream) yield chunk
+      this.#health.downloaded(this.#download)
     } catch (error) {
       this.#health.failed(error)
+      this.#health.downloaded(this.#download, error)
       throw error
     }
   }

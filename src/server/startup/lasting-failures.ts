@@ -1,0 +1,38 @@
+import type { MirrorStatistics } from '../../admin-api/inventory.ts'
+import { isCacheFullOfPins } from '../cache/space/full-of-pins.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
+
+/* Failures that can go unnoticed until the next outage. Alerts, the console and `doctor` get the same facts. */
+
+type LastingFailures = Pick<MirrorStatistics, 'failingDownloadHosts' | 'bucketError' | 'failedPinSets' | 'isFullOfPins'>
+
+export async function readLastingFailures(mirror: AssembledMirror): Promise<LastingFailures> {
+  const { origins, bucketHealth, pins } = mirror
+  const hosts = origins.downloadHosts.list().flatMap(([host, streak]) => {
+    const failure = streak.report()
+    return failure === undefined ? [] : { host, ...failure }
+  })
+  return {
+    ...(hosts.length > 0 && { failingDownloadHosts: hosts }),
+    bucketError: bucketHealth.report(),
+    ...(pins.failed.length > 0 && { failedPinSets: pins.failed }),
+    ...((await isFullOfPins(mirror)) && { isFullOfPins: true }),
+  }
+}
+
+/** A fleet registers the metrics of its bucket itself. */
+export function registerLastingFailureMetrics(mirror: AssembledMirror): void {
+  const { metrics, origins, pins } = mirror
+  metrics.onRead(async () => {
+    metrics.upstream.setDownloadHosts(origins.downloadHosts.list())
+    metrics.storage.failedPinSets.set(pins.failed.length)
+    metrics.storage.fullOfPins.set((await isFullOfPins(mirror)) ? 1 : 0)
+  })
+}
+
+/** A replica can evict its pinned copies. */
+async function isFullOfPins({ fleet, space, inventory, pins, git }: AssembledMirror): Promise<boolean> {
+  if (fleet !== undefined) return false
+  const listRepositories = async () => (await git?.operations.all()) ?? []
+  return await isCacheFullOfPins({ ledger: space.ledger, inventory, pins, listRepositories })
+}

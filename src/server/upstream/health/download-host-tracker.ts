@@ -1,0 +1,65 @@
+import { LRUCache } from 'lru-cache'
+import { isMirrorError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
+import { FailureStreak } from '../../../base/runtime/failure-streak.ts'
+
+const MAX_HOSTS = 100
+const ABSENT_STATUSES = [404, 410]
+
+/** A file that an origin's metadata links to. */
+export interface LinkedDownload {
+  readonly kind: 'checksums' | 'archive' | 'module'
+  readonly url: string | URL
+  /** The same for all platforms of a release. */
+  readonly item: string
+}
+
+/**
+ * The health of the hosts that archives, checksums and modules are downloaded from. An origin's own health cannot show
+ * it, because each version list resets that. A failure after a redirect counts against the host of the link.
+ */
+export class DownloadHostTracker {
+  readonly #hosts = new LRUCache<string, FailureStreak>({ max: MAX_HOSTS })
+  readonly #now: () => number
+
+  constructor(now: () => number) {
+    this.#now = now
+  }
+
+  /** Call it when a download has ended, with its error if it has failed. */
+  record({ kind, url, item }: LinkedDownload, error?: unknown): void {
+    const host = URL.parse(url)?.host
+    if (!host) return
+    if (error === undefined || isMissingFile(error)) {
+      this.#hosts.get(host)?.succeeded(kind)
+      return
+    }
+    if (!isMirrorError(error) || !isFailureOfHost(error)) return
+    const streak = this.#hosts.get(host) ?? new FailureStreak(this.#now)
+    this.#hosts.set(host, streak)
+    streak.failed(kind, error, mayBeFaultOfItem(error) ? item : undefined)
+  }
+
+  /** The hosts that have failed since the start, by name. */
+  list(): (readonly [host: string, streak: FailureStreak])[] {
+    return [...this.#hosts.entries()].sort(([a], [b]) => (a < b ? -1 : 1))
+  }
+}
+
+function isMissingFile(error: unknown): boolean {
+  if (isNotFoundAtOriginError(error)) return true
+  return isMirrorError(error) && error.is('UPSTREAM_STATUS') && ABSENT_STATUSES.includes(error.fields.upstreamStatus)
+}
+
+/** The other two errors come from this mirror's own limits. */
+function isFailureOfHost(error: MirrorError): boolean {
+  return error.code.startsWith('UPSTREAM_') && !error.is('UPSTREAM_REFUSED', 'UPSTREAM_TOO_LARGE')
+}
+
+/**
+ * An object store sends 403 for a missing file, as a firewall does for all files. Another mirror sends 502 for an item
+ * that it cannot get.
+ */
+function mayBeFaultOfItem(error: MirrorError): boolean {
+  if (!error.is('UPSTREAM_STATUS')) return error.is('UPSTREAM_INVALID')
+  return error.fields.upstreamStatus < 500 || error.fields.isFromMirror === true
+}
