@@ -171,21 +171,65 @@ describe('terramirror warm', () => {
     expect(api.requests).toHaveLength(1)
   })
 
-  test("pins the job's items with --pin, unless the job was canceled", async () => {
-    stubJob(sampleFinishedJob({ done: 1 }))
-    api.respondWith('PUT pins/prod', PinSet, {
+  describe('--pin', () => {
+    const EARLIER = '2026-11-30T09:00:00.000Z'
+    const LATER = '2026-11-30T10:03:00.000Z'
+    const PINNED = 'terramirror: pinned as prod: 1 cached, 5 MB\n'
+    const set = (updatedAt: string, more = {}) => ({
       name: 'prod',
-      updatedAt: SAMPLE_TIMESTAMP,
+      updatedAt,
       items: ['x'],
       held: 1,
       bytes: 5_000_000,
+      ...more,
     })
-    const { code, stderr } = await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
-    expect([code, stderr]).toEqual([0, 'terramirror: pinned as prod: 1 cached, 5 MB\n'])
-    expect(api.requests.at(-1)).toMatchObject({ method: 'PUT', body: { jobs: ['job-1'] } })
-    stubJob(sampleFinishedJob({ done: 1 }, { state: 'cancelled' }))
-    await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
-    expect(api.requests.at(-1)?.method).toBe('GET')
+    const failure = (status: number, code: string) => ({ status, body: adminErrorBody(code, '') })
+    const warm = () => run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
+    const listBodies = (method: string) => api.requests.filter((each) => each.method === method).map(({ body }) => body)
+
+    beforeEach(() => {
+      stubJob(sampleFinishedJob({ done: 1 }))
+      api.respondWith('PUT pins/prod', PinSet, set(LATER, { dropped: [] }))
+    })
+
+    test('lets the job pin, and does not write a set again that the job has replaced', async () => {
+      api.respondWith('GET pins/prod', PinSet, set(LATER, { dropped: [] }))
+      expect(await warm()).toMatchObject({ code: 0, stderr: PINNED })
+      expect(listBodies('POST')).toMatchObject([{ pin: 'prod', wait: false }])
+      expect(listBodies('PUT')).toEqual([])
+    })
+
+    test.each([
+      ['the job has only added to it', { body: set(LATER) }],
+      ['it was last replaced before the job', { body: set(EARLIER, { dropped: [] }) }],
+      ['it cannot be read', failure(500, 'STORAGE_FAILED')],
+    ])('writes the set after the job if %s', async (_, response) => {
+      api.route('GET pins/prod', () => response)
+      expect(await warm()).toMatchObject({ code: 0, stderr: PINNED })
+      expect(listBodies('PUT')).toEqual([{ jobs: ['job-1'] }])
+    })
+
+    test('writes the set after the job if the mirror is too old to pin in a job', async () => {
+      const rejection = { ...Object(adminErrorBody('REQUEST_INVALID', '')), problems: ['body.pin: unknown'] }
+      api.route('POST warm', ({ body }) =>
+        'pin' in Object(body) ? { status: 400, body: rejection } : { status: 202, body: sampleRunningJob() },
+      )
+      api.route('GET pins/prod', () => failure(404, 'ITEM_NOT_FOUND'))
+      expect(await warm()).toMatchObject({ code: 0, stderr: PINNED })
+      expect(listBodies('PUT')).toEqual([{ jobs: ['job-1'] }])
+    })
+
+    test.each([
+      ['does not exist', failure(404, 'ITEM_NOT_FOUND'), 'was not changed'],
+      ['is older than the job', { body: set(EARLIER) }, 'was not changed'],
+      ['is newer than the job', { body: set(LATER) }, 'may have changed the pin set'],
+      ['cannot be read', failure(500, 'STORAGE_FAILED'), 'may have changed the pin set'],
+    ])('after a canceled job, calls the set unchanged only if it is: the set %s', async (_, response, notice) => {
+      stubJob(sampleFinishedJob({ done: 1 }, { state: 'cancelled' }))
+      api.route('GET pins/prod', () => response)
+      expect(await warm()).toMatchObject({ code: 1, stderr: expect.stringContaining(notice) })
+      expect(listBodies('PUT')).toEqual([])
+    })
   })
 
   test('--pin still adds an incomplete job to the set of an older mirror, and warns about its branches', async () => {

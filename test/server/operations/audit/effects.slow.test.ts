@@ -68,19 +68,25 @@ test('an export has one entry, with its versions and the SHA-256 of what was sen
     { action: 'export', result: 'done', options: { pins: 'infra' }, effect: 'exported', versions, sha256 },
     { action: 'warmEnded', effect: 'added', versions, part: 2 },
     { action: 'warmEnded', result: 'done', who: 'admin-token', effect: 'pinned', versions },
+    { action: 'pin', target: 'infra', result: 'done', who: 'admin-token', effect: 'pinned', versions },
   ])
 })
 
 test.each([
-  ['succeeds', ['one'], ['done']],
-  ['caches nothing', ['none'], ['failed', 'done']],
-  ['caches only a part', ['one', 'none'], ['failed', 'done']],
-])('a search for pins shows the result of a job that %s', async (_, names, results) => {
+  ['succeeds', ['one'], ['written', 'requested']],
+  ['caches nothing', ['none'], ['failed', 'requested']],
+  ['caches only a part', ['one', 'none'], ['failed', 'written', 'requested']],
+] as const)('a search for pins shows the result of a job that %s', async (_, names, steps) => {
   await using mirror = await startMirror({ origin })
   const providers = names.map((name) => `${HOST}/acme/${name}`)
   const { json: job } = await post(mirror, '/warm?wait=true&pin=infra', { providers })
   const entry = { who: 'admin-token', target: `infra: at the end of job ${job.id}` }
-  expect(await readAudit(mirror, 'action=pin')).toMatchObject(results.map((result) => ({ ...entry, result })))
+  const entries = {
+    requested: { ...entry, result: 'done' },
+    written: { ...entry, target: 'infra', result: 'done', effect: 'pinned', versions: [`${PROVIDERS[0]} 1.1.0`] },
+    failed: { ...entry, result: 'failed' },
+  }
+  expect(await readAudit(mirror, 'action=pin')).toMatchObject(steps.map((step) => entries[step]))
 })
 
 test('a purge that a pin prevents is recorded as such', async () => {
