@@ -1,5 +1,6 @@
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
+import { createBackgroundRequestContext } from '../../../../src/server/mirror/request-context.ts'
 import type { ModuleDownloadLocation } from '../../../../src/terraform/protocol/module-location.ts'
 import { withVersionLock } from '../locked-writes.ts'
 import { captureRejection, createTestContext, testFreshness, unrestrictedView } from '../parts-fixture.ts'
@@ -150,6 +151,39 @@ describe('slow module fetches', () => {
     await expect.poll(() => checked).toEqual(['other.example.test'])
     gate.resolve(undefined)
     await modules.idle()
+  })
+})
+
+describe.each([
+  ['a host', 8, () => 'files'],
+  ['an origin', 16, (name: string) => name],
+])('when jobs use all the fetches of %s', (_, limit, hostOf) => {
+  it.each([
+    ['a new module', 'new'],
+    ["a module that a job's fetch is queued for", `job${limit + 3}`],
+  ])('a client that needs %s goes next', async (_, wanted) => {
+    const { modules, upstream } = createModuleTestParts()
+    const started: string[] = []
+    const [first, rest] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    const open = upstream.open.bind(upstream)
+    upstream.open = async (location, request) => {
+      const count = started.push(location.source.url.pathname)
+      await (count === 1 ? first : rest).promise
+      return await open(location, request)
+    }
+    const fetches: Promise<unknown>[] = []
+    const fetch = async (name: string, context = createBackgroundRequestContext(new AbortController().signal)) => {
+      upstream.location = `https://${hostOf(name)}.example.test/${name}.zip//sub`
+      fetches.push(modules.get(unrestrictedView, createAcmeModuleId(name), context))
+      await setImmediate()
+    }
+    for (let count = 0; count < limit + 4; count++) await fetch(`job${count}`)
+    await fetch(wanted, createTestContext())
+    expect(started).toHaveLength(limit)
+    first.resolve()
+    await expect.poll(() => started.slice(limit)).toEqual([`/${wanted}.zip`])
+    rest.resolve()
+    await Promise.all(fetches)
   })
 })
 

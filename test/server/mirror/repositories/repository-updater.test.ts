@@ -90,3 +90,24 @@ test('a hanging git host gets eight clones and eight updates, and delays no othe
   finish.resolve()
   await updater.idle()
 })
+
+test.each<[string, string, (updater: RepositoryUpdater, address: RepositoryAddress) => unknown]>([
+  ['clones a new repository', 'new', (updater, address) => updater.join(address)],
+  ["needs a job's queued clone", 'job11', (updater, address) => updater.join(address)],
+  ["looks in the bucket behind a job's queued clone", 'job11', (updater, address) => updater.restore(address)],
+])('a client that %s goes before the other clones of jobs', async (_, wanted, request) => {
+  const started: string[] = []
+  const [first, rest] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+  const change = ({ path }: RepositoryAddress) => (started.push(path) === 1 ? first : rest).promise
+  const updater = createUpdater(change, () => false)
+  const addressOf = (name: string) => parseRepositoryAddress(net.host, `acme/${name}`)
+  for (let count = 0; count < 12; count++) void updater.fetch(addressOf(`job${count}`), { by: 'operator' })
+  await setImmediate()
+  request(updater, addressOf(wanted))
+  await setImmediate()
+  first.resolve()
+  await setImmediate()
+  expect(started.slice(8)).toEqual([`acme/${wanted}`])
+  rest.resolve()
+  await updater.idle()
+})
