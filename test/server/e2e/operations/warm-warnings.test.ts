@@ -9,6 +9,8 @@ import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../../fixtures/module-client.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { bufferBody } from '../../../fixtures/origin/reply.ts'
+import { publishModuleFiles } from '../../../fixtures/origin/sample-modules.ts'
+import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 
 const HOUR = 3_600_000
 const EMPTY_MODULE = Buffer.from(zipSync({ 'main.tf': Buffer.from('# empty\n') }))
@@ -113,6 +115,38 @@ test('warns of a range that chooses a withdrawn version, also after a restart, u
   const [, purge = ''] = /"terramirror (purge .*)"/.exec(warnings[1]?.remedy ?? '') ?? []
   expect(await runAdminCommand(mirror, ...purge.split(' '), '--yes')).toMatchObject({ code: 0 })
   expect(await warm(body)).toEqual([])
+})
+
+test('after a 404 for a whole version list, warns of the 404, and does not advise purging the cached version', async () => {
+  const [provider, module] = [await publishProvider('unlisted'), `${REGISTRY_HOST}/acme/unlisted/aws`]
+  publishModuleFiles(testbed.origin, 'acme/unlisted/aws', '1.0.0', { 'main.tf': '' })
+  const body = { providers: [provider], modules: [module] }
+  expect(await warm(body)).toEqual([])
+  testbed.origin.fault({ kind: ['versions', 'module-versions'] }, { status: 404 })
+  const warnings = await warm(body)
+  expect(warnings).toMatchObject([module, provider].map((address) => warning(`${address} latest may be outdated`)))
+  expect(JSON.stringify(warnings)).not.toContain('purge')
+})
+
+test('warns of a Terragrunt source above the posted files, but not if the command has read that source', async () => {
+  const unit = `terraform {
+  source = "../.."
+}
+generate "backend" {
+  path = "backend.tf"
+  if_exists = "overwrite"
+  contents = ""
+}
+`
+  const configuration = { 'infra/prod/terragrunt.hcl': unit }
+  expect(await warm({ configuration, configurationRoots: ['infra/prod'] })).toMatchObject([
+    { file: '.', ...warning('only files below it were sent') },
+  ])
+  await using directory = await TempSourceDirectory.create(configuration)
+  for (const path of [directory.path, join(directory.path, 'infra/prod')]) {
+    const { code, stdout } = await runAdminCommand(mirror, 'warm', path, '--strict', '--json')
+    expect([code, JSON.parse(stdout).coverage.warnings ?? []]).toEqual([0, []])
+  }
 })
 
 test('warns that a due trim may evict the items of a job, unless they are pinned', async () => {

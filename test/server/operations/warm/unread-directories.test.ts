@@ -1,3 +1,4 @@
+import { posix } from 'node:path'
 import { expect, test } from 'vitest'
 import { createWarmFixture, runWarmJob } from './warm-fixture.ts'
 
@@ -37,4 +38,34 @@ test.each([
 
 test('the error for an empty top directory names configurationRoots', async () => {
   await expect(listUnread({ 'infra/main.tf': '' })).rejects.toThrow('configurationRoots')
+})
+
+/** A unit that generates a file may have a source without configuration. */
+const unit = (source: string) => `terraform {
+  source = "${source}"
+}
+generate "backend" {
+  path = "backend.tf"
+  if_exists = "overwrite"
+  contents = ""
+}
+`
+
+test.each([
+  ['the top directory', 'infra/prod', '../..', '.'],
+  ['a directory below the top', 'repo/infra/prod', '../..', 'repo'],
+  ['the parent of the top directory', '', '..', '..'],
+  ['a directory far above the top', 'prod', '../../..', '../..'],
+])('warns of a Terragrunt source above all the files that were sent: %s', async (_, root, source, expected) => {
+  const configuration = { [posix.join(root, 'terragrunt.hcl')]: unit(source) }
+  expect(await listUnread(configuration, [root])).toEqual([expected])
+})
+
+test.each([
+  ['has only subdirectories', '../../modules', 'modules/net/main.tf'],
+  ['is above the unit, and has other subdirectories', '../..', 'modules/net/main.tf'],
+  ['is above the unit, and has a file without configuration', '../..', 'README.md'],
+  ['is above the unit, and has configuration', '../..', 'main.tf'],
+])('does not warn of a Terragrunt source that was sent and %s', async (_, source, path) => {
+  expect(await listUnread({ 'infra/prod/terragrunt.hcl': unit(source), [path]: '' }, ['infra/prod'])).toEqual([])
 })
