@@ -6,13 +6,7 @@ import { Job, type JobEvent, JobListResponse, JobWithItems } from '../../../src/
 import { WarmDryRunResponse, WarmStartedResponse } from '../../../src/admin-api/warm.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { MockedAdminApi } from '../mocked-admin-api.ts'
-import {
-  SAMPLE_TIMESTAMP,
-  sampleFailedJobItem,
-  sampleFinishedJob,
-  samplePackage,
-  sampleRunningJob,
-} from '../samples.ts'
+import { sampleFailedJobItem, sampleFinishedJob, samplePackage, sampleRunningJob } from '../samples.ts'
 import { adminErrorBody } from '../stub-admin-routes.ts'
 
 let api: MockedAdminApi

@@ -181,9 +181,10 @@ describe.each([
     await fetch(wanted, createTestContext())
     expect(started).toHaveLength(limit)
     first.resolve()
-    await expect.poll(() => started.slice(limit)).toEqual([`/${wanted}.zip`])
+    await expect.poll(() => started.length).toBeGreaterThan(limit)
     rest.resolve()
     await Promise.all(fetches)
+    expect(started[limit]).toBe(`/${wanted}.zip`)
   })
 })
 

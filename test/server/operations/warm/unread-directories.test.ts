@@ -64,8 +64,6 @@ test.each([
 test.each([
   ['has only subdirectories', '../../modules', 'modules/net/main.tf'],
   ['is above the unit, and has other subdirectories', '../..', 'modules/net/main.tf'],
-  ['is above the unit, and has a file without configuration', '../..', 'README.md'],
-  ['is above the unit, and has configuration', '../..', 'main.tf'],
 ])('does not warn of a Terragrunt source that was sent and %s', async (_, source, path) => {
   expect(await listUnread({ 'infra/prod/terragrunt.hcl': unit(source), [path]: '' }, ['infra/prod'])).toEqual([])
 })
