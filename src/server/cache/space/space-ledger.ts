@@ -382,10 +382,11 @@ export class DiskSpaceLedger implements DiskReservationLedger {
   }
 
   /**
-   * One reservation may exceed the limit if the others together stay within it. It keeps that right until it closes.
+   * One reservation may exceed the limit if the others together stay within it. It keeps that right until it closes,
+   * or is measured: git would otherwise hold up other downloads for as long as its host hangs.
    */
   #mayExceedLimit({ reservation }: DiskSpaceRequest): boolean {
-    if (this.#overLimit !== undefined) return this.#overLimit === reservation
+    if (this.#overLimit !== undefined && !this.#overLimit.isMeasured) return this.#overLimit === reservation
     const { bytes, written } = reservation
     const { used, reserved, unwritten, free } = this.#usage
     const others = { used, reserved: reserved - bytes, unwritten: unwritten - (bytes - written), free: free + written }

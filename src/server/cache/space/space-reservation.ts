@@ -32,6 +32,7 @@ export class DiskSpaceReservation implements Disposable {
   #bytes = 0
   #written = 0
   #expected = Number.POSITIVE_INFINITY
+  #isMeasured = false
   #closed = false
 
   /** Only for `DiskSpaceLedger`. */
@@ -47,6 +48,11 @@ export class DiskSpaceReservation implements Disposable {
   /** The bytes that are on the disk already. */
   get written(): number {
     return this.#written
+  }
+
+  /** True after `set`. Such a reservation follows the disk, and requests no more space. */
+  get isMeasured(): boolean {
+    return this.#isMeasured
   }
 
   /**
@@ -90,6 +96,7 @@ export class DiskSpaceReservation implements Disposable {
     this.#ledger.change(bytes - this.#bytes, this.#written - this.#bytes)
     this.#bytes = bytes
     this.#written = bytes
+    this.#isMeasured = true
   }
 
   /** Only for `DiskSpaceLedger`: adds granted bytes. */

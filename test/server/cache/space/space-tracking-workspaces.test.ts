@@ -42,3 +42,14 @@ it('a full cache creates no temporary workspace, and leaves no space reserved', 
   expect(await captureRejection(workspaces.create())).toMatchObject({ code: 'STORAGE_FULL' })
   expect([ledger.reserved, await readdir(directory.path)]).toEqual([0, []])
 })
+
+it('a workspace that stays empty, as while a git host hangs, does not hold up a download at a nearly full cache', async () => {
+  await using directory = await createTempDirectory()
+  const ledger = openLedger(MB)
+  ledger.setUsed(0.9 * MB, { isWhole: true })
+  const workspaces = new DiskSpaceTrackingTempWorkspaces(new DiskTempWorkspaceFactory(directory.path), ledger)
+  await using _hanging = await workspaces.create()
+  using download = await ledger.reserve()
+  await download.growTo(MB / 2)
+  expect(download.bytes).toBe(MB / 2)
+})
