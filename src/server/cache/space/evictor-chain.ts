@@ -90,9 +90,9 @@ export class EvictorChain {
   }
 
   /** See `PinnedCopyEvictor.evict`. */
-  async evictPinnedCopies(excess: () => number): Promise<boolean> {
+  async evictPinnedCopies(excess: () => number, options?: { mayWait: boolean }): Promise<boolean> {
     if (!this.#mayEvictItems()) return false
-    return (await this.pinnedCopies?.evict(excess)) ?? false
+    return (await this.pinnedCopies?.evict(excess, options)) ?? false
   }
 
   /** Evicts until usage has fallen from the high to the low water mark. Does nothing while an earlier call runs. */
@@ -108,7 +108,7 @@ export class EvictorChain {
         const eviction = await this.evict({ urgent: false, bytes })
         freed = eviction.freed
         if (freed > 0 || overLimit() <= 0 || this.others?.isBusy?.()) continue
-        if (!eviction.mayFreeMore && !eviction.isLoading) await this.evictPinnedCopies(overMaxSize)
+        if (!eviction.mayFreeMore && !eviction.isLoading) await this.evictPinnedCopies(overMaxSize, { mayWait: true })
         freed = await this.evictOnlyCopies({ bytes: overLimit(), mayWait: true })
       }
     } finally {

@@ -104,7 +104,7 @@ export class CacheEvictor {
 
   /** The pinned archives, for a replica. `isInBucket` throws MirrorError `BUCKET_*`. */
   async listPinnedCopies(isInBucket: (item: CachedItem) => Promise<boolean>): ReturnType<PinnedCopySource> {
-    const { inventory } = this.#parts
+    const { inventory, holds } = this.#parts
     const { candidates, isBusy } = await this.#findCandidates({ despitePins: true, limit: Number.POSITIVE_INFINITY })
     const copies = candidates
       .filter(({ digest }) => this.#isAnyPinned(inventory.ownersOf(digest)))
@@ -115,7 +115,8 @@ export class CacheEvictor {
         evict: () => this.#mutex.run(() => this.#remove(candidate, 'pinnedCopy')),
       }))
     if (copies.length === 0) this.#dropSlowClients({ despitePins: true })
-    return { copies, isBusy }
+    const isUnpinned = ({ digest }: CachedItem): boolean => !this.#isAnyPinned(inventory.ownersOf(digest))
+    return { copies, isBusy, mayHaveUnpinned: holds.isRecording || [...inventory.all()].some(isUnpinned) }
   }
 
   /**

@@ -21,8 +21,14 @@ export interface PinnedCopy {
   evict(): Promise<number>
 }
 
-/** Lists the pinned copies that no one uses now. `isBusy` is true if there are others. */
-export type PinnedCopySource = () => Promise<{ readonly copies: readonly PinnedCopy[]; readonly isBusy: boolean }>
+/** Lists the pinned copies that no one uses now. */
+export type PinnedCopySource = () => Promise<{
+  readonly copies: readonly PinnedCopy[]
+  /** True if there are other copies. */
+  readonly isBusy: boolean
+  /** True if an unpinned item is cached, or a new blob has no record yet. */
+  readonly mayHaveUnpinned?: boolean
+}>
 
 /**
  * A replica's last way to make space: it evicts its least recently used copies of pinned items. In a fleet, a pin keeps
@@ -45,12 +51,12 @@ export class PinnedCopyEvictor {
 
   /**
    * Evicts while `excess` returns a positive number of bytes, or joins a running eviction. True if it has freed space,
-   * or may still do so. Never rejects.
+   * or may still do so. With `mayWait`, it evicts nothing while an unpinned item may be left. Never rejects.
    */
-  async evict(excess: () => number): Promise<boolean> {
+  async evict(excess: () => number, { mayWait = false } = {}): Promise<boolean> {
     if (excess() <= 0) return false
     if (performance.now() < this.#pausedUntil) return this.#mayFreeMore
-    this.#running ??= this.#run(excess).finally(() => {
+    this.#running ??= this.#run(excess, mayWait).finally(() => {
       this.#running = undefined
     })
     const hasEnded = await settledWithin(this.#running, MAX_WAIT_MS)
@@ -58,9 +64,13 @@ export class PinnedCopyEvictor {
   }
 
   /** Stops at the first failure, because each further copy would wait for the bucket just as long. */
-  async #run(excess: () => number): Promise<void> {
+  async #run(excess: () => number, mayWait: boolean): Promise<void> {
     try {
       const found = await Promise.all(this.#sources.map((source) => source()))
+      if (mayWait && found.some(({ mayHaveUnpinned }) => mayHaveUnpinned)) {
+        this.#mayFreeMore = true
+        return
+      }
       const copies = found.flatMap((each) => each.copies).sort((a, b) => a.usedAt - b.usedAt)
       let freed = 0
       let unsaved = 0
