@@ -21,6 +21,7 @@ import { ProviderReleaseCache } from '../../../src/server/mirror/providers/relea
 import { ReleaseReplacer } from '../../../src/server/mirror/providers/release-replacer.ts'
 import { ProviderVersionDescriptionCache } from '../../../src/server/mirror/providers/version-details.ts'
 import type { RequestContext } from '../../../src/server/mirror/request-context.ts'
+import type { UncachedListWait } from '../../../src/server/mirror/uncached-list-wait.ts'
 import type { AllowedUpstreamSources } from '../../../src/server/mirror/upstreams.ts'
 import type { CallerAccessView } from '../../../src/server/mirror/view.ts'
 import type { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
@@ -82,6 +83,7 @@ export interface ProviderTestOptions {
   readonly clock?: ManualClock
   readonly signatures?: 'required' | 'whenListed'
   readonly freshness?: Partial<FreshnessSettings>
+  readonly uncachedWait?: UncachedListWait
   readonly hasher?: ZipHasher
   /** By default, every archive is safe, although the test archives are not zips. */
   readonly findUnsafeEntry?: UnsafeZipEntryFinder
@@ -166,6 +168,7 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     ...common,
     fleet: NO_OP_FLEET.providerVersions,
     cache,
+    ...(options.uncachedWait && { uncachedWait: options.uncachedWait }),
   })
   const removal = new ItemRemover({ itemRecords: [new ProviderItemRecordStore(providerStore)], holds, pins: NO_PINS })
   const replacement = new ReleaseReplacer({ providerStore, records, removal, log })

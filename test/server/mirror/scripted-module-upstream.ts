@@ -9,6 +9,7 @@ import { ModuleService } from '../../../src/server/mirror/modules/module-service
 import { ModuleStore } from '../../../src/server/mirror/modules/module-store.ts'
 import { ModuleVersionLister } from '../../../src/server/mirror/modules/module-version-lister.ts'
 import { NO_OP_FLEET } from '../../../src/server/mirror/no-op-fleet.ts'
+import type { UncachedListWait } from '../../../src/server/mirror/uncached-list-wait.ts'
 import type { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
 import type { BlobStore } from '../../../src/server/store/blob-store.ts'
 import type { RecordStore } from '../../../src/server/store/record-store.ts'
@@ -119,6 +120,7 @@ export function createModuleTestParts(
     inventory?: CacheInventory
     holds?: BlobHoldTracker
     isSealed?: boolean
+    uncachedWait?: UncachedListWait
   } = {},
 ) {
   const { filesMs, deadlineMs = testFreshness.deadlineMs, isSealed = false } = options
@@ -140,6 +142,7 @@ export function createModuleTestParts(
     moduleStore,
     upstreamFor,
     cache,
+    ...(options.uncachedWait && { uncachedWait: options.uncachedWait }),
     freshness,
     shutdown,
     now,
