@@ -45,6 +45,7 @@ const LARGE = [
   'test/server/e2e/modules/parity-with-origin.test.ts',
   'test/server/e2e/modules/terraform-init.test.ts',
   'test/server/e2e/operations/admin-api.test.ts',
+  'test/server/e2e/operations/pin-guarantee.test.ts',
   'test/server/e2e/origin-faults/origin-faults.test.ts',
   'test/server/e2e/process/shutdown.test.ts',
   'test/server/e2e/protocol/uncompressed.test.ts',
@@ -132,6 +133,7 @@ const VERSION_TESTS = [
 /** These files wait for deadlines in real time, and miss them on a busy machine. They run after all other files. */
 const DEADLINE_TESTS = [
   'test/server/e2e/clients/parity-with-origin.test.ts',
+  'test/server/e2e/operations/pin-guarantee.test.ts',
   'test/server/e2e/origins/deadlines.test.ts',
   'test/server/e2e/origins/long-expired.test.ts',
   'test/server/e2e/origins/rate-limits.test.ts',
