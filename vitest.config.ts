@@ -62,6 +62,7 @@ const LARGE = [
   'test/server/fleet/incremental-export.test.ts',
   'test/server/fleet/memory-s3.test.ts',
   'test/server/fleet/minio.test.ts',
+  'test/server/fleet/pinned-copies.test.ts',
   'test/server/fleet/seaweedfs.test.ts',
   'test/server/in-house/clients.slow.test.ts',
   'test/server/in-house/shared-hostname.test.ts',

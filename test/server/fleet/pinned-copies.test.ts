@@ -4,6 +4,7 @@ import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { fetchModuleFiles } from '../../fixtures/module-client.ts'
 import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
+import { repetitions } from '../../repetitions.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
 import { expectAdminSuccess, getDigestOrError } from './fleet-client.ts'
 import type { TestFleet } from './fleet-fixture.ts'
@@ -67,7 +68,7 @@ describe.runIf(findGitHttpBackend())('a replica that is smaller than the pins', 
     await testbed[Symbol.asyncDispose]()
   })
 
-  test.each(LARGE_ITEM_KINDS)(
+  test.each<LargeItemKind>(['repository', ...repetitions<LargeItemKind>('provider', 'module')])(
     'evicts a pinned %s only after unpinned items, and restores it without the origin',
     async (kind) => {
       const replica = await startSmall()
