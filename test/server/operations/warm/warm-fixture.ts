@@ -12,7 +12,7 @@ import { NO_OP_FLEET } from '../../../../src/server/mirror/no-op-fleet.ts'
 import type { CallerAccessView } from '../../../../src/server/mirror/view.ts'
 import { BackgroundJobService } from '../../../../src/server/operations/jobs/background-job-service.ts'
 import type { ReadonlyJob, ReadonlyJobItem } from '../../../../src/server/operations/jobs/job.ts'
-import { CacheWarmer } from '../../../../src/server/operations/warm/warm.ts'
+import { CacheWarmer, type CacheWarmerParts } from '../../../../src/server/operations/warm/warm.ts'
 import type { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../../../../src/server/upstream/module-upstream.ts'
 import type {
@@ -160,6 +160,7 @@ export interface WarmFixtureOptions extends Pick<ProviderTestOptions, 'hasher' |
   /** Simulates the eviction of an item after it was fetched. */
   readonly isGone?: (name: string) => boolean
   readonly store?: MemoryStateStore
+  readonly pinSets?: CacheWarmerParts['pinSets']
 }
 
 /** Builds an in-memory warmer, with upstreams to which tests publish providers and modules. */
@@ -202,6 +203,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
     view,
     log,
     now,
+    ...(options.pinSets && { pinSets: options.pinSets }),
     ...(options.isOwnHost && { isOwnHost: options.isOwnHost }),
     ...(options.planLimitMs === undefined ? {} : { planLimitMs: options.planLimitMs }),
     inventory: {
