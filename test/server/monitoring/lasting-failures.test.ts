@@ -313,7 +313,12 @@ const EVERYDAY_EVENTS: readonly [name: string, arrange: () => Promise<Situation>
     async () => {
       const mirror = await start(SMALL_CACHE)
       await pinLargeArchives(mirror, 2)
-      return { mirror, repeat: async (minute) => minute === 10 && (await mirror.restart()) }
+      async function repeat(minute: number): Promise<void> {
+        if (minute === 10) await mirror.restart()
+        // The mirror measures its cache some time after the start.
+        if (minute === 20) await expect.poll(() => mirror.metrics()).toMatch(/^terramirror_disk_used_bytes /m)
+      }
+      return { mirror, repeat }
     },
   ],
 ]

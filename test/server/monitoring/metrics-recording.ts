@@ -35,7 +35,7 @@ export class MetricsRecording {
     const start = this.#clock.now() / 1_000 - this.length * 60
     const values = new Map<string, number>()
     for (const [, name = '', labels = '', value] of text.matchAll(/^(terramirror_\w+)(\{.*\})? (\S+)$/gm)) {
-      if (labels.includes('le="')) continue
+      if (name.endsWith('_seconds_bucket')) continue
       values.set(name + labels, Number(value) - (name.endsWith('_timestamp_seconds') ? start : 0))
     }
     this.#minutes.push(...Array.from({ length: minutes }, () => values))
