@@ -152,7 +152,10 @@ tests:
     interval: 1m
     input_series:
       - { series: 'terramirror_download_host_failing{instance="m", host="down"}', values: "1x90" }
-      - { series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="down"}', values: "0+60x40 2400x49" }
+      - {
+          series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="down"}',
+          values: "0+60x40 2400x49",
+        }
       - { series: 'terramirror_bucket_failing{instance="m"}', values: "1x90" }
       - { series: 'terramirror_bucket_last_error_timestamp_seconds{instance="m"}', values: "0+60x40 2400x49" }
     promql_expr_test:
@@ -172,11 +175,20 @@ tests:
     interval: 1m
     input_series:
       - { series: 'terramirror_download_host_failing{instance="m", host="hourly"}', values: "1x90" }
-      - { series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="hourly"}', values: "0x59 3600x30" }
+      - {
+          series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="hourly"}',
+          values: "0x59 3600x30",
+        }
       - { series: 'terramirror_download_host_failing{instance="m", host="short"}', values: "1x90" }
-      - { series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="short"}', values: "0+60x14 840x75" }
+      - {
+          series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="short"}',
+          values: "0+60x14 840x75",
+        }
       - { series: 'terramirror_download_host_failing{instance="m", host="flaky"}', values: "1x20 0 1x20 0 1x20 0x25" }
-      - { series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="flaky"}', values: "0+60x90" }
+      - {
+          series: 'terramirror_download_host_last_error_timestamp_seconds{instance="m", host="flaky"}',
+          values: "0+60x90",
+        }
     promql_expr_test:
       - expr: 'count by (host) (max_over_time(ALERTS{alertname="TerramirrorDownloadHostFailing"}[90m]))'
         eval_time: 90m
