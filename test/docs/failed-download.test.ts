@@ -12,7 +12,7 @@ const REGISTRY = 'registry.terraform.io'
 const EXAMPLE_URL = 'https://mirror.example.com/'
 
 test.runIf(hasPrograms('curl')).each([
-  ['a rejected archive', { wrongBytes: true }, /CHECKSUM_MISMATCH/],
+  ['a rejected archive', { wrongBytes: true }, /has SHA-256 .* is published.*CHECKSUM_MISMATCH/],
   ['a failing download host', { status: 500 }, /\.zip returned status 500/],
 ] as const)(
   'the curl command in docs/troubleshooting.md shows the cause of %s, at a mirror and at a sidecar',

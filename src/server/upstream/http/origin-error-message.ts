@@ -9,13 +9,17 @@ const URLS = /(?<![a-z])[a-z]+:\/\/[^\s"'<>]+/gi
  * object store (`{"errors":["…"]}`, `{"message":"…"}`, `{"error":"…"}`). One short line without control characters and
  * without the secret parts of URLs. Undefined if there is no readable explanation.
  */
-export function extractOriginErrorMessage(body: Buffer, format: 'json' | 'text'): string | undefined {
+export function extractOriginErrorMessage(
+  body: Buffer,
+  format: 'json' | 'text',
+  maxLength = MAX_LENGTH,
+): string | undefined {
   const text = body.toString('utf8')
   const line = (format === 'json' ? findMessage(text) : text)
     .replaceAll(/[\p{C}\s]+/gu, ' ')
     .replaceAll(URLS, (url) => redactSource(url))
     .trim()
-  return line === '' ? undefined : line.slice(0, MAX_LENGTH)
+  return line === '' ? undefined : line.slice(0, maxLength)
 }
 
 function findMessage(json: string): string {

@@ -83,6 +83,8 @@ function describeRejection(code: string, detail = ''): string {
 
 const REJECTED_UPSTREAM = 'rejected upstream'
 const maxDetailBytes = 4_096
+/** A parent's reason for a rejection has a URL and two hashes. */
+const maxRejectionLength = 800
 const detailTimeoutMs = 1_000
 
 async function readExplanation(
@@ -102,9 +104,9 @@ async function readExplanation(
   const body = options.credentials.redact(start)
   // JSON that was cut off cannot be parsed, so it is never quoted.
   const quotable = isJson || isKnownComplete(response, start) ? body : withoutLastWord(body)
-  const detail = extractOriginErrorMessage(quotable, isJson ? 'json' : 'text')
   const mirrorError = parseMirrorErrorBody(body)
   const subcode = VERIFICATION_ERROR_CODES.find((code) => code === mirrorError?.code || code === mirrorError?.subcode)
+  const detail = extractOriginErrorMessage(quotable, isJson ? 'json' : 'text', subcode && maxRejectionLength)
   return {
     ...(detail !== undefined && { detail }),
     ...(mirrorError && { isFromMirror: true }),
