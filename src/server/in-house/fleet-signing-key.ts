@@ -94,10 +94,7 @@ export class FleetSigningKey {
       await records.put(COPY, armored)
       this.#saved = armored
     } catch (err) {
-      log.warn(
-        { err },
-        'could not save a copy of the signing key, which a restart during an outage of the bucket needs',
-      )
+      log.warn({ err }, 'could not save a copy of the signing key, which a restart during a bucket outage needs')
     }
   }
 

@@ -35,11 +35,8 @@ export async function isCacheFullOfPins({
   for await (const item of withEventLoopYields(inventory.all())) {
     const owners = inventory.ownersOf(item.digest)
     const isShared = owners.length > 0 && owners[0]?.name !== item.name
-    if (!isShared)
-      count(
-        owners.some(({ name }) => pins.isPinned(name)),
-        roundUpToDiskBlocks(item.size),
-      )
+    const isPinned = owners.some(({ name }) => pins.isPinned(name))
+    if (!isShared) count(isPinned, roundUpToDiskBlocks(item.size))
     if (excess <= 0) break
   }
   return hasPinned && excess > 0

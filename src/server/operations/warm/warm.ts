@@ -140,11 +140,8 @@ export class CacheWarmer {
     const parsed = await this.#parse(request, job.signal)
     const fetcher = new WarmFetcher(job, { ...this.#parts, audit }, new WarmCoverageTracker(parsed))
     await fetcher.touchCached(listExactItems(parsed))
-    await this.#walk(
-      parsed,
-      fetcher,
-      refetchEvictedModules(this.#parts, (id) => fetcher.module(id)),
-    )
+    const calls = refetchEvictedModules(this.#parts, (id) => fetcher.module(id))
+    await this.#walk(parsed, fetcher, calls)
     await fetcher.warnOfLowSpace({ willPin: request.pin !== undefined })
     await fetcher.failEvictedItems()
     for (const [item, refs] of fetcher.refs.byItem()) job.recordRefs(item, refs)
