@@ -17,6 +17,7 @@ const CacheStatsSchema = MirrorStatistics.pick({
   damagedPinSets: true,
   failedPinSets: true,
   isFullOfPins: true,
+  failingDownloadHosts: true,
   inventoryError: true,
 })
 const ReloadStatsSchema = z.object({
@@ -117,13 +118,14 @@ async function checkSocketDirectory(path: string, report: DoctorFindingFactory):
   return report.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
 }
 
-/** Reports what the `/stats` response says about pins and unreadable records. */
+/** Reports what the `/stats` response says about pins, downloads and unreadable records. */
 function checkCache(statistics: unknown): DoctorFinding[] {
   const report = createDoctorFindingFactory('cache')
   const {
     damagedPinSets = [],
     failedPinSets = [],
     isFullOfPins,
+    failingDownloadHosts = [],
     inventoryError,
   } = CacheStatsSchema.safeParse(statistics).data ?? {}
   const findings = damagedPinSets.map((name) =>
@@ -139,6 +141,10 @@ function checkCache(statistics: unknown): DoctorFinding[] {
   if (isFullOfPins) {
     const remedy = 'Delete a set that "terramirror pin list" shows, or raise archives.maxSize and restart the mirror.'
     findings.push(report.warning('pinned items fill archives.maxSize, so new downloads fail', remedy))
+  }
+  for (const { host, error } of failingDownloadHosts) {
+    const remedy = "Check that host's status page, and your firewall. Meanwhile, only its cached items install."
+    findings.push(report.warning(`downloads from ${host} are failing: ${error}`, remedy))
   }
   if (inventoryError !== undefined)
     findings.push(report.warning(inventoryError, 'Check the owner and mode of that path. The mirror keeps retrying.'))

@@ -11,7 +11,7 @@ export async function diagnoseSigningKey({ config, otherUser }: DoctorContext): 
     await checkOwnSigningKey(config.stateDir)
     return []
   } catch (error) {
-    const remedy = 'Do that before the next start. Otherwise, the providers that the mirror signs fail to install.'
+    const remedy = 'A mirror that has started with this file cannot serve the providers that it signs.'
     return [createDoctorFindingFactory('signing key').warning(getErrorMessage(error), remedy)]
   }
 }

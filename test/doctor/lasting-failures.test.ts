@@ -20,7 +20,8 @@ afterAll(() => origin[Symbol.asyncDispose]())
 /** Three large archives fill this mirror's cache. */
 async function start(): Promise<TestMirror> {
   const admin = { listen: { port: await freePort() } }
-  return await startMirror({ origin, config: { admin, archives: { maxSize: '3MB', maxArchiveSize: '2MB' } } })
+  const archives = { maxSize: '3MB', maxArchiveSize: '2MB' }
+  return await startMirror({ origin, config: { admin, archives, upstream: { retries: 0 } } })
 }
 
 /** Pins a new provider with a large archive, and any others. Returns the response's body. */
@@ -53,6 +54,18 @@ test('doctor warns about a pin set whose last warm failed, names the job, and st
   await warmWithPin(mirror, 'nightly', 'acme/wigdet')
   const [{ id }] = (await requestAdmin(mirror, '/jobs')).json.items
   expect(await readWarnings(mirror, 'cache')).toMatch(new RegExp(`"nightly" failed.*terramirror jobs show ${id}`))
+})
+
+test('doctor warns about a failing download host, and still exits with 0', async () => {
+  await using mirror = await start()
+  const provider = origin.unusedProvider()
+  await origin.publish({ provider, version: '1.0.0' })
+  origin.fault({ kind: 'archive', provider }, { status: 503 })
+  await requestAdmin(mirror, '/warm', {
+    method: 'POST',
+    body: { providers: [{ source: `${REGISTRY_HOST}/${provider}` }], wait: true },
+  })
+  expect(await readWarnings(mirror, 'cache')).toMatch(/downloads from \S+ are failing: .* 503/)
 })
 
 test('doctor warns about a damaged signing key without creating or changing one, and still exits with 0', async () => {
