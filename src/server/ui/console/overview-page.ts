@@ -65,7 +65,7 @@ ${alerts.length > 0 && renderAlerts(alerts)}${failures.get('jobs')}
 ${renderSection('Rejected requests', 'The last 7 days', rejectedRequests)}
 ${traffic}
 ${operations.fleet && renderSection('Bucket', 'Shared by all replicas', bucketUsage)}
-${diskSection(context, statistics, hours)}
+${diskSection(context, statistics, activity?.hours)}
 ${originSection(context, origins)}`
   return { title, tab: 'Overview', main }
 }
@@ -108,10 +108,10 @@ function bucket({
 function diskSection(
   { operations, now }: ConsolePageContext,
   { disk, quarantine }: OverviewPageData['statistics'],
-  hours: readonly HourlyTraffic[],
+  hours: readonly HourlyTraffic[] | undefined,
 ): HtmlMarkup {
   const { used, maxSize, free, minFree } = disk
-  const week = hours.filter(({ at }) => now - at < WEEK_MS)
+  const week = hours?.filter(({ at }) => now - at < WEEK_MS) ?? []
   const evicted = (key: 'evictedItems' | 'evictedBytes') => week.reduce((sum, hour) => sum + hour[key], 0)
   const capacity = Math.min(maxSize ?? Number.POSITIVE_INFINITY, (used ?? 0) + Math.max(0, free - (minFree ?? 0)))
   const where = operations.replica === undefined ? '' : ' from the disks of all replicas'
@@ -123,7 +123,7 @@ function diskSection(
   const scope = operations.replica === undefined ? '' : ' at this replica'
   const damage =
     quarantine.files > 0 && ` The quarantine contains ${formatCountWithNoun(quarantine.files, 'damaged file')}.`
-  const details = html`<p>${eviction}${damage} <a href="items">See what is using the space.</a></p>`
+  const details = html`<p>${hours && eviction}${damage} <a href="items">See what is using the space.</a></p>`
   return renderSection('Disk', `${usage}${scope}`, html`${used !== null && meter(used, capacity)}${details}`)
 }
 
