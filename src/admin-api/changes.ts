@@ -120,6 +120,8 @@ export const PinSet = z.object({
   /** How many cached packages and modules it covers now, and their size. */
   held: z.int(),
   bytes: adminApiByteCountSchema,
+  /** Only in a fleet: the replica whose disk those two figures describe. The bucket has the other items. */
+  replica: z.string().optional(),
 })
 export type PinSet = z.infer<typeof PinSet>
 export const PinSetPage = createPaginatedSchema(PinSet).extend({

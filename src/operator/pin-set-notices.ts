@@ -1,8 +1,15 @@
+import prettyBytes from 'pretty-bytes'
 import type { PinSet } from '../admin-api/changes.ts'
 import { pluralize } from '../base/plural.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 
 const MAX_DROPPED = 3
+
+/** A replica may have none of a set's items on its disk, although the pin has worked. */
+export function formatPinnedTotals({ held, bytes, replica }: PinSet): string {
+  const scope = replica === undefined ? '' : ` at the replica ${replica}, not counting the bucket`
+  return `${held} cached, ${prettyBytes(bytes)}${scope}`
+}
 
 /** Says what an incomplete job did to a set. `whyOnlyAdded` is for a job that has succeeded. */
 export function warnIfPinSetIncomplete({ name, incomplete, dropped, refs }: PinSet, whyOnlyAdded?: string): void {

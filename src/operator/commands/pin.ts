@@ -13,7 +13,7 @@ import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '..
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { readLockFileOptions } from '../lock-file-option.ts'
 import { printPaginatedList } from '../paginated-list.ts'
-import { printDroppedPins, warnIfPinSetIncomplete } from '../pin-set-notices.ts'
+import { formatPinnedTotals, printDroppedPins, warnIfPinSetIncomplete } from '../pin-set-notices.ts'
 import { checkRepositoryArgument, parseRepositoryWithoutRef, suggestRepository } from '../repository.ts'
 
 interface SetOptions extends AdminCommandOptions {
@@ -127,6 +127,6 @@ function defineDelete(command: Command): void {
   })
 }
 
-function describe({ held, bytes, items }: PinSet): string {
-  return `${pluralize(items.length, 'name')}, ${held} cached, ${prettyBytes(bytes)}`
+function describe(set: PinSet): string {
+  return `${pluralize(set.items.length, 'name')}, ${formatPinnedTotals(set)}`
 }

@@ -1,11 +1,10 @@
-import prettyBytes from 'pretty-bytes'
 import { PinSet } from '../../admin-api/changes.ts'
 import type { Job } from '../../admin-api/jobs.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { AdminClient } from '../api/client.ts'
 import { AdminApiError, MirrorTooOldError } from '../api/errors.ts'
-import { printDroppedPins, warnIfPinSetIncomplete } from '../pin-set-notices.ts'
+import { formatPinnedTotals, printDroppedPins, warnIfPinSetIncomplete } from '../pin-set-notices.ts'
 
 const ORIGIN_FAILED =
   'An origin failed, so the old items may still be needed. Git branches did move, and their new commits may need what failed. If the failure lasts, fix the root that needs it, or skip that root with --exclude.'
@@ -31,7 +30,7 @@ export async function finishPin(
   const changed = hasSucceeded ? await findSetChangedSince(client, name, job) : undefined
   const isReplaced = typeof changed === 'object' && changed.dropped !== undefined
   const { set, whyOnlyAdded } = isReplaced ? { set: changed } : await pinJob(client, name, job, hasSucceeded)
-  printNotice(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
+  printNotice(`pinned as ${set.name}: ${formatPinnedTotals(set)}`)
   warnIfPinSetIncomplete(set, hasSucceeded ? whyOnlyAdded : undefined)
   printDroppedPins(set)
 }

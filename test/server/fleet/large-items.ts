@@ -56,10 +56,11 @@ export async function publishLargeItem(
   return { name: `${source} ${version}`, usage: formatModuleCalls({ [name]: { source, version: '~> 1.0' } }) }
 }
 
-/** Runs `warm --strict --pin` on a configuration that uses these items. It must succeed. */
-export async function warmAndPin(mirror: TestMirror, set: string, items: readonly LargeItem[]): Promise<void> {
+/** Runs `warm --strict --pin` on a configuration that uses these items. It must succeed. Returns its notices. */
+export async function warmAndPin(mirror: TestMirror, set: string, items: readonly LargeItem[]): Promise<string> {
   await using directory = await TempSourceDirectory.create({ 'main.tf': items.map(({ usage }) => usage).join('') })
   const options = ['--strict', '--pin', set, '--platform', CURRENT_PLATFORM]
   const { code, stdout, stderr } = await runAdminCommand(mirror, 'warm', directory.path, ...options)
   expect(code, stdout + stderr).toBe(0)
+  return stderr
 }

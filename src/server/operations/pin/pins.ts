@@ -40,6 +40,7 @@ export interface PinSetOperationsParts {
   readonly sets: PinSetStore
   /** With other replicas, sets are changed here, and `catchUp` brings `sets` up to date. */
   readonly fleet?: (Pick<PinSetStore, 'put' | 'delete'> & { catchUp(name?: string): Promise<void> }) | undefined
+  readonly replica?: string | undefined
   readonly inventory: { all(): Iterable<Pick<CachedItem, 'name' | 'size'>>; whenComplete(): Promise<void> }
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all'> | undefined
@@ -231,7 +232,7 @@ export class PinSetOperations {
   async #addCachedTotals(sets: readonly PinSetRecord[]): Promise<DeepReadonly<PinSet>[]> {
     const counts = new Map(sets.map(({ name }) => [name, { held: 0, bytes: 0 }]))
     let scanned = 0
-    const { inventory, repositories } = this.#parts
+    const { inventory, repositories, replica } = this.#parts
     await settledWithin(inventory.whenComplete(), INVENTORY_MS)
     const copies = (await repositories?.all())?.map(({ name, bytes }) => ({ name, size: bytes })) ?? []
     for (const { name, size } of [...inventory.all(), ...copies]) {
@@ -243,7 +244,7 @@ export class PinSetOperations {
         count.bytes += size
       }
     }
-    return sets.map((set) => ({ ...set, held: 0, bytes: 0, ...counts.get(set.name) }))
+    return sets.map((set) => ({ ...set, held: 0, bytes: 0, ...counts.get(set.name), ...(replica && { replica }) }))
   }
 }
 
