@@ -91,13 +91,14 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
   async publish(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
     const update = { address, seen: await this.#read(address, signal), signal }
     await this.#freeze(update, await this.#parts.tags.read(address))
-    await this.#bundles.publish(address, { ...update, maxAgeMs: Infinity })
+    const isOutdated = (await this.#bundles.compareAge(address, update.seen, signal)) === 'older'
+    await this.#bundles.publish(address, { ...update, maxAgeMs: isOutdated ? 0 : Infinity })
   }
 
   /** See `PinnedCopy.isInBucket`. */
   async isInBucket(address: RepositoryAddress): Promise<boolean> {
     const { store, shutdown } = this.#parts
-    const check = () => this.#bundles.hasAllReleases(address, shutdown).catch(skipInvalidBucketRecord)
+    const check = () => this.#bundles.canRestore(address, shutdown).catch(skipInvalidBucketRecord)
     return (await store.retryPolicy.retryUntilOutageTimeout(check)) === true
   }
 

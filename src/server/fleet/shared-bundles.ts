@@ -91,18 +91,35 @@ export class SharedGitBundleStore {
   }
 
   /**
-   * True if the bucket's bundle has every release of the local copy. Uploads nothing, because creating a bundle needs
-   * disk space.
+   * True if the bucket's bundle has every release of the local copy, and the same or newer branches. Uploads nothing,
+   * because creating a bundle needs disk space.
    * @throws MirrorError `BUCKET_*`, `STORAGE_*`
    */
-  async hasAllReleases(address: RepositoryAddress, signal: AbortSignal): Promise<boolean> {
+  async canRestore(address: RepositoryAddress, signal: AbortSignal): Promise<boolean> {
     const { gitStore, tags, store } = this.#parts
     const record = await this.#sharedTags.read(address)
     const { bundle, releases } = record
     if (bundle === undefined || !(await gitStore.has(address))) return false
     const isFrozenAlike = [...(await tags.read(address))].every(([tag, commit]) => releases[tag] === commit)
     const own = summarizeRefs(await gitStore.commits(address, signal), record)
-    return isFrozenAlike && bundle.releases >= own.releases && (await store.blobs.isSafelyStored(bundle.digest))
+    if (!isFrozenAlike || bundle.releases < own.releases) return false
+    const isUpToDate = bundle.refs === own.refs || (await this.compareAge(address, record, signal)) === 'newer'
+    return isUpToDate && (await store.blobs.isSafelyStored(bundle.digest))
+  }
+
+  /**
+   * Whether the refs of a record's bundle were seen at the origin before or after those of the local copy.
+   * @throws MirrorError `STORAGE_*`
+   */
+  async compareAge(
+    address: RepositoryAddress,
+    { bundle }: SharedRepositoryRecord,
+    signal: AbortSignal,
+  ): Promise<'older' | 'newer' | 'unknown'> {
+    const { gitStore } = this.#parts
+    const own = (await gitStore.has(address)) ? await gitStore.readExportRefs(address, signal) : undefined
+    if (bundle?.seenAt === undefined || own?.seenAt === undefined || bundle.seenAt === own.seenAt) return 'unknown'
+    return bundle.seenAt < own.seenAt ? 'older' : 'newer'
   }
 
   async #publish(address: RepositoryAddress, { seen, maxAgeMs, signal }: GitBundleUploadOptions): Promise<boolean> {

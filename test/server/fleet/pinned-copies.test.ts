@@ -132,6 +132,21 @@ describe.runIf(findGitHttpBackend())('a replica that is smaller than the pins', 
     expect(await listCopiesAfterEviction(replica)).toContain(first.name)
   })
 
+  test('keeps a pinned repository whose branch is ahead of the bundle, until verify has uploaded it', async () => {
+    const replica = await startSmall()
+    const first = await publishLargeItem(testbed, 'repository', 'first')
+    await warmAndPin(replica, 'first', [first])
+    await first.repository?.commit({ 'main.tf': '# two' })
+    testbed.expire()
+    expect(await testbed.clone(replica, 'first', 'main')).toBe('# two')
+
+    await fillWithPins(replica)
+    expect(await listCopiesAfterEviction(replica)).toContain(first.name)
+    await testbed.origin.stop()
+    expect(await runAdminCommand(replica, 'verify')).toMatchObject({ code: 0 })
+    expect(await testbed.clone(await startLarge(), 'first', 'main')).toBe('# two')
+  })
+
   test('serves concurrent downloads of pinned and new providers', async () => {
     const names = ['a', 'b', 'c']
     const items = await Promise.all(names.map((name) => publishLargeItem(testbed, 'provider', name)))
