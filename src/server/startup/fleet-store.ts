@@ -12,6 +12,9 @@ import { openBucket } from '../store/bucket/open-bucket.ts'
 import { loadBucketSettings } from './bucket-settings.ts'
 import type { ServerDiskStorage } from './storage.ts'
 
+/** A proxy may reject archives, and let records and checksums through. This is the default limit of nginx. */
+const SMALL_UPLOAD_BYTES = 1_048_576
+
 /**
  * Connects to a fleet's bucket. The caller disposes of the result.
  * @throws MirrorError `CONFIGURATION`, `BUCKET_REFUSED`
@@ -58,10 +61,11 @@ function observeBucket({
   const bucketMetrics = new BucketMetrics(metrics.registry)
   metrics.onRead(() => bucketMetrics.setLastFailure(bucketHealth.lastFailure))
   return {
-    requested(operation, result, error) {
+    requested(operation, result, { uploadSize, error }) {
       bucketMetrics.requested(operation, result)
-      if (error === undefined) bucketHealth.succeeded(operation)
-      else bucketHealth.failed(operation, error)
+      const kind = uploadSize > SMALL_UPLOAD_BYTES ? 'large write' : operation
+      if (error === undefined) bucketHealth.succeeded(kind)
+      else bucketHealth.failed(kind, error)
     },
     rejected: (kind) => bucketMetrics.rejected(kind),
   }

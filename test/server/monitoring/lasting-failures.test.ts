@@ -323,6 +323,28 @@ const EVERYDAY_EVENTS: readonly [name: string, arrange: () => Promise<Situation>
   ],
 ]
 
+test('a bucket that rejects only archives stays reported while smaller writes succeed', async () => {
+  const mirror = await (await openFleet())()
+  const provider = origin.unusedProvider()
+  const release = await origin.publish({
+    provider,
+    version: '1.0.0',
+    platforms: [LINUX_PLATFORM],
+    archiveBytes: 1_100_000,
+  })
+  const isFailing = async () => /^terramirror_bucket_failing 1$/m.test(await mirror.metrics())
+  const { sha256 } = release.package(LINUX_PLATFORM)
+  mirror.link.fault = (request) => (request.startsWith('PUT blobs/') && request.includes(sha256) ? 403 : undefined)
+  expect(await download(mirror, provider)).toBe(200)
+  await expect.poll(isFailing).toBe(true)
+  await expectAdminSuccess(mirror, 'PUT /pins/manual', { items: [`${REGISTRY_HOST}/${provider}`] })
+  expect(await isFailing()).toBe(true)
+
+  mirror.link.fault = undefined
+  expect(await download(mirror, await publish({ archiveBytes: 1_100_000 }))).toBe(200)
+  await expect.poll(isFailing).toBe(false)
+})
+
 describeIfPrometheusInstalled('the alerts for lasting failures', () => {
   test.each(FAILURES)(
     'an alert within 35 minutes and the console report %s, and both clear',

@@ -202,7 +202,7 @@ class AzureBucket implements Bucket {
     source: BucketUploadSource,
     send: (body: () => Readable, abortSignal: AbortSignal) => Promise<AzureResponse>,
   ): Promise<void> {
-    return this.#requester.run('write', async (request) => {
+    return this.#requester.upload(source.size, async (request) => {
       const sendOnce = () => sendBucketUpload(source, request, (body) => send(() => body, request.abortSignal))
       await this.#send(sendOnce, request.abortSignal)
     })

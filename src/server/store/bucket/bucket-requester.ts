@@ -85,8 +85,21 @@ export class BucketRequester implements Disposable {
   }
 
   /** @throws MirrorError `BUCKET_UNAVAILABLE`, `BUCKET_REFUSED`, or that of `send`; the reason of `cancelSignal` */
-  async run<T>(
+  run<T>(
     operation: BucketOperation,
+    send: (request: BucketRequest) => Promise<T>,
+    cancelSignal?: AbortSignal,
+  ): Promise<T> {
+    return this.#run({ operation, uploadSize: 0 }, send, cancelSignal)
+  }
+
+  /** As `run`, for a write of a blob or a part of one, with this many bytes. */
+  upload<T>(uploadSize: number, send: (request: BucketRequest) => Promise<T>): Promise<T> {
+    return this.#run({ operation: 'write', uploadSize }, send)
+  }
+
+  async #run<T>(
+    { operation, uploadSize }: { operation: BucketOperation; uploadSize: number },
     send: (request: BucketRequest) => Promise<T>,
     cancelSignal?: AbortSignal,
   ): Promise<T> {
@@ -112,7 +125,7 @@ export class BucketRequester implements Disposable {
       await awaitUnlessAborted(this.#protocol.signIn(), abortSignal)
       hasCredentials = true
       const result = await awaitUnlessAborted(send({ abortSignal, restartTimeout, watch }), abortSignal)
-      this.#observer?.requested(operation, 'answered')
+      this.#observer?.requested(operation, 'answered', { uploadSize })
       return result
     } catch (error) {
       const isTimedOut = ended.signal.aborted
@@ -123,7 +136,8 @@ export class BucketRequester implements Disposable {
       const request = { operation, hasCredentials }
       const failure = isTimedOut ? { cause: 'no response in time', silentMs } : this.#protocol.explain(error, request)
       const explained = createBucketError(this.#protocol.name, request, failure)
-      this.#observer?.requested(operation, explained.code === 'BUCKET_REFUSED' ? 'refused' : 'unavailable', explained)
+      const result = explained.code === 'BUCKET_REFUSED' ? 'refused' : 'unavailable'
+      this.#observer?.requested(operation, result, { uploadSize, error: explained })
       throw explained
     } finally {
       clearTimeout(timer)

@@ -94,7 +94,11 @@ export function catchBucketFailure(error: unknown): MirrorError {
 /** Receives events for the metrics. Methods never throw. */
 export interface BucketMetricsObserver {
   /** `error` is set unless the result is `answered`. */
-  requested(operation: string, result: 'answered' | 'unavailable' | 'refused', error?: Error): void
+  requested(
+    operation: string,
+    result: 'answered' | 'unavailable' | 'refused',
+    details: { readonly uploadSize: number; readonly error?: Error },
+  ): void
   /** An object failed verification. */
   rejected(kind: 'record' | 'blob'): void
 }

@@ -208,7 +208,7 @@ class S3Bucket implements Bucket {
     source: BucketUploadSource,
     send: (content: { Body: Readable; ContentLength: number }, request: BucketRequest) => Promise<T>,
   ): Promise<T> {
-    return this.#requester.run('write', (request) => {
+    return this.#requester.upload(source.size, (request) => {
       const sendOnce = (checksum: object): Promise<T> =>
         sendBucketUpload(source, request, (Body) => send({ Body, ContentLength: source.size, ...checksum }, request))
       return this.#dialect.upload(() => request.watch(source.read()), sendOnce, request.abortSignal)
