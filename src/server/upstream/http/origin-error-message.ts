@@ -3,6 +3,8 @@ import { redactSource } from '../../../base/redaction.ts'
 const MAX_LENGTH = 200
 /** A scheme starts at a word boundary. Without that condition, a long word takes quadratic time. */
 const URLS = /(?<![a-z])[a-z]+:\/\/[^\s"'<>]+/gi
+/** An error page may echo the path of a signed link. */
+const PATHS_WITH_QUERY = /(?<![^\s"'<>(=])(\/[^\s"'<>?(=]*)\?[^\s"'<>]+/g
 
 /**
  * The explanation in the body of an upstream error: plain text, or the message in a JSON document of a registry or
@@ -18,6 +20,7 @@ export function extractOriginErrorMessage(
   const line = (format === 'json' ? findMessage(text) : text)
     .replaceAll(/[\p{C}\s]+/gu, ' ')
     .replaceAll(URLS, (url) => redactSource(url))
+    .replaceAll(PATHS_WITH_QUERY, '$1')
     .trim()
   return line === '' ? undefined : line.slice(0, maxLength)
 }

@@ -16,6 +16,7 @@ describe("extracting the message from an origin's error response", () => {
       { message: 'git+https://u:p@x.example/?q and https://y.example/?q' },
       'git+https://x.example/ and https://y.example/',
     ],
+    [{ message: 'Blocked: /a.zip?X-Amz-Signature=1&token=2 (why?)' }, 'Blocked: /a.zip (why?)'],
     [{ message: ' ' }, undefined],
     [{ detail: 'x' }, undefined],
     [null, undefined],
@@ -38,7 +39,7 @@ describe("extracting the message from an origin's error response", () => {
     )
   })
 
-  it.each(['a', 'a:', 'a://', 'a://b ', ' ', '\u0000', '://', 'https://'])(
+  it.each(['a', 'a:', 'a://', 'a://b ', ' ', '\u0000', '://', 'https://', '/', '=/', '/?'])(
     'handles an error body with a megabyte of %j quickly',
     (unit) => {
       const text = unit.repeat(1e6 / unit.length)
