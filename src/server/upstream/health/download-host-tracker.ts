@@ -1,6 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { isMirrorError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
 import { FailureStreak } from '../../../base/runtime/failure-streak.ts'
+import { isExcludedHostError } from '../http/outbound-url-guard.ts'
 
 const MAX_HOSTS = 100
 const ABSENT_STATUSES = [404, 410]
@@ -33,7 +34,7 @@ export class DownloadHostTracker {
       this.#hosts.get(host)?.succeeded(kind)
       return
     }
-    if (!isMirrorError(error) || !isFailureOfHost(error)) return
+    if (!isMirrorError(error) || !isFailureOfHost(error, host)) return
     const streak = this.#hosts.get(host) ?? new FailureStreak(this.#now)
     this.#hosts.set(host, streak)
     streak.failed(kind, error, mayBeFaultOfItem(error) ? item : undefined)
@@ -47,19 +48,21 @@ export class DownloadHostTracker {
 
 function isMissingFile(error: unknown): boolean {
   if (isNotFoundAtOriginError(error)) return true
-  return isMirrorError(error) && error.is('UPSTREAM_STATUS') && ABSENT_STATUSES.includes(error.fields.upstreamStatus)
+  if (!isMirrorError(error)) return false
+  if (error.is('UPSTREAM_INVALID')) return error.fields.missingRef !== undefined
+  return error.is('UPSTREAM_STATUS') && ABSENT_STATUSES.includes(error.fields.upstreamStatus)
 }
 
 /** The other two errors come from this mirror's own limits. */
-function isFailureOfHost(error: MirrorError): boolean {
-  return error.code.startsWith('UPSTREAM_') && !error.is('UPSTREAM_REFUSED', 'UPSTREAM_TOO_LARGE')
+function isFailureOfHost(error: MirrorError, host: string): boolean {
+  return error.code.startsWith('UPSTREAM_') && !error.is('UPSTREAM_TOO_LARGE') && !isExcludedHostError(error, host)
 }
 
 /**
  * An object store sends 403 for a missing file, as a firewall does for all files. Another mirror sends 502 for an item
- * that it cannot get.
+ * that it cannot get. A web page, or a redirect that the guard rejects, may be a firewall's block page.
  */
 function mayBeFaultOfItem(error: MirrorError): boolean {
-  if (!error.is('UPSTREAM_STATUS')) return error.is('UPSTREAM_INVALID')
+  if (!error.is('UPSTREAM_STATUS')) return error.is('UPSTREAM_INVALID', 'UPSTREAM_REFUSED')
   return error.fields.upstreamStatus < 500 || error.fields.isFromMirror === true
 }

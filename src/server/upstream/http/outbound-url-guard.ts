@@ -17,6 +17,8 @@ export interface OutboundUrlGuardOptions {
   readonly allowedHosts: readonly string[] | undefined
 }
 
+const NOT_ALLOWED = 'is not among the allowedHosts of'
+
 /** Checks a URL before a request is sent: the first one, and the target of every redirect. */
 export type OutboundUrlGuard = (url: URL) => void
 
@@ -32,13 +34,18 @@ export function createOutboundUrlGuard(options: OutboundUrlGuardOptions): Outbou
     if (url.username !== '' || url.password !== '')
       throw blockedUrlError(url, 'the URL contains a user name or password')
     if (patterns !== undefined && !isOwn && !patterns.some((matches) => matches(url))) {
-      throw blockedUrlError(url, `${url.host} is not among the allowedHosts of ${options.hostname}`)
+      throw blockedUrlError(url, `${url.host} ${NOT_ALLOWED} ${options.hostname}`)
     }
     const host = getUnbracketedHostname(url)
     if (isIP(host) === 0 || (isOwn && options.hasAddress)) return
     const blocked = findBlockedAddressError(host, host, options.allowPrivateAddresses || isAllowedSite)
     if (blocked !== undefined) throw blockedUrlError(url, blocked.reason)
   }
+}
+
+/** True if the guard rejected this very host, because the operator has left it out of `allowedHosts`. */
+export function isExcludedHostError(error: MirrorError, host: string): boolean {
+  return error.is('UPSTREAM_REFUSED') && error.fields.reason.startsWith(`${host} ${NOT_ALLOWED}`)
 }
 
 /** The error for a request that the connection guard rejected. */

@@ -7,6 +7,7 @@ import {
   trackModuleUpstreamHealth,
   trackProviderUpstreamHealth,
 } from '../../../../src/server/upstream/health/upstream-health-tracking.ts'
+import { createOutboundUrlGuard } from '../../../../src/server/upstream/http/outbound-url-guard.ts'
 import { widgetProviderAddress as address } from '../../mirror/parts-fixture.ts'
 import { createAcmeModuleId, ScriptedModuleUpstream } from '../../mirror/scripted-module-upstream.ts'
 import { ScriptedProviderUpstream, upstreamStatusError } from '../../mirror/scripted-upstream.ts'
@@ -15,6 +16,21 @@ const HOST = 'files.example.test'
 const fields = { host: HOST, upstreamUrl: `https://${HOST}/file` }
 const unreachable = new MirrorError('UPSTREAM_UNREACHABLE', 'no route', fields)
 const status = (code: number) => upstreamStatusError(fields.upstreamUrl, code)
+
+/** The error of a guard that allows only another host. */
+function refuse(url: string): unknown {
+  const defaults = { hasAddress: false, allowHttp: false, allowPrivateAddresses: false }
+  const guard = createOutboundUrlGuard({
+    ...defaults,
+    hostname: address.hostname,
+    allowedHosts: ['allowed.example.test'],
+  })
+  try {
+    return guard(new URL(url))
+  } catch (error) {
+    return error
+  }
+}
 
 function listFailing(hosts: DownloadHostTracker): string[] {
   return hosts.list().flatMap(([host, streak]) => (streak.lastFailure === undefined ? [] : host))
@@ -43,6 +59,8 @@ describe('the health of a download host', () => {
 
   test.each([
     ['status 403', status(403)],
+    ['a redirect to plain HTTP', refuse(`http://${HOST}/blocked`)],
+    ['a redirect to a host outside of allowedHosts', refuse('https://cdn.example.test/')],
     ['a web page', new MirrorError('UPSTREAM_INVALID', 'a web page', { ...fields, reason: 'text/html' })],
     [
       "another mirror's own 502",
@@ -56,14 +74,21 @@ describe('the health of a download host', () => {
     expect(listFailing(hosts)).toEqual([HOST])
   })
 
-  test.each([404, 410])('status %i shows that a host works', (code) => {
+  test.each([
+    ['status 404', status(404)],
+    ['status 410', status(410)],
+    [
+      'a missing git tag',
+      new MirrorError('UPSTREAM_INVALID', 'no tag', { ...fields, reason: 'no tag', missingRef: 'v1' }),
+    ],
+  ])('%s shows that a host works', (_, error) => {
     record('one', unreachable)
-    record('two', status(code))
+    record('two', error)
     expect(listFailing(hosts)).toEqual([])
   })
 
   test.each([
-    ['a blocked address', new MirrorError('UPSTREAM_REFUSED', 'private', { ...fields, reason: 'private' })],
+    ['a host outside of allowedHosts', refuse(`https://${HOST}/`)],
     ['a size limit', new MirrorError('UPSTREAM_TOO_LARGE', 'too large', { ...fields, maxBytes: 1 })],
     ['a full disk', new MirrorError('STORAGE_FULL', 'full', { operation: 'write' })],
     ['a bug', new TypeError('a bug')],
