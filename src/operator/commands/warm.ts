@@ -1,5 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
+import { PinSetName } from '../../admin-api/changes.ts'
 import { findJobFailure, findWarmPlanFailure } from '../../admin-api/job-failure.ts'
 import { type Job, JobWithItems } from '../../admin-api/jobs.ts'
 import { type WarmDryRunItem, WarmDryRunResponse, type WarmRequest, WarmStartedResponse } from '../../admin-api/warm.ts'
@@ -104,11 +105,18 @@ export function defineWarmCommand(command: Command): void {
       .option('--no-follow-modules', 'do not fetch the dependencies of modules')
       .option('--dry-run', 'only list what would be fetched; stops after one minute', false)
       .option('--detach', 'print the job ID without waiting', false)
-      .option('--pin <name>', "pin the job's items and git commits under this name")
+      .option('--pin <name>', "pin the job's items and git commits under this name", parsePinSetName)
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
     NOTES,
   ).action((args: string[], options: Options) => warm(command, args, options))
+}
+
+function parsePinSetName(name: string): string {
+  if (PinSetName.safeParse(name).success) return name
+  throw new InvalidArgumentError(
+    'Use up to 100 of a-z, 0-9, dot, dash and underscore, and start with a letter or digit.',
+  )
 }
 
 function collectClient(client: string, earlier: readonly string[] = []): readonly string[] {

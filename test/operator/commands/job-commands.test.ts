@@ -251,6 +251,7 @@ describe('terramirror warm', () => {
     ['--dry-run', '--detach'],
     ['--dry-run', '--pin', 'x'],
     ['--detach', '--pin', 'x'],
+    ['--pin', 'Not A Name'],
     ['--platform', 'linux'],
     ['--no-such-option'],
   ])('"warm" with %s %s is a usage error, and sends no request', async (...args) => {
