@@ -305,8 +305,6 @@ describe('healthcheck', () => {
     expect(listLibraries(sources)).toEqual(new Set(['zod', 'yaml', 'semver', 'fastest-levenshtein']))
     expect(sources.match(/src\/(?:server|client|operator|doctor|gateway)\/.*/g)?.sort()).toEqual([
       'src/server/startup/health-check.ts',
-      'src/server/startup/listen-overrides.ts',
-      'src/server/store/disk/lock-directory.ts',
     ])
   })
 
