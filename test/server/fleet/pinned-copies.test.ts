@@ -187,4 +187,14 @@ describe.runIf(findGitHttpBackend())('a replica that is smaller than the pins', 
     expect(await runAdminCommand(sealed, 'import', file)).toMatchObject({ code: 0 })
     expect(await listCopies(sealed)).toEqual(namesOf(items))
   })
+
+  test('export writes an unpinned item that the replica cannot keep', async () => {
+    const replica = await startSmall()
+    await fillWithPins(replica)
+    await publishLargeItem(testbed, 'module', 'unpinned', { bytes: 100 })
+    await download(replica, 'module', 'unpinned')
+    await expect.poll(() => listCopies(replica)).toHaveLength(1)
+    const { code, stdout, stderr } = await runAdminCommand(replica, 'export', testbed.newPath(), '--strict')
+    expect([code, stdout], stderr).toEqual([0, expect.stringContaining('exported 2 items')])
+  })
 })

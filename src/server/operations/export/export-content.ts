@@ -1,5 +1,6 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { dispatchByItemKind, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import { type BlobStore, readBlobChunks } from '../../store/blob-store.ts'
 import type { ExportedItem } from '../kinds/exported-item.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
@@ -11,6 +12,7 @@ import type { ExportImpactParts } from './export-impact.ts'
 export interface ExportContentParts extends Pick<ExportImpactParts, 'repositories'> {
   readonly kinds: OperationsByItemKind
   readonly blobs: BlobStore
+  readonly holds: Pick<BlobHoldTracker, 'hold'>
   readonly restorer: Pick<LostFileRestorer, 'fetch'>
   /** From when the age of an item counts, if that is known. */
   readonly findReleaseDate?: (id: ItemVersion) => Promise<number | undefined>
@@ -19,15 +21,16 @@ export interface ExportContentParts extends Pick<ExportImpactParts, 'repositorie
 /** Opens each archive and git bundle in turn. An item's bytes are readable until the next item is requested. */
 export async function* streamItemsForExport(
   parts: ExportContentParts,
-  items: readonly { readonly id: ItemVersion; readonly name: string }[],
+  items: readonly { readonly id: ItemVersion; readonly name: string; readonly digest?: string }[],
   copies: readonly RepositoryToExport[],
   signal: AbortSignal,
 ): AsyncGenerator<ExportedItem, void, undefined> {
   let lastVersion: string | undefined
-  for (const { id, name } of items) {
+  for (const { id, name, digest } of items) {
     const version = formatItemName({ ...id, platform: undefined })
     const found =
-      (await openItem(parts, id, { isFirst: version !== lastVersion })) ?? (await restoreItem(parts, id, signal))
+      (await openItem(parts, id, { isFirst: version !== lastVersion })) ??
+      (await restoreItem(parts, { id, digest }, signal))
     if (found === undefined) throw lostFile(name)
     await using blob = found.blob
     lastVersion = version
@@ -47,8 +50,14 @@ export async function assertRecordsReadable({ kinds }: ExportContentParts, items
 }
 
 /** Refetches an evicted or lost archive, with its checksums and signatures. */
-async function restoreItem(parts: ExportContentParts, id: ItemVersion, signal: AbortSignal) {
-  const { restorer } = parts
+async function restoreItem(
+  parts: ExportContentParts,
+  { id, digest }: { id: ItemVersion; digest: string | undefined },
+  signal: AbortSignal,
+) {
+  const { restorer, holds } = parts
+  // A replica that is full of pinned copies would evict it again at once.
+  await using _notEvicted = digest === undefined ? undefined : await holds.hold(digest, 'reading')
   await restorer.fetch(id, signal)
   const found = await openItem(parts, id, { isFirst: true })
   if (found !== undefined || id.platform === undefined) return found

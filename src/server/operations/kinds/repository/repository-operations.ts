@@ -17,7 +17,13 @@ import { withRefAudit } from './ref-audit.ts'
 import { explainRepository, explainUnservedRepository } from './repository-explanation.ts'
 import { listRepositories, repositoryNotCachedError } from './repository-listing.ts'
 import { refreshRepository } from './repository-refresh.ts'
-import { exportRepository, findPinnedRefsToExport, importRepository, readExportRefs } from './repository-transfer.ts'
+import {
+  exportRepository,
+  findPinnedRefsToExport,
+  importRepository,
+  type RepositoryToExport,
+  readExportRefs,
+} from './repository-transfer.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 /** What operators and jobs do with repositories. */
@@ -65,7 +71,8 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
       })),
     ),
     getRefStatus: withResolvedAddress(getRefStatus, { isLookup: true }),
-    findExportedRefs: findPinnedRefsToExport.bind(undefined, parts),
+    findExportedRefs: (copy: RepositoryToExport, signal: AbortSignal) =>
+      parts.space.use(copy.address, () => findPinnedRefsToExport(parts, copy, signal)),
     readExportRefs: withResolvedAddress(readExportRefs),
     readRefs: withResolvedAddress(readCachedRefs),
     findCachedCommit: withResolvedAddress(({ gitStore }, address, ref: string | undefined, signal: AbortSignal) =>
