@@ -64,6 +64,7 @@ const LARGE = [
   'test/server/fleet/minio.test.ts',
   'test/server/fleet/pinned-copies.test.ts',
   'test/server/fleet/seaweedfs.test.ts',
+  'test/server/fleet/signing-key.test.ts',
   'test/server/in-house/clients.slow.test.ts',
   'test/server/in-house/shared-hostname.test.ts',
   'test/server/installer/bare-machine.slow.test.ts',

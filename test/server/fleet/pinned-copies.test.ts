@@ -88,7 +88,7 @@ describe.runIf(findGitHttpBackend())('a replica that is smaller than the pins', 
 
   test.each([
     { kind: 'provider', does: 'uploads', stays: 'later' },
-    { kind: 'module', does: 'uploads', stays: 'later' },
+    ...repetitions({ kind: 'module', does: 'uploads', stays: 'later' }),
     { kind: 'repository', does: 'keeps', stays: 'first' },
   ] as const)('$does a pinned $kind that the bucket has lost, so that it still installs', async ({ kind, stays }) => {
     const replica = await startSmall()
@@ -103,19 +103,22 @@ describe.runIf(findGitHttpBackend())('a replica that is smaller than the pins', 
     expect(await download(replica, kind, 'first')).toBe(content)
   })
 
-  test.each(LARGE_ITEM_KINDS)('keeps a pinned %s for which the bucket has other files', async (kind) => {
-    const first = await publishLargeItem(testbed, kind, 'first', { code: '# own\n' })
-    const directory = testbed.newPath()
-    await using single = await startMirror({ ...testbed.options(), directory })
-    await download(single, kind, 'first')
-    await single.stop()
-    await publishLargeItem(testbed, kind, 'first', { code: '# shared\n' })
-    await warmAndPin(await startLarge(), 'first', [first])
+  test.each<LargeItemKind>(['provider', 'repository', ...repetitions<LargeItemKind>('module')])(
+    'keeps a pinned %s for which the bucket has other files',
+    async (kind) => {
+      const first = await publishLargeItem(testbed, kind, 'first', { code: '# own\n' })
+      const directory = testbed.newPath()
+      await using single = await startMirror({ ...testbed.options(), directory })
+      await download(single, kind, 'first')
+      await single.stop()
+      await publishLargeItem(testbed, kind, 'first', { code: '# shared\n' })
+      await warmAndPin(await startLarge(), 'first', [first])
 
-    const joined = await startSmall({ directory })
-    await fillWithPins(joined)
-    expect(await listCopiesAfterEviction(joined)).toContain(first.name)
-  })
+      const joined = await startSmall({ directory })
+      await fillWithPins(joined)
+      expect(await listCopiesAfterEviction(joined)).toContain(first.name)
+    },
+  )
 
   test('keeps a pinned repository with a release that is missing from the bundle in the bucket', async () => {
     const replica = await startSmall()

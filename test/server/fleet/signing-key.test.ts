@@ -5,6 +5,7 @@ import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { fetchProviderPackage } from '../../fixtures/registry-client.ts'
 import { TempSourceDirectory } from '../../fixtures/temp-source-directory.ts'
+import { repetitions } from '../../repetitions.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
 import { cacheWidgetInBucket, expectAdminSuccess, waitForFinishedJob } from './fleet-client.ts'
 import {
@@ -113,9 +114,11 @@ test('rotating shared.key keeps the signing key, both in the bucket and in the c
   expect(await install(await startReplica({ shared }))).toBe(keyId)
 })
 
-test.each([
-  ['is not JSON', (text: string) => text.slice(0, 100)],
-  ['holds no key', (text: string) => text.replaceAll('PGP', 'XYZ')],
+type Damage = [name: string, damage: (text: string) => string]
+
+test.each<Damage>([
+  ['is not JSON', (text) => text.slice(0, 100)],
+  ...repetitions<Damage>(['holds no key', (text) => text.replaceAll('PGP', 'XYZ')]),
 ])("a copy that %s is replaced with the bucket's key", async (_, damage) => {
   await writeFile(await findCopy(), damage(await readCopy()))
   expect(await install(await restartFirst())).toBe(keyId)
