@@ -16,6 +16,8 @@ import { LARGE_ITEM_KINDS, type LargeItem, publishLargeItem, SMALL_CACHE, warmAn
 
 const HOUR_MS = 3_600_000
 const WITH_TLS = { listen: { port: 0 } }
+/** Smaller than each item, so that only its pin keeps it. */
+const TINY_CACHE = { archives: { maxSize: '200kB' } }
 const OUTAGES = {
   'are down': (origin: TestOrigin) => origin.stop(),
   hang: (origin: TestOrigin) => origin.fault({}, { hang: true }),
@@ -62,7 +64,7 @@ async function pinEverywhere(opened: AsyncDisposableStack) {
     },
   }
   const mirrors: Record<(typeof PLACES)[number], TestMirror> = {
-    'a single mirror that is full': opened.use(await startMirror({ ...testbed.options(SMALL_CACHE), directory })),
+    'a single mirror that is full': opened.use(await startMirror({ ...testbed.options(TINY_CACHE), directory })),
     'a new replica that is smaller than the pins': await fleet.start(testbed.options({ ...WITH_TLS, ...SMALL_CACHE })),
     'a sidecar of a new replica': opened.use(await startMirror(sidecar)),
   }
