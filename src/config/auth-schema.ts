@@ -68,7 +68,7 @@ function login() {
       description: 'The client ID that you registered with your OIDC provider. It must be a public (native) client.',
       example: 'terramirror',
     }),
-    publicClientSecret: z.string().min(1).exactOptional().meta({
+    publicClientSecret: z.string().trim().min(1).exactOptional().meta({
       description:
         'Public, not secret: anyone can read it at `/v1/login`. Only for a provider such as Google, which gives desktop clients a "secret". Never use the secret of a confidential client.',
       example: 'GOCSPX-of-a-desktop-client',

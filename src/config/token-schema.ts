@@ -14,6 +14,7 @@ export function tokenDigestSchema() {
     'expected the SHA-256 of the token as 64 hex digits, not the token; `terramirror token NAME` prints both'
   return z
     .string({ error })
+    .trim()
     .regex(/^[0-9a-f]{64}$/i, { error })
     .transform((digest) => digest.toLowerCase())
     .meta({ kind: 'SHA-256' })

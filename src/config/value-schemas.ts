@@ -127,18 +127,20 @@ function formatLimit(milliseconds: number): string {
   return milliseconds >= MS_PER_DAY ? `${milliseconds / MS_PER_DAY}d` : `${milliseconds / 1000}s`
 }
 
-/** A bearer token that a header can carry. */
+/** A bearer token that a header can carry. It is trimmed, because a Secret made from a file ends with a line break. */
 export function bearerTokenSchema() {
   return z
     .string({ error: 'expected a token as text; put it in quotes' })
+    .trim()
     .regex(/^[\x21-\x7e]+$/, { error: 'expected a token of printable ASCII characters without spaces' })
     .meta({ kind: 'text' })
 }
 
-/** User and password of HTTP basic authentication. */
+/** User and password of HTTP basic authentication. Line breaks after either are dropped, but spaces count. */
 export function basicAuthSchema() {
   return z
     .string({ error: "expected 'user:password'" })
+    .overwrite((text) => text.replaceAll(/[\r\n]+(?=:|$)/g, ''))
     .regex(/^[^:\p{Cc}]+:[^\p{Cc}]*$/u, { error: "expected 'user:password'" })
     .meta({ kind: '`user:password`' })
 }

@@ -158,6 +158,22 @@ describe('the admin section', () => {
     expect(message).toMatch(/^environment variable TERRAMIRROR_ADMIN_TOKEN: expected a token of printable ASCII/)
     expect(message).not.toContain('se cret')
   })
+
+  test.each(['\n', '\r\n', '\n\n'])('a token or password may end with %j', async (end) => {
+    const [secret, digest] = ['s'.repeat(32), 'a'.repeat(64)]
+    await writeFile(join(directory, 'secret'), secret + end)
+    const yaml = `
+      origins: { a.example: { token: "\${file:./secret}" } }
+      hosts: { b.example: { token: "\${env:S}" }, c.example: { basic: "\${env:S}: \${env:S}" } }
+      auth: { tokens: { ci: { sha256: "\${env:DIGEST}" } } }`
+    const env = { S: secret + end, DIGEST: digest + end, TERRAMIRROR_ADMIN_TOKEN: secret + end }
+    expect(await load({ yaml, env })).toMatchObject({
+      origins: { 'a.example': { token: secret } },
+      hosts: { 'b.example': { token: secret }, 'c.example': { basic: `${secret}: ${secret}` } },
+      auth: { tokens: { ci: { sha256: digest } } },
+      admin: { token: secret },
+    })
+  })
 })
 
 describe('paths', () => {

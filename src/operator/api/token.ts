@@ -59,7 +59,7 @@ async function readToken(
   describe?: (errno: string) => string,
 ): Promise<MirrorCredentials> {
   const read = await readTextFileOrProblem(file)
-  if ('text' in read) return toCredentials(read.text.trim(), source)
+  if ('text' in read) return toCredentials(read.text, source)
   if (read.errno === undefined) throw cliUsageError(`${source} ${read.problem}`)
   throw new CommandError(describe?.(read.errno) ?? `no token: ${source} ${read.problem}`)
 }
@@ -74,7 +74,8 @@ function explain(errno: string, file: string): string {
   return `no token: ${file} cannot be read (${errno}); give ${others}`
 }
 
-function toCredentials(token: string, source: string): MirrorCredentials {
+function toCredentials(text: string, source: string): MirrorCredentials {
+  const token = text.trim()
   if (/^[\x21-\x7e]+$/.test(token)) return { getToken: async () => token, source }
   throw cliUsageError(`${source}: expected a token of printable ASCII characters without spaces`)
 }

@@ -34,6 +34,7 @@ describe('the admin token', () => {
     ['--token-file', () => ['--token-file', api.tokenFile], {}],
     ['--token', () => ['--token', STUB_ADMIN_TOKEN], {}],
     ['the variable', () => [], { TERRAMIRROR_ADMIN_TOKEN: STUB_ADMIN_TOKEN }],
+    ['a variable that ends with a line break', () => [], { TERRAMIRROR_ADMIN_TOKEN: `${STUB_ADMIN_TOKEN}\n` }],
     ['--token rather than the variable', () => ['--token', STUB_ADMIN_TOKEN], { TERRAMIRROR_ADMIN_TOKEN: 'wrong' }],
     ['the configuration', () => ['--set', `admin.token=${STUB_ADMIN_TOKEN}`], {}],
   ])('the admin token is read from %s', async (_name, args, env) => {
