@@ -589,7 +589,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect((await laptop.exec(init, { cwd, env: { TF_PLUGIN_CACHE_DIR: laptop.tmp } })).summary).toContain(
       'Not prepared: a plugin cache',
     )
-    await laptop.write({ '.terraform.d/plugins/example.com/.keep': '' })
+    await laptop.write({ '.terraform.d/plugins/local/acme/own/1.0.0/linux_amd64/terraform-provider-own': '' })
     expect((await laptop.exec(init, { cwd })).summary).toContain('plugins contains providers')
   })
 

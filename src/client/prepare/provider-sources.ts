@@ -1,5 +1,6 @@
 import { readdirSync } from 'node:fs'
 import { delimiter, join, resolve } from 'node:path'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { type ParsedCliConfig, parseCliConfig } from '../../terraform/hcl/cli-config/cli-config.ts'
 import { createHcl1Argument, createHcl1Block, formatHcl1 } from '../../terraform/hcl/cli-config/hcl1-format.ts'
 import { parseHcl1 } from '../../terraform/hcl/cli-config/hcl1-syntax.ts'
@@ -54,7 +55,7 @@ export class ProviderInstallationSources {
     if (faults.length > 0 || installations.length > 1) return 'the CLI configuration has errors'
     if (installations.some(({ overrides }) => overrides.size > 0)) return 'the CLI configuration has dev_overrides'
     // A provider_installation block turns these off.
-    const implied = installations.length > 0 ? undefined : listImpliedMirrors(this.#init, env).find(hasEntries)
+    const implied = installations.length > 0 ? undefined : listImpliedMirrors(this.#init, env).find(hasProviders)
     return implied && `${implied} contains providers`
   }
 
@@ -127,11 +128,12 @@ function listImpliedMirrors({ directory }: ParsedInitCommand, env: NodeJS.Proces
   ].map((each) => join(each, 'plugins'))
 }
 
-/** Providers are below a host name. Other files there, such as a credentials helper, do not count. */
-function hasEntries(directory: string): boolean {
-  try {
-    return readdirSync(directory, { withFileTypes: true }).some((entry) => !entry.isFile() && entry.name.includes('.'))
-  } catch {
-    return false
-  }
+/** Providers are at `HOST/NAMESPACE/TYPE`. A credentials helper, even one in `OS_ARCH`, is not that deep. */
+function hasProviders(directory: string): boolean {
+  return listPaths(directory).flatMap(listPaths).flatMap(listPaths).length > 0
+}
+
+/** Empty for anything but a readable directory. */
+function listPaths(directory: string): string[] {
+  return tryOrUndefined(() => readdirSync(directory).map((name) => join(directory, name))) ?? []
 }
