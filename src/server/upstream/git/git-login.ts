@@ -6,10 +6,11 @@ import type { GitEnvironment } from './git-command.ts'
 import type { GitEgressProxy } from './git-egress-proxy.ts'
 
 /** The login that is configured for a host; undefined if there is none. */
-export function findGitHostLogin(host: string, { basic, token = '' }: GitCredentials = {}): BasicAuthLogin | undefined {
-  const [user = '', ...rest] = basic?.split(':') ?? [tokenUser(host, token), token]
-  const password = rest.join(':')
-  return password === '' ? undefined : { user, password }
+export function findGitHostLogin(host: string, { basic, token }: GitCredentials = {}): BasicAuthLogin | undefined {
+  if (token !== undefined) return { user: tokenUser(host, token), password: token }
+  if (basic === undefined) return undefined
+  const [user = '', ...password] = basic.split(':')
+  return { user, password: password.join(':') }
 }
 
 /** The `Authorization` headers to try at a host. Most hosts take a token as a password, some only as a bearer token. */
