@@ -120,6 +120,7 @@ export interface GitSubmodule {
 /** The files of a commit by path, with links replaced by their targets. The caller disposes of it. */
 export interface CommitTree extends AsyncDisposable {
   readonly files: ReadonlyMap<string, ModuleFileTreeEntry>
+  /** Those that clients fetch, which excludes any with `update = none`. */
   readonly submodules: readonly GitSubmodule[]
 }
 

@@ -57,5 +57,8 @@ function describeChange(id: ModuleVersionId, cached: CachedModuleSnapshot, offer
   const [was, is] = [cached.revision, offered.revision].map((revision) =>
     revision.kind === 'commit' ? revision.commit : revision.digest,
   )
-  return `${formatModuleVersionId(id)} has changed: it came from ${was}, and its origin now offers ${is}`
+  const change = `${formatModuleVersionId(id)} has changed`
+  if (was === is && cached.revision.kind === 'commit')
+    return `${change}: commit ${is} now has other files, as when the mirror gains or loses access to a submodule with "update = none"`
+  return `${change}: it came from ${was}, and its origin now offers ${is}`
 }

@@ -69,6 +69,11 @@ export class GitEgressProxy implements AsyncDisposable {
     return this.#failure
   }
 
+  /** For a session that goes on after a failure, which would otherwise be taken for the cause of the next one. */
+  clearFailure(): void {
+    this.#failure = undefined
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     for (const socket of this.#sockets) socket.destroy()
     const { promise, resolve } = Promise.withResolvers<void>()

@@ -23,6 +23,9 @@ const NO_LOGIN = /could not read (?:user|pass)/i
  */
 const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
 
+/** What Gitea and GitLab say over ssh about a repository that is missing, or that the key may not read. */
+const HIDDEN_OVER_SSH = /cannot find repository|not authorized to read|could not be found or you don't have permission/i
+
 /** Gitea, Gerrit and Azure DevOps name a repository without quotes. */
 const UNQUOTED_NAMES =
   /(?<=Cannot find repository: |not authorized to read |Project not found: ).*|(?<=or identifier ).*(?= does not exist)/g
@@ -159,6 +162,17 @@ export function translateGitError(
   if (explain !== undefined) return explain(fields, gitMessage, plain)
   const message = `the repository ${fields.upstreamUrl} cannot be fetched: ${gitMessage}`
   return new MirrorError('UPSTREAM_INVALID', message, { ...fields, reason: gitMessage }, new GitFailed(redacted))
+}
+
+/**
+ * True if the host or this mirror's own rules deny access to a repository, as opposed to an outage or a rate limit.
+ * Hosts report a private repository as missing, so that counts too.
+ */
+export function isRepositoryDenied(error: unknown): error is MirrorError {
+  if (!isMirrorError(error)) return false
+  if (error.is('UPSTREAM_STATUS')) return [401, 404].includes(error.fields.upstreamStatus)
+  if (error.is('UPSTREAM_INVALID')) return HIDDEN_OVER_SSH.test(error.fields.reason)
+  return error.is('MODULE_SOURCE_REFUSED', 'UPSTREAM_REFUSED')
 }
 
 /** Hosts hide a private repository behind a 401, a 404 or a sign-in page. Clients show only the start of a message. */

@@ -20,6 +20,13 @@ export interface GitSubmoduleTreeEntry {
   readonly commit: string
 }
 
+/** An entry of `.gitmodules`. */
+export interface DeclaredSubmodule {
+  readonly url: string
+  /** It has `update = none`, so clients do not fetch it. */
+  readonly isOptional: boolean
+}
+
 const MAX_TARGET_BYTES = 4_096
 const ENTRY = /^(\d{6}) (blob|commit) ([0-9a-f]+) +(\d+|-)\t(.+)$/s
 
@@ -60,19 +67,23 @@ export class GitObjectReader implements AsyncDisposable {
     return { entries, gitlinks }
   }
 
-  /** The URLs of submodules by path, from the `.gitmodules` of a commit. Empty if that file cannot be read. */
-  async submoduleUrls(commit: string): Promise<Map<string, string>> {
+  /** The submodules by path, from the `.gitmodules` of a commit. Empty if that file cannot be read. */
+  async submodules(commit: string): Promise<Map<string, DeclaredSubmodule>> {
     const args = ['config', '--blob', `${commit}:.gitmodules`, '-z', '--list']
-    const settings = new Map<string, { path?: string; url?: string }>()
+    const settings = new Map<string, { path?: string; url?: string; update?: string }>()
     const output = await runGit(args, this.#options).catch((error: unknown) => {
       if (error instanceof GitFailed) return ''
       throw error
     })
     for (const line of output.toString('utf8').split('\0')) {
-      const [, name, key, value = ''] = /^submodule\.(.*)\.(path|url)\n(.*)$/s.exec(line) ?? []
+      const [, name, key, value = ''] = /^submodule\.(.*)\.(path|url|update)\n(.*)$/s.exec(line) ?? []
       if (name !== undefined && key !== undefined) settings.set(name, { ...settings.get(name), [key]: value })
     }
-    return new Map([...settings.values()].flatMap(({ path, url }) => (path && url ? [[path, url] as const] : [])))
+    const submodules = new Map<string, DeclaredSubmodule>()
+    for (const { path, url, update } of settings.values()) {
+      if (path && url) submodules.set(path, { url, isOptional: update === 'none' })
+    }
+    return submodules
   }
 
   /**

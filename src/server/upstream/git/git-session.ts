@@ -4,6 +4,7 @@ import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatBasicAuthHeader } from '../../../base/net/basic-auth.ts'
 import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
 import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
 import {
@@ -26,17 +27,26 @@ import {
   isGitAccessDenied,
   isGitNotFoundError,
   isGitUnauthorized,
+  isRepositoryDenied,
   loginRejectedError,
   translateGitError,
 } from './git-failure.ts'
 import { type CommitFetchParts, type FetchedCommit, fetchCommitIntoNewRepository } from './git-fetch.ts'
 import { findGitHostLogin, listGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
-import { type GitBlobLocation, GitObjectReader } from './git-object-reader.ts'
+import { type DeclaredSubmodule, type GitBlobLocation, GitObjectReader } from './git-object-reader.ts'
 import { listRefsWithoutPost, resolveRemoteRef } from './git-refs.ts'
 import type { PublicCommitFetcher } from './public-commits.ts'
 
 const MAX_SUBMODULES = 100
 const MAX_DEPTH = 5
+
+type GitTreeEntry = FileOrLinkEntry<GitBlobLocation>
+
+/** Where a repository's files go in a module. `depth` counts the submodules that lead there. */
+interface TreeLocation {
+  readonly prefix: string
+  readonly depth: number
+}
 
 /** The caller closes all of these. */
 export interface GitFetchSessionParts {
@@ -147,8 +157,8 @@ export class GitFetchSession {
   /** The entries of a source and of its submodules, with `prefix` before their paths. */
   async fetch(
     source: GitModuleSource,
-    { prefix, depth }: { prefix: string; depth: number },
-  ): Promise<{ entries: FileOrLinkEntry<GitBlobLocation>[]; commit: string; moving: boolean }> {
+    { prefix, depth }: TreeLocation,
+  ): Promise<{ entries: GitTreeEntry[]; commit: string; moving: boolean }> {
     const { workspace, env, opened, signal, limits } = this.#parts
     if (depth > MAX_DEPTH || this.#count > MAX_SUBMODULES)
       throw invalidModuleError(`it has more than ${MAX_SUBMODULES} submodules, or they are nested too deeply`)
@@ -158,19 +168,43 @@ export class GitFetchSession {
     const objects = opened.use(new GitObjectReader({ gitDir, env, signal }))
     const { entries: own, gitlinks } = await objects.list(commit, limits.files)
     const entries = own.map((entry) => ({ ...entry, path: prefix + entry.path }))
-    const urls = gitlinks.length === 0 ? new Map<string, string>() : await objects.submoduleUrls(commit)
+    const declared = gitlinks.length === 0 ? undefined : await objects.submodules(commit)
     for (const link of gitlinks) {
-      const url = urls.get(link.path)
-      if (url === undefined)
+      const submodule = declared?.get(link.path)
+      if (submodule === undefined)
         throw invalidModuleError(`it has a submodule without a URL at ${JSON.stringify(link.path)}`)
-      const inner = this.#parts.admit(submoduleSource(url, source, link.commit))
       const location = { prefix: `${prefix}${link.path}/`, depth: depth + 1 }
-      // Errors name the submodule's URL.
-      const found = await this.run(inner, () => this.fetch(inner, location))
-      for (const entry of found.entries) entries.push(entry)
+      const found = await this.#fetchSubmodule(source, { ...submodule, commit: link.commit }, location)
+      for (const entry of found) entries.push(entry)
       if (entries.length > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)
     }
     return { entries, commit, moving }
+  }
+
+  /**
+   * An optional submodule is left out only if the mirror may not read it. An outage must not decide which files a
+   * version has, and released mirrors have frozen digests that include the readable ones.
+   */
+  async #fetchSubmodule(
+    parent: GitModuleSource,
+    { url, commit, isOptional }: DeclaredSubmodule & { readonly commit: string },
+    location: TreeLocation,
+  ): Promise<GitTreeEntry[]> {
+    const { admit, proxy, log } = this.#parts
+    try {
+      const source = admit(submoduleSource(url, parent, commit))
+      // Errors name the submodule's URL.
+      const { entries } = await this.run(source, () => this.fetch(source, location))
+      return entries
+    } catch (error) {
+      if (!isOptional || !isRepositoryDenied(error)) throw error
+      proxy.clearFailure()
+      log.warn(
+        { repository: redactUrl(parent.url), submodule: location.prefix, code: error.code, reason: error.message },
+        'left out a submodule with "update = none" that the mirror may not read; clients do not fetch it either',
+      )
+      return []
+    }
   }
 
   #fetchCommit(source: GitModuleSource, parts: CommitFetchParts): Promise<FetchedCommit> {

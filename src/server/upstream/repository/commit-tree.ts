@@ -13,10 +13,10 @@ export async function openCommitTree(copy: string, commit: string, signal: Abort
   await using opened = new AsyncDisposableStack()
   const objects = opened.use(new GitObjectReader({ gitDir: copy, env: createOfflineGitEnvironment(), signal }))
   const { entries, gitlinks } = await objects.list(commit, LIMITS.files)
-  const urls = gitlinks.length === 0 ? undefined : await objects.submoduleUrls(commit)
+  const declared = gitlinks.length === 0 ? undefined : await objects.submodules(commit)
   const submodules = gitlinks.flatMap((link) => {
-    const url = urls?.get(link.path)
-    return url === undefined ? [] : [{ ...link, url }]
+    const submodule = declared?.get(link.path)
+    return submodule === undefined || submodule.isOptional ? [] : [{ ...link, url: submodule.url }]
   })
   const layout = resolveModuleTreeLinks(entries.filter(staysInside), { limits: LIMITS, stripTopDirectory: false })
   const files = new Map(

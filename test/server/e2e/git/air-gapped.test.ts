@@ -23,7 +23,10 @@ const ready = terraformAvailable() !== undefined && findGitHttpBackend() !== und
 const isRepetition = process.env[CLIENT_PROGRAM] !== undefined
 const [terragrunt] = findPrograms('terragrunt')
 
-/** A git module calls its submodule, which calls a registry module, which calls a git module by ssh. */
+/**
+ * A git module calls its submodule, which calls a registry module, which calls a git module by ssh. Another submodule
+ * has `update = none`, and cannot be fetched.
+ */
 const CHAIN = { outer: { source: `${getGitItemName('outer')}.git//stack?ref=v2.0.0` } }
 const END_OF_CHAIN = { 'outer.inner.registry.leaf': '# one' }
 
@@ -60,10 +63,12 @@ async function publishOuter(): Promise<void> {
     'stack/main.tf': formatModuleCalls({ inner: { source: '../inner/part' } }),
   })
   await symlink('../versions.tf', join(outer.path, 'stack/versions.tf'))
-  for (const [name, { path }] of Object.entries({ inner, scripts }))
+  for (const [name, { path }] of Object.entries({ inner, scripts, skipped: scripts }))
     outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${path}`, name)
   outer.git('config', '--file=.gitmodules', 'submodule.inner.url', '../inner.git')
   outer.git('config', '--file=.gitmodules', 'submodule.scripts.url', `git@${REGISTRY_HOST}:git/acme/scripts.git`)
+  outer.git('config', '--file=.gitmodules', 'submodule.skipped.url', '../private.git')
+  outer.git('config', '--file=.gitmodules', 'submodule.skipped.update', 'none')
   await outer.commit({}, { tag: 'v2.0.0' })
   await outer.commit({ 'stack/main.tf': uncalled })
 }

@@ -141,6 +141,41 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
     expect(error).toContain(`check the credentials in hosts.${REGISTRY_HOST}`)
   })
 
+  describe('a submodule with update = none', () => {
+    /** Publishes a module whose submodules are `s0`, `s1` and so on. */
+    async function publishWithSubmodules(...urls: string[]): Promise<string> {
+      const outer = opened.use(await TestGitRepository.create())
+      const entries = urls.map(
+        (url, index) => `[submodule "s${index}"]\npath = s${index}\nurl = ${url}\nupdate = none\n`,
+      )
+      await outer.commit({ '.gitmodules': entries.join('') })
+      for (const index of urls.keys())
+        outer.git('update-index', '--add', '--cacheinfo', `160000,${net.git('rev-parse', 'HEAD')},s${index}`)
+      outer.git('commit', '--quiet', '-m', 'submodules')
+      origin.serveGit(`acme/optional${count}`, { path: outer.path })
+      return publish(own(`acme/optional${count}.git`))
+    }
+
+    test('is left out with a warning if the mirror may not read it, and included otherwise', async () => {
+      origin.serveGit('acme/private', { path: net.path, login: 'somebody:else' })
+      const denied = ['../private.git', '../missing.git', elsewhere(), `git@${REGISTRY_HOST}:acme/net.git`]
+      const module = await publishWithSubmodules(...denied, '../net.git')
+      expect(Object.keys(await fetchModuleFiles(mirror, module, '1.0.0'))).toEqual(['.gitmodules', 's4/main.tf'])
+      expect(mirror.logText.match(/left out a submodule/g)).toHaveLength(denied.length)
+      expect(forbiddenRequests()).toEqual([])
+    })
+
+    test.each([{ status: 503 }, { body: '<html>Maintenance' }])(
+      'is not left out for an outage, even after another one was denied: %j',
+      async (behavior) => {
+        const module = await publishWithSubmodules(elsewhere(), '../net.git')
+        using outage = origin.fault({ kind: 'git', repository: 'acme/net' }, behavior)
+        expect((await requestModuleDownload(mirror, module, '1.0.0')).status).toBe(502)
+        expect(outage.hitCount).toBeGreaterThan(0)
+      },
+    )
+  })
+
   test('git does not follow http-alternates to another address', async () => {
     await using lacking = await TestGitRepository.create()
     await lacking.commit({ 'main.tf': '# net\n' })
@@ -345,6 +380,13 @@ describe.skipIf(!ready)('git subprocesses', () => {
     }
     expect(await readdir(trap.path)).not.toContain('ran')
     expect([forbiddenRequests(), proxy.requests]).toEqual([[], []])
+  })
+
+  test('git sends a login with an empty password, as for a token in the place of the user', async () => {
+    const login = 'a-token-as-the-user:'
+    origin.serveGit('acme/secret', { path: net.path, login })
+    await using mirror = await start({ hosts: { [REGISTRY_HOST]: { basic: login } } })
+    expect(await fetchModuleFiles(mirror, publish(own('acme/secret.git')), '1.0.0')).toEqual({ 'main.tf': '# net\n' })
   })
 
   test('git processes have no secrets in their arguments, and exit when the mirror stops', async () => {

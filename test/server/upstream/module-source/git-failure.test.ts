@@ -3,6 +3,7 @@ import { GitFailed } from '../../../../src/server/upstream/git/git-command.ts'
 import {
   findGitRateLimitStatus,
   isGitAccessDenied,
+  isRepositoryDenied,
   summarizeGitStderr,
   translateGitError,
 } from '../../../../src/server/upstream/git/git-failure.ts'
@@ -43,6 +44,10 @@ test.each([
     'remote: TF401019: The Git repository with name or identifier NAME does not exist or you do not have permissions for the operation you are attempting.\n',
     'UPSTREAM_STATUS',
   ],
+  [
+    "remote: ERROR: The project you were looking for could not be found or you don't have permission to view it.\n",
+    'UPSTREAM_INVALID',
+  ],
   ['fatal: Project not found: acme/NAME\n', 'UPSTREAM_STATUS'],
   ["fatal: '/srv/NAME.git' does not appear to be a git repository\n", 'UPSTREAM_STATUS'],
 ])("a repository's name does not change what %j means", (stderr, code) => {
@@ -50,6 +55,7 @@ test.each([
     const failure = new GitFailed(stderr.replace('NAME', name) + NO_REMOTE)
     const error = translateGitError(failure, new URL('ssh://git@git.test/acme/net.git'), undefined)
     expect(error, name).toMatchObject({ code })
+    expect(isRepositoryDenied(error), name).toBe(true)
     expect(isGitAccessDenied(failure), name).toBe(false)
     expect(findGitRateLimitStatus(failure), name).toBeUndefined()
   }
