@@ -27,6 +27,7 @@ import {
   parseScannedFileOrReport,
   type RequirementLocation,
   type RequirementScan,
+  type RequirementScanProblem,
   tryCountModuleCall,
 } from './requirement-scan.ts'
 import { joinSourceTreePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
@@ -257,13 +258,27 @@ export async function followModuleCall(
   // An empty directory is probably a git submodule that is not checked out.
   const isUsable = hasConfiguration || (receivesModuleFiles && tree.files.hasEntries?.(path))
   if (!isUsable) {
-    const reason = `the called directory ${source} does not exist, or has no configuration files`
-    return void requirements.problems.push({ ...origin, kind: 'missing', directory: tree.describe(path), reason })
+    const explanation = explainMissingDirectory(source, written)
+    return void requirements.problems.push({
+      ...origin,
+      kind: 'missing',
+      directory: tree.describe(path),
+      ...explanation,
+    })
   }
   requirements.called.add(path)
   // Terragrunt files and Stacks may be best effort, but that does not extend to the local modules that they name.
   const optional = getTerraformFileKind(posix.basename(origin.file)) === 'module' ? origin.optional : scan.optional
   await follow({ tree, path }, { ...scan, optional }, { root, chain: [...chain, path] })
+}
+
+function explainMissingDirectory(source: string, path: string): Pick<RequirementScanProblem, 'reason' | 'remedy'> {
+  if (!`/${path}`.includes('/.terraform/modules/'))
+    return { reason: `the called directory ${source} does not exist, or has no configuration files` }
+  return {
+    reason: `cannot follow ${source}, because only init creates the directories below .terraform/modules`,
+    remedy: 'Call that module by its own address, as in ADDRESS//DIRECTORY.',
+  }
 }
 
 /** `chain` has only libraries, because a module may use its own directory as a library. */

@@ -94,6 +94,14 @@ test.each(['', 'live', 'live/app'])(
   },
 )
 
+test('a source below .terraform/modules is reported as one that only init can follow', async () => {
+  await write({
+    'main.tf': moduleBlock('./.terraform/modules/lib/vm') + moduleBlock('./net', 'net'),
+    'net/main.tf': moduleBlock('../.terraform/modules/lib/subnet'),
+  })
+  expect((await read()).problems).toEqual(Array(2).fill(expect.stringContaining('only init creates')))
+})
+
 test('warm sends the files of mise that the nearest .miserc.toml selects, as install reads them', async () => {
   const pin = '[tools]\nterraform = "1.9.0"\n'
   await write({
