@@ -52,8 +52,13 @@ function compareRules(wide: PolicyRules, narrow: PolicyRules): Record<Exclude<ke
 
 function coversSelection(wide: PolicyRules['git'], narrow: PolicyRules['git']): boolean {
   if (narrow === undefined) return true
-  if (wide === undefined || !isPatternListSuperset(narrow.exclude, wide.exclude)) return false
-  return wide.include === undefined || isPatternListSuperset(wide.include, narrow.include ?? ['**'])
+  if (wide === undefined || !isSupersetIgnoringCase(narrow.exclude, wide.exclude)) return false
+  return wide.include === undefined || isSupersetIgnoringCase(wide.include, narrow.include ?? ['**'])
+}
+
+function isSupersetIgnoringCase(wide: readonly string[], narrow: readonly string[]): boolean {
+  const toLowerCase = (pattern: string) => pattern.toLowerCase()
+  return isPatternListSuperset(wide.map(toLowerCase), narrow.map(toLowerCase))
 }
 
 function waitsAtMostAsLong(wide: PolicyRules, narrow: PolicyRules): boolean {

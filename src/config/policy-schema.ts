@@ -158,10 +158,11 @@ function parseProgram(name: string): AddressPattern | undefined {
   return program && parseAddressPattern(formatProviderAddress(program.address), 'provider')
 }
 
+/** The path keeps its capitals for git's URL rules. Policies ignore them. */
 function parseRepositories(text: string): string | undefined {
   const [, name = '', path = ''] = /^([^/]+)\/(.+?)(?:\.git)?$/.exec(text) ?? []
   const key = name === '*' ? { host: name } : parseHostOrIp(name)
   // A single name is most often an owner, which would match nothing. `.git` says that it is a repository.
   const isPath = VALID_REPOSITORY_GLOB_REGEX.test(path) && (/\/|\*\*/.test(path) || text.endsWith('.git'))
-  return 'host' in key && /[.:*]|^localhost$/.test(name) && isPath ? `${key.host}/${path}`.toLowerCase() : undefined
+  return 'host' in key && /[.:*]|^localhost$/.test(name) && isPath ? `${key.host}/${path}` : undefined
 }

@@ -18,15 +18,29 @@ export function matchesRepositoryPatterns(
   )
 }
 
-/** The parts of a host's pattern that match one of `allowed`, which start with a host as in a policy. */
+/**
+ * The parts of a host's pattern that match one of `allowed`, which start with a host as in a policy. Git compares URL
+ * prefixes literally, so each part starts as the pattern spells it, and is repeated with its rule's capitals.
+ */
 export function narrowRepositoryGlob(pattern: string, host: string, allowed: readonly string[]): string[] {
   const whole = decodeAndCaseFoldRepositoryPath(`${host}/${pattern}`)
-  const parts = allowed.flatMap((other) => intersectGlobs(whole, decodeAndCaseFoldRepositoryPath(other)))
-  // Git compares URL prefixes literally, so the operator's spelling matters.
-  if (parts.includes(whole)) return [pattern]
-  const start = pattern.replace(/\*.*/s, '')
-  const { length } = decodeAndCaseFoldRepositoryPath(`${host}/${start}`)
-  return parts.map((part) => start + part.slice(length).replaceAll(/[%"\\\p{Cc}]/gu, encodeURIComponent))
+  const overlaps = allowed.flatMap((rule) =>
+    intersectGlobs(whole, decodeAndCaseFoldRepositoryPath(rule)).map((part) => ({ rule, part })),
+  )
+  if (overlaps.some(({ part }) => part === whole)) return [pattern]
+  return overlaps.flatMap(({ rule, part }) => {
+    const starts = [getLiteralStart(pattern)]
+    const ruleStart = getLiteralStart(rule.slice(rule.indexOf('/') + 1))
+    if (ruleStart !== ruleStart.toLowerCase()) starts.push(ruleStart)
+    return starts.map((start) => {
+      const { length } = decodeAndCaseFoldRepositoryPath(`${host}/${start}`)
+      return start + part.slice(length).replaceAll(/[%"\\\p{Cc}]/gu, encodeURIComponent)
+    })
+  })
+}
+
+function getLiteralStart(pattern: string): string {
+  return pattern.replace(/\*.*/s, '')
 }
 
 /** The part of a pattern that is below a path with a final slash. Undefined if there is none. */

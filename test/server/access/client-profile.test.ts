@@ -58,6 +58,8 @@ test.each([
   ['acme/*', { git: { include: ['*/*/a%22%2541'] } }, ['acme/a%22%2541']],
   ['**/a'.repeat(16), { git: { exclude: ['*/**'] } }, []],
   ['Acme/*', { git: { include: ['*/Acme/net'] } }, ['Acme/net']],
+  ['**', { git: { include: [`${HOST}/Acme/*`] } }, ['acme/*', 'Acme/*']],
+  ['acme/*', { git: { include: ['*/acme/My%20Net*'] } }, ['acme/my net*', 'acme/My%20Net*']],
   ['acme/**', { git: { include: ['*/acme/*'] } }, ['acme/**']],
   ['acme/**', { git: { exclude: ['*/acme/*'] } }, ['acme/**']],
   ['acme/**', { git: { exclude: ['*/acme/*', '*/acme/*/**'] } }, []],
