@@ -11,6 +11,7 @@ import {
   sha256,
   startWarmMirror,
   TEST_PLATFORM,
+  TEST_PROVIDER,
   TEST_VERSION,
   waitForH1Record,
 } from '../../../fixtures/cached-archive.ts'
@@ -23,6 +24,7 @@ import {
 } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
+import { fetchVerificationFiles } from '../../../fixtures/registry-client.ts'
 import { repetitions } from '../../../repetitions.ts'
 
 const HOUR_MS = 3_600_000
@@ -223,7 +225,7 @@ test('an unreadable cached archive returns 500 instead of an empty 200, and is f
   assertArchiveServed(await requestTestArchive(mirror), archive)
 })
 
-test('damaged checksum and signature files do not stop the mirror from serving and listing the archive', async () => {
+test('damaged checksum and signature files fail no request, and one refresh replaces them all', async () => {
   await using mirror = await startWarmMirror({ origin }, archive)
   for (const shard of await readdir(join(mirror.dataDir, 'blobs', 'sha256'))) {
     for (const digest of await readdir(join(mirror.dataDir, 'blobs', 'sha256', shard))) {
@@ -233,6 +235,8 @@ test('damaged checksum and signature files do not stop the mirror from serving a
   await mirror.restart()
   assertArchiveServed(await requestTestArchive(mirror), archive)
   await assertDigestListed(mirror, archive)
+  const { sums, signature } = await fetchVerificationFiles(mirror, TEST_PROVIDER, TEST_VERSION, TEST_PLATFORM)
+  expect([sums.status, signature.status]).toEqual([200, 200])
 })
 
 test.each(['shrinks', ...repetitions('is emptied')])(
