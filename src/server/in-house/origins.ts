@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto'
+import { LRUCache } from 'lru-cache'
 import type { PrivateKey } from 'openpgp'
 import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
 import { getErrorMessage } from '../../base/errors.ts'
@@ -38,6 +39,7 @@ export interface InHouseOriginSetParts {
 export class InHouseOriginSet {
   readonly #parts: InHouseOriginSetParts
   readonly #first = Promise.withResolvers<void>()
+  readonly #signed = new LRUCache<string, MirrorSignedChecksums>({ max: 200 })
   #background: Promise<void> | undefined
   #origins: ReadonlyMap<Hostname, InHouseOrigin> = new Map()
   #ownKey: Promise<PrivateKey> | undefined
@@ -90,9 +92,15 @@ export class InHouseOriginSet {
     return tombstones?.has(`${address.toLowerCase()} ${version}`) === true
   }
 
-  /** Signs digests, by file name, with the mirror's own key. */
-  readonly sign = async (digests: ReadonlyMap<string, string>): Promise<MirrorSignedChecksums> =>
-    await signChecksums(digests, await this.#openOwnKey())
+  /** Signs digests, by file name, with the mirror's own key. Signatures are deterministic, so they are cached. */
+  readonly sign = async (digests: ReadonlyMap<string, string>): Promise<MirrorSignedChecksums> => {
+    const key = await this.#openOwnKey()
+    // A fleet's key can change while the mirror runs.
+    const id = hash('sha256', JSON.stringify([key.getFingerprint(), ...digests]))
+    const signed = this.#signed.get(id) ?? (await signChecksums(digests, key))
+    this.#signed.set(id, signed)
+    return signed
+  }
 
   /**
    * Reads a configuration's key files, and returns the function that applies it.

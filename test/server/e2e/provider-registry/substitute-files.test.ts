@@ -1,6 +1,7 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { PrivateKey } from 'openpgp'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { HOPS_HEADER } from '../../../../src/terraform/protocol/hops.ts'
 import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { type InProcessTestMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -101,6 +102,17 @@ describe('signatures: addIfMissing', () => {
     expect((await mirror.archive(...PACKAGE)).status).toBe(200)
   })
   afterAll(() => opened.disposeAsync())
+
+  test('a release is signed once, however often its metadata is requested', async () => {
+    await origin.publish({ provider: 'acme/often', version: '1.0.0', key: null })
+    using signing = vi.spyOn(PrivateKey.prototype, 'getSigningKey')
+    const path = downloadMetadataPath('acme/often', '1.0.0', 'linux_amd64')
+    expect(await listKeys(path)).toHaveLength(1)
+    expect(signing).toHaveBeenCalled()
+    signing.mockClear()
+    expect(await listKeys(path)).toHaveLength(1)
+    expect(signing).not.toHaveBeenCalled()
+  })
 
   test('another mirror gets neither our key nor our signature', async () => {
     const link = await fetchSignatureLink()
