@@ -49,13 +49,18 @@ interface Options extends AdminCommandOptions, FleetCliOption {
 type ListedPackage = CachedPackage | UncachedInHousePackage
 type ListedModule = CachedModule | UncachedInHouseModule
 
-const usage: readonly TextTableColumn<ListedPackage | ListedModule | CachedRepository>[] = [
-  { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
-  { title: 'CACHED', cell: ({ cachedAt }) => (cachedAt === null ? 'no' : formatTimeAgo(cachedAt)) },
-  { title: 'LAST USED', cell: ({ lastUsedAt }) => formatTimeAgo(lastUsedAt) },
-  { title: 'HITS', align: 'right', cell: ({ hits }) => String(hits) },
-  { title: 'PINS', cell: ({ pins }) => pins.join(',') },
-]
+/** A repository's `cachedAt` is the time of its last change, so that column has another title. */
+function usageColumns(
+  cachedAtTitle: 'CACHED' | 'CHANGED',
+): TextTableColumn<ListedPackage | ListedModule | CachedRepository>[] {
+  return [
+    { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
+    { title: cachedAtTitle, cell: ({ cachedAt }) => (cachedAt === null ? 'no' : formatTimeAgo(cachedAt)) },
+    { title: 'LAST USED', cell: ({ lastUsedAt }) => formatTimeAgo(lastUsedAt) },
+    { title: 'HITS', align: 'right', cell: ({ hits }) => String(hits) },
+    { title: 'PINS', cell: ({ pins }) => pins.join(',') },
+  ]
+}
 
 const packageColumns: readonly TextTableColumn<ListedPackage>[] = [
   {
@@ -65,19 +70,19 @@ const packageColumns: readonly TextTableColumn<ListedPackage>[] = [
   },
   { title: 'VERSION', cell: ({ version }) => version },
   { title: 'PLATFORM', cell: ({ platform }) => platform },
-  ...usage,
+  ...usageColumns('CACHED'),
 ]
 
 const moduleColumns: readonly TextTableColumn<ListedModule>[] = [
   { title: 'MODULE', cell: (cached) => `${cached.origin}/${cached.namespace}/${cached.name}/${cached.targetSystem}` },
   { title: 'VERSION', cell: ({ version }) => version },
-  ...usage,
+  ...usageColumns('CACHED'),
 ]
 
 const repositoryColumns: readonly TextTableColumn<CachedRepository>[] = [
   { title: 'REPOSITORY', cell: ({ item }) => item },
   { title: 'RELEASES', align: 'right', cell: ({ releaseTags }) => String(releaseTags) },
-  ...usage,
+  ...usageColumns('CHANGED'),
 ]
 
 /** `terramirror list`: cached and in-house packages, modules or git repositories, as a table or as JSON. */

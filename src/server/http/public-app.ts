@@ -145,6 +145,9 @@ const NETWORK_MIRROR_ROOTS: readonly string[] = [NETWORK_MIRROR_BASE_PATH, UNCOM
 /** A network mirror request with only a namespace and a type. Unlike a host, a namespace has no dots. */
 const PROVIDER_WITHOUT_REGISTRY = /^\/providers(?:-uncompressed)?\/[\w-]+\/[\w-]+\/[^/]+\.json$/
 
+/** Where the protocol's own example has an archive: beside `VERSION.json`. */
+const ARCHIVE_URL_GUESS = /^\/providers(?:-uncompressed)?\/(?:[^/]+\/){3}[^/]+\.zip$/
+
 /** Where other servers have their health checks. */
 const HEALTH_CHECK_GUESS = /^\/(?:health|ready)\/?$/
 
@@ -166,6 +169,10 @@ function routeNotFound(path: string, root: URL): MirrorError {
   }
   if (PROVIDER_WITHOUT_REGISTRY.test(path)) {
     const message = `the registry's host is missing from this path; put it before the namespace, as in ${baseUrl}REGISTRY/NAMESPACE/TYPE/index.json`
+    return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
+  }
+  if (ARCHIVE_URL_GUESS.test(path)) {
+    const message = `archives are not at this path; their URLs are in ${baseUrl}REGISTRY/NAMESPACE/TYPE/VERSION.json`
     return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
   }
   const setting =

@@ -47,6 +47,7 @@ describe.skipIf(!ready)('operator commands for git repositories', () => {
     const { next, items } = await list('--limit=1')
     const rest = await list('--cursor', next)
     expect(rest).toMatchObject({ items: [{ item: getGitItemName('network') }], next: null })
+    expect(await run('list', '--repositories')).toMatch(/^REPOSITORY +RELEASES +SIZE +CHANGED /)
     expect(await run('show', `${getGitItemName('net')}.git`)).toContain(`(${items[0].size} bytes)`)
     expect(JSON.parse(await run('stats', '--json')).repositories).toEqual({
       count: 2,

@@ -70,6 +70,13 @@ test.each(['index.json', '1.0.0.json'])('the 404 for %s without a registry says 
   })
 })
 
+test('the 404 for a guessed archive URL says where the real URLs are', async () => {
+  const response = await mirror.request(
+    '/providers/a.example/acme/hello/terraform-provider-hello_1.0.0_linux_amd64.zip',
+  )
+  expect([response.status, response.json().error]).toEqual([404, expect.stringMatching(/URLs are in .*VERSION\.json$/)])
+})
+
 test.each(['/health', '/ready'])('the 404 at %s names the real path', async (path) => {
   const response = await mirror.request(path)
   expect([response.status, response.json().error]).toEqual([404, expect.stringContaining(`${path}z`)])
