@@ -110,6 +110,9 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
     }
     await symlink('../../net', join(cwd, 'infra/modules/net'))
     await symlink('../data', join(cwd, 'data'))
+    // Clients ignore an editor's lock link, and a directory with any name.
+    await symlink('user@host.1234', join(cwd, 'infra/app/.#main.tf'))
+    await mkdir(join(cwd, 'infra/notes.tf'))
     const script = jqScript.replaceAll('https://localhost:8444/', mirror.adminUrl)
     await execute('sh', ['-euc', script], { cwd })
     const { cached, coverage } = JSON.parse(await readFile(join(cwd, 'warm.json'), 'utf8'))
