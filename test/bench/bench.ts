@@ -19,7 +19,7 @@ import { measureMetadataThroughput, measureTokenAuthOverhead } from './metadata-
 import { measureNewSidecar } from './new-sidecar.ts'
 import { measureOriginRequests, measurePlainInit } from './plain-init.ts'
 import {
-  describeMachine,
+  describeRun,
   formatPerformancePage,
   formatSectionForTerminal,
   mergeReportSections,
@@ -119,7 +119,7 @@ async function measureAll(
     if (section === undefined) continue
     sections.push(section)
     console.log(`${formatSectionForTerminal(section)}\n`)
-    if (write) writePages({ ...section, method: `${section.method}\n\n${describeMachine(rounds)}` })
+    if (write) writePages({ ...section, method: `${section.method}\n\n${describeRun(rounds)}` })
   }
   return sections
 }

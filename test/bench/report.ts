@@ -1,21 +1,15 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { cpus, release, totalmem } from 'node:os'
+import packageJson from '../../package.json' with { type: 'json' }
 import { type BenchReportRow, type BenchReportSection, getRowMeasurement } from './row.ts'
 import { formatSidecarSizing, formatSizingGuide } from './sizing.ts'
 import { type BenchToolName, resolveToolPath } from './tools.ts'
 
 const MARKER = '<!-- The rest of this page is written by `npm run bench -- --write`, from test/bench/report.ts. -->\n'
 
-const SUMMARY = `## Performance
-
-These figures are medians from machines with two cores, which the clients, the origin and the mirror shared over loopback. Speeds on shared machines vary
-by a factor of two, so compare only the rows of one table. [All figures](internals/performance-figures.md) has the ranges and the hardware. Run
-\`npm run bench\` to measure on your own machine.
-
-An empty runner has no cached providers, but its tools are already installed. If each job [installs the \`terramirror\` command](ci.md) for \`exec\`,
-add a download of 54 MB and 2.7 s of CPU time.
-`
+/** Finds the version in what `describeRun` writes. */
+const RUN_VERSION = /^Terramirror (\S+), run of /m
 
 interface SummaryTable {
   readonly introduction: string
@@ -78,9 +72,7 @@ The peer is nginx, with the same files and TLS in the same run. The mirror verif
 download takes longer. \`host\` blocks, \`exec\` and sidecars use the registry protocol. Its download metadata is built for each request, which a client
 sends once for each provider.
 
-**nginx is faster on some machines, but \`init\` takes about as long with either server.** The table shows our best run for metadata.
-On another machine, the ratios fell to 0.4 for metadata, and to 0.64 for one client's archives.
-
+**nginx is faster on some machines, but \`init\` takes about as long with either server.**
 Clients send no token unless a row says so. A request with a token, as in the [company setup](company-setup.md), takes a slower path through the server.
 `,
     rows: [
@@ -106,7 +98,12 @@ Clients send no token unless a row says so. A request with a token, as in the [c
   },
 ]
 
-const TABLE_HEAD = '| | target | measured | met |\n|---|---|---|---|'
+const SIZING_GUIDES = new Map([
+  ['A morning of CI', formatSizingGuide],
+  ['A new sidecar', formatSidecarSizing],
+])
+
+const TABLE_HEAD = '| | measured |\n|---|---|'
 
 const FIGURES = `# Performance figures
 
@@ -114,7 +111,9 @@ const FIGURES = `# Performance figures
 
 These are the measurements behind the [performance](../comparison.md#performance) page. The mirror runs with the options of \`npm start\`. One nginx is the
 origin. A second nginx is the peer, with the same files, certificate and TLS 1.3 as the mirror. Each ratio is calculated within one round.
-Measurements have two significant digits, and are compared with their targets before rounding. Brackets show the range of the rounds.
+Measurements have two significant digits. Brackets show the range of the rounds.
+
+Ratios depend on the machine. With version 1.2.0, the throughput of \`VERSION.json\` over TLS was 0.48 times that of nginx on an AMD EPYC, and 1.2 times on a 2.0 GHz Xeon.
 `
 
 /**
@@ -129,11 +128,23 @@ export function replacePerformanceSummary(page: string, sections: readonly Bench
     )
     return medians.length === 0 ? [] : `${introduction}\n| case | median |\n|---|---|\n${medians.join('')}`
   })
-  const sizing = [
-    ...titled('A morning of CI').map(formatSizingGuide),
-    ...titled('A new sidecar').map(formatSidecarSizing),
-  ]
-  return [page.split(MARKER)[0] + MARKER, SUMMARY, ...tables, ...sizing].join('\n')
+  const sizing = [...SIZING_GUIDES].flatMap(([title, format]) => titled(title).map(format))
+  const titles = [...TABLES.flatMap(({ rows }) => rows.map(([, title]) => title)), ...SIZING_GUIDES.keys()]
+  const introduction = formatIntroduction(titles.flatMap(titled))
+  return [page.split(MARKER)[0] + MARKER, introduction, ...tables, ...sizing].join('\n')
+}
+
+function formatIntroduction(summarized: readonly BenchReportSection[]): string {
+  const versions = new Set(summarized.flatMap(({ method }) => RUN_VERSION.exec(method)?.[1] ?? []))
+  return `## Performance
+
+These figures are medians for Terramirror ${[...versions].sort().join(' and ')}. The clients, the origin and the mirror shared two cores, over loopback. Speeds on shared machines vary
+by a factor of two, so compare only the rows of one table. [All figures](internals/performance-figures.md) has the ranges and the hardware. Run
+\`npm run bench\` to measure on your own machine.
+
+An empty runner has no cached providers, but its tools are already installed. If each job [installs the \`terramirror\` command](ci.md) for \`exec\`,
+add a download of 54 MB and 2.7 s of CPU time, as measured with version 1.1.0.
+`
 }
 
 /** The page with all figures, in Markdown. */
@@ -141,7 +152,7 @@ export function formatPerformancePage(sections: readonly BenchReportSection[]): 
   return [FIGURES, ...sections.map(formatSection)].join('\n')
 }
 
-/** The inverse of `formatPerformancePage`. */
+/** The inverse of `formatPerformancePage`, which leaves out the targets. */
 export function parsePerformancePage(page: string): BenchReportSection[] {
   const [, ...texts] = page.split('\n## ')
   return texts.map((text) => {
@@ -153,8 +164,8 @@ export function parsePerformancePage(page: string): BenchReportSection[] {
 
 function parseRow(line: string): BenchReportRow {
   const cells = line.split(/(?<!\\)\|/).map((cell) => cell.trim().replaceAll('\\|', '|'))
-  const [, what = '', target = '', measured = '', result] = cells
-  return target === '' ? { what, measured } : { what, target, measured, met: result === 'yes' }
+  const [, what = '', measured = ''] = cells
+  return { what, measured }
 }
 
 /** Each measured section takes the place of the one with its title, or goes to the end. */
@@ -174,15 +185,12 @@ export function formatSectionForTerminal({ title, rows }: BenchReportSection): s
 }
 
 function formatSection({ title, method, rows }: BenchReportSection): string {
-  const lines = rows.map(({ what, target = '', measured, met }) => {
-    const result = met === undefined ? '' : met ? 'yes' : '**no**'
-    return `| ${what.replaceAll('|', '\\|')} | ${target} | ${measured} | ${result} |`
-  })
+  const lines = rows.map(({ what, measured }) => `| ${what.replaceAll('|', '\\|')} | ${measured} |`)
   return [`## ${title}`, '', method, '', TABLE_HEAD, ...lines, ''].join('\n')
 }
 
-/** When and where it was measured, in Markdown. */
-export function describeMachine(rounds: number): string {
+/** Which version was measured, when and where, in Markdown. */
+export function describeRun(rounds: number): string {
   const [load = ''] = readFileSync('/proc/loadavg', 'utf8').split(' ')
   const facts = [
     `${cpus().length} x ${cpus()[0]?.model.trim()}`,
@@ -195,7 +203,7 @@ export function describeMachine(rounds: number): string {
     readToolVersion('terraform', ['version']),
   ]
   const date = new Date().toISOString().slice(0, 16).replace('T', ' ')
-  return `Run of ${date} UTC, \`--rounds ${rounds}\`; load average at the end: ${load}.\n${facts.filter(Boolean).join(' · ')}`
+  return `Terramirror ${packageJson.version}, run of ${date} UTC, \`--rounds ${rounds}\`; load average at the end: ${load}.\n${facts.filter(Boolean).join(' · ')}`
 }
 
 /** The first line of a tool's version output. Some tools print it to stderr. */

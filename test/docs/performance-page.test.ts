@@ -17,6 +17,15 @@ test('measuring one benchmark section again leaves the other sections unchanged'
   expect(written).toEqual(sections.map((each) => (each.title === 'Startup' ? start : each)))
 })
 
+test('every run names its version, and the summary names the versions of the runs that it shows', () => {
+  for (const { title, method } of sections) expect(method, title).toMatch(/^Terramirror \d+\.\d+\.\d+, run of /m)
+  const rerun = sections.map((section) => {
+    const version = { Memory: '8.0.0', Startup: '7.0.0' }[section.title] ?? '9.0.0'
+    return { ...section, method: `Terramirror ${version}, run of today` }
+  })
+  expect(replacePerformanceSummary('', rerun)).toContain('medians for Terramirror 8.0.0 and 9.0.0.')
+})
+
 test('the sizing table is computed from the benchmark "A morning of CI"', () => {
   const rows = [
     rowWithoutTarget('archives of one `init`', '50 MB'),
