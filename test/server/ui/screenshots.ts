@@ -19,7 +19,7 @@ const PICTURES = [
 ] as const
 
 const render = createSetupPageRenderer({
-  version: '1.5.0',
+  version: '1.6.0',
   mode: 'online',
   origins: [
     { host: 'registry.terraform.io', signatures: 'required' },
