@@ -86,8 +86,8 @@ export class CacheEvictor {
   }
 
   /**
-   * Like `evict`, but takes only copies if nothing else is left. With `mayWait`, it leaves them while other items are
-   * being read or stored, because those can be evicted soon. Returns the freed bytes.
+   * Like `evict`, but takes irreplaceable items if nothing else is left. With `mayWait`, it leaves them while other
+   * items are being read or stored, because those can be evicted soon. Returns the freed bytes.
    */
   async evictLast({ bytes, mayWait }: { bytes: number; mayWait: boolean }): Promise<number> {
     if (this.#spared === 0) return 0
@@ -182,7 +182,7 @@ export class CacheEvictor {
   async #evictNext(bytes: number): Promise<number> {
     let freed = this.#isScanDue ? 0 : await this.#evictFirst(bytes)
     if (freed > 0 || !this.#isScanDue) return freed
-    // Only copies can fill a whole scan. The next scan skips them.
+    // Every candidate may be an item that cannot be fetched again, so scan again without those.
     for (let spared = -1; freed === 0 && spared < this.#spared; ) {
       spared = this.#spared
       await this.#scan()

@@ -165,7 +165,10 @@ function openAtOrigin(
   return upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCachedError(formatPackageId(id)))
 }
 
-/** Anyone can publish the digest of a private archive. Only a download shows that its bytes are public. */
+/**
+ * Whether a stored blob with this digest may replace the download. Not for a public origin, where anyone could claim
+ * the digest of a private archive.
+ */
 async function mayReuseStoredBlob(
   id: PackageId,
   { digest }: ReleasePackage,
