@@ -23,6 +23,7 @@ import { ModuleStore } from '../mirror/modules/module-store.ts'
 import { PackageHashCache } from '../mirror/providers/package-hash-cache.ts'
 import { ProviderItemRecordStore } from '../mirror/providers/provider-item-records.ts'
 import { ProviderStore } from '../mirror/providers/provider-store.ts'
+import { getDamagedCacheFileRemedy } from '../operations/kinds/explain-findings.ts'
 import { SeedBlobStore } from '../seed/blob-store.ts'
 import { BlobHoldTracker } from '../store/blob-holds.ts'
 import type { BlobStore } from '../store/blob-store.ts'
@@ -65,7 +66,8 @@ export async function openServerDiskStorage(parts: StorageParts, opened: AsyncDi
     now,
     onDamaged: (digest) => {
       metrics.storage.damaged()
-      log.error({ digest }, 'a stored file was damaged; it was moved to the quarantine and will be fetched again')
+      const remedy = getDamagedCacheFileRemedy(config.mode === 'sealed')
+      log.error({ digest }, `a stored file was damaged, and was moved to the quarantine; ${remedy}`)
     },
   })
   return {

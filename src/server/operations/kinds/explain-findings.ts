@@ -43,7 +43,7 @@ export function createNotCachedFinding(topic: FindingLabel, isSealed: boolean): 
 /** Says how a damaged or lost file is replaced. */
 export function getDamagedCacheFileRemedy(isSealed: boolean): string {
   return isSealed
-    ? 'import it again, because a sealed mirror fetches nothing'
+    ? 'import it again from an export without --after, because a sealed mirror fetches nothing'
     : 'it is fetched again on the next request'
 }
 
