@@ -84,7 +84,8 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
     const last = await this.#findLast(key)
     // A sealed replica's own cache is an arbitrary subset, from which a client would choose the wrong version.
     const isRequired = last === undefined && sources.isSealed(address.hostname)
-    const [load, ms] = [() => this.#load(key), context.deadline.remainingMs()]
+    const load = () => this.#load(key)
+    const ms = context.deadline.remainingMs()
     try {
       const hasFallback = !isRequired && (hasOwn || Boolean(last?.length))
       return {

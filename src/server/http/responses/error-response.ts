@@ -200,12 +200,11 @@ function allowedMethods(error: unknown): string {
 }
 
 function retryAfterSeconds(error: unknown): number {
-  const wantedMs = !isMirrorError(error)
-    ? 1_000
-    : error.is('UPSTREAM_RATE_LIMITED')
-      ? error.fields.retryAfterMs
-      : error.is('MODULE_PENDING')
-        ? 2_000
-        : 1_000
-  return Math.min(MAX_RETRY_AFTER_S, Math.max(1, Math.ceil(wantedMs / 1_000)))
+  return Math.min(MAX_RETRY_AFTER_S, Math.max(1, Math.ceil(getRetryDelayMs(error) / 1_000)))
+}
+
+function getRetryDelayMs(error: unknown): number {
+  if (!isMirrorError(error)) return 1_000
+  if (error.is('UPSTREAM_RATE_LIMITED')) return error.fields.retryAfterMs
+  return error.is('MODULE_PENDING') ? 2_000 : 1_000
 }

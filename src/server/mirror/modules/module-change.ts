@@ -20,7 +20,12 @@ export function acceptAnyModuleContent(): void {}
 
 /** The first copy wins, even after its bytes were lost. Only a branch may bring other files. */
 export function hasFrozenModuleChanged(cached: CachedModuleSnapshot, offered: FetchedModuleDigests): boolean {
-  return cached.tarDigest !== offered.tarDigest && !(cached.revision.kind === 'commit' && cached.revision.moving)
+  return cached.tarDigest !== offered.tarDigest && !followsBranch(cached)
+}
+
+/** True for a version whose location names a branch, so that its files may change. */
+export function followsBranch({ revision }: Pick<CachedModuleSnapshot, 'revision'>): boolean {
+  return revision.kind === 'commit' && revision.moving
 }
 
 /** @throws MirrorError `RELEASE_CHANGED` */

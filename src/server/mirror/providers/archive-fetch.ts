@@ -19,6 +19,7 @@ import type { FleetArchiveSync } from './provider-fleet.ts'
 import type { ProviderStore } from './provider-store.ts'
 import type { ProviderReleaseCache } from './release-cache.ts'
 import type { ProviderArchiveRecord, ReleasePackage } from './release-record.ts'
+import { findRejectedChange } from './release-recorder.ts'
 
 /** Clients that have an archive's URL wait for it without a timeout, but no one should wait for hours. */
 const MAX_RATE_LIMIT_WAIT_MS = 180_000
@@ -179,7 +180,7 @@ async function mayReuseStoredBlob(
 }
 
 function addRepublishAdvice(error: unknown, id: PackageId, { releases }: ProviderArchiveFetchParts): void {
-  const isRepublished = releases.getLastCheck(id).check?.changed?.adopted === false
+  const isRepublished = findRejectedChange(releases.getLastCheck(id).check) !== undefined
   if (isRepublished && isMirrorError(error) && error.is('CHECKSUM_MISMATCH'))
     error.message += `. The origin has republished this version. If the change is legitimate, the mirror's operator can run "terramirror refresh ${formatReleaseId(id)} --accept"`
 }

@@ -53,6 +53,11 @@ export interface ReleaseRecordingResult {
   }
 }
 
+/** The origin's change to a frozen release, which the mirror has rejected. Undefined if there is none. */
+export function findRejectedChange(result: ReleaseRecordingResult | undefined): ReleaseRecordingResult['changed'] {
+  return result?.changed?.adopted === false ? result.changed : undefined
+}
+
 /** A release that this mirror or another replica has authenticated. */
 export interface VerifiedReleaseToStore extends ReleaseWithVerificationFiles {
   /** True if it is a new generation, which takes the place of the recorded one. */

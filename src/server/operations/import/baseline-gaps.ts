@@ -1,6 +1,7 @@
 import type { ExportDependencyGap } from '../../../admin-api/transfer.ts'
 import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../../cache/item-name.ts'
+import { followsBranch } from '../../mirror/modules/module-change.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import { SealedMirrorVersionIndex } from '../gaps/available-versions.ts'
 import type { ExportImpactFinding } from '../gaps/compare-requirements.ts'
@@ -89,7 +90,7 @@ export async function readCurrentRefs(
     return (await repositories?.readRefs(parseRepositoryFromGitSource(address), signal)) ?? new Map()
   const id = parseItemName(address)
   const record = id?.kind === 'module' ? await modules.find(view, id) : undefined
-  const isBranch = record?.state.revision.kind === 'commit' && record.state.revision.moving
+  const isBranch = record !== undefined && followsBranch(record.state)
   return new Map(isBranch ? [[record.version, record.state.digest]] : [])
 }
 

@@ -3,6 +3,7 @@ import { pluralize } from '../../../base/plural.ts'
 import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { type ModuleVersionId, parseItemName } from '../../cache/item-name.ts'
+import { followsBranch } from '../../mirror/modules/module-change.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { SealedMirrorVersionIndex } from '../gaps/available-versions.ts'
 import type { CachedRequirementsReaderParts } from '../gaps/cached-requirements.ts'
@@ -67,8 +68,7 @@ async function checkVersion(
   if (!digests.has(name)) return { state: 'lacks it', missing: { address, version, ...(platform && { platform }) } }
   const id = parseItemName(name)
   const own = id?.kind === 'module' ? (await readModule(id))?.state : undefined
-  const isAhead =
-    own?.revision.kind === 'commit' && own.revision.moving && Date.parse(own.fetchedAt ?? own.cachedAt) > seenAt
+  const isAhead = own !== undefined && followsBranch(own) && Date.parse(own.fetchedAt ?? own.cachedAt) > seenAt
   return isAhead || (own && own.tarDigest === tarDigest) ? undefined : { state: 'has other files for it' }
 }
 
