@@ -225,16 +225,26 @@ test('an unreadable cached archive returns 500 instead of an empty 200, and is f
   assertArchiveServed(await requestTestArchive(mirror), archive)
 })
 
-test('damaged checksum and signature files fail no request, and one refresh replaces them all', async () => {
-  await using mirror = await startWarmMirror({ origin }, archive)
+async function damageAllButArchive(mirror: TestMirror, damage: (path: string) => Promise<void>): Promise<void> {
   for (const shard of await readdir(join(mirror.dataDir, 'blobs', 'sha256'))) {
     for (const digest of await readdir(join(mirror.dataDir, 'blobs', 'sha256', shard))) {
-      if (digest !== archive.sha256) await truncate(getBlobFilePath(mirror, digest), 1)
+      if (digest !== archive.sha256) await damage(getBlobFilePath(mirror, digest))
     }
   }
+}
+
+test('damaged checksum and signature files do not stop the mirror from serving and listing the archive', async () => {
+  await using mirror = await startWarmMirror({ origin }, archive)
+  await damageAllButArchive(mirror, (path) => truncate(path, 1))
   await mirror.restart()
   assertArchiveServed(await requestTestArchive(mirror), archive)
   await assertDigestListed(mirror, archive)
+})
+
+test('if all checksum and signature files are damaged, the first request of a registry client replaces them', async () => {
+  await using mirror = await startWarmMirror({ origin }, archive)
+  // With another size, a file would be replaced without being read.
+  await damageAllButArchive(mirror, (path) => writeFile(path, '#', { flag: 'r+' }))
   const { sums, signature } = await fetchVerificationFiles(mirror, TEST_PROVIDER, TEST_VERSION, TEST_PLATFORM)
   expect([sums.status, signature.status]).toEqual([200, 200])
 })

@@ -252,6 +252,18 @@ describe.runIf(ready)('useHostCredentials', () => {
     for (const route of [gitLocation, archiveLocation]) expect(await route(FORGE, fresh)).toBe('served')
   })
 
+  test.each([
+    ['the token that is used against its rate limit', FORGE, `x-access-token:${TOKEN}`],
+    ["a location's own login", `ci:own-password@${FORGE}`, 'ci:own-password'],
+  ])('if a git host echoes %s, it is redacted', async (_, host, login) => {
+    const [, password = ''] = login.split(':')
+    const body = `bad ${password} in Basic ${btoa(login)}\n`
+    origin.fault({ kind: 'git', when: (each) => !isAnonymous(each) }, { status: 503, body, contentType: 'text/plain' })
+    const error = await moduleAt(() => `git::${repository('author/library', host)}`)(PUBLIC)
+    expect(error).toContain('bad (redacted) in Basic (redacted)')
+    for (const secret of [password, btoa(login)]) expect(mirror.logText).not.toContain(secret)
+  })
+
   test('a public submodule with an ssh URL is fetched over https', async () => {
     const { url } = await withSubmodule(`git@${FORGE}:git/author/library.git`, library)
     const files = await fetchModuleFiles(mirror, publishModule(PUBLIC, `git::${url}`), '1.0.0')
