@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -121,8 +121,11 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
       ['app', 'modules/locked', 'modules/unit'].map((each) => ({ path: `infra/${each}` })),
     )
 
-    await symlink('../gone.tf', join(cwd, 'infra/app/dangling.tf'))
-    await expect(execute('sh', ['-euc', script], { cwd })).rejects.toThrow('returned error: 400')
+    for (const name of ['dangling.tf', '.terraform.lock.hcl']) {
+      await symlink('../gone', join(cwd, 'infra/app', name))
+      await expect(execute('sh', ['-euc', script], { cwd })).rejects.toThrow('returned error: 400')
+      await rm(join(cwd, 'infra/app', name))
+    }
   })
 
   test('the page covers every route of the admin API', async () => {
