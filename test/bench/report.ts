@@ -55,7 +55,7 @@ provider, so all caches gain less on a CPU without SHA extensions.
     introduction: `### Many root modules
 
 Terragrunt initializes twelve units on an empty runner. They share a provider that unpacks to 400 MB. \`exec\` is about as fast as Terragrunt's provider cache,
-and writes the same lock files as a plain \`init\`. It starts a Node.js process for each unit, so it can be slower with small providers or on a CPU with SHA extensions.
+and writes the same lock files as a plain \`init\`. It starts a Node.js process for each unit, so it can be slower with small providers.
 `,
     rows: [
       'without lock files, through the network mirror',
@@ -139,7 +139,7 @@ function formatIntroduction(summarized: readonly BenchReportSection[]): string {
   return `## Performance
 
 These figures are medians for Terramirror ${[...versions].sort().join(' and ')}. The clients, the origin and the mirror shared two cores, over loopback. Speeds on shared machines vary
-by a factor of two, so compare only the rows of one table. [All figures](internals/performance-figures.md) has the ranges and the hardware. Run
+by a factor of two. [All figures](internals/performance-figures.md) has the ranges and the hardware. Run
 \`npm run bench\` to measure on your own machine.
 
 An empty runner has no cached providers, but its tools are already installed. If each job [installs the \`terramirror\` command](ci.md) for \`exec\`,
