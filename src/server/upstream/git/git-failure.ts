@@ -23,6 +23,8 @@ const NO_LOGIN = /could not read (?:user|pass)/i
  */
 const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
 
+const SERVER_ERROR = /error: (5\d\d)/i
+
 /** What Gitea and GitLab say over ssh about a repository that is missing, or that the key may not read. */
 const HIDDEN_OVER_SSH = /cannot find repository|not authorized to read|could not be found or you don't have permission/i
 
@@ -79,6 +81,14 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
         fields,
       ),
   ],
+  // Git prints the body of an error page, and a failing host may say "not found" or "access denied" about its backend.
+  [
+    SERVER_ERROR,
+    (fields, gitMessage, stderr) => {
+      const sender = stderr.includes(`remote: ${GIT_ERROR_PREFIX}`) && { isFromMirror: true as const }
+      return statusError({ ...fields, ...sender }, Number(SERVER_ERROR.exec(stderr)?.[1]), gitMessage)
+    },
+  ],
   [
     /permission denied|could not read (?:user|pass)|authentication failed|error: 40[13]|access denied/i,
     (fields, gitMessage, stderr) =>
@@ -89,13 +99,6 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
       ),
   ],
   [NOT_FOUND, (fields, gitMessage) => statusError(fields, 404, gitMessage)],
-  [
-    /error: (5\d\d)/i,
-    (fields, gitMessage, stderr) => {
-      const sender = stderr.includes(`remote: ${GIT_ERROR_PREFIX}`) && { isFromMirror: true as const }
-      return statusError({ ...fields, ...sender }, Number(/error: (5\d\d)/i.exec(stderr)?.[1]), gitMessage)
-    },
-  ],
   [
     /could not resolve|connection|timed out|hung up|early eof|rpc failed|unreachable|too slow|ssl|tls|disconnect/i,
     (fields, gitMessage) =>
@@ -131,15 +134,19 @@ export function isGitUnauthorized(error: unknown): boolean {
 
 /** Whether git failed because a host, or our own proxy, denied access. */
 export function isGitAccessDenied(error: unknown): boolean {
-  return (
-    error instanceof GitFailed &&
-    /\b40[13]\b|authentication failed|could not read (?:user|pass)/i.test(withoutNames(error.stderr))
-  )
+  return isRejectedWith(error, /\b40[13]\b|authentication failed|could not read (?:user|pass)/i)
 }
 
 /** Whether git failed because the host does not have what was requested. */
 export function isGitNotFoundError(error: unknown): boolean {
-  return error instanceof GitFailed && NOT_FOUND.test(withoutNames(error.stderr))
+  return isRejectedWith(error, NOT_FOUND)
+}
+
+/** The words of a server error's page do not count. */
+function isRejectedWith(error: unknown, wording: RegExp): boolean {
+  if (!(error instanceof GitFailed)) return false
+  const stderr = withoutNames(error.stderr)
+  return wording.test(stderr) && !SERVER_ERROR.test(stderr)
 }
 
 /**

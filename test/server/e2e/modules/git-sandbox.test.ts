@@ -165,7 +165,7 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
       expect(forbiddenRequests()).toEqual([])
     })
 
-    test.each([{ status: 503 }, { body: '<html>Maintenance' }])(
+    test.each([{ status: 503, body: 'upstream not found', contentType: 'text/plain' }, { body: '<html>Maintenance' }])(
       'is not left out for an outage, even after another one was denied: %j',
       async (behavior) => {
         const module = await publishWithSubmodules(elsewhere(), '../net.git')

@@ -3,6 +3,7 @@ import { GitFailed } from '../../../../src/server/upstream/git/git-command.ts'
 import {
   findGitRateLimitStatus,
   isGitAccessDenied,
+  isGitNotFoundError,
   isRepositoryDenied,
   summarizeGitStderr,
   translateGitError,
@@ -59,4 +60,18 @@ test.each([
     expect(isGitAccessDenied(failure), name).toBe(false)
     expect(findGitRateLimitStatus(failure), name).toBeUndefined()
   }
+})
+
+test.each([
+  'upstream not found',
+  'open /data/HEAD: permission denied',
+  'password authentication failed for user "gitea"',
+  'relation "repository" does not exist',
+])('status 503 is an outage, even if its page says %j', (page) => {
+  const failure = new GitFailed(
+    `remote: ${page}\nfatal: unable to access 'https://git.test/a/b/': The requested URL returned error: 503\n`,
+  )
+  const error = translateGitError(failure, new URL('https://git.test/a/b'), undefined)
+  expect(error).toMatchObject({ code: 'UPSTREAM_STATUS', fields: { upstreamStatus: 503 } })
+  expect([isRepositoryDenied(error), isGitAccessDenied(failure), isGitNotFoundError(failure)]).not.toContain(true)
 })
