@@ -5,6 +5,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
 import { getBlobFilePath } from '../../../fixtures/cached-archive.ts'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import {
@@ -207,6 +208,32 @@ describe.skipIf(!ready)('a cached module', () => {
     expect([lost.status, lost.json().code]).toEqual([502, 'RELEASE_CHANGED'])
     expect(lost.json().error).toContain(before)
     expect(lost.json().error).toContain(after)
+  })
+
+  test('if a module has changed since it was purged, the commands say how to accept the change', async () => {
+    await using source = await TestGitRepository.create()
+    await source.commit({ 'main.tf': '# before\n' }, { tag: 'v1' })
+    origin.serveGit('acme/purged', { path: source.path })
+    const module = publish(git('?ref=v1', 'acme/purged'))
+    const run = async (command: string, ...options: string[]): Promise<string> => {
+      const { stdout, stderr } = await runAdminCommand(
+        mirror,
+        command,
+        `${REGISTRY_HOST}/${module}`,
+        '1.0.0',
+        ...options,
+      )
+      return stdout + stderr
+    }
+    await requestLocation(module)
+    await run('purge', '--yes')
+    await source.commit({ 'main.tf': '# after\n' })
+    source.git('tag', '--force', 'v1')
+    expect((await requestModuleDownload(mirror, module, '1.0.0')).json().code).toBe('RELEASE_CHANGED')
+    expect(await run('explain')).toContain('is not cached; its origin now offers different content')
+    expect(await run('refresh', '--accept')).toContain('purge it with --forget')
+    await run('purge', '--yes', '--forget')
+    expect(await fetchModuleFiles(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# after\n' })
   })
 
   test('a module from a branch follows new commits, and its previous archive is still served', async () => {
