@@ -37,8 +37,7 @@ export function formatSizingGuide(morning: BenchReportSection): string {
 
 One core serves about ${runnersPerCore(providersMs)} runners that install only providers, or ${runnersPerCore(withGitMs)} that also clone ${gitModules} git modules. That is calculated from
 [a morning of CI](internals/performance-figures.md#a-morning-of-ci), with the network and the cores ${LOAD * 100}% busy. Each runner downloads ${initMB} MB of zipped providers
-every ${MINUTES_PER_JOB} minutes. Twice that download halves the number of runners. Installing the command in each job almost
-doubles the download, and hashicorp/aws alone more than doubles it.
+every ${MINUTES_PER_JOB} minutes. Twice that download halves the number of runners.
 
 | load | \`init\`s per minute | network | cores, only providers | cores, with git modules | the same for nginx with \`git http-backend\` |
 |---|---|---|---|---|---|
