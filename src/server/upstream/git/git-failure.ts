@@ -23,8 +23,6 @@ const NO_LOGIN = /could not read (?:user|pass)/i
  */
 const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
 
-const SERVER_ERROR = /error: (5\d\d)/i
-
 /** What Gitea and GitLab say over ssh about a repository that is missing, or that the key may not read. */
 const HIDDEN_OVER_SSH = /cannot find repository|not authorized to read|could not be found or you don't have permission/i
 
@@ -81,14 +79,6 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
         fields,
       ),
   ],
-  // Git prints the body of an error page, and a failing host may say "not found" or "access denied" about its backend.
-  [
-    SERVER_ERROR,
-    (fields, gitMessage, stderr) => {
-      const sender = stderr.includes(`remote: ${GIT_ERROR_PREFIX}`) && { isFromMirror: true as const }
-      return statusError({ ...fields, ...sender }, Number(SERVER_ERROR.exec(stderr)?.[1]), gitMessage)
-    },
-  ],
   [
     /permission denied|could not read (?:user|pass)|authentication failed|error: 40[13]|access denied/i,
     (fields, gitMessage, stderr) =>
@@ -99,6 +89,13 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
       ),
   ],
   [NOT_FOUND, (fields, gitMessage) => statusError(fields, 404, gitMessage)],
+  [
+    /error: (5\d\d)/i,
+    (fields, gitMessage, stderr) => {
+      const sender = stderr.includes(`remote: ${GIT_ERROR_PREFIX}`) && { isFromMirror: true as const }
+      return statusError({ ...fields, ...sender }, Number(/error: (5\d\d)/i.exec(stderr)?.[1]), gitMessage)
+    },
+  ],
   [
     /could not resolve|connection|timed out|hung up|early eof|rpc failed|unreachable|too slow|ssl|tls|disconnect/i,
     (fields, gitMessage) =>
@@ -134,19 +131,15 @@ export function isGitUnauthorized(error: unknown): boolean {
 
 /** Whether git failed because a host, or our own proxy, denied access. */
 export function isGitAccessDenied(error: unknown): boolean {
-  return isRejectedWith(error, /\b40[13]\b|authentication failed|could not read (?:user|pass)/i)
+  return (
+    error instanceof GitFailed &&
+    /\b40[13]\b|authentication failed|could not read (?:user|pass)/i.test(getDiagnosis(error))
+  )
 }
 
 /** Whether git failed because the host does not have what was requested. */
 export function isGitNotFoundError(error: unknown): boolean {
-  return isRejectedWith(error, NOT_FOUND)
-}
-
-/** The words of a server error's page do not count. */
-function isRejectedWith(error: unknown, wording: RegExp): boolean {
-  if (!(error instanceof GitFailed)) return false
-  const stderr = withoutNames(error.stderr)
-  return wording.test(stderr) && !SERVER_ERROR.test(stderr)
+  return error instanceof GitFailed && NOT_FOUND.test(getDiagnosis(error))
 }
 
 /**
@@ -164,9 +157,9 @@ export function translateGitError(
   const fields = toUpstreamErrorFields(url)
   const redacted = redactErrorBody(error.stderr, secrets)
   const gitMessage = summarizeGitStderr(redacted)
-  const plain = withoutNames(error.stderr)
-  const explain = ERROR_PATTERNS.find(([pattern]) => pattern.test(plain))?.[1]
-  if (explain !== undefined) return explain(fields, gitMessage, plain)
+  const diagnosis = getDiagnosis(error)
+  const explain = ERROR_PATTERNS.find(([pattern]) => pattern.test(diagnosis))?.[1]
+  if (explain !== undefined) return explain(fields, gitMessage, withoutNames(error.stderr))
   const message = `the repository ${fields.upstreamUrl} cannot be fetched: ${gitMessage}`
   return new MirrorError('UPSTREAM_INVALID', message, { ...fields, reason: gitMessage }, new GitFailed(redacted))
 }
@@ -213,6 +206,16 @@ function statusError(
 /** Git's CA file is a temporary copy, so its path would mislead. */
 function tlsReason(gitMessage: string): string {
   return gitMessage.replace(/\.? \(?CAfile: .*/, '')
+}
+
+/**
+ * The part of git's output that says why it failed. That excludes the page of a server error, which may say "not found"
+ * or "access denied" about the host's own backend.
+ */
+function getDiagnosis(error: GitFailed): string {
+  const output = withoutNames(error.stderr)
+  const withoutPage = output.replaceAll(/^remote:.*/gm, '')
+  return /returned error: 5\d\d/.test(withoutPage) ? withoutPage : output
 }
 
 /** Removes names that others chose, because a repository may be called `certificate-not-found`. */

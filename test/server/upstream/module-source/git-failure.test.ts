@@ -67,6 +67,9 @@ test.each([
   'open /data/HEAD: permission denied',
   'password authentication failed for user "gitea"',
   'relation "repository" does not exist',
+  'protocol h2 not supported by backend',
+  'backend certificate expired',
+  'write /tmp/pack: no space left on device',
 ])('status 503 is an outage, even if its page says %j', (page) => {
   const failure = new GitFailed(
     `remote: ${page}\nfatal: unable to access 'https://git.test/a/b/': The requested URL returned error: 503\n`,
@@ -74,4 +77,10 @@ test.each([
   const error = translateGitError(failure, new URL('https://git.test/a/b'), undefined)
   expect(error).toMatchObject({ code: 'UPSTREAM_STATUS', fields: { upstreamStatus: 503 } })
   expect([isRepositoryDenied(error), isGitAccessDenied(failure), isGitNotFoundError(failure)]).not.toContain(true)
+})
+
+test('status 404 is a missing repository, even if its page has the number of a server error', () => {
+  const failure = new GitFailed("remote: Error: 503\nfatal: repository 'https://git.test/a/b/' not found\n")
+  const error = translateGitError(failure, new URL('https://git.test/a/b'), undefined)
+  expect([isRepositoryDenied(error), isGitNotFoundError(failure)]).toEqual([true, true])
 })
