@@ -114,8 +114,11 @@ async function purge(command: Command, args: readonly string[], options: Options
     return await (json ? printJson(EMPTY_RESULT) : print(formatResult(EMPTY_RESULT)))
   }
   await (json ? printJson(result) : print(formatResult(result)))
-  // With --forget, there may have been only checksums and signatures, which are not counted.
-  if (!forget && result.removed.length + result.pinned.length === 0) throw nothingCachedError(item)
+  if (result.removed.length + result.pinned.length === 0) {
+    if (!forget) throw nothingCachedError(item)
+    // The mirror rejects a purge that finds nothing to forget either.
+    printNotice('No archive was cached. The mirror has forgotten the checksums')
+  }
   // Some of the named items are still cached.
   if (result.pinned.length > 0) process.exitCode = 1
 }

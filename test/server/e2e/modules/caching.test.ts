@@ -232,7 +232,7 @@ describe.skipIf(!ready)('a cached module', () => {
     expect((await requestModuleDownload(mirror, module, '1.0.0')).json().code).toBe('RELEASE_CHANGED')
     expect(await run('explain')).toContain('is not cached; its origin now offers different content')
     expect(await run('refresh', '--accept')).toContain('purge it with --forget')
-    await run('purge', '--yes', '--forget')
+    expect(await run('purge', '--yes', '--forget')).toContain('has forgotten the checksums')
     expect(await fetchModuleFiles(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# after\n' })
   })
 
