@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { Readable } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { zipSync } from 'fflate'
 import type { Bucket } from '../../../src/server/store/bucket/bucket.ts'
 import { openBucket } from '../../../src/server/store/bucket/open-bucket.ts'
@@ -98,6 +99,13 @@ export class TestFleet implements AsyncDisposable {
   /** Writes an object directly, as someone without the fleet's key could. */
   async overwrite(name: string, text: string | Buffer): Promise<void> {
     await this.bucket.upload(name, { size: Buffer.byteLength(text), read: () => Readable.from([Buffer.from(text)]) })
+  }
+
+  /** Deletes all objects. Any record that a replica creates afterward is newer than the deleted one. */
+  async emptyBucket(): Promise<void> {
+    for (const name of await this.objects()) await this.bucket.delete(name)
+    // Records are ordered by the clock of the bucket, which counts seconds.
+    await sleep(1_100)
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -148,9 +148,7 @@ export function describeBucketOutages(openFleet: () => Promise<TestFleet>): void
         await cacheWidgetInBucket(fleet, old, '2.0.0'),
       ]
       old.link.fault = () => 'reset'
-      for (const name of await fleet.objects()) await fleet.bucket.delete(name)
-      // Records are ordered by the clock of the bucket, which counts seconds.
-      await sleep(1_100)
+      await fleet.emptyBucket()
       const after = await cacheWidgetInBucket(fleet, await fleet.start(), '2.0.0')
       old.link.fault = undefined
       await waitForFinishedJob(old, (await expectAdminSuccess(old, 'POST /verify', { repair: true })).id)

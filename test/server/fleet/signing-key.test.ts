@@ -61,7 +61,7 @@ const readCopy = async () => await readFile(await findCopy(), 'utf8')
 /** The first replica cannot reach the bucket until the test ends its fault. */
 async function emptyBucket(): Promise<void> {
   first.link.fault = OUTAGE
-  for (const name of await fleet.objects()) await fleet.bucket.delete(name)
+  await fleet.emptyBucket()
 }
 
 beforeEach(async () => {

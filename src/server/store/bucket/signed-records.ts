@@ -33,7 +33,7 @@ export interface ListedBucketRecord {
 /** One state of a record. */
 export interface BucketRecordSnapshot {
   readonly etag: string
-  /** At least the time of the write on the clock of the bucket, in milliseconds since 1970. */
+  /** At least `Bucket.now` of the writer, in milliseconds since 1970. */
   readonly generation: number
   /** Undefined if the record is invalid. */
   readonly content: unknown
@@ -98,7 +98,7 @@ export class SignedRecordStore {
       const content = await change(found.content)
       if (content === undefined) return found.content
       await assertUsable()
-      // Using the time makes a deleted and recreated record newer than all its earlier states.
+      // Using the time makes a deleted and recreated record newer than any state that is over a second old.
       const generation = Math.max(found.generation + 1, bucket.now())
       const etag = await bucket.write(name, keys.sign(name, { generation, content }), { replaces: found.etag })
       if (etag !== undefined) {
