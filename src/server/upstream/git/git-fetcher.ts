@@ -22,6 +22,7 @@ import { GitEgressProxy } from './git-egress-proxy.ts'
 import { formatSshHost, prepareGitFetchEnvironment } from './git-environment.ts'
 import type { GitBlobLocation } from './git-object-reader.ts'
 import { type GitCommandRunner, GitFetchSession } from './git-session.ts'
+import { GitTreeFetch } from './git-tree-fetch.ts'
 import { PublicCommitFetcher } from './public-commits.ts'
 
 export interface GitFetcherOptions {
@@ -72,10 +73,12 @@ export class GitFetcher {
    * @throws MirrorError `MODULE_SOURCE_REFUSED`, `MODULE_INVALID`, `UPSTREAM_*`, `STORAGE_*`; the reason of the signal
    */
   async open(named: GitModuleSource, signal: AbortSignal): Promise<ModuleFileTree> {
+    const { limits, log } = this.#options
     const source = this.#admit(named)
     return await this.#attempt(source, signal, async (session, opened) => {
-      const { entries, commit, moving } = await session.fetch(source, { prefix: '', depth: 0 })
-      const layout = resolveModuleTreeLinks(entries, { limits: this.#options.limits, stripTopDirectory: false })
+      const tree = new GitTreeFetch({ session, limits, log, admit: (submodule) => this.#admit(submodule) })
+      const { entries, commit, moving } = await tree.fetch(source)
+      const layout = resolveModuleTreeLinks(entries, { limits, stripTopDirectory: false })
       return new GitTree({ kind: 'commit', commit, moving }, layout, opened.move())
     })
   }
@@ -152,9 +155,7 @@ export class GitFetcher {
       rateLimits: this.#rateLimits,
       opened,
       signal,
-      limits,
       log,
-      admit: (source) => this.#admit(source),
     })
   }
 

@@ -4,14 +4,7 @@ import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatBasicAuthHeader } from '../../../base/net/basic-auth.ts'
 import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
-import { redactUrl } from '../../../base/redaction.ts'
-import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
-import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
-import {
-  type GitModuleSource,
-  parseRemoteModuleSource,
-  rejectedModuleSourceError,
-} from '../../../terraform/protocol/module-source.ts'
+import type { GitModuleSource } from '../../../terraform/protocol/module-source.ts'
 import type { GitCredentials } from '../git-credentials.ts'
 import { listSecrets, type WithheldCredentials } from '../http/credentials.ts'
 import type { HostRateLimitTracker, RateLimit } from '../http/rate-limit-tracker.ts'
@@ -27,26 +20,14 @@ import {
   isGitAccessDenied,
   isGitNotFoundError,
   isGitUnauthorized,
-  isRepositoryDenied,
   loginRejectedError,
   translateGitError,
 } from './git-failure.ts'
 import { type CommitFetchParts, type FetchedCommit, fetchCommitIntoNewRepository } from './git-fetch.ts'
 import { findGitHostLogin, listGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
-import { type DeclaredSubmodule, type GitBlobLocation, GitObjectReader } from './git-object-reader.ts'
+import { GitObjectReader } from './git-object-reader.ts'
 import { listRefsWithoutPost, resolveRemoteRef } from './git-refs.ts'
 import type { PublicCommitFetcher } from './public-commits.ts'
-
-const MAX_SUBMODULES = 100
-const MAX_DEPTH = 5
-
-type GitTreeEntry = FileOrLinkEntry<GitBlobLocation>
-
-/** Where a repository's files go in a module. `depth` counts the submodules that lead there. */
-interface TreeLocation {
-  readonly prefix: string
-  readonly depth: number
-}
 
 /** The caller closes all of these. */
 export interface GitFetchSessionParts {
@@ -64,13 +45,7 @@ export interface GitFetchSessionParts {
   /** Collects what the session opens. The caller closes it after the session. */
   readonly opened: AsyncDisposableStack
   readonly signal: AbortSignal
-  readonly limits: ModuleSizeLimits
   readonly log: Log
-  /**
-   * Checks a submodule, and returns the source to fetch.
-   * @throws MirrorError
-   */
-  readonly admit: (source: GitModuleSource) => GitModuleSource
 }
 
 /** Runs git commands that may connect to one host. */
@@ -94,7 +69,7 @@ export function createGitCommandRunner(directory: string, env: GitEnvironment, s
   return { directory, run }
 }
 
-/** One fetch: a repository and its submodules. */
+/** Access to git hosts for one attempt at a fetch: logins, rate limits and errors. */
 export class GitFetchSession {
   readonly #parts: GitFetchSessionParts
   #count = 0
@@ -154,57 +129,18 @@ export class GitFetchSession {
     }
   }
 
-  /** The entries of a source and of its submodules, with `prefix` before their paths. */
-  async fetch(
-    source: GitModuleSource,
-    { prefix, depth }: TreeLocation,
-  ): Promise<{ entries: GitTreeEntry[]; commit: string; moving: boolean }> {
-    const { workspace, env, opened, signal, limits } = this.#parts
-    if (depth > MAX_DEPTH || this.#count > MAX_SUBMODULES)
-      throw invalidModuleError(`it has more than ${MAX_SUBMODULES} submodules, or they are nested too deeply`)
+  /** Fetches the commit of a source into a new repository. `objects` closes with `opened`. */
+  async fetch(source: GitModuleSource): Promise<FetchedCommit & { readonly objects: GitObjectReader }> {
+    const { workspace, env, opened, signal } = this.#parts
     const gitDir = join(workspace.path, `repository-${this.#count++}`)
     await mkdir(gitDir)
-    const { commit, moving } = await this.#fetchCommit(source, { gitDir, env, signal })
-    const objects = opened.use(new GitObjectReader({ gitDir, env, signal }))
-    const { entries: own, gitlinks } = await objects.list(commit, limits.files)
-    const entries = own.map((entry) => ({ ...entry, path: prefix + entry.path }))
-    const declared = gitlinks.length === 0 ? undefined : await objects.submodules(commit)
-    for (const link of gitlinks) {
-      const submodule = declared?.get(link.path)
-      if (submodule === undefined)
-        throw invalidModuleError(`it has a submodule without a URL at ${JSON.stringify(link.path)}`)
-      const location = { prefix: `${prefix}${link.path}/`, depth: depth + 1 }
-      const found = await this.#fetchSubmodule(source, { ...submodule, commit: link.commit }, location)
-      for (const entry of found) entries.push(entry)
-      if (entries.length > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)
-    }
-    return { entries, commit, moving }
+    const fetched = await this.#fetchCommit(source, { gitDir, env, signal })
+    return { ...fetched, objects: opened.use(new GitObjectReader({ gitDir, env, signal })) }
   }
 
-  /**
-   * An optional submodule is left out only if the mirror may not read it. An outage must not decide which files a
-   * version has, and released mirrors have frozen digests that include the readable ones.
-   */
-  async #fetchSubmodule(
-    parent: GitModuleSource,
-    { url, commit, isOptional }: DeclaredSubmodule & { readonly commit: string },
-    location: TreeLocation,
-  ): Promise<GitTreeEntry[]> {
-    const { admit, proxy, log } = this.#parts
-    try {
-      const source = admit(submoduleSource(url, parent, commit))
-      // Errors name the submodule's URL.
-      const { entries } = await this.run(source, () => this.fetch(source, location))
-      return entries
-    } catch (error) {
-      if (!isOptional || !isRepositoryDenied(error)) throw error
-      proxy.clearFailure()
-      log.warn(
-        { repository: redactUrl(parent.url), submodule: location.prefix, code: error.code, reason: error.message },
-        'left out a submodule with "update = none" that the mirror may not read; clients do not fetch it either',
-      )
-      return []
-    }
+  /** Call it to continue after a failure, which would otherwise explain later ones. */
+  clearFailure(): void {
+    this.#parts.proxy.clearFailure()
   }
 
   #fetchCommit(source: GitModuleSource, parts: CommitFetchParts): Promise<FetchedCommit> {
@@ -295,13 +231,4 @@ function isTransient(error: unknown): error is MirrorError {
     error.is('UPSTREAM_UNREACHABLE', 'UPSTREAM_TIMEOUT') ||
     (error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus >= 500)
   )
-}
-
-/** Relative URLs are relative to the repository's own URL, taken as a directory, with its login. */
-function submoduleSource(address: string, parent: GitModuleSource, commit: string): GitModuleSource {
-  const relative = /^\.\.?\//.test(address)
-  const text = relative ? new URL(address, `${parent.url.href.replace(/\/+$/, '')}/`).href : address
-  const source = parseRemoteModuleSource(text.startsWith('git::') ? text : `git::${text}`)
-  if (source.kind === 'git') return { ...source, ref: commit, login: relative ? parent.login : source.login }
-  throw rejectedModuleSourceError('git', 'the URL of a submodule is not that of a git repository')
 }

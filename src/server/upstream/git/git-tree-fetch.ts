@@ -1,0 +1,107 @@
+import type { Log } from '../../../base/log.ts'
+import { redactUrl } from '../../../base/redaction.ts'
+import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
+import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
+import {
+  type GitModuleSource,
+  parseRemoteModuleSource,
+  rejectedModuleSourceError,
+} from '../../../terraform/protocol/module-source.ts'
+import { isRepositoryDenied } from './git-failure.ts'
+import type { DeclaredSubmodule, GitBlobLocation } from './git-object-reader.ts'
+import type { GitFetchSession } from './git-session.ts'
+
+const MAX_SUBMODULES = 100
+const MAX_DEPTH = 5
+
+type GitTreeEntry = FileOrLinkEntry<GitBlobLocation>
+
+/** Where a repository's files go in a module. `depth` counts the submodules that lead there. */
+interface TreeLocation {
+  readonly prefix: string
+  readonly depth: number
+}
+
+export interface GitTreeFetchParts {
+  readonly session: GitFetchSession
+  readonly limits: ModuleSizeLimits
+  readonly log: Log
+  /**
+   * Checks a submodule, and returns the source to fetch.
+   * @throws MirrorError
+   */
+  readonly admit: (source: GitModuleSource) => GitModuleSource
+}
+
+/** One fetch of a repository and its submodules. */
+export class GitTreeFetch {
+  readonly #parts: GitTreeFetchParts
+  #count = 0
+
+  constructor(parts: GitTreeFetchParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * The entries of a source and of its submodules, with `prefix` before their paths.
+   * Call it inside the session's `run`.
+   */
+  async fetch(
+    source: GitModuleSource,
+    { prefix, depth }: TreeLocation = { prefix: '', depth: 0 },
+  ): Promise<{ entries: GitTreeEntry[]; commit: string; moving: boolean }> {
+    const { session, limits } = this.#parts
+    if (depth > MAX_DEPTH || this.#count > MAX_SUBMODULES)
+      throw invalidModuleError(`it has more than ${MAX_SUBMODULES} submodules, or they are nested too deeply`)
+    this.#count += 1
+    const { commit, moving, objects } = await session.fetch(source)
+    const { entries: own, gitlinks } = await objects.list(commit, limits.files)
+    const entries = own.map((entry) => ({ ...entry, path: prefix + entry.path }))
+    const declared = gitlinks.length === 0 ? undefined : await objects.submodules(commit)
+    for (const link of gitlinks) {
+      const submodule = declared?.get(link.path)
+      if (submodule === undefined)
+        throw invalidModuleError(`it has a submodule without a URL at ${JSON.stringify(link.path)}`)
+      const location = { prefix: `${prefix}${link.path}/`, depth: depth + 1 }
+      const found = await this.#fetchSubmodule(source, { ...submodule, commit: link.commit }, location)
+      for (const entry of found) entries.push(entry)
+      if (entries.length > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)
+    }
+    return { entries, commit, moving }
+  }
+
+  /**
+   * An optional submodule is left out only if the mirror may not read it. An outage must not decide which files a
+   * version has, and released mirrors have frozen digests that include the readable ones.
+   */
+  async #fetchSubmodule(
+    parent: GitModuleSource,
+    { url, commit, isOptional }: DeclaredSubmodule & { readonly commit: string },
+    location: TreeLocation,
+  ): Promise<GitTreeEntry[]> {
+    const { session, admit, log } = this.#parts
+    try {
+      const source = admit(submoduleSource(url, parent, commit))
+      // Errors name the submodule's URL.
+      const { entries } = await session.run(source, () => this.fetch(source, location))
+      return entries
+    } catch (error) {
+      if (!isOptional || !isRepositoryDenied(error)) throw error
+      session.clearFailure()
+      log.warn(
+        { repository: redactUrl(parent.url), submodule: location.prefix, code: error.code, reason: error.message },
+        'left out a submodule with "update = none" that the mirror may not read; clients do not fetch it either',
+      )
+      return []
+    }
+  }
+}
+
+/** Relative URLs are relative to the repository's own URL, taken as a directory, with its login. */
+function submoduleSource(address: string, parent: GitModuleSource, commit: string): GitModuleSource {
+  const relative = /^\.\.?\//.test(address)
+  const text = relative ? new URL(address, `${parent.url.href.replace(/\/+$/, '')}/`).href : address
+  const source = parseRemoteModuleSource(text.startsWith('git::') ? text : `git::${text}`)
+  if (source.kind === 'git') return { ...source, ref: commit, login: relative ? parent.login : source.login }
+  throw rejectedModuleSourceError('git', 'the URL of a submodule is not that of a git repository')
+}
