@@ -1,8 +1,8 @@
 /** The release that the working tree is compared with. */
-export const PREVIOUS_RELEASE = '529c307'
+export const PREVIOUS_RELEASE = '16425a6'
 
 /** `npm run test:large` compares the working tree with these releases. */
-export const OLDER_RELEASES = ['2db78cd', 'd831bb7', '9136ed8', 'c39a593', 'f8ed328', '6e22341']
+export const OLDER_RELEASES = ['2db78cd', 'd831bb7', '9136ed8', 'c39a593', 'f8ed328', '6e22341', '529c307']
 
 /** A wrong result of a release that a later one has corrected. An upgrade note alone does not justify an entry. */
 export interface KnownBugFix {

@@ -277,6 +277,16 @@ export const OPERATOR_UPGRADE_SCRIPTS: readonly UpgradeTestScript[] = [
       api 'warm?wait=true&client=terraform' -d '{"providers": ["${WIDGET_PROVIDER_ADDRESS}@~> 1.0"], "modules": ["${NET_MODULE_ADDRESS}"]}'`,
   },
   {
+    name: 'warm-curl-configuration',
+    since: '16425a6',
+    mirror: {},
+    files: { 'infra/main.tf': REQUIRED_PROVIDER_HCL },
+    steps: `
+      jq -Rs '{configuration: {"infra/main.tf": .}, configurationRoots: ["infra"]}' infra/main.tf > ~/warm.json
+      api 'warm?strict=true&pin=infra&client=terraform' --data-binary @"$HOME/warm.json"
+      api pins/infra`,
+  },
+  {
     name: 'own-registry',
     since: '6e22341',
     files: { 'main.tf': REQUIRED_PROVIDER_HCL },
