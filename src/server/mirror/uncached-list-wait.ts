@@ -8,7 +8,7 @@ import type { RequestContext } from './request-context.ts'
 const DOWNSTREAM_RESERVE_MS = 1_000
 
 /**
- * Decides how long a request waits for a version list that is not cached, although some versions are, as after an
+ * Decides how long a client waits for a version list that is not cached, although some versions are, as after an
  * import or at a new replica. Those versions alone could give a range an older version, so an origin keeps its whole
  * deadline until one of its lists has outlasted that. `isOriginFailing` cannot tell: it is also true for a slow origin.
  */
@@ -29,9 +29,12 @@ export class UncachedListWait {
   /** True as soon as the caller should use its cached versions instead of waiting for `list`. Never rejects. */
   async shouldGiveUp(
     hostname: Hostname,
-    { deadline, hops }: RequestContext,
+    { deadline, hops, cancelSignal }: RequestContext,
     { list, hasCachedVersions }: { list: Promise<unknown>; hasCachedVersions: () => Promise<boolean> },
   ): Promise<boolean> {
+    // A job has time to wait, and giving up could make it pin an older version.
+    const isForClient = cancelSignal === undefined
+    if (!isForClient) return false
     if (await settledWithin(list, this.#freshness(hostname).graceMs)) return false
     const isHanging = this.#overdue.isHanging(hostname)
     if (!isHanging && hops.length === 0) return false

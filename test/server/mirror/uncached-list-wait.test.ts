@@ -22,17 +22,19 @@ const NEVER = Number.POSITIVE_INFINITY
 const AFTER_GRACE_MS = graceMs + 1
 const CACHED = ['1.0.0']
 const ALL = ['1.0.0', '2.0.0']
-const FROM_SIDECAR = ['sidecar']
+const FROM_SIDECAR = { hops: ['sidecar'] }
+const FROM_JOB = { cancelSignal: new AbortController().signal }
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
 afterEach(() => void vi.useRealTimers())
 
 /** Fake timers do not reach the signal of `createDeadline`. */
-function createContext(hops: readonly string[]): RequestContext {
+function createContext(caller: Partial<RequestContext>): RequestContext {
   const controller = new AbortController()
   const end = performance.now() + deadlineMs
   setTimeout(() => controller.abort(), deadlineMs)
-  return { deadline: { signal: controller.signal, remainingMs: () => Math.max(0, end - performance.now()) }, hops }
+  const deadline = { signal: controller.signal, remainingMs: () => Math.max(0, end - performance.now()) }
+  return { deadline, hops: [], ...caller }
 }
 
 /** A mirror that has records of version 1.0.0 of the items `a`, `b` and `c`, but no lists, as after an import. */
@@ -60,12 +62,12 @@ async function createMirror() {
   }
 
   /** Lists an item whose origin takes `originMs`. Returns the versions or the error's code, and the fake time taken. */
-  return async (kind: Kind, name: string, originMs: number, hops: readonly string[] = []) => {
+  return async (kind: Kind, name: string, originMs: number, caller: Partial<RequestContext> = {}) => {
     const respond = () => new Promise<void>((resolve) => originMs !== NEVER && setTimeout(resolve, originMs))
     providers.upstream.beforeVersions = respond
     modules.upstream.beforeMetadata = respond
     const began = performance.now()
-    const listing = listers[kind](name, createContext(hops))
+    const listing = listers[kind](name, createContext(caller))
       .catch(({ code }: MirrorError) => code)
       .then((result) => ({ result, ms: performance.now() - began }))
     await vi.advanceTimersByTimeAsync(deadlineMs)
@@ -101,6 +103,13 @@ describe.each<Kind>(['provider', 'module'])('an imported %s, whose version list 
     await list(kind, 'a', NEVER)
     expect(await list(kind, 'b', 5_000)).toEqual({ result: CACHED, ms: AFTER_GRACE_MS })
     expect(await list(kind, 'c', 5_000)).toEqual({ result: ALL, ms: 5_000 })
+  })
+
+  it('a job waits the whole deadline for an origin that has hung, and no longer', async () => {
+    const list = await createMirror()
+    await list(kind, 'a', NEVER)
+    expect(await list(kind, 'b', NEVER, FROM_JOB)).toEqual({ result: CACHED, ms: deadlineMs })
+    expect(await list(kind, 'c', deadlineMs - 1, FROM_JOB)).toEqual({ result: ALL, ms: deadlineMs - 1 })
   })
 
   it('a downstream mirror gets the cached versions a second before the deadline', async () => {
