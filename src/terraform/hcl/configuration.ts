@@ -49,8 +49,7 @@ export class HclModuleFileMerger {
   readonly #requirements = new Map<string, WithFile<RequiredProviderEntry>[]>()
   readonly #providerBlocks = new Map<string, WithFile<ProviderBlock>>()
   readonly #uses = new Map<string, WithFile<ImplicitProviderRequirement>>()
-  /** Imports, and the providers of test files. */
-  readonly #otherUses: WithFile<ImplicitProviderRequirement>[] = []
+  readonly #imports: WithFile<ImplicitProviderRequirement>[] = []
   readonly #calls = new Map<string, WithFile<ModuleCallBlock>>()
   readonly #libraries: WithFile<HclBlock>[] = []
   readonly #values = {
@@ -78,7 +77,7 @@ export class HclModuleFileMerger {
       this.#addOnce(this.#providerBlocks, `${each.name}.${each.alias}`, { ...each, file }, 'provider configuration')
     }
     for (const each of found.uses) {
-      if (each.isImport) this.#otherUses.push({ ...each, file })
+      if (each.isImport) this.#imports.push({ ...each, file })
       else this.#addOnce(this.#uses, each.key, { ...each, file }, each.key)
     }
     for (const each of found.calls) this.#addOnce(this.#calls, each.name, { ...each, file }, `module ${each.name}`)
@@ -106,9 +105,11 @@ export class HclModuleFileMerger {
     }
   }
 
-  /** Adds a `provider` block of a test file, which may repeat one of the module. */
-  addTestProvider(use: WithFile<Pick<ImplicitProviderRequirement, 'provider' | 'line'>>): void {
-    this.#otherUses.push({ ...use, key: '', explicit: true, isImport: false })
+  /** Adds the `provider` blocks of a test file, which may repeat those of the module. */
+  addTestProviders(file: string, parse: () => TerraformFileDeclarations): void {
+    for (const each of this.#read(file, parse)?.providerBlocks ?? []) {
+      this.#providerBlocks.set(`${file} ${each.name}.${each.alias}`, { ...each, file })
+    }
   }
 
   merged(): ModuleConfiguration {
@@ -121,10 +122,10 @@ export class HclModuleFileMerger {
       if (source !== undefined) providers.add(source, constraint, block)
     }
     const isTofu = this.#registry === DEFAULT_REGISTRIES.tofu
-    const others = this.#otherUses.filter(
+    const imports = this.#imports.filter(
       ({ key }) => isTofu || (key !== CHILD_MODULE_IMPORT_BLOCK_KEY && !this.#uses.has(key)),
     )
-    for (const use of [...this.#uses.values(), ...others]) {
+    for (const use of [...this.#uses.values(), ...imports]) {
       const source = this.#orReport(use, () => sourceOf(use.provider))
       if (source !== undefined) providers.add(source, undefined, use)
     }

@@ -105,10 +105,9 @@ export async function scanRootModule(
   }
   const tests = await readTests(directory, scan)
   const merger = await mergeFiles(directory, names, scan)
-  // Only OpenTofu installs the providers that test files configure.
+  // Only OpenTofu installs the providers that test files configure, and applies their versions to the root.
   for (const { file, body } of scan.client === 'tofu' ? tests : []) {
-    for (const { labels, line } of getBlocksOfType(body, 'provider'))
-      merger.addTestProvider({ provider: labels[0] ?? '', file, line })
+    merger.addTestProviders(file, () => readFileDeclarations({ ...body, blocks: getBlocksOfType(body, 'provider') }))
   }
   const configuration = merger.merged()
   if (configuration.hasBackend || tests.length > 0) scan.requirements.roots.add(path)
@@ -173,7 +172,10 @@ export function addDeclaredProvidersToScan(
     ...createRequirementLocation({ tree, path: each.file }, each.line, scan),
   })
   scan.requirements.providers.push(...providers.map(withLocation))
-  scan.requirements.problems.push(...problems.map(withLocation))
+  for (const problem of problems.map(withLocation)) {
+    const isInTest = getTerraformFileKind(posix.basename(problem.file)) === 'test'
+    scan.requirements.problems.push({ ...problem, optional: problem.optional || isInTest })
+  }
 }
 
 /**

@@ -3,7 +3,9 @@ import { dirname, join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import type { InitRequirements } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { formatProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
+import { findPrograms } from '../../clients.ts'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
+import { hasPrograms } from '../../prerequisites.ts'
 import { type HclFilesByPath, listRemoteModuleCalls, scanRequirements } from './scan-fixture.ts'
 
 /** `{ 'registry.terraform.io/hashicorp/aws': '~> 5.0' }`, with an empty string if there is no constraint. */
@@ -336,6 +338,34 @@ describe('the selection of configuration files', () => {
     const files = { 'a.tf': module('one'), 'a.tofu': module('two'), 'b.tf': module('three') }
     expect(listRemoteModuleCalls(await scanRequirements(files, '', 'terraform'))).toEqual(['one', 'three'])
     expect(listRemoteModuleCalls(await scanRequirements(files, '', 'tofu'))).toEqual(['two', 'three'])
+  })
+})
+
+describe("the version in a test file's provider block", () => {
+  const FILES: HclFilesByPath = {
+    'main.tf': `${required('    mine = { source = "acme/mine", version = ">= 1.0.0" }')}provider "mine" {}\n`,
+    'a.tftest.hcl':
+      'provider "mine" {\n  version = "< 2.0.0"\n}\nprovider "tls" {\n  alias = "a"\n  version = "3.0.0"\n}\n',
+    'b.tftest.json': '{"provider": {"mine": {"version": "!= 3.0.0"}}}',
+  }
+  const IN_OPENTOFU = { 'acme/mine': '>= 1.0.0, < 2.0.0, != 3.0.0', 'hashicorp/tls': '3.0.0' }
+
+  it('applies to the whole root for OpenTofu, and not for Terraform', async () => {
+    const expected = Object.entries(IN_OPENTOFU).map(([name, constraint]) => [
+      `registry.opentofu.org/${name}`,
+      constraint,
+    ])
+    expect(Object.entries(constraintsOf(await scanRequirements(FILES, '', 'tofu')))).toEqual(expected)
+    expect(constraintsOf(await scanRequirements(FILES))).toEqual({ 'registry.terraform.io/acme/mine': '>= 1.0.0' })
+  })
+
+  it.runIf(hasPrograms('tofu'))('gives the same constraints in the real `tofu init`', async () => {
+    await using tofu = await createWorkspace({ providers: {}, cliConfig: '', program: findPrograms('tofu')[0] ?? '' })
+    for (const [path, text] of Object.entries(FILES)) await writeFile(join(tofu.dir, path), text)
+    // Without a provider in that directory, it names what it looks for, and fails.
+    const { stdout } = await tofu.run(['init', '-plugin-dir=.'])
+    const wanted = [...stdout.matchAll(/Finding (\S+) versions matching "(.+)"/g)].map((match) => match.slice(1))
+    expect(Object.fromEntries(wanted)).toEqual(IN_OPENTOFU)
   })
 })
 

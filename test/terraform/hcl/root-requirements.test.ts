@@ -48,6 +48,15 @@ describe('Terraform test files', () => {
       ['hashicorp/tls', 'hashicorp/random'],
     ])
   })
+
+  it.each(['"newest"', 'var.version'])('the provider version %s in a test is an optional problem', async (version) => {
+    const needs = await scanRequirements(
+      { 'a.tftest.hcl': block('provider "a"', `version = ${version}`), 'main.tf': '' },
+      '',
+      'tofu',
+    )
+    expect(needs.problems).toMatchObject([{ file: 'a.tftest.hcl', kind: 'invalid', optional: true }])
+  })
 })
 
 it('the scan of a Terraform Stack finds its providers, components and embedded stacks', async () => {
