@@ -71,6 +71,7 @@ const LARGE = [
   'test/server/interleavings/**/*.test.ts',
   'test/server/operations/audit/effects.slow.test.ts',
   'test/server/upgrade/upgrade.test.ts',
+  'test/terraform/hcl/yaml-parser.test.ts',
   'test/terraform/registry-data/**/*.test.ts',
   'test/terraform/verify/hash-parity.slow.test.ts',
   'test/terraform/verify/package-safety.test.ts',

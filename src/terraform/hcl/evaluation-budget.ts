@@ -3,6 +3,7 @@ import { HclNotConstantError } from './value.ts'
 /** Limits the work for one expression and everything that it refers to. Large values count as several steps. */
 const MAX_STEPS = 100_000
 const CHARACTERS_PER_STEP = 64
+export const VALUES_PER_STEP = 8
 
 /** Evaluation is synchronous, so nested calls can share one budget. Undefined between evaluations. */
 let stepsLeft: number | undefined
@@ -17,8 +18,8 @@ export function withHclEvaluationBudget<T>(work: () => T): T {
     spendHclEvaluationSteps(1)
     const value = work()
     if (typeof value === 'string') spendHclEvaluationSteps(value.length / CHARACTERS_PER_STEP)
-    else if (value instanceof Map) spendHclEvaluationSteps(value.size / 8)
-    else if (Array.isArray(value)) spendHclEvaluationSteps(value.length / 8)
+    else if (value instanceof Map) spendHclEvaluationSteps(value.size / VALUES_PER_STEP)
+    else if (Array.isArray(value)) spendHclEvaluationSteps(value.length / VALUES_PER_STEP)
     return value
   } catch (error) {
     throw isOutermost && error instanceof RangeError ? new HclNotConstantError('it is nested too deeply') : error

@@ -1,7 +1,6 @@
 import { createRequire } from 'node:module'
 import { posix } from 'node:path'
-import type { parse as parseYaml } from 'yaml'
-import { withHclEvaluationBudget } from './evaluation-budget.ts'
+import { spendHclEvaluationSteps, VALUES_PER_STEP, withHclEvaluationBudget } from './evaluation-budget.ts'
 import { MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { findHclRegexMatches, replaceHclRegexMatches } from './regex.ts'
 import {
@@ -34,29 +33,14 @@ const MAX_YAML_LENGTH = 131_072
 /** Clients have the same limit. */
 const MAX_RANGE_LENGTH = 1_024
 
-/** Clients accept repeated keys, and the booleans of YAML 1.1. */
-const YAML_OPTIONS: Parameters<typeof parseYaml>[2] = {
-  merge: true,
-  uniqueKeys: false,
-  logLevel: 'error',
-  customTags: [
-    {
-      tag: 'tag:yaml.org,2002:bool',
-      default: true,
-      test: /^(?:[YyNn]|[Yy]es|YES|[Nn]o|NO|[Oo]n|ON|[Oo]ff|OFF)$/,
-      resolve: (text: string) => /^(?:y|on)/i.test(text),
-    },
-  ],
-}
-
 /** The functions of the language that sources and versions are built with. None has side effects. */
 export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
-  basename: (path) => posix.basename(asHclString(path)),
+  basename: (path) => basename(asHclString(path)),
   coalesce: (...values) => values.find((value) => value !== null && value !== '') ?? fail('all arguments are empty'),
   compact: (list) => asHclList(list).filter((value) => value !== null && value !== ''),
   concat: (...lists) => lists.flatMap(asHclList),
   contains: (list, value) => asHclList(list).includes(asHclPrimitive(value)),
-  dirname: (path) => posix.dirname(asHclString(path)),
+  dirname: (path) => dirname(asHclString(path)),
   distinct: (list) => [...new Set(asHclList(list).map(asHclPrimitive))],
   element: (list, index) =>
     asHclList(list).length === 0
@@ -105,11 +89,7 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   trimsuffix: (text, suffix) => trimAffix(asHclString(text), asHclString(suffix), 'end'),
   upper: (text) => asHclString(text).toUpperCase(),
   values: (object) => sortedHclObjectMembers(asHclObject(object)).map(([, member]) => member()),
-  yamldecode(text) {
-    if (asHclString(text).length > MAX_YAML_LENGTH) throw new HclNotConstantError('the YAML text is too large')
-    const { parse } = yamlParser()
-    return decode(asHclString(text), (yaml) => parse(yaml, YAML_OPTIONS))
-  },
+  yamldecode: (text) => decodeYaml(asHclString(text)),
 }
 
 /**
@@ -134,6 +114,17 @@ export function asHclPrimitive(value: HclValue | undefined): HclValue {
 /** The members of an object in the order in which clients visit them. */
 export function sortedHclObjectMembers(object: HclObjectValue): [string, () => HclValue][] {
   return [...object].sort(([a], [b]) => (a < b ? -1 : 1))
+}
+
+/** As in Go, a path without a name is `.` or `/`. */
+function basename(path: string): string {
+  return posix.basename(path) || posix.normalize(path)
+}
+
+/** As in Go, a final slash counts as the last separator, and the result is normalized. */
+function dirname(path: string): string {
+  const directory = path.slice(0, path.lastIndexOf('/') + 1)
+  return posix.join(directory, '.')
 }
 
 function encodeJson(value: HclValue): string {
@@ -205,10 +196,20 @@ function trimAffix(text: string, part: string, side: 'start' | 'end'): string {
   return text.endsWith(part) ? text.slice(0, text.length - part.length) : text
 }
 
+function decodeYaml(text: string): HclValue {
+  if (text.length > MAX_YAML_LENGTH) throw new HclNotConstantError('the YAML text is too large')
+  const { parseYaml } = yamlParser()
+  // A few lines of aliases can describe billions of values.
+  const onAlias = (size: number) => spendHclEvaluationSteps(size / VALUES_PER_STEP)
+  return decode(text, (yaml) => parseYaml(yaml, onAlias))
+}
+
 function decode(text: string, parse: (text: string) => unknown): HclValue {
   try {
     return jsonToHclValue(parse(text))
-  } catch {
+  } catch (error) {
+    // Clients do not have our limits, so `try` must not hide them.
+    if (error instanceof HclNotConstantError) throw error
     return fail('a JSON or YAML text is invalid')
   }
 }

@@ -1,2 +1,112 @@
 // A file of its own in the bundle, which `functions.ts` loads on first use.
-export { parse } from 'yaml'
+import { Composer, isAlias, isMap, isScalar, isSeq, Lexer, Parser, type YAMLError, type YAMLMap } from 'yaml'
+
+/** Clients accept repeated keys and the booleans of YAML 1.1, whichever version a document states. */
+const OPTIONS: ConstructorParameters<typeof Composer>[0] = {
+  schema: 'core',
+  resolveKnownTags: false,
+  uniqueKeys: false,
+  customTags: [
+    {
+      tag: 'tag:yaml.org,2002:bool',
+      default: true,
+      test: /^(?:[YyNn]|[Yy]es|YES|[Nn]o|NO|[Oo]n|ON|[Oo]ff|OFF)$/,
+      resolve: (text: string) => /^(?:y|on)/i.test(text),
+    },
+  ],
+}
+
+/**
+ * Parses YAML as `yamldecode` does, into the kinds of values that JSON has. For each alias, `onAlias` gets the number
+ * of values that it stands for, and can throw to limit the result.
+ * @throws Error unless the text is one valid document; any error of `onAlias`
+ */
+export function parseYaml(text: string, onAlias: (size: number) => void): unknown {
+  const parser = new Parser()
+  const tokens = [...createLenientLexer().lex(text)].flatMap((source) => [...parser.next(source)])
+  const [document, ...others] = new Composer(OPTIONS).compose([...tokens, ...parser.end()])
+  if (document === undefined || others.length > 0) throw new Error('expected one YAML document')
+  const error = document.errors.find(isErrorInClients)
+  if (error !== undefined) throw error
+  return new NodeConverter(onAlias).convert(document.contents)
+}
+
+/**
+ * Clients ignore the indentation inside brackets and quotes. The library has no option for that, so this wraps two of
+ * its private methods. The test of YAML against the real clients fails if they change.
+ */
+function createLenientLexer(): Lexer {
+  const lexer = new Lexer()
+  for (const method of ['parseFlowCollection', 'parseQuotedScalar']) {
+    const parse: () => Generator<string, unknown> = Reflect.get(lexer, method)
+    Reflect.set(lexer, method, function* () {
+      const requiredIndent: number = Reflect.get(lexer, 'indentNext')
+      Reflect.set(lexer, 'indentNext', 0)
+      const nextState = yield* parse.call(lexer)
+      Reflect.set(lexer, 'indentNext', requiredIndent)
+      return nextState
+    })
+  }
+  return lexer
+}
+
+/** Clients need no space before a comment that follows a quote or a bracket. */
+function isErrorInClients({ message }: YAMLError): boolean {
+  return !message.startsWith('Comments must be separated')
+}
+
+/** The library's own conversion takes quadratic time for many aliases, and merges keys in another order. */
+class NodeConverter {
+  readonly #anchors = new Map<string, { readonly value: unknown; readonly size: number }>()
+  readonly #onAlias: (size: number) => void
+  /** The number of values so far, with all aliases expanded. */
+  #size = 0
+
+  constructor(onAlias: (size: number) => void) {
+    this.#onAlias = onAlias
+  }
+
+  convert(node: unknown): unknown {
+    if (isAlias(node)) return this.#resolve(node.source)
+    if (isScalar(node)) return this.#define(node, () => node.value)
+    if (isSeq(node)) return this.#define(node, () => node.items.map((item) => this.convert(item)))
+    if (isMap(node)) return this.#define(node, () => this.#convertMap(node))
+    return null
+  }
+
+  #define({ anchor }: { readonly anchor?: string }, convert: () => unknown): unknown {
+    const sizeBefore = this.#size
+    this.#size += 1
+    const value = convert()
+    if (anchor !== undefined) this.#anchors.set(anchor, { value, size: this.#size - sizeBefore })
+    return value
+  }
+
+  #resolve(anchor: string): unknown {
+    const target = this.#anchors.get(anchor)
+    if (target === undefined) throw new Error('an alias has no anchor before it')
+    this.#onAlias(target.size)
+    this.#size += target.size
+    return target.value
+  }
+
+  /** As in clients, the last value of a key wins, also if `<<` supplies it. */
+  #convertMap({ items }: YAMLMap): object {
+    const members = items.flatMap((pair): [string, unknown][] => {
+      const key = this.convert(pair.key)
+      if (typeof key === 'object') throw new Error('a key is null, a list or a map')
+      const value = this.convert(pair.value)
+      return key === '<<' ? listMergedMembers(value) : [[String(key), value]]
+    })
+    return Object.fromEntries(members)
+  }
+}
+
+/** In a list of maps, the first one that has a key wins. */
+function listMergedMembers(value: unknown): [string, unknown][] {
+  const maps: unknown[] = Array.isArray(value) ? value.toReversed() : [value]
+  return maps.flatMap((map) => {
+    if (typeof map !== 'object' || map === null || Array.isArray(map)) throw new Error('only maps can be merged')
+    return Object.entries(map)
+  })
+}

@@ -35,6 +35,9 @@ const VALUES: Readonly<Record<string, string>> = {
   'replace(trimsuffix(trimprefix("v1.2.x", "v"), ".x"), ".", "-")': '1-2',
   'yamldecode("a: [x]").a[jsondecode("0")]': 'x',
   '"#{basename(dirname("a/b/c"))}#{length(keys({ a = 1 }))}#{contains(slice(reverse([1, 2]), 0, 1), 2)}"': 'b1true',
+  'join(" ", [for path in ["/a/b/c/../..", "a/b/", "a//b/./c", "../a/../..", "/../a", "/", "a", ""] : dirname(path)])':
+    '/a/b a/b a/b .. / / . .',
+  'join(" ", [for path in ["a/b/", "a/..", "//", ""] : basename(path)])': 'b .. / .',
 }
 
 describe('a constant expression', () => {

@@ -1,0 +1,77 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describe, expect, it } from 'vitest'
+import { sampleClients } from '../../clients.ts'
+import { createWorkspace } from '../../fixtures/terraform-cli.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { formatScanProblems, listRemoteModuleCalls, scanRequirements } from './scan-fixture.ts'
+
+const REJECTED = 'rejected'
+const numbered = (count: number, text: (n: number) => string) => Array.from({ length: count }, (_, n) => text(n))
+
+/** Each text, and its value in clients. The cases about indentation fail if the library's private methods change. */
+const TEXTS: readonly (readonly [string, string, unknown])[] = [
+  ['brackets that close at the level of their key', 'a: [{\n  b: 1\n}]\nc: 2', { a: [{ b: 1 }], c: 2 }],
+  ['the same with CRLF', 'a: [{\r\n  b: 1\r\n}]\r\nc: 2\r\n', { a: [{ b: 1 }], c: 2 }],
+  ['unindented lines in brackets', 'a:\n  - [b,\nc\nd]\n  - {\n"e": 1}', { a: [['b', 'c d'], { e: 1 }] }],
+  ['tabs in brackets', 'a: [\n\t1,\n\t2\n]', { a: [1, 2] }],
+  ['unindented lines in quotes', 'a:\n  b: "c\nd"\n  e: \'f\ng\'', { a: { b: 'c d', e: 'f g' } }],
+  [
+    'indentation that counts again afterward',
+    'a:\n  ["b"]\nc:\n  "d": |\n    e\n  f: g\nh: 1',
+    { a: ['b'], c: { d: 'e\n', f: 'g' }, h: 1 },
+  ],
+  ['comments without a space', 'a: "b"# c\nd: [1,# e\n 2]# f', { a: 'b', d: [1, 2] }],
+  ['a version directive', '%YAML 1.1\n---\na: [010, 1:30]', { a: [10, '1:30'] }],
+  ['keys that are not strings', '{ 1.50: a, yes: b }', { '1.5': 'a', true: 'b' }],
+  ['merges, of which the last wins', 'a: { b: 1, c: 1, <<: { b: 2, c: 2, d: 2 }, c: 3 }', { a: { b: 2, c: 3, d: 2 } }],
+  ['an anchor that is defined again', '[&a [&b 1], &b 2, *a, *b]', [[1], 2, [1], 2]],
+  [
+    '1,000 uses of an anchor in a large file',
+    `- &a { b: 1 }\n${`- <<: *a # ${'x'.repeat(100)}\n`.repeat(1_000)}`,
+    Array(1_001).fill({ b: 1 }),
+  ],
+  ['no document', '# nothing\n', REJECTED],
+  ['two documents', 'a: 1\n---\nb: 2', REJECTED],
+  ['an open bracket', 'a: [1,\nb: 2', REJECTED],
+  ['an open quote', 'a: "b\nc: 2', REJECTED],
+  ['the end of a document in brackets', 'a: [1,\n---\n2]', REJECTED],
+  ['an alias inside its anchor', '&a [*a]', REJECTED],
+  ['a merged number', 'a: { <<: 1 }', REJECTED],
+  ['a list as a key', '{ [a]: b }', REJECTED],
+]
+
+function scanYaml(text: string) {
+  const source = `try(jsonencode(yamldecode(file("#{path.module}/a.yaml"))), jsonencode("${REJECTED}"))`
+  return scanRequirements({ 'main.tf': `module "m" {\n  source = ${source}\n}\n`, 'a.yaml': text })
+}
+
+describe('yamldecode', () => {
+  it.each(TEXTS)('reads %s as clients do', async (_, text, value) => {
+    const needs = await scanYaml(text)
+    expect(formatScanProblems(needs)).toEqual([])
+    expect(listRemoteModuleCalls(needs).map((json) => JSON.parse(json))).toEqual([value])
+  })
+
+  it.runIf(hasPrograms('terraform')).each(sampleClients())(
+    'gives the same values in the real $name',
+    async ({ program }) => {
+      await using client = await createWorkspace({ providers: {}, cliConfig: '', program })
+      const values = `[for text in jsondecode(file("texts.json")) : try(yamldecode(text), "${REJECTED}")]`
+      await writeFile(join(client.dir, 'texts.json'), JSON.stringify(TEXTS.map(([, text]) => text)))
+      await writeFile(join(client.dir, 'values.tf'), `output "all" {\n  value = ${values}\n}\n`)
+      const applied = await client.run(['apply', '-auto-approve'])
+      expect(applied.code, applied.output).toBe(0)
+      const { stdout } = await client.run(['output', '-json', 'all'])
+      expect(JSON.parse(stdout)).toEqual(TEXTS.map(([, , value]) => value))
+    },
+  )
+
+  it.each([
+    ['lists', ['a0: &a0 [x]', ...numbered(60, (n) => `a${n + 1}: &a${n + 1} [*a${n}, *a${n}]`)]],
+    ['merges', ['a: &a', ...numbered(3_000, (n) => `  k${n}: 1`), 'b:', ...numbered(3_000, () => '- <<: *a')]],
+  ])('reports an alias bomb of %s, even inside try()', async (_, lines) => {
+    const { problems } = await scanYaml(lines.join('\n'))
+    expect(problems).toMatchObject([{ kind: 'unknown', reason: expect.stringContaining('too long to evaluate') }])
+  })
+})
