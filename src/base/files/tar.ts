@@ -54,6 +54,10 @@ export async function* packTar(
 /** An entry of a tar that is being read. */
 export interface TarEntry {
   readonly name: string
+  /** Null if it is unknown. */
+  readonly type: Header['type'] | null
+  /** The target of a link. Empty if the header has none. */
+  readonly linkTarget: string
   /** False for directories, links and all else. */
   readonly isFile: boolean
   readonly isDirectory: boolean
@@ -95,9 +99,12 @@ export async function* readTarEntries(
   const mapError = (error: unknown): unknown => sourceError ?? (isMirrorError(error) ? error : createError(error))
   try {
     for await (const entry of extract) {
-      const content = withMappedErrors(entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>, mapError)
-      ends.entry = entry.offset + TAR_BLOCK_BYTES + describe(entry.header).size
-      yield { ...describe(entry.header), content }
+      const header = describe(entry.header)
+      // tar-stream never ends the stream of a directory that states a size.
+      const chunks = header.isDirectory ? noContent() : (entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>)
+      const content = withMappedErrors(chunks, mapError)
+      ends.entry = entry.offset + TAR_BLOCK_BYTES + header.size
+      yield { ...header, content }
       while ((await content.next()).done !== true);
     }
     await reading
@@ -121,18 +128,21 @@ export function startsWithTarHeader(bytes: Buffer): boolean {
  * The first header in `bytes`, or undefined at the end of a tar.
  * @throws `createError(cause)` if it is damaged or incomplete
  */
-export function parseTarHeader(bytes: Buffer, createError: (cause: unknown) => Error): Promise<TarHeader | undefined> {
-  return new Promise((resolve, reject) => {
-    const extract = createExtract()
-    extract.on('entry', (header, content) => {
-      resolve({ ...describe(header), length: content.offset + TAR_BLOCK_BYTES })
-      content.on('error', () => undefined)
-      extract.destroy()
-    })
-    extract.on('error', (error) => reject(createError(error)))
-    extract.on('finish', () => resolve(undefined))
-    extract.end(bytes)
-  })
+export async function parseTarHeader(
+  bytes: Buffer,
+  createError: (cause: unknown) => Error,
+): Promise<TarHeader | undefined> {
+  const extract = createExtract()
+  const first = extract[Symbol.asyncIterator]().next()
+  extract.end(bytes)
+  try {
+    const { done, value: entry } = await first
+    return done ? undefined : { ...describe(entry.header), length: entry.offset + TAR_BLOCK_BYTES }
+  } catch (error) {
+    throw createError(error)
+  } finally {
+    extract.destroy()
+  }
 }
 
 /**
@@ -158,10 +168,16 @@ export function padToTarBlocks(size: number): number {
   return Math.ceil(size / TAR_BLOCK_BYTES) * TAR_BLOCK_BYTES
 }
 
-function describe({ name, type, mode, size = 0 }: Header): Omit<TarEntry, 'content'> {
+/** @throws Error if the size is invalid */
+function describe({ name, type, linkname, mode, size }: Header): Omit<TarEntry, 'content'> {
+  // tar-stream gives null for some sizes that it cannot decode, and would then wait forever for the contents.
+  if (!Number.isSafeInteger(size)) throw new Error('a header has an invalid size')
   const isDirectory = type === 'directory'
-  return { name, isFile: type === 'file', isDirectory, mode, size: isDirectory ? 0 : size }
+  const linkTarget = linkname ?? ''
+  return { name, type, linkTarget, isFile: type === 'file', isDirectory, mode, size: isDirectory ? 0 : size }
 }
+
+async function* noContent(): AsyncGenerator<Uint8Array> {}
 
 /** Hides `return` of the iterator: if the reader of one file stopped early, it would end the whole archive. */
 function withMappedErrors(

@@ -1,8 +1,8 @@
 import { createReadStream } from 'node:fs'
 import { join } from 'node:path'
-import { openPromise } from 'yauzl'
 import { getErrorMessage, isMirrorError, MirrorError } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
+import { ZipReader } from '../../base/files/zip.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import { executableName } from '../../terraform/protocol/programs.ts'
@@ -40,11 +40,10 @@ async function* streamFile(file: string): AsyncGenerator<Uint8Array> {
 async function* readEntry(file: string, name: string, filename: string): AsyncGenerator<Uint8Array> {
   let reason = `it has no file "${name}"`
   try {
-    // With decoded names, yauzl would reject the zip for an odd name of any other entry.
-    const zip = await openPromise(file, { decodeStrings: false })
-    for await (const entry of zip.eachEntry()) {
+    await using zip = await ZipReader.open(file)
+    for await (const entry of zip.entries()) {
       const isLink = ((entry.externalFileAttributes >>> 16) & 0o170000) === 0o120000
-      if (String(entry.fileName) === name && !isLink) return yield* await zip.openReadStreamPromise(entry)
+      if (entry.fileNameRaw.toString() === name && !isLink) return yield* zip.read(entry)
     }
   } catch (error) {
     reason = getErrorMessage(error)

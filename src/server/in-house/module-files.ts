@@ -2,9 +2,9 @@ import { createReadStream } from 'node:fs'
 import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createGunzip } from 'node:zlib'
-import { openPromise } from 'yauzl'
 import { mapInBatches } from '../../base/concurrency/map-in-batches.ts'
 import { isMirrorError } from '../../base/errors.ts'
+import { ZipReader } from '../../base/files/zip.ts'
 import { invalidModuleError } from '../../terraform/module-archive/tree-links.ts'
 import { parseModuleVersion, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleSizeLimits } from '../upstream/module-upstream.ts'
@@ -142,7 +142,10 @@ async function assertCompleteArchive(
 ): Promise<void> {
   if (stats.size === 0) throw invalidModuleError('it is empty')
   try {
-    if (/\.zip$/i.test(name)) return (await openPromise(absolutePath)).close()
+    if (/\.zip$/i.test(name)) {
+      await using _zip = await ZipReader.open(absolutePath)
+      return
+    }
     await pipeline(createReadStream(absolutePath), createGunzip(), async (chunks: AsyncIterable<Buffer>) => {
       let size = 0
       for await (const { length } of chunks) {

@@ -2,10 +2,10 @@ import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { posix } from 'node:path'
 import { crc32 } from 'node:zlib'
-import { openPromise } from 'yauzl'
 import { z } from 'zod'
 import { isMirrorError } from '../../base/errors.ts'
 import { readFirstChunk } from '../../base/files/first-chunk.ts'
+import { ZipReader } from '../../base/files/zip.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../../terraform/protocol/platform.ts'
@@ -237,23 +237,16 @@ async function inspectZip(path: string, { type, platform }: ZipContext): Promise
   const isProgram = (name: string): boolean =>
     name.startsWith(program) && /^(?:[._][^/]*)?$/.test(name.slice(program.length))
   const found: { name: string; isExecutable: boolean; header: Buffer | undefined }[] = []
-  const zip = await openPromise(path, { decodeStrings: false })
-  try {
-    for await (const entry of zip.eachEntry()) {
-      const { fileNameRaw, externalFileAttributes } = entry
-      const name = fileNameRaw.toString().replace(/^\.\//, '')
-      const isExecutable =
-        platform.os === 'windows' ? /\.exe$/i.test(name) : ((externalFileAttributes >>> 16) & 0o111) !== 0
-      if (!isProgram(name)) continue
-      // Damage is reported elsewhere.
-      const header = await zip
-        .openReadStreamPromise(entry)
-        .then(readFirstChunk)
-        .catch(() => undefined)
-      found.push({ name, isExecutable, header: header && Buffer.from(header.subarray(0, 20)) })
-    }
-  } finally {
-    zip.close()
+  await using zip = await ZipReader.open(path)
+  for await (const entry of zip.entries()) {
+    const { fileNameRaw, externalFileAttributes } = entry
+    const name = fileNameRaw.toString().replace(/^\.\//, '')
+    const isExecutable =
+      platform.os === 'windows' ? /\.exe$/i.test(name) : ((externalFileAttributes >>> 16) & 0o111) !== 0
+    if (!isProgram(name)) continue
+    // Damage is reported elsewhere.
+    const header = await readFirstChunk(zip.read(entry)).catch(() => undefined)
+    found.push({ name, isExecutable, header: header && Buffer.from(header.subarray(0, 20)) })
   }
   // Clients run the program whose name sorts first.
   const [first, ...others] = found.sort((a, b) => (a.name < b.name ? -1 : 1))
@@ -283,18 +276,16 @@ function isWrongPlatformElf(header: Buffer, { os, arch }: Platform): boolean {
 
 /** Tools that copy parts in parallel may write the end of a zip before its middle. */
 async function findDamage(path: string): Promise<string | undefined> {
-  const zip = await openPromise(path, { decodeStrings: false })
   try {
-    for await (const entry of zip.eachEntry()) {
+    await using zip = await ZipReader.open(path)
+    for await (const entry of zip.entries()) {
       let crc = 0
-      for await (const chunk of await zip.openReadStreamPromise(entry)) crc = crc32(chunk, crc)
+      for await (const chunk of zip.read(entry)) crc = crc32(chunk, crc)
       if (crc !== entry.crc32) return 'a checksum is wrong'
     }
     return undefined
   } catch (error) {
     if (!(error instanceof Error) || 'syscall' in error) throw error
     return error.message
-  } finally {
-    zip.close()
   }
 }

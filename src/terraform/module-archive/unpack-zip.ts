@@ -1,7 +1,6 @@
 import { open } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
-import yauzl, { type Entry } from 'yauzl'
-import { isMirrorError } from '../../base/errors.ts'
+import { type ZipEntry, ZipReader } from '../../base/files/zip.ts'
 import type { ModuleUnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
 import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
@@ -18,7 +17,7 @@ const END_SEARCH_BYTES = 65 * 1024
 
 /**
  * Unpacks a zip into the spool. Reads its central directory, as clients do.
- * @throws MirrorError `MODULE_INVALID`
+ * @throws MirrorError `MODULE_INVALID`; the errors of `ZipReader`
  */
 export async function unpackModuleZip(
   path: string,
@@ -26,19 +25,11 @@ export async function unpackModuleZip(
 ): Promise<FileOrLinkEntry<UnpackSpoolFileOffset>[]> {
   const entries: FileOrLinkEntry<UnpackSpoolFileOffset>[] = []
   await trimPadding(path)
-  try {
-    const zip = await yauzl.openPromise(path, { decodeStrings: false })
-    try {
-      if (zip.entryCount > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)
-      for await (const entry of zip.eachEntry()) {
-        const found = await readEntry(zip, entry, spool)
-        if (found !== undefined) entries.push(found)
-      }
-    } finally {
-      zip.close()
-    }
-  } catch (error) {
-    throw isMirrorError(error) ? error : invalidModuleError('its archive (zip) is damaged', error)
+  await using zip = await ZipReader.open(path)
+  if (zip.entryCount > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)
+  for await (const entry of zip.entries()) {
+    const found = await readEntry(zip, entry, spool)
+    if (found !== undefined) entries.push(found)
   }
   return entries
 }
@@ -59,8 +50,8 @@ async function trimPadding(path: string): Promise<void> {
 }
 
 async function readEntry(
-  zip: yauzl.ZipFile,
-  entry: Entry,
+  zip: ZipReader,
+  entry: ZipEntry,
   spool: UnpackSpoolFile,
 ): Promise<FileOrLinkEntry<UnpackSpoolFileOffset> | undefined> {
   const path = decodeEntryName(entry)
@@ -77,10 +68,10 @@ async function readEntry(
   return { kind: 'file', path, executable: (mode & 0o111) !== 0, size, content: { offset } }
 }
 
-/** Compares the checksum, as clients do; yauzl does not. */
-async function* readWithCrcCheck(zip: yauzl.ZipFile, entry: Entry): AsyncGenerator<Buffer> {
+/** Compares the checksum, as clients do. */
+async function* readWithCrcCheck(zip: ZipReader, entry: ZipEntry): AsyncGenerator<Buffer> {
   let crc = 0
-  for await (const bytes of (await zip.openReadStreamPromise(entry)) as AsyncIterable<Buffer>) {
+  for await (const bytes of zip.read(entry)) {
     crc = crc32(bytes, crc)
     yield bytes
   }
@@ -88,7 +79,6 @@ async function* readWithCrcCheck(zip: yauzl.ZipFile, entry: Entry): AsyncGenerat
 }
 
 /** Some programs for Windows write backslashes between the names of a path. */
-function decodeEntryName(entry: Entry): string {
-  const name = entry.fileName as unknown as Buffer
-  return new TextDecoder('utf-8', { fatal: false }).decode(name).replaceAll('\\', '/')
+function decodeEntryName(entry: ZipEntry): string {
+  return new TextDecoder('utf-8', { fatal: false }).decode(entry.fileNameRaw).replaceAll('\\', '/')
 }

@@ -1,4 +1,5 @@
 import { open } from 'node:fs/promises'
+import { isMirrorError } from '../../base/errors.ts'
 import type { ArchiveFormat } from '../protocol/module-source.ts'
 import { detectArchiveFormat, FORMAT_DETECTION_BYTES } from './archive-format.ts'
 import { type ModuleUnpackLimits, UnpackSpoolFile } from './spool.ts'
@@ -20,7 +21,7 @@ export interface ModuleArchiveUnpackTask {
 /**
  * Unpacks an archive of any format that clients support into the spool file. Names and links are returned unchanged,
  * for `resolveModuleTreeLinks` to check.
- * @throws MirrorError `MODULE_INVALID`
+ * @throws MirrorError `MODULE_INVALID`; system errors from the disk
  */
 export async function unpackModuleArchive({
   path,
@@ -35,7 +36,13 @@ export async function unpackModuleArchive({
   if (format === undefined) throw invalidModuleError('the download is not an archive (zip, or plain or compressed tar)')
   await using file = await open(spoolPath, 'wx', 0o600)
   const spool = new UnpackSpoolFile(file, { limits, packedBytes: (await archive.stat()).size })
-  return format === 'zip'
-    ? { entries: await unpackModuleZip(path, { spool, limits }), lacksEndMarker: false }
-    : await unpackModuleTar(path, format, { spool, limits })
+  try {
+    if (format === 'zip') return { entries: await unpackModuleZip(path, { spool, limits }), lacksEndMarker: false }
+    return await unpackModuleTar(path, format, { spool, limits })
+  } catch (error) {
+    const isFromDisk = error instanceof Error && 'syscall' in error
+    if (isMirrorError(error) || isFromDisk) throw error
+    // The decoders' own messages about damaged archives are not helpful.
+    throw invalidModuleError(`its archive (${format}) is damaged`, error)
+  }
 }

@@ -1,12 +1,8 @@
 import { createHash } from 'node:crypto'
-import { type FileHandle, open } from 'node:fs/promises'
-import type { TransformOptions } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import { crc32, createInflateRaw, type ZlibOptions } from 'node:zlib'
-import { type Entry, openPromise, type ZipFile } from 'yauzl'
+import { crc32 } from 'node:zlib'
 import { getErrorMessage } from '../../base/errors.ts'
+import { ZIP_INFLATED_BYTES, type ZipEntry, ZipReader } from '../../base/files/zip.ts'
 import { type PackageHash, parsePackageHash } from '../protocol/package-hash.ts'
-import { hasUndeclaredZipEntries } from './undeclared-zip-entries.ts'
 
 export interface ZipLimits {
   readonly maxEntries: number
@@ -27,22 +23,8 @@ export interface H1HashResult {
   readonly isUnreadable?: true
 }
 
-/** A zip, and a handle for reading its raw contents. */
-interface Package {
-  readonly zip: ZipFile
-  readonly file: FileHandle
-}
-
 /** The digest of each entry's contents, by the raw bytes of its name read as Latin-1. */
 type Contents = Map<string, { readonly sha256: string; readonly isDirectory: boolean }>
-
-const READ_BYTES = 512 * 1024
-/** A size for which `malloc` does not go to the kernel each time. */
-const INFLATED_BYTES = 96 * 1024
-/** Lets the next chunks inflate while earlier ones are hashed. */
-const INFLATE: ZlibOptions & TransformOptions = { chunkSize: INFLATED_BYTES, highWaterMark: 512 * 1024 }
-const STORED = 0
-const DEFLATED = 8
 
 /**
  * The `h1:` hashes of the zip at `path`, as Go's `golang.org/x/mod/sumdb/dirhash` computes them. A zip with directory
@@ -72,31 +54,25 @@ export async function hashPackageZip(path: string, limits: ZipLimits = DEFAULT_L
 }
 
 async function readContents(path: string, limits: ZipLimits): Promise<Contents> {
-  // Undecoded: Go hashes the raw bytes of a name, and decoding would turn `\` into `/` and CP437 into UTF-8.
-  const zip = await openPromise(path, { decodeStrings: false })
-  try {
-    await using file = await open(path)
-    if (zip.entryCount > limits.maxEntries) throw new Error(`more than ${limits.maxEntries} entries`)
-    const contents: Contents = new Map()
-    let nameBytes = 0
-    let bytes = 0
-    for await (const entry of zip.eachEntry()) {
-      nameBytes += entry.fileNameRaw.length
-      bytes += entry.uncompressedSize
-      if (nameBytes > limits.maxNameBytes) throw new Error(`names of more than ${limits.maxNameBytes} bytes`)
-      if (bytes > limits.maxBytes) throw new Error(`it unpacks to more than ${limits.maxBytes} bytes`)
-      const name = entry.fileNameRaw.toString('latin1')
-      if (contents.has(name)) throw new Error(`duplicate entry ${quote(name)}`)
-      contents.set(name, { sha256: await hashEntry({ zip, file }, entry, name), isDirectory: name.endsWith('/') })
-    }
-    if (await hasUndeclaredZipEntries(zip, path)) throw new Error('more entries than it states')
-    return contents
-  } finally {
-    zip.close()
+  await using zip = await ZipReader.open(path)
+  if (zip.entryCount > limits.maxEntries) throw new Error(`more than ${limits.maxEntries} entries`)
+  const contents: Contents = new Map()
+  let nameBytes = 0
+  let bytes = 0
+  for await (const entry of zip.entries()) {
+    nameBytes += entry.fileNameRaw.length
+    bytes += entry.uncompressedSize
+    if (nameBytes > limits.maxNameBytes) throw new Error(`names of more than ${limits.maxNameBytes} bytes`)
+    if (bytes > limits.maxBytes) throw new Error(`it unpacks to more than ${limits.maxBytes} bytes`)
+    const name = entry.fileNameRaw.toString('latin1')
+    if (contents.has(name)) throw new Error(`duplicate entry ${quote(name)}`)
+    contents.set(name, { sha256: await hashEntry(zip, entry, name), isDirectory: name.endsWith('/') })
   }
+  if (await zip.hasUndeclaredEntries()) throw new Error('more entries than it states')
+  return contents
 }
 
-async function hashEntry(package_: Package, entry: Entry, name: string): Promise<string> {
+async function hashEntry(zip: ZipReader, entry: ZipEntry, name: string): Promise<string> {
   if (name.includes('\n')) throw new Error(`newline in the name ${quote(name)}`)
   // Unpacking would change the name, and with it the h1 of the package.
   if (!isClean(name)) throw new Error(`the path ${quote(name)} is not clean`)
@@ -104,35 +80,14 @@ async function hashEntry(package_: Package, entry: Entry, name: string): Promise
   if (name.endsWith('/') && entry.uncompressedSize > 0) throw new Error(`directory with contents ${quote(name)}`)
   const hash = createHash('sha256')
   if (name.endsWith('/')) return hash.digest('hex')
-  let size = 0
   let crc = 0
-  await readEntry(package_, entry, (chunk) => {
-    size += chunk.length
-    // We inflate the entry ourselves, so yauzl does not check its size. It never checks the CRC-32.
-    if (size > entry.uncompressedSize) throw new Error(`more contents than stated in ${quote(name)}`)
+  for await (const chunk of zip.read(entry)) {
     crc = crc32(chunk, crc)
     hash.update(chunk)
-  })
-  if (size !== entry.uncompressedSize) throw new Error(`less contents than stated in ${quote(name)}`)
+    freeChunk(chunk)
+  }
   if (crc !== entry.crc32) throw new Error(`wrong CRC-32 of ${quote(name)}`)
   return hash.digest('hex')
-}
-
-async function readEntry(package_: Package, entry: Entry, onChunk: (chunk: Buffer) => void): Promise<void> {
-  const consume = async (source: AsyncIterable<Buffer>) => {
-    for await (const chunk of source) onChunk(chunk)
-  }
-  const raw = readRaw(package_, entry)
-  if (entry.compressionMethod === STORED) return pipeline(raw, consume)
-  if (entry.compressionMethod === DEFLATED) {
-    return pipeline(raw, createInflateRaw(INFLATE), async (source: AsyncIterable<Buffer>) => {
-      for await (const chunk of source) {
-        onChunk(chunk)
-        freeChunk(chunk)
-      }
-    })
-  }
-  throw new Error(`unsupported compression method ${entry.compressionMethod}`)
 }
 
 /**
@@ -141,21 +96,8 @@ async function readEntry(package_: Package, entry: Entry, onChunk: (chunk: Buffe
  */
 function freeChunk({ buffer, byteOffset, length }: Buffer): void {
   // The inflater writes to its buffer until a chunk reaches the end. A buffer of another size is not the inflater's.
-  const isLastInBuffer = byteOffset + length === INFLATED_BYTES
-  if (buffer instanceof ArrayBuffer && buffer.byteLength === INFLATED_BYTES && isLastInBuffer) buffer.transfer(0)
-}
-
-/** Reads large chunks, which makes hashing a third faster than yauzl's stream. Stops early at the end of the file. */
-async function* readRaw({ zip, file }: Package, entry: Entry): AsyncGenerator<Buffer> {
-  const { fileDataStart } = await zip.readLocalFileHeaderPromise(entry, { minimal: true })
-  const end = fileDataStart + entry.compressedSize
-  for (let position = fileDataStart; position < end; ) {
-    const chunk = Buffer.allocUnsafe(Math.min(READ_BYTES, end - position))
-    const { bytesRead } = await file.read(chunk, 0, chunk.length, position)
-    if (bytesRead === 0) return
-    position += bytesRead
-    yield chunk.subarray(0, bytesRead)
-  }
+  const isLastInBuffer = byteOffset + length === ZIP_INFLATED_BYTES
+  if (buffer instanceof ArrayBuffer && buffer.byteLength === ZIP_INFLATED_BYTES && isLastInBuffer) buffer.transfer(0)
 }
 
 function isClean(name: string): boolean {

@@ -1,6 +1,5 @@
-import { type Entry, openPromise, type ZipFile } from 'yauzl'
 import { getErrorMessage } from '../../base/errors.ts'
-import { hasUndeclaredZipEntries } from './undeclared-zip-entries.ts'
+import { type ZipEntry, ZipReader } from '../../base/files/zip.ts'
 
 /** Far above every known provider. */
 const MAX_ENTRIES = 100_000
@@ -24,15 +23,10 @@ const DIRECTORY = 0o040000
  */
 export async function findZipSafetyProblem(path: string): Promise<string | undefined> {
   try {
-    // Undecoded: clients unpack to the raw bytes of a name.
-    const zip = await openPromise(path, { decodeStrings: false })
-    try {
-      const reason = await findUnsafeContents(zip)
-      if (reason !== undefined) return reason
-      return (await hasUndeclaredZipEntries(zip, path)) ? 'it has more entries than it states' : undefined
-    } finally {
-      zip.close()
-    }
+    await using zip = await ZipReader.open(path)
+    const reason = await findUnsafeContents(zip)
+    if (reason !== undefined) return reason
+    return (await zip.hasUndeclaredEntries()) ? 'it has more entries than it states' : undefined
   } catch (error) {
     // The disk failed, which says nothing about the zip.
     if (error instanceof Error && 'code' in error && /^E[A-Z0-9]+$/.test(String(error.code))) throw error
@@ -40,14 +34,14 @@ export async function findZipSafetyProblem(path: string): Promise<string | undef
   }
 }
 
-async function findUnsafeContents(zip: ZipFile): Promise<string | undefined> {
+async function findUnsafeContents(zip: ZipReader): Promise<string | undefined> {
   if (zip.entryCount === 0) return 'it is empty'
   if (zip.entryCount > MAX_ENTRIES) return `it has more than ${MAX_ENTRIES} entries`
   const names = new Set<string>()
   let nameBytes = 0
   let packedBytes = 0
   let unpackedBytes = 0
-  for await (const entry of zip.eachEntry()) {
+  for await (const entry of zip.entries()) {
     const name = entry.fileNameRaw.toString('latin1')
     const reason = names.has(name) ? 'two entries have one name' : findUnsafeEntry(entry, name)
     if (reason !== undefined) return `${reason}: ${JSON.stringify(name.slice(0, 100))}`
@@ -66,7 +60,7 @@ async function findUnsafeContents(zip: ZipFile): Promise<string | undefined> {
   return undefined
 }
 
-function findUnsafeEntry(entry: Entry, name: string): string | undefined {
+function findUnsafeEntry(entry: ZipEntry, name: string): string | undefined {
   if (/^\/|^[A-Za-z]:/.test(name)) return 'an entry has an absolute path'
   // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
   if (/[\\\x00-\x1f\x7f]/.test(name)) return 'the name of an entry has backslashes or control characters'
@@ -76,11 +70,11 @@ function findUnsafeEntry(entry: Entry, name: string): string | undefined {
   return undefined
 }
 
-function isSpecialFile(entry: Entry): boolean {
+function isSpecialFile(entry: ZipEntry): boolean {
   return ![0, REGULAR, DIRECTORY].includes((getZipEntryUnixMode(entry) ?? 0) & FILE_TYPE)
 }
 
 /** Undefined unless Unix or macOS made the entry. Clients ignore the modes of other systems. */
-export function getZipEntryUnixMode({ versionMadeBy, externalFileAttributes }: Entry): number | undefined {
+export function getZipEntryUnixMode({ versionMadeBy, externalFileAttributes }: ZipEntry): number | undefined {
   return MADE_ON_UNIX.includes(versionMadeBy >> 8) ? externalFileAttributes >>> 16 : undefined
 }

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { pipeline } from 'node:stream'
 import { createInflateRaw } from 'node:zlib'
-import { type Entry, openPromise } from 'yauzl'
+import { type ZipEntry, ZipReader } from '../../base/files/zip.ts'
 import type { PackageHash } from '../protocol/package-hash.ts'
 import { computeH1Hash } from './package-h1.ts'
 
@@ -36,20 +36,18 @@ interface Member {
  * its sizes and checksums. Returns undefined if the copy would be too large, or if nothing is compressed.
  */
 export async function planUncompressedZip(path: string, h1: PackageHash): Promise<UncompressedZip | undefined> {
-  const zip = await openPromise(path, { decodeStrings: false, autoClose: false })
-  using _zip = { [Symbol.dispose]: () => zip.close() }
+  await using zip = await ZipReader.open(path)
   const members: Member[] = []
   const records: Buffer[] = []
   let [offset, headerBytes] = [0, 0]
-  for await (const entry of zip.eachEntry()) {
+  for await (const entry of zip.entries()) {
     if (offset + entry.uncompressedSize + 2 * MAX_HEADER_BYTES > MAX_BYTES) return undefined
     const { header, record } = formatHeaders(entry, offset)
     headerBytes += header.length + record.length
     if (headerBytes > MAX_HEADER_BYTES) return undefined
-    const { fileDataStart: start } = await zip.readLocalFileHeaderPromise(entry, { minimal: true })
     const name = entry.fileNameRaw.toString('latin1')
     const isStored = entry.compressionMethod === STORED
-    members.push({ name, header, start, end: start + entry.compressedSize, isStored })
+    members.push({ name, header, ...(await zip.locate(entry)), isStored })
     records.push(record)
     offset += header.length + entry.uncompressedSize
   }
@@ -87,7 +85,7 @@ async function* unpack(members: readonly Member[], read: ReadRange): AsyncGenera
  * The local header and the directory record (APPNOTE 4.3.7 and 4.3.12). yazl is not used, because it normalizes names
  * and attributes and depends on the time zone.
  */
-function formatHeaders(entry: Entry, offset: number): { header: Buffer; record: Buffer } {
+function formatHeaders(entry: ZipEntry, offset: number): { header: Buffer; record: Buffer } {
   const { fileNameRaw: name, uncompressedSize: size } = entry
   const common = [
     ...[20, entry.generalPurposeBitFlag & UTF8_NAME, STORED, entry.lastModFileTime, entry.lastModFileDate].map(uint16),

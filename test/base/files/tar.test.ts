@@ -1,7 +1,10 @@
+import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
-import { packTar, requireCompleteTar, TAR_BLOCK_BYTES } from '../../../src/base/files/tar.ts'
+import { pack } from 'tar-stream'
+import { describe, expect, test } from 'vitest'
+import { packTar, readTarEntries, requireCompleteTar, TAR_BLOCK_BYTES } from '../../../src/base/files/tar.ts'
+import { applyTarDamages, overwrite } from '../../damaged-archives/damage.ts'
 
 function tarOf(files: readonly { name: string; bytes: Buffer }[]): Promise<Buffer> {
   return buffer(packTar(files.map(({ name, bytes }) => ({ name, size: bytes.length, mode: 0o644, content: [bytes] }))))
@@ -34,4 +37,24 @@ test('a whole tar passes unchanged, and no shorter part of it does, even if its 
     }
   })
   await fc.assert(property, { numRuns: 25 })
+})
+
+describe('the size of a directory', () => {
+  async function read(size: string): Promise<string[]> {
+    const tar = pack()
+    tar.entry({ name: 'a/', type: 'directory' })
+    tar.entry({ name: 'a/b' }, 'text')
+    tar.finalize()
+    const bytes = applyTarDamages(await buffer(tar), [overwrite('size', 124, size)])
+    const entries = readTarEntries(Readable.from([bytes]), () => new Error('damaged'))
+    return await Array.fromAsync(entries, async ({ name, content }) => `${name}: ${await buffer(content)}`)
+  }
+
+  test('is ignored, because no contents follow', async () => {
+    expect(await read('00000010000')).toEqual(['a/: ', 'a/b: text'])
+  })
+
+  test('must still be a number', async () => {
+    await expect(read('\x81')).rejects.toThrow('damaged')
+  })
 })

@@ -3,12 +3,14 @@ import { mkdir, mkdtemp, readFile, rm, truncate, writeFile } from 'node:fs/promi
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { zstdCompressSync } from 'node:zlib'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { UnpackSpoolFile } from '../../../src/terraform/module-archive/spool.ts'
 import { unpackModuleArchive } from '../../../src/terraform/module-archive/unpack.ts'
 import { unpackModuleInWorker } from '../../../src/terraform/module-archive/unpack-thread.ts'
 import type { ArchiveFormat } from '../../../src/terraform/protocol/module-source.ts'
 import { TempSourceDirectory } from '../../fixtures/temp-source-directory.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { makeZip } from '../verify/zip-fixture.ts'
 
 const LIMITS = { unpackedBytes: 200_000_000, files: 1_000 }
 const LONG = `${'deep/'.repeat(30)}${'n'.repeat(120)}.tf`
@@ -123,6 +125,15 @@ describe('unpackModuleArchive', () => {
     const at = zip.indexOf('# a\n')
     zip[at] = 0x21
     await expect(unpack(zip)).rejects.toThrow(/checksum/)
+  })
+
+  it.each([
+    ['tar', async () => tarOf('pax', '-z')],
+    ['zip', () => makeZip([['main.tf', '']])],
+  ])('does not call a %s damaged if the disk is full', async (_, create) => {
+    const diskFull = await writeFile('/dev/full', 'text').catch((error: unknown) => error)
+    using _add = vi.spyOn(UnpackSpoolFile.prototype, 'add').mockRejectedValue(diskFull)
+    await expect(unpack(await create())).rejects.toMatchObject({ code: 'ENOSPC' })
   })
 
   it('rejects downloads that are not archives, such as web pages', async () => {

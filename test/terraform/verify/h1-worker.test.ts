@@ -127,7 +127,7 @@ describe('PackageHasher', () => {
     await symlink(fileURLToPath(new URL('node_modules', root)), join(directory.path, 'node_modules'))
     for (const name of [
       'terraform/verify/h1-worker',
-      'terraform/verify/undeclared-zip-entries',
+      'base/files/zip',
       'terraform/verify/package-h1',
       'terraform/verify/package-h1-worker',
       'terraform/protocol/package-hash',

@@ -37,7 +37,7 @@ export async function makeZip(
     else if (streamed) zip.addReadStream(Readable.from([Buffer.from(content)]), name, entryOptions)
     else zip.addBuffer(Buffer.from(content), name, entryOptions)
   }
-  zip.end()
+  zip.end({ forceZip64Format: entryOptions.forceZip64Format ?? false, comment: '' })
   return buffer(zip.outputStream)
 }
 
