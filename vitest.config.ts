@@ -24,6 +24,7 @@ const LARGE = [
   'test/client/lock.slow.test.ts',
   'test/client/login.slow.test.ts',
   'test/client/prepare.slow.test.ts',
+  'test/damaged-archives/damaged-archives.test.ts',
   'test/demo.slow.test.ts',
   'test/deploy/real-names.test.ts',
   'test/docs/setups/setups.test.ts',
