@@ -200,8 +200,8 @@ function decodeYaml(text: string): HclValue {
   if (text.length > MAX_YAML_LENGTH) throw new HclNotConstantError('the YAML text is too large')
   const { parseYaml } = yamlParser()
   // A few lines of aliases can describe billions of values.
-  const onAlias = (size: number) => spendHclEvaluationSteps(size / VALUES_PER_STEP)
-  return decode(text, (yaml) => parseYaml(yaml, onAlias))
+  const onCopy = (size: number) => spendHclEvaluationSteps(size / VALUES_PER_STEP)
+  return decode(text, (yaml) => parseYaml(yaml, onCopy))
 }
 
 function decode(text: string, parse: (text: string) => unknown): HclValue {

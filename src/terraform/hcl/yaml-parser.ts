@@ -17,18 +17,18 @@ const OPTIONS: ConstructorParameters<typeof Composer>[0] = {
 }
 
 /**
- * Parses YAML as `yamldecode` does, into the kinds of values that JSON has. For each alias, `onAlias` gets the number
- * of values that it stands for, and can throw to limit the result.
- * @throws Error unless the text is one valid document; any error of `onAlias`
+ * Parses YAML as `yamldecode` does, into the kinds of values that JSON has. `onCopy` gets the number of values
+ * that each alias or merge repeats, and can throw to limit the work.
+ * @throws Error unless the text is one valid document; any error of `onCopy`
  */
-export function parseYaml(text: string, onAlias: (size: number) => void): unknown {
+export function parseYaml(text: string, onCopy: (size: number) => void): unknown {
   const parser = new Parser()
   const tokens = [...createLenientLexer().lex(text)].flatMap((source) => [...parser.next(source)])
   const [document, ...others] = new Composer(OPTIONS).compose([...tokens, ...parser.end()])
   if (document === undefined || others.length > 0) throw new Error('expected one YAML document')
   const error = document.errors.find(isErrorInClients)
   if (error !== undefined) throw error
-  return new NodeConverter(onAlias).convert(document.contents)
+  return new NodeConverter(onCopy).convert(document.contents)
 }
 
 /**
@@ -58,12 +58,12 @@ function isErrorInClients({ message }: YAMLError): boolean {
 /** The library's own conversion takes quadratic time for many aliases, and merges keys in another order. */
 class NodeConverter {
   readonly #anchors = new Map<string, { readonly value: unknown; readonly size: number }>()
-  readonly #onAlias: (size: number) => void
+  readonly #onCopy: (size: number) => void
   /** The number of values so far, with all aliases expanded. */
   #size = 0
 
-  constructor(onAlias: (size: number) => void) {
-    this.#onAlias = onAlias
+  constructor(onCopy: (size: number) => void) {
+    this.#onCopy = onCopy
   }
 
   convert(node: unknown): unknown {
@@ -85,7 +85,7 @@ class NodeConverter {
   #resolve(anchor: string): unknown {
     const target = this.#anchors.get(anchor)
     if (target === undefined) throw new Error('an alias has no anchor before it')
-    this.#onAlias(target.size)
+    this.#onCopy(target.size)
     this.#size += target.size
     return target.value
   }
@@ -96,17 +96,19 @@ class NodeConverter {
       const key = this.convert(pair.key)
       if (typeof key === 'object') throw new Error('a key is null, a list or a map')
       const value = this.convert(pair.value)
-      return key === '<<' ? listMergedMembers(value) : [[String(key), value]]
+      return key === '<<' ? this.#listMergedMembers(value) : [[String(key), value]]
     })
     return Object.fromEntries(members)
   }
-}
 
-/** In a list of maps, the first one that has a key wins. */
-function listMergedMembers(value: unknown): [string, unknown][] {
-  const maps: unknown[] = Array.isArray(value) ? value.toReversed() : [value]
-  return maps.flatMap((map) => {
-    if (typeof map !== 'object' || map === null || Array.isArray(map)) throw new Error('only maps can be merged')
-    return Object.entries(map)
-  })
+  /** In a list of maps, the first one that has a key wins. */
+  #listMergedMembers(value: unknown): [string, unknown][] {
+    const maps: unknown[] = Array.isArray(value) ? value.toReversed() : [value]
+    return maps.flatMap((map) => {
+      if (typeof map !== 'object' || map === null || Array.isArray(map)) throw new Error('only maps can be merged')
+      const members = Object.entries(map)
+      this.#onCopy(members.length)
+      return members
+    })
+  }
 }

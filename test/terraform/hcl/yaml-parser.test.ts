@@ -8,6 +8,7 @@ import { formatScanProblems, listRemoteModuleCalls, scanRequirements } from './s
 
 const REJECTED = 'rejected'
 const numbered = (count: number, text: (n: number) => string) => Array.from({ length: count }, (_, n) => text(n))
+const LARGE_ANCHOR = `a: &a { ${numbered(1_000, (n) => `k${n}: 1`).join(', ')} }`
 
 /** Each text, and its value in clients. The cases about indentation fail if the library's private methods change. */
 const TEXTS: readonly (readonly [string, string, unknown])[] = [
@@ -69,7 +70,8 @@ describe('yamldecode', () => {
 
   it.each([
     ['lists', ['a0: &a0 [x]', ...numbered(60, (n) => `a${n + 1}: &a${n + 1} [*a${n}, *a${n}]`)]],
-    ['merges', ['a: &a', ...numbered(3_000, (n) => `  k${n}: 1`), 'b:', ...numbered(3_000, () => '- <<: *a')]],
+    ['merges', [LARGE_ANCHOR, 'b:', ...numbered(1_000, () => '- <<: *a')]],
+    ['nested merges', [LARGE_ANCHOR, 'b:', ...numbered(10, () => `- ${'{ <<: '.repeat(100)}*a${' }'.repeat(100)}`)]],
   ])('reports an alias bomb of %s, even inside try()', async (_, lines) => {
     const { problems } = await scanYaml(lines.join('\n'))
     expect(problems).toMatchObject([{ kind: 'unknown', reason: expect.stringContaining('too long to evaluate') }])
