@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { packExportArchive, unpackExportArchive } from '../../../src/server/store/disk/export-archive.ts'
 import type { ExportEntry } from '../../../src/server/store/export-entry.ts'
+import { applyTarDamages, overwrite } from '../../damaged-archives/damage.ts'
 
 type BufferedEntry =
   { readonly key: readonly string[]; readonly document: unknown } | { readonly digest: string; readonly bytes: string }
@@ -76,4 +77,10 @@ test('two concatenated exports are accepted, unless the second is truncated', as
   await expect(unpack(Buffer.concat([archive, archive]))).resolves.toHaveLength(2)
   const cut = archive.subarray(0, archive.lastIndexOf('format\0'))
   await expect(unpack(Buffer.concat([archive, cut]))).rejects.toMatchObject({ code: 'REQUEST_INVALID' })
+})
+
+test('a link in an export is rejected by its name', async () => {
+  const archive = await pack([{ key: ['a', 'b'], document: { c: 1 } }])
+  const withLink = applyTarDamages(archive, [overwrite('type', 156, '1')])
+  await expect(unpack(withLink)).rejects.toThrow('"records/a/b.json" in it is a link')
 })

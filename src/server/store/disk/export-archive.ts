@@ -71,7 +71,9 @@ export async function* readExportEntries(
     }
     isComplete = isFile && name === FORMAT_FILE
     if (isComplete) assertOurFormat(await readText(name, size, content))
-    else if (!isDirectory) yield await toEntry({ name: isFile ? name : '', size }, content)
+    else if (isFile) yield await toEntry({ name, size }, content)
+    else if (!isDirectory)
+      throw invalidExportError(`${JSON.stringify(name.slice(0, 200))} in it is a link or a special file`)
   }
   if (!isComplete) throw invalidExportError('it ends early, so it was not written or copied completely')
 }
