@@ -101,9 +101,9 @@ class NodeConverter {
     return Object.fromEntries(members)
   }
 
-  /** In a list of maps, the first one that has a key wins. */
+  /** Only clients with go-cty-yaml 1.2 or later accept a list of maps. Unlike in the standard, its last map wins. */
   #listMergedMembers(value: unknown): [string, unknown][] {
-    const maps: unknown[] = Array.isArray(value) ? value.toReversed() : [value]
+    const maps: unknown[] = Array.isArray(value) ? value : [value]
     return maps.flatMap((map) => {
       if (typeof map !== 'object' || map === null || Array.isArray(map)) throw new Error('only maps can be merged')
       const members = Object.entries(map)

@@ -68,6 +68,10 @@ describe('yamldecode', () => {
     },
   )
 
+  it('lets the last map of a merged list win, as go-cty-yaml 1.2 documents', async () => {
+    expect(listRemoteModuleCalls(await scanYaml('<<: [{ a: 1, b: 1 }, { a: 2 }]'))).toEqual(['{"a":2,"b":1}'])
+  })
+
   it.each([
     ['lists', ['a0: &a0 [x]', ...numbered(60, (n) => `a${n + 1}: &a${n + 1} [*a${n}, *a${n}]`)]],
     ['merges', [LARGE_ANCHOR, 'b:', ...numbered(1_000, () => '- <<: *a')]],
