@@ -169,12 +169,12 @@ export function padToTarBlocks(size: number): number {
 }
 
 /** @throws Error if the size is invalid */
-function describe({ name, type, linkname, mode, size }: Header): Omit<TarEntry, 'content'> {
+function describe({ name, type, linkname, mode, size: statedSize }: Header): Omit<TarEntry, 'content'> {
+  const isDirectory = type === 'directory'
+  const size = isDirectory ? 0 : statedSize
   // tar-stream gives null for some sizes that it cannot decode, and would then wait forever for the contents.
   if (!Number.isSafeInteger(size)) throw new Error('a header has an invalid size')
-  const isDirectory = type === 'directory'
-  const linkTarget = linkname ?? ''
-  return { name, type, linkTarget, isFile: type === 'file', isDirectory, mode, size: isDirectory ? 0 : size }
+  return { name, type, linkTarget: linkname ?? '', isFile: type === 'file', isDirectory, mode, size }
 }
 
 async function* noContent(): AsyncGenerator<Uint8Array> {}

@@ -2,7 +2,7 @@ import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import fc from 'fast-check'
 import { pack } from 'tar-stream'
-import { describe, expect, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { packTar, readTarEntries, requireCompleteTar, TAR_BLOCK_BYTES } from '../../../src/base/files/tar.ts'
 import { applyTarDamages, overwrite } from '../../damaged-archives/damage.ts'
 
@@ -39,22 +39,13 @@ test('a whole tar passes unchanged, and no shorter part of it does, even if its 
   await fc.assert(property, { numRuns: 25 })
 })
 
-describe('the size of a directory', () => {
-  async function read(size: string): Promise<string[]> {
-    const tar = pack()
-    tar.entry({ name: 'a/', type: 'directory' })
-    tar.entry({ name: 'a/b' }, 'text')
-    tar.finalize()
-    const bytes = applyTarDamages(await buffer(tar), [overwrite('size', 124, size)])
-    const entries = readTarEntries(Readable.from([bytes]), () => new Error('damaged'))
-    return await Array.fromAsync(entries, async ({ name, content }) => `${name}: ${await buffer(content)}`)
-  }
-
-  test('is ignored, because no contents follow', async () => {
-    expect(await read('00000010000')).toEqual(['a/: ', 'a/b: text'])
-  })
-
-  test('must still be a number', async () => {
-    await expect(read('\x81')).rejects.toThrow('damaged')
-  })
+test.each(['00000010000', '\x81'])('a directory has no contents, even if its size is %j', async (size) => {
+  const tar = pack()
+  tar.entry({ name: 'a/', type: 'directory' })
+  tar.entry({ name: 'a/b' }, 'text')
+  tar.finalize()
+  const bytes = applyTarDamages(await buffer(tar), [overwrite('size', 124, size)])
+  const entries = readTarEntries(Readable.from([bytes]), () => new Error('damaged'))
+  const read = await Array.fromAsync(entries, async ({ name, content }) => `${name}: ${await buffer(content)}`)
+  expect(read).toEqual(['a/: ', 'a/b: text'])
 })
