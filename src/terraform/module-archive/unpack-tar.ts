@@ -5,7 +5,7 @@ import xz from 'xz-decompress'
 import { toError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress } from '../../base/files/decompress.ts'
-import { readTarEntries, type TarEntry } from '../../base/files/tar.ts'
+import { readTarEntries, TAR_HEADER_WINDOW_BYTES, type TarEntry } from '../../base/files/tar.ts'
 import type { DetectedArchiveFormat } from './archive-format.ts'
 import { decompressBzip2File } from './bzip2-blocks.ts'
 import type { ModuleUnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
@@ -18,6 +18,8 @@ export interface UnpackedModuleArchive {
 }
 
 const READ_BYTES = 256 * 1024
+/** What a tar may have besides its files and their headers. Real tars have at most a few megabytes of padding. */
+const MAX_OTHER_BYTES = 32_000_000
 /** Clients unpack pipes and devices as empty files. */
 const FILE_TYPES = new Set<TarEntry['type']>(['file', 'contiguous-file', 'fifo', 'character-device', 'block-device'])
 
@@ -33,7 +35,19 @@ export async function unpackModuleTar(
   const entries: FileOrLinkEntry<UnpackSpoolFileOffset>[] = []
   let hasEndMarker = false
   let count = 0
-  for await (const entry of readTarEntries(decode(path, format), toError, () => (hasEndMarker = true))) {
+  // The spool limits only the files, but skipping gigabytes of compressed zeros takes minutes too.
+  let allowedBytes = MAX_OTHER_BYTES
+
+  async function* decodeWithinLimit(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of decode(path, format)) {
+      allowedBytes -= chunk.length
+      if (allowedBytes < 0) throw invalidModuleError(`it has more than ${MAX_OTHER_BYTES} bytes that belong to no file`)
+      yield chunk
+    }
+  }
+
+  for await (const entry of readTarEntries(decodeWithinLimit(), toError, () => (hasEndMarker = true))) {
+    allowedBytes += TAR_HEADER_WINDOW_BYTES + (FILE_TYPES.has(entry.type) ? entry.size : 0)
     const found = await readEntry(entry, spool)
     if (found !== undefined) entries.push(found)
     if (entries.length > limits.files) throw invalidModuleError(`it has more than ${limits.files} files`)

@@ -8,6 +8,7 @@ import { UnpackSpoolFile } from '../../../src/terraform/module-archive/spool.ts'
 import { unpackModuleArchive } from '../../../src/terraform/module-archive/unpack.ts'
 import { unpackModuleInWorker } from '../../../src/terraform/module-archive/unpack-thread.ts'
 import type { ArchiveFormat } from '../../../src/terraform/protocol/module-source.ts'
+import { applyTarDamages, overwrite } from '../../damaged-archives/damage.ts'
 import { TempSourceDirectory } from '../../fixtures/temp-source-directory.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { makeZip } from '../verify/zip-fixture.ts'
@@ -125,6 +126,16 @@ describe('unpackModuleArchive', () => {
     const at = zip.indexOf('# a\n')
     zip[at] = 0x21
     await expect(unpack(zip)).rejects.toThrow(/checksum/)
+  })
+
+  it.each([
+    ['after its end', []],
+    ['as the contents of a link', [overwrite('type', 156, '2'), overwrite('size', 124, '77777777777')]],
+  ])('rejects a tar with gigabytes of zeros %s, without reading them all', async (_, damages) => {
+    const tar = applyTarDamages(source.run('tar', '-cf', '-', 'main.tf'), damages)
+    const zeros = zstdCompressSync(Buffer.alloc(1_024 * 1_024))
+    const archive = Buffer.concat([zstdCompressSync(tar), ...Array(4_000).fill(zeros)])
+    await expect(unpack(archive)).rejects.toThrow('bytes that belong to no file')
   })
 
   it.each([
