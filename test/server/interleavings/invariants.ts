@@ -93,7 +93,7 @@ export async function checkBucketInvariants(
   if (fleetStore === undefined) return
   const name = ITEM_NAME_BY_KIND[world.setup.kind]
   const own = (await checkDiskInvariants(replica, world, check)).get(name)
-  const { digest, isStored, isForgotten } = await readShared(fleetStore, getTestItemVersion(world))
+  const { digest, isStored, isForgotten } = await readSharedItem(fleetStore, getTestItemVersion(world))
   if (digest && isStored) check(await fleetStore.blobs.has(digest), 'every record in the bucket has its blob')
   // A pin that comes too late for `purge --forget` keeps this copy, but must not freeze the version for all again.
   if (own === undefined || (isForgotten && pins.isPinned(name))) return
@@ -105,12 +105,12 @@ export async function checkUploadedToBucket(
   world: InterleavingEnvironment,
   check: InvariantCheck,
 ): Promise<void> {
-  const { digest, isStored } = (fleetStore && (await readShared(fleetStore, getTestItemVersion(world)))) ?? {}
+  const { digest, isStored } = (fleetStore && (await readSharedItem(fleetStore, getTestItemVersion(world)))) ?? {}
   check(!digest || isStored, 'what a replica has fetched reaches the bucket')
 }
 
 /** No digest if the bucket has no record of the item, or if it was purged. */
-async function readShared(
+export async function readSharedItem(
   { records }: NonNullable<InMemoryReplica['mirror']['fleetStore']>,
   id: ReturnType<typeof getTestItemVersion>,
 ) {

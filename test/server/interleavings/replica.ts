@@ -87,6 +87,10 @@ export async function startInMemoryReplica(
   await mirror.loadInventory()
   const [evict] = evictBy.mock.lastCall ?? []
   if (evict === undefined) throw new Error('the mirror has no evictor')
+  const finishUnpublishing = async (): Promise<void> => {
+    void (operations.unpublish as ReturnType<typeof createUnpublishOperation>).keepFollowing()
+    await scheduler.settle()
+  }
 
   return {
     disk,
@@ -94,11 +98,11 @@ export async function startInMemoryReplica(
     operations,
     evict,
     process,
+    finishUnpublishing,
     /** Does once what a mirror does every few seconds. */
     async catchUp(): Promise<void> {
       await mirror.fleetStore?.changes.poll()
-      void (operations.unpublish as ReturnType<typeof createUnpublishOperation>).keepFollowing()
-      await scheduler.settle()
+      await finishUnpublishing()
       await mirror.fleetStore?.retryPolicy.idle()
     },
     async stop(): Promise<void> {

@@ -13,6 +13,7 @@ export class InterleavingScheduler {
   /** The moments before and after each call since the last `holdAt`, as `before records.put(KEY)`. */
   points: string[] = []
   #hold: { index: number; resumed: Promise<void> } | undefined
+  #onPoint: ((name: string) => Promise<void>) | undefined
 
   /** Pauses the call that reaches this point, counted from now. Returns a function that resumes it. */
   holdAt(index: number): () => void {
@@ -20,6 +21,28 @@ export class InterleavingScheduler {
     this.points = []
     this.#hold = { index, resumed }
     return resolve
+  }
+
+  /**
+   * Runs `operation`, and pauses it at a point while `meanwhile` runs to its end. Rejects if there is no such point.
+   * `point` is the start of the point's name, and `occurrence` counts from 1.
+   */
+  async interrupt<T>(
+    operation: () => Promise<T>,
+    { point, occurrence = 1 }: { point: string; occurrence?: number | undefined },
+    meanwhile: () => Promise<unknown>,
+  ): Promise<T> {
+    let seen = 0
+    let interruption: Promise<unknown> | undefined
+    this.#onPoint = async (name) => {
+      if (!name.startsWith(point) || ++seen !== occurrence) return
+      interruption = meanwhile()
+      await Promise.allSettled([interruption])
+    }
+    const result = await operation()
+    if (interruption === undefined) throw new Error(`the operation never reached "${point}"`)
+    await interruption
+    return result
   }
 
   /** Waits until all work has ended, is paused, or is waiting for paused work. */
@@ -54,6 +77,7 @@ export class InterleavingScheduler {
   async #pass(caller: SimulatedProcess, name: string): Promise<void> {
     const index = this.points.push(name) - 1
     if (index === this.#hold?.index) await this.#hold.resumed
+    if (this.#onPoint) await this.#onPoint(name)
     if (caller.hasCrashed) throw new Error('this process has crashed')
   }
 }

@@ -14,7 +14,7 @@ import { InterleavingEnvironment } from './world.ts'
 
 const never = new AbortController().signal
 /** It has no action, so it writes nothing. */
-const audit = new AuditedChange(stubOf<AuditLog>({}), undefined)
+export const silentAudit = new AuditedChange(stubOf<AuditLog>({}), undefined)
 const ADDRESSES = { provider: `${ORIGIN_HOST}/acme/widget`, module: `${ORIGIN_HOST}/acme/net/aws` }
 /** The item that `fetch`, `import` and `pin` are about. */
 export const ITEM_NAME_BY_KIND = {
@@ -32,9 +32,11 @@ export const INTERLEAVING_STEPS = {
   'fetch another platform': (replica, world) => download(replica, getTestItemVersion(world), 'linux_arm64'),
   'fetch a twin': (replica, world) => download(replica, getTestItemVersion(world, SAME_CONTENT_VERSION)),
   pin: ({ operations }, { setup }) =>
-    operations.pins.put('set', { items: [ITEM_NAME_BY_KIND[setup.kind]], lockFiles: [], jobs: [] }, audit),
-  purge: ({ operations }, world) => operations.purge.purge(getTestItemVersion(world), { forget: false, audit }),
-  forget: ({ operations }, world) => operations.purge.purge(getTestItemVersion(world), { forget: true, audit }),
+    operations.pins.put('set', { items: [ITEM_NAME_BY_KIND[setup.kind]], lockFiles: [], jobs: [] }, silentAudit),
+  purge: ({ operations }, world) =>
+    operations.purge.purge(getTestItemVersion(world), { forget: false, audit: silentAudit }),
+  forget: ({ operations }, world) =>
+    operations.purge.purge(getTestItemVersion(world), { forget: true, audit: silentAudit }),
   refresh: (replica, world) => refresh(replica, world, { accept: false }),
   accept: (replica, world) => refresh(replica, world, { accept: true }),
   evict: ({ evict }) => evict({ urgent: true, bytes: Infinity }),
@@ -73,7 +75,7 @@ async function download(
 function refresh({ operations }: InMemoryReplica, world: InterleavingEnvironment, options: { accept: boolean }) {
   return operations.refresh.refresh(
     { address: formatItemAddress(getTestItemVersion(world)), version: VERSION_UNDER_TEST },
-    { ...options, audit },
+    { ...options, audit: silentAudit },
   )
 }
 
@@ -96,7 +98,7 @@ async function importFile({ operations }: InMemoryReplica, kind: ItemKind, layou
     items: [item],
   } = await operations.import.importArchive(Readable.from([exportFiles.get(`${kind} ${layout}`)]), never, {
     layout,
-    audit,
+    audit: silentAudit,
   })
   if (item === undefined) throw new Error('the export is empty')
   if (item.code !== undefined) throw new MirrorError(item.code as never, item.reason ?? '', {} as never)

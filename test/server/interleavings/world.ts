@@ -13,6 +13,8 @@ export interface InterleavingSetup {
   readonly isInHouse?: boolean
   /** How many replicas share a bucket. Undefined for a mirror without one. */
   readonly replicas?: 1 | 2
+  /** Further settings, as for `--set`. */
+  readonly settings?: readonly string[]
 }
 
 /** An origin, and one mirror or two replicas. */
@@ -73,9 +75,9 @@ export class InterleavingEnvironment implements ReplicaEnvironment, AsyncDisposa
 
 const configs = new Map<InterleavingSetup, Config>()
 
-async function configure({ isInHouse, replicas }: InterleavingSetup): Promise<Config> {
+async function configure({ isInHouse, replicas, settings = [] }: InterleavingSetup): Promise<Config> {
   const origin = { verification: { signatures: 'whenListed' }, ...(isInHouse && { filesystem: './in-house' }) }
-  const set = [`origins=${JSON.stringify({ [ORIGIN_HOST]: origin })}`]
+  const set = [`origins=${JSON.stringify({ [ORIGIN_HOST]: origin })}`, ...settings]
   if (replicas) set.push('shared.bucket=fleet', `shared.key=${'0123456789abcdef'.repeat(3)}`)
   return await loadConfig({ set, cwd: `${tmpdir()}/interleavings`, env: {} })
 }
