@@ -2,6 +2,8 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
+import { addMissingLockFileHashes } from '../../src/client/lock/complete-lock-file.ts'
+import type { ProviderHashFetcher } from '../../src/client/lock/provider-hash-fetcher.ts'
 import {
   createLockFileEntry,
   LOCK_FILE_PLACEHOLDER_HASH,
@@ -11,6 +13,7 @@ import {
 import { formatLockFile } from '../../src/terraform/hcl/lock-file-format.ts'
 import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
 import type { Version } from '../../src/terraform/protocol/versions/version.ts'
+import { stubOf } from '../fixtures/stub.ts'
 
 const directory = await mkdtemp(join(tmpdir(), 'lock-entries-'))
 afterAll(() => rm(directory, { recursive: true }))
@@ -49,4 +52,38 @@ test.each([
   if (written !== undefined) await writeFile(path, written)
   expect(await revertEntries(false)).toBe(true)
   expect((await readLockFileSnapshot(path)).text).toBe(after)
+})
+
+test.each([
+  { change: 'edited', before: COMMENTED },
+  { change: 'created', before: undefined },
+])('a lock file that is $change during the downloads of an init is left as it is', async ({ change, before }) => {
+  const path = join(directory, change)
+  if (before !== undefined) await writeFile(path, before)
+  const snapshot = await readLockFileSnapshot(path)
+  const theirs = fileOf('c 3.0.0 h1:three')
+  await writeFile(path, theirs)
+  await expect(writePendingLockEntries(snapshot, [entryOf('b 2.0.0 h1:two')])).rejects.toThrow('has changed')
+  expect(await readFile(path, 'utf8')).toBe(theirs)
+})
+
+test('lock leaves a file that is edited while the mirror computes its hashes', async () => {
+  const path = join(directory, 'completed')
+  const complete = async (meanwhile: () => unknown) => {
+    await writeFile(path, fileOf('a 1.0.0'))
+    const fetcher = stubOf<ProviderHashFetcher>({
+      async get() {
+        await meanwhile()
+        return { h1: 'h1:one', zh: [] }
+      },
+    })
+    const options = { platforms: ['linux_amd64'], skipUnavailable: false, verifyAll: false, check: false }
+    return await addMissingLockFileHashes(path, fetcher, options)
+  }
+  expect(await complete(() => undefined)).toMatchObject({ status: 'updated' })
+  expect(await complete(() => writeFile(path, COMMENTED))).toMatchObject({
+    status: 'failed',
+    errors: [expect.stringContaining('was changed in the meantime')],
+  })
+  expect(await readFile(path, 'utf8')).toBe(COMMENTED)
 })

@@ -120,3 +120,11 @@ test('closing a Unix socket listener does not wait for idle connections', async 
   await response.toArray()
   await listener.close(600_000)
 })
+
+test('closing a listener leaves the socket that another listener has put at its path', async () => {
+  const first = await open()
+  await rm(path)
+  await open()
+  await first.close(0)
+  expect(await get()).toBe('here')
+})

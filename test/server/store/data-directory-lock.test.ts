@@ -6,7 +6,9 @@ import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { DataDirectoryLock } from '../../../src/base/files/data-directory-lock.ts'
+import * as lockHolder from '../../../src/base/files/lock-holder.ts'
 import { createDirectoryLockHolder, type LockHolder } from '../../../src/base/files/lock-holder.ts'
+import { INCOMPLETE_LOCK_TIMEOUT_MS } from '../../../src/base/files/take-lock.ts'
 import { spawnDataDirectoryProcess } from './child-process.ts'
 import { createTempDirectory } from './temp-directory.ts'
 
@@ -35,8 +37,12 @@ function acquire(options: AcquireOptions = {}): Promise<DataDirectoryLock> {
 /** Writes a lock as another process would have. */
 async function writeLock(holder: Partial<LockHolder>, ageMs = 0): Promise<void> {
   await writeFile(file, JSON.stringify({ ...(await createDirectoryLockHolder('theirs', temp.path)), ...holder }))
+  await setAge(file, ageMs)
+}
+
+async function setAge(path: string, ageMs: number): Promise<void> {
   const at = new Date(Date.now() - ageMs)
-  await utimes(file, at, at)
+  await utimes(path, at, at)
 }
 
 async function pidThatIsGone(): Promise<number> {
@@ -157,6 +163,7 @@ test('a truncated or empty lock file does not block the directory', async () => 
     await using _lock = await acquire()
   }
   await writeFile(file, '')
+  await setAge(file, INCOMPLETE_LOCK_TIMEOUT_MS - 100)
   await using _lock = await acquire()
 })
 
@@ -180,6 +187,8 @@ test.each([2, 8, 40])('exactly one of %i concurrent attempts takes over a stale 
 test('a process killed while taking over a lock does not block the directory', async () => {
   await writeLock({ pid: await pidThatIsGone() })
   await writeFile(`${file}.takeover`, '')
+  // It counts as abandoned after five seconds.
+  await setAge(`${file}.takeover`, 4_900)
   await using _lock = await acquire()
   expect(await readdir(temp.path)).toEqual(['lock'])
 })
@@ -211,6 +220,24 @@ test('a process that loses the lock is notified once, logs it, and leaves the ne
   expect(await readFile(file, 'utf8')).toContain('other.example')
 })
 
+test('releasing a lock leaves the lock of a process that has taken over since the last heartbeat', async () => {
+  const lock = await acquire()
+  await writeLock({ hostname: 'other.example' })
+  await lock[Symbol.asyncDispose]()
+  expect(await readFile(file, 'utf8')).toContain('other.example')
+})
+
+test('a stale lock is not deleted if another process takes it over first', async () => {
+  await writeLock({ processStart: '1' })
+  using isAlive = vi.spyOn(lockHolder, 'isLockHolderAlive')
+  isAlive.mockImplementationOnce(async () => {
+    await writeLock({ hostname: 'other.example' })
+    return false
+  })
+  await expect(acquire()).rejects.toEqual(inUseError)
+  expect(await readFile(file, 'utf8')).toContain('other.example')
+})
+
 test('the heartbeat recreates a deleted lock file', async () => {
   const onLost = vi.fn()
   await using _lock = await acquire({ heartbeatMs: 20, onLost })
@@ -232,8 +259,7 @@ test('a lock file in a copied directory expires 45 seconds after its last heartb
     [60_000, true],
   ] as const) {
     await writeFile(lock, await readFile(file))
-    const at = new Date(Date.now() - ageMs)
-    await utimes(lock, at, at)
+    await setAge(lock, ageMs)
     if (!taken) await expect(acquireCopy()).rejects.toThrow('is a copy')
     else await (await acquireCopy())[Symbol.asyncDispose]()
   }

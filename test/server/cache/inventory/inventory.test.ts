@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { createLog } from '../../../../src/base/log.ts'
 import type { CachedItem } from '../../../../src/server/cache/inventory/cached-item.ts'
 import { CacheInventory } from '../../../../src/server/cache/inventory/inventory.ts'
@@ -171,6 +171,26 @@ it('inventory changes that are made during reconciliation are kept', async () =>
   await fresh.inventory.start([during], neverAbortedSignal)
   expect(fresh.inventory.all()).toEqual(await readItemsFromRecords(fresh.itemRecords))
   expect(namesOf(fresh.inventory)).toEqual([withHost(B), withHost(C)])
+})
+
+it('an item that is removed while the journal is read does not come back', async () => {
+  const journal = await new MemoryStateStore().journal('inventory')
+  const cache = createInventoryFixture({ journal })
+  for (const text of [A, B]) await cache.save(text)
+  await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
+  await cache.inventory.whenReconciled(neverAbortedSignal)
+  const entries = await Array.fromAsync(journal.read())
+  const fresh = createInventoryFixture({ records: cache.records, journal })
+  vi.spyOn(journal, 'read').mockImplementation(async function* () {
+    await fresh.remove(A)
+    yield* entries
+  })
+  const blocked = fresh.itemRecords.map((records) => new BlockedRecords(records))
+  const starting = fresh.inventory.start(blocked, neverAbortedSignal)
+  await fresh.inventory.whenComplete()
+  expect(namesOf(fresh.inventory)).toEqual([withHost(B)])
+  for (const { go } of blocked) go.resolve()
+  await starting
 })
 
 it('an inventory change that starts before reconciliation and ends during it is kept', async () => {

@@ -25,7 +25,9 @@ async function openCache() {
   })
   const { digest } = await blobs.put(Buffer.from('the original'))
   return {
-    store: () => cache.store(digest, COPY.length, Readable.from([COPY]), new AbortController().signal),
+    store: (bytes: AsyncIterable<Uint8Array> = Readable.from([COPY])) =>
+      cache.store(digest, COPY.length, bytes, new AbortController().signal),
+    deleteOriginal: () => blobs.delete(digest),
     forget: () => cache.forget(digest),
     /** Holds `first` at a call of the record store, while `second` runs as far as it can. */
     async overlap(first: () => Promise<unknown>, call: 'put' | 'delete', second: () => Promise<unknown>) {
@@ -53,4 +55,23 @@ test('an uncompressed copy that is rebuilt while it is being deleted keeps its r
   const { store, forget, overlap } = await openCache()
   await store()
   expect(await overlap(forget, 'delete', store)).toEqual({ hasRecord: true, hasFile: true })
+})
+
+test('an uncompressed copy is not stored if its original was deleted before its turn', async () => {
+  const { store, forget, deleteOriginal } = await openCache()
+  expect(await store()).toBe(true)
+  await forget()
+  await deleteOriginal()
+  expect(await store()).toBe(false)
+})
+
+test('an uncompressed copy is abandoned if it is deleted while it is being written', async () => {
+  const { store, forget } = await openCache()
+  async function* deletedHalfway(): AsyncIterable<Uint8Array> {
+    yield COPY.subarray(0, 5)
+    void forget()
+    yield COPY.subarray(5)
+  }
+  expect(await store(deletedHalfway())).toBe(false)
+  expect(await store()).toBe(true)
 })

@@ -167,16 +167,6 @@ describe('eviction', () => {
     expect((await listCached()).length).toBe(1)
   })
 
-  it('does not evict an item that was used after it became a candidate', async () => {
-    await start()
-    for (const text of [A, B, C]) await addItem(text)
-    times.set(withHost(B), Date.now())
-    await evictUrgently()
-    times.set(withHost(C), Date.now() + 1)
-    await evictUrgently()
-    expect(await listCached()).toEqual([C])
-  })
-
   it('does not evict pinned items, and reports their size', async () => {
     await start()
     for (const text of [A, B]) await addItem(text)
@@ -184,15 +174,6 @@ describe('eviction', () => {
     expect(await evictUrgently()).toMatchObject({ freed: B.length })
     expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: false, pinned: A.length })
     expect(await listCached()).toEqual([A])
-  })
-
-  it('does not evict an item that was pinned after it became a candidate', async () => {
-    await start()
-    for (const text of [A, B]) await addItem(text)
-    await evictUrgently()
-    const [left] = await listCached()
-    await pins.put('late', () => ({ items: [withHost(left ?? '')] }))
-    expect(await evictUrgently()).toMatchObject({ freed: 0 })
   })
 
   it('does not evict an item while it is being read', async () => {
@@ -342,6 +323,44 @@ it('an archive that is no longer pinned goes before those that were used later',
   vi.advanceTimersByTime(1_000)
   await evictUrgently()
   expect(await listCached()).toEqual([C])
+})
+
+describe('after the evictor has chosen its candidates', () => {
+  const EARLIER = 'an earlier commit'
+
+  /** Evicts from a cache whose oldest item is an only copy. `happen` runs when the evictor finds that out. */
+  async function evictAfter(happen: () => unknown): Promise<string[]> {
+    await start()
+    await addItem(A, { usedAt: 1 })
+    await addItem(B, { content: M, usedAt: 2 })
+    await blobs.put(Buffer.from(EARLIER))
+    await cache.saveModule(M, M, [EARLIER])
+    times.set(withHost(M), 2)
+    evictor.onlyCopies = {
+      isKnown: () => false,
+      async findCause({ name }) {
+        if (name !== withHost(A)) return undefined
+        evictor.onlyCopies = { isKnown: (item) => item.name === name, findCause: async () => undefined }
+        await happen()
+        return 'withdrawn'
+      },
+    }
+    await addItem(C, { usedAt: 3 })
+    await evictUrgently()
+    return [A, B, C, M].filter((text) => cache.inventory.has(withHost(text)))
+  }
+
+  it('two items that share an archive are evicted if nothing happens', async () => {
+    expect(await evictAfter(() => undefined)).toEqual([A, C])
+  })
+
+  it.each([
+    ['is used', () => times.set(withHost(M), 9)],
+    ['is pinned', () => pins.put('late', () => ({ items: [withHost(M)] }))],
+    ['has its earlier commit opened', () => holds.hold(sha256OfText(EARLIER), 'reading')],
+  ])('two items that share an archive stay if one of them %s', async (_, happen) => {
+    expect(await evictAfter(happen)).toEqual([A, B, M])
+  })
 })
 
 it('an archive stays if it is used while the evictor reads its records', async () => {

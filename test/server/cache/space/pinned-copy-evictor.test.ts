@@ -171,6 +171,22 @@ describe('which pinned copies a replica evicts', () => {
     expect(replica.evicted).toEqual(['b'])
   })
 
+  it('keeps a copy if space was freed while the bucket was asked for it', async () => {
+    const evict = vi.fn(async () => ITEM_BYTES)
+    const evictor = new PinnedCopyEvictor(createRecordingLog())
+    let excess = ITEM_BYTES
+    const isInBucket = vi.fn(async () => true)
+    evictor.addSource(async () => ({ copies: [{ size: ITEM_BYTES, usedAt: 0, isInBucket, evict }], isBusy: false }))
+    isInBucket.mockImplementationOnce(async () => {
+      excess = 0
+      return true
+    })
+    await evictor.evict(() => excess)
+    expect(evict).not.toHaveBeenCalled()
+    await evictor.evict(() => ITEM_BYTES)
+    expect(evict).toHaveBeenCalledOnce()
+  })
+
   it('rejects a download, and advises verify, if the bucket has none of the copies', async () => {
     const replica = new FakeReplica({ maxSize: 15 * MB })
     replica.isInBucket = async () => false

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import { RepositoryDiskSpaceTracker } from '../../../../src/server/mirror/repositories/repository-space.ts'
@@ -37,7 +38,7 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
     onChange: (bytes) => sums.push(bytes),
     now: () => 10 * DAY,
   })
-  return { space, all, sums, uses }
+  return { space, all, sums, uses, gitStore }
 }
 
 it('evicts the least recently used git repository first, and reports the remaining disk usage', async () => {
@@ -71,4 +72,26 @@ it('two concurrent evictions delete only one git repository', async () => {
   await space.load()
   await Promise.all([space.evict(), space.evict()])
   expect([...all.keys()]).toEqual(['acme/two'])
+})
+
+it('a pinned repository is not evicted if it is in use or was fetched since it was listed', async () => {
+  const { space } = createSpace({ pinned: [5, 0] })
+  const listCopy = async () => (await space.listPinnedCopies(async () => true)).copies[0]
+  const listed = await listCopy()
+  expect(await space.use(address('pinned'), async () => await listed?.evict())).toBe(0)
+  await space.measure(address('pinned'))
+  expect(await listed?.evict()).toBe(0)
+  expect(await (await listCopy())?.evict()).toBe(5)
+})
+
+it('work on a repository waits for an eviction that has already begun', async () => {
+  const { space, all, gitStore } = createSpace({ one: [5, 0] })
+  gitStore.delete = async ({ path }) => {
+    await setImmediate()
+    all.delete(path)
+  }
+  await space.load()
+  const evicting = space.evict()
+  expect(await space.use(address('one'), async () => all.size)).toBe(0)
+  expect(await evicting).toBe(5)
 })

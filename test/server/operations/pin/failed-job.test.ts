@@ -14,7 +14,7 @@ const NOT_COVERED = { notCovered: [{ file: 'link.tf', reason: 'not read', remedy
 let fixture: WarmFixture
 let sets: PinSetStore
 let pins: PinSetOperations
-let beforePin: () => void
+let beforePin: () => unknown
 let evicted: string[]
 
 beforeEach(async () => {
@@ -23,9 +23,9 @@ beforeEach(async () => {
   fixture = createWarmFixture({
     isGone: (name) => evicted.some((provider) => name.startsWith(`${HOST}/acme/${provider} `)),
     pinSets: {
-      putResult(...args) {
-        beforePin()
-        return pins.putResult(...args)
+      async putResult(...args) {
+        await beforePin()
+        return await pins.putResult(...args)
       },
     },
   })
@@ -120,4 +120,18 @@ test.each([
   }
   const job = await warm(['one', 'two'])
   expect(sets.failed).toEqual([{ name: 'ci', job }])
+})
+
+test('a warm replaces the items of its set, except if the set was changed after the warm began', async () => {
+  const [one, two] = [`${HOST}/acme/one 1.0.0`, `${HOST}/acme/two`]
+  const pinTwo = () => sets.put('ci', () => ({ items: [two] }))
+  await pinTwo()
+  await warm(['one'])
+  expect(sets.isPinned(two)).toBe(false)
+  beforePin = async () => {
+    fixture.clock.advance(1_000)
+    await pinTwo()
+  }
+  await warm(['one'])
+  expect([sets.isPinned(`${one} linux_amd64`), sets.isPinned(two)]).toEqual([true, true])
 })
