@@ -9,6 +9,7 @@ import { DataDirectoryLock } from '../../../src/base/files/data-directory-lock.t
 import * as lockHolder from '../../../src/base/files/lock-holder.ts'
 import { createDirectoryLockHolder, type LockHolder } from '../../../src/base/files/lock-holder.ts'
 import { INCOMPLETE_LOCK_TIMEOUT_MS } from '../../../src/base/files/take-lock.ts'
+import { runsCommonTests } from '../../repetitions.ts'
 import { spawnDataDirectoryProcess } from './child-process.ts'
 import { createTempDirectory } from './temp-directory.ts'
 
@@ -118,11 +119,13 @@ test("another machine's lock expires 45 seconds after its last heartbeat", async
   }
 })
 
-describe.each<[string, Partial<LockHolder>]>([
+const UNREACHABLE_HOLDERS: [string, Partial<LockHolder>][] = [
   ['another container', { hostname: 'other' }],
   ['an earlier boot', { bootId: 'earlier' }],
   ['a directory that was copied', { folder: '1:1' }],
-])('a start that waits for the lock of %s', (_, holder) => {
+]
+
+describe.each(UNREACHABLE_HOLDERS)('a start that waits for the lock of %s', (name, holder) => {
   async function acquireWhile(happen: (stop: AbortController) => unknown, ageMs = 2000): Promise<void> {
     await writeLock(holder, ageMs)
     const stop = new AbortController()
@@ -132,6 +135,10 @@ describe.each<[string, Partial<LockHolder>]>([
   }
 
   test('gets it when it expires', () => expect(acquireWhile(() => utimes(file, 0, 0))).resolves.toBeUndefined())
+
+  // Once it waits, a start treats all holders alike.
+  const names = UNREACHABLE_HOLDERS.map(([each]) => each)
+  if (!runsCommonTests(name, names)) return
 
   test('gets it when it is released', () => expect(acquireWhile(() => rm(file))).resolves.toBeUndefined())
 
