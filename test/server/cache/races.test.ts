@@ -287,6 +287,14 @@ describe('a module in a fleet', () => {
       raced: { cached: 'original', shared: 'original' },
     },
     {
+      promise: 'a download does not begin for an item that was purged after its request',
+      held: 'fetch',
+      point: 'after origin.locate',
+      meanwhile: ['fetch', 'wait an hour', 'purge'],
+      alone: { cached: 'original' },
+      raced: { error: 'ITEM_PURGED', cached: 'none', shared: 'none' },
+    },
+    {
       promise: 'a download does not bring back an item that was purged during its upload',
       held: 'fetch',
       point: 'before bucket.upload',
