@@ -64,7 +64,7 @@ async function* decode(path: string, format: Exclude<DetectedArchiveFormat, 'zip
   if (format === 'tar') return yield* source
   if (format === 'xz') return yield* unpackXz(source)
   // The reader gets the pipeline's errors.
-  if (format === 'gzip') return yield* pipeline(source, createGunzip(), () => undefined)
+  if (format === 'gzip') return yield* pipeline(source, createGunzip({ chunkSize: READ_BYTES }), () => undefined)
   using reader = new ByteReader(source)
   yield* decompress(reader, { ignoresTrailingData: true })
 }
