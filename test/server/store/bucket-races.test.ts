@@ -360,9 +360,9 @@ describe('leases', () => {
   test('a replica does not delete a lease that it has lost', async () => {
     const leases = new FetchLeaseCoordinator({ bucket: world.bucket, takeoverAfterMs: 4, log })
     await leases.acquire('item', { isDone: async () => false, signal: neverAbortedSignal })
+    const renewal = vi.spyOn(world.bucket, 'write')
     await world.bucket.upload('leases/item', toSource('theirs'))
-    const write = vi.spyOn(world.bucket, 'write')
-    await expect.poll(() => write).toHaveBeenCalled()
+    await expect.poll(() => renewal).toHaveResolvedWith(undefined)
     await leases.releaseAll()
     expect(await readObjects('leases/')).toEqual(['theirs'])
   })
