@@ -27,6 +27,11 @@ export function postConsoleForm(
 export async function signInToConsole(mirror: TestMirror, token: string) {
   const [cookie = ''] =
     (await postConsoleForm(mirror, 'sign-in', { token })).headers['set-cookie']?.[0]?.split(';') ?? []
+  return await resumeConsoleSession(mirror, cookie)
+}
+
+/** Like `signInToConsole`, for a browser that already has a session cookie. */
+export async function resumeConsoleSession(mirror: TestMirror, cookie: string) {
   async function open(page: string, at = mirror) {
     const { status, text: html } = await requestAdmin(at, `//console/${page}`, { token: null, headers: { cookie } })
     return { status, html, text: extractMainText(html) }
