@@ -50,7 +50,6 @@ test.for([
   ['any other chunked body on the public listener', 'url', 'sign-in', CHUNKED, 1, /^405 /],
 ] as const)(
   'without credentials, %s is rejected before it ends',
-  { timeout: 30_000 },
   async ([, listener, path, headers, bytes, response]) => {
     expect(await startPost(new URL(path, mirror[listener]), headers, 'x'.repeat(bytes))).toMatch(response)
   },
