@@ -7,6 +7,7 @@ import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
 import type { PublishProviderOptions } from '../../fixtures/origin/release.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
 import { TestClock } from '../../fixtures/test-clock.ts'
+import { repetitions } from '../../repetitions.ts'
 import {
   getStatusAndErrorCode,
   runOperatorCommand,
@@ -146,9 +147,8 @@ describe('a minimumAge of three days', () => {
   })
 
   test.each([
-    { status: 401 },
     { status: 403 },
-    { status: 501 },
+    ...repetitions({ status: 401 }, { status: 501 }),
     { body: '<html>', contentType: 'text/html' },
     { body: '{"blocked":true,"version":"7.2"}' },
   ])('a blocked request means "no date" only for a minute, or until a restart: %j', async (behavior) => {

@@ -1,7 +1,10 @@
 import fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { RUNS_REPETITIONS } from '../../repetitions.ts'
 import { type AdminTestServer, startAdminTestServer } from './admin-test-server.ts'
 import { arbitraryAdminRequest, type OpenApiDocument } from './fuzz-requests.ts'
+
+const REQUESTS = RUNS_REPETITIONS ? 3_000 : 1_000
 
 let server: AdminTestServer
 let document: OpenApiDocument
@@ -31,8 +34,9 @@ test('no fuzzed request causes a 5xx, and every error response has a code and a 
     expect(json).toMatchObject({ error: expect.any(String), code: expect.stringMatching(/^[A-Z_]+$/) })
     expect(json.request_id).toBe(responseHeaders['x-request-id'])
   })
-  await fc.assert(property, { numRuns: 3_000 })
+  await fc.assert(property, { numRuns: REQUESTS })
   // Make sure that the requests get past the first checks often enough.
-  for (const status of [200, 202, 400, 404, 405]) expect(statuses.get(status), String(status)).toBeGreaterThan(20)
+  for (const status of [200, 202, 400, 404, 405])
+    expect(statuses.get(status), String(status)).toBeGreaterThan(REQUESTS / 150)
   expect(server.logText).not.toContain('"level":"error"')
 }, 120_000)
