@@ -112,9 +112,14 @@ describe('signed download links', () => {
     ).toBe('200')
   })
 
-  test('every kind of signed link stops working when its token gets another policy', async () => {
-    await mirror.reload(twoTeamsConfig({ tokens: { red: createTokenConfig('red', { policy: 'blue' }) } }))
-    expect(await use()).toBe('404 VERSION_NOT_FOUND')
+  test.each([
+    ['is revoked', createTokenConfig('red', { revoked: true }), '401 TOKEN_REVOKED'],
+    ['is removed', undefined, '403 LINK_INVALID'],
+    ['is replaced under the same name', createTokenConfig('new'), '403 LINK_INVALID'],
+    ['gets another policy', createTokenConfig('red', { policy: 'blue' }), '404 VERSION_NOT_FOUND'],
+  ])('a signed link stops working when its token %s', async (_, red, result) => {
+    await mirror.reload(twoTeamsConfig({ tokens: { red } }))
+    expect(await use()).toBe(result)
   })
 
   test('a signed link survives a key rotation for as long as the old key is listed', async () => {

@@ -4,8 +4,10 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { TestClock } from '../../fixtures/test-clock.ts'
 import { createIdentityConfig, TestJwtSigningKey } from './issuer.ts'
 import {
+  createTokenConfig,
   fetchDownloadLinks,
   getMetadataPaths,
   getStatusAndErrorCode,
@@ -88,6 +90,18 @@ describe('a mirror with auth', () => {
     for (const path of ['//metrics', '/stats']) {
       expect((await requestAdmin(mirror, path, { token: getTestToken('red') })).status).toBe(401)
     }
+  })
+
+  test('rejects a token once it expires, even for cached metadata and signed links', async () => {
+    const clock = new TestClock()
+    const red = createTokenConfig('red', { expires: new Date(Date.now() + 240_000).toISOString() })
+    await using own = await startMirror({ origin, now: clock.now, config: twoTeamsConfig({ tokens: { red } }) })
+    const { archive } = await fetchDownloadLinks(own, `${SHARED_REGISTRY_HOST}/red`, withTestToken('red'))
+    for (let round = 0; round < 3; round++)
+      expect(await getStatusAndErrorCode(own.request(index, withTestToken('red')))).toBe('200')
+    clock.advance(240_000)
+    expect(await getStatusAndErrorCode(own.request(index, withTestToken('red')))).toBe('401 TOKEN_EXPIRED')
+    expect(await getStatusAndErrorCode(own.request(archive))).toBe('401 TOKEN_EXPIRED')
   })
 
   test('treats an unknown token as anonymous if that is allowed, but rejects revoked and expired tokens', async () => {
