@@ -1,0 +1,380 @@
+import { mkdtemp, readdir, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
+import { gunzipSync, gzipSync } from 'node:zlib'
+import { describe, expect, test, vi } from 'vitest'
+import { packTar } from '../../../../src/base/files/tar.ts'
+import { SeedImporter } from '../../../../src/server/seed/importer.ts'
+import { SEED_RECORD_KEY, SeedImportRecord } from '../../../../src/server/seed/record.ts'
+import { packExportArchive, unpackExportArchive } from '../../../../src/server/store/disk/export-archive.ts'
+import type { ExportEntry } from '../../../../src/server/store/export-entry.ts'
+import type { ItemKind } from '../../../../src/terraform/protocol/item-address.ts'
+import * as safety from '../../../../src/terraform/verify/package-safety.ts'
+import { sha256 } from '../../../fixtures/cached-archive.ts'
+import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import { ORIGIN_HOST } from '../../interleavings/origin.ts'
+import type { InMemoryReplica } from '../../interleavings/replica.ts'
+import {
+  describeError,
+  getItemVersion,
+  InMemoryMirrors,
+  ITEM_ADDRESSES,
+  importFile,
+  install,
+  NO_AUDIT,
+  PUBLISHER_KEY,
+  type Publication,
+} from '../../mirror/in-memory-mirrors.ts'
+
+const FORGED = Buffer.from('# forged\n')
+const GENUINE = Buffer.from('# honest\n')
+const OTHER_ORIGIN = { origins: { 'other.example.test': {} } }
+const IN_HOUSE_ORIGIN = { origins: { [ORIGIN_HOST]: { filesystem: './in-house' } } }
+const TRUSTED_KEYS = { trustedExportKeys: [PUBLISHER_KEY.asciiArmor] }
+const SMALL_LIMIT = { archives: { maxArchiveSize: '5B' } }
+
+/** A sealed mirror, and a way to give it an export. `deliver` returns the problems, or an empty text. */
+interface Receiver {
+  readonly replica: InMemoryReplica
+  deliver(file: Buffer, signature?: Buffer): Promise<string>
+}
+
+async function startImporting(mirrors: InMemoryMirrors, settings: object = {}): Promise<Receiver> {
+  const replica = await mirrors.start({ mode: 'sealed', ...settings })
+  return { replica, deliver: (file, signature) => importFile(replica, file, { signature }) }
+}
+
+async function startSeeded(mirrors: InMemoryMirrors, settings: object = {}): Promise<Receiver> {
+  const seed = await mkdtemp(join(process.cwd(), 'seed-'))
+  const replica = await mirrors.start({ mode: 'sealed', seed, ...settings })
+  const { mirror, operations, disk } = replica
+  const parts = { ...mirror, records: disk.records, imports: operations.import, clientView: () => undefined }
+  const importer = new SeedImporter(seed, parts)
+  return {
+    replica,
+    async deliver(file, signature) {
+      const path = join(seed, `${(await readdir(seed)).length}.tar`)
+      await writeFile(path, file)
+      if (signature !== undefined) await writeFile(`${path}.sig`, signature)
+      // Only the first import throws, but the record always has the problems.
+      await importer.import().catch(describeError)
+      return SeedImportRecord.parse(await disk.records.get(SEED_RECORD_KEY)).problems.join('\n')
+    },
+  }
+}
+
+function startSeededInPlace(mirrors: InMemoryMirrors, settings: object = {}): Promise<Receiver> {
+  return startSeeded(mirrors, { seedInPlace: true, ...settings })
+}
+
+const exportFiles = new Map<string, Buffer>()
+
+/** Creates each export only once. */
+async function getExport(kind: ItemKind, content: string, publication: Publication = {}): Promise<Buffer> {
+  const key = JSON.stringify([kind, content, publication])
+  const file = exportFiles.get(key) ?? (await new InMemoryMirrors().exportRelease(kind, content, publication))
+  exportFiles.set(key, file)
+  return file
+}
+
+/** Changes an export. With `renames`, a changed blob gets its new digest, in its name and in all records. */
+async function alterBlobs(file: Buffer, change: (bytes: Buffer) => Buffer, { renames = false } = {}): Promise<Buffer> {
+  const entries: ExportEntry[] = []
+  const digests = new Map<string, string>()
+  for await (const entry of unpackExportArchive(Readable.from([file]))) {
+    if (entry.kind === 'record') entries.push(entry)
+    else {
+      const bytes = change(await buffer(Readable.from(entry.bytes)))
+      const digest = renames ? sha256(bytes) : entry.digest
+      digests.set(entry.digest, digest)
+      entries.push({ kind: 'blob', digest, size: bytes.length, bytes: [bytes] })
+    }
+  }
+  const tar = await buffer(packExportArchive(Readable.from(entries)))
+  const text = tar.toString('latin1').replaceAll(/(?<=")[0-9a-f]{64}(?=")/g, (digest) => digests.get(digest) ?? digest)
+  return Buffer.from(text, 'latin1')
+}
+
+/** Replaces the last occurrence of a text with one of the same length. */
+function replaceLast(bytes: Buffer, text: Buffer | string, replacement: Buffer | string): Buffer {
+  const start = bytes.lastIndexOf(text)
+  return start < 0 ? bytes : Buffer.from(bytes).fill(replacement, start, start + text.length)
+}
+
+const forgeZip = (bytes: Buffer) => replaceLast(bytes, GENUINE, FORGED)
+const forgeChecksums = (bytes: Buffer) => replaceLast(bytes, sha256(GENUINE), sha256(FORGED))
+const forgeModule = (bytes: Buffer) => gzipSync(forgeZip(gunzipSync(bytes)))
+
+/** The archive and its own record agree with each other, but not with the signed release. */
+async function forgeZipAndItsRecord(file: Buffer): Promise<Buffer> {
+  const entries: ExportEntry[] = []
+  for await (const entry of unpackExportArchive(Readable.from([file]))) {
+    if (entry.kind === 'record' && entry.key.includes('archives')) {
+      const digest = sha256(FORGED)
+      entries.push({ ...entry, document: { ...Object(entry.document), digest } })
+      entries.push({ kind: 'blob', digest, size: FORGED.length, bytes: [FORGED] })
+      break
+    }
+    entries.push(entry.kind === 'record' ? entry : { ...entry, bytes: await Array.fromAsync(entry.bytes) })
+  }
+  return await buffer(packExportArchive(Readable.from(entries)))
+}
+
+function reportUnsafeZips(): void {
+  vi.mocked(safety.findZipSafetyProblem).mockResolvedValue('an entry leaves the directory')
+}
+
+function unpublish(mirrors: InMemoryMirrors, kind: ItemKind): void {
+  const item = `${ITEM_ADDRESSES[kind]} 1.0.0`
+  mirrors.tombstones.set(item, { item, unpublishedAt: 0, digests: [] })
+}
+
+/** What makes a mirror reject an export that another mirror accepts. */
+interface Case {
+  readonly name: string
+  readonly kinds: readonly ItemKind[]
+  readonly isSigned?: boolean
+  readonly alter?: (file: Buffer) => Promise<Buffer> | Buffer
+  readonly settings?: object
+  readonly before?: (mirrors: InMemoryMirrors, receiver: Receiver, kind: ItemKind) => Promise<void> | void
+  readonly rejection: RegExp
+}
+
+const CASES: Case[] = [
+  { name: 'whose archive was replaced', kinds: ['provider'], alter: forgeZip, rejection: /is damaged/ },
+  {
+    name: 'whose archive was replaced together with its record',
+    kinds: ['provider'],
+    alter: forgeZipAndItsRecord,
+    rejection: /is damaged in this export/,
+  },
+  {
+    name: 'whose archive was replaced together with its checksums',
+    kinds: ['provider'],
+    alter: (file) => alterBlobs(file, (bytes) => forgeChecksums(forgeZip(bytes)), { renames: true }),
+    rejection: /signature/,
+  },
+  {
+    name: 'whose checksums file is damaged',
+    kinds: ['provider'],
+    isSigned: false,
+    alter: (file) => alterBlobs(file, (bytes) => replaceLast(bytes, 'widget_', 'gadget_')),
+    rejection: /verification file \w+ is damaged/,
+  },
+  {
+    name: 'that follows the release of another version',
+    kinds: ['provider'],
+    alter: (file) => replaceLast(file, '"version": "1.0.0"', '"version": "2.0.0"'),
+    rejection: /do not precede it/,
+  },
+  {
+    name: 'whose record names another archive',
+    kinds: ['provider'],
+    alter: forgeRecordedDigest,
+    rejection: /does not follow its record/,
+  },
+  {
+    name: 'whose files were replaced',
+    kinds: ['module'],
+    alter: (file) => alterBlobs(file, forgeModule, { renames: true }),
+    rejection: /is damaged in this export/,
+  },
+  {
+    name: 'that is unsigned and not safe to unpack',
+    kinds: ['provider'],
+    isSigned: false,
+    before: reportUnsafeZips,
+    rejection: /not safe to unpack/,
+  },
+  {
+    name: 'that is unsigned, if signatures are required',
+    kinds: ['provider'],
+    isSigned: false,
+    settings: { origins: { [ORIGIN_HOST]: {} } },
+    rejection: /lists no signing key/,
+  },
+  {
+    name: 'that is unsigned, after a signed version',
+    kinds: ['provider'],
+    isSigned: false,
+    async before(_, { deliver }) {
+      expect(await deliver(await getExport('provider', 'signed', { version: '2.0.0' }))).toBe('')
+    },
+    rejection: /lists no signing key/,
+  },
+  { name: 'above maxArchiveSize', kinds: ['provider'], settings: SMALL_LIMIT, rejection: /larger than the limit/ },
+  { name: 'of an unlisted origin', kinds: ['provider', 'module'], settings: OTHER_ORIGIN, rejection: /does not serve/ },
+  {
+    name: 'that was unpublished',
+    kinds: ['provider', 'module'],
+    settings: IN_HOUSE_ORIGIN,
+    before: (mirrors, _, kind) => unpublish(mirrors, kind),
+    rejection: /was unpublished/,
+  },
+  {
+    name: 'that differs from its first copy',
+    kinds: ['provider', 'module'],
+    before: (_, receiver, kind) => addFirstCopy(receiver, kind),
+    rejection: /To accept the change, purge/,
+  },
+  {
+    name: 'that differs from a purged first copy',
+    kinds: ['provider', 'module'],
+    async before(_, receiver, kind) {
+      await addFirstCopy(receiver, kind)
+      await receiver.replica.operations.purge.purge(getItemVersion(kind), { forget: false, audit: NO_AUDIT })
+    },
+    rejection: /To accept the change, purge/,
+  },
+]
+
+function forgeRecordedDigest(file: Buffer): Buffer {
+  return replaceLast(file, `\n  "digest": "${sha256(GENUINE)}`, `\n  "digest": "${sha256(FORGED)}`)
+}
+
+async function addFirstCopy({ deliver }: Receiver, kind: ItemKind): Promise<void> {
+  expect(await deliver(await getExport(kind, 'first'))).toBe('')
+}
+
+/** A seed in place examines an archive only when it is first used. */
+async function expectRejected({ replica }: Receiver, kind: ItemKind, problems: string, rejection: RegExp) {
+  const installed = await install(replica, kind)
+  expect(problems || installed).toMatch(rejection)
+  expect(['honest', 'forged']).not.toContain(installed)
+}
+
+// A seed that is copied takes the same path as an import.
+describe.each([
+  ['an import', startImporting],
+  ['a seed in place', startSeededInPlace],
+])('%s', (_route, start) => {
+  test.each([
+    ['a signed provider', 'provider', true],
+    ['an unsigned provider', 'provider', false],
+    ['a module', 'module', true],
+  ] as const)('supplies %s from the export that the other cases start with', async (_name, kind, isSigned) => {
+    const file = await getExport(kind, 'honest', { isSigned })
+    const { replica, deliver } = await start(new InMemoryMirrors())
+    expect([await deliver(file), await install(replica, kind)]).toEqual(['', 'honest'])
+  })
+
+  test.each(CASES.flatMap((each) => each.kinds.map((kind) => [kind, each.name, each] as const)))(
+    'does not supply a %s %s',
+    async (kind, _name, { isSigned = true, alter, settings, before, rejection }) => {
+      const genuine = await getExport(kind, 'honest', { isSigned })
+      const file = alter === undefined ? genuine : await alter(genuine)
+      const mirrors = new InMemoryMirrors()
+      const receiver = await start(mirrors, settings)
+      await before?.(mirrors, receiver, kind)
+      await expectRejected(receiver, kind, await receiver.deliver(file), rejection)
+    },
+  )
+})
+
+describe.each([
+  ['an import', startImporting],
+  ['a seed', startSeeded],
+  ['a seed in place', startSeededInPlace],
+])('with trustedExportKeys, %s', (_route, start) => {
+  test('supplies an export that a trusted key has signed', async () => {
+    const file = await getExport('module', 'honest')
+    const { replica, deliver } = await start(new InMemoryMirrors(), TRUSTED_KEYS)
+    expect([await deliver(file, await PUBLISHER_KEY.sign(file)), await install(replica, 'module')]).toEqual([
+      '',
+      'honest',
+    ])
+  })
+
+  test.each<[string, (file: Buffer) => Promise<[Buffer, Buffer?]>, RegExp]>([
+    ['has no signature', async (file) => [file], /no signature came/],
+    [
+      'was changed after it was signed',
+      async (file) => [await alterBlobs(file, forgeModule, { renames: true }), await PUBLISHER_KEY.sign(file)],
+      /signature does not match/,
+    ],
+    [
+      'was signed with another key',
+      async (file) => [file, await (await createOriginSigningKey()).sign(file)],
+      /is not in trustedExportKeys/,
+    ],
+    [
+      'was cut off before it was signed',
+      async (file) => {
+        const cut = file.subarray(0, file.lastIndexOf('format\0'))
+        return [cut, await PUBLISHER_KEY.sign(cut)]
+      },
+      /not a complete export/,
+    ],
+  ])('supplies nothing from an export that %s', async (_name, prepare, rejection) => {
+    const file = await getExport('module', 'honest')
+    const receiver = await start(new InMemoryMirrors(), TRUSTED_KEYS)
+    await expectRejected(receiver, 'module', await receiver.deliver(...(await prepare(file))), rejection)
+  })
+})
+
+interface DirectoryCase {
+  readonly name: string
+  readonly lock?: Parameters<typeof formatLockFile>[0]
+  readonly settings?: object
+  readonly before?: (mirrors: InMemoryMirrors) => Promise<void> | void
+  readonly rejection: RegExp
+}
+
+function formatLockFile({ address = ITEM_ADDRESSES.provider, version = '1.0.0', zip = GENUINE } = {}): Buffer {
+  return Buffer.from(`provider "${address}" {\n  version = "${version}"\n  hashes = ["zh:${sha256(zip)}"]\n}\n`)
+}
+
+async function importDirectory(replica: InMemoryReplica, lockFile: Buffer): Promise<string> {
+  const zipName = `${ITEM_ADDRESSES.provider}/terraform-provider-widget_1.0.0_linux_amd64.zip`
+  const files = Object.entries({ '.terraform.lock.hcl': lockFile, [zipName]: GENUINE })
+  const entries = files.map(([name, bytes]) => ({ name, size: bytes.length, mode: 0o644, content: [bytes] }))
+  return await importFile(replica, await buffer(packTar(entries)), { layout: 'mirror' })
+}
+
+test('a mirror directory supplies a provider that matches its lock file', async () => {
+  const replica = await new InMemoryMirrors().start({ mode: 'sealed' })
+  expect([await importDirectory(replica, formatLockFile()), await install(replica, 'provider')]).toEqual(['', 'honest'])
+})
+
+test.each<DirectoryCase>([
+  { name: 'the lock file has another hash', lock: { zip: FORGED }, rejection: /^CHECKSUM_MISMATCH/ },
+  { name: 'the lock file is for another version', lock: { version: '2.0.0' }, rejection: /^CHECKSUM_MISSING/ },
+  {
+    name: 'the lock file is for another provider',
+    lock: { address: `${ORIGIN_HOST}/acme/gadget` },
+    rejection: /^CHECKSUM_MISSING/,
+  },
+  {
+    name: 'the origin publishes another checksum than the lock file',
+    settings: { mode: 'online' },
+    before: (mirrors) => mirrors.release('other'),
+    rejection: /is not the published archive/,
+  },
+  {
+    name: "the origin's release is rejected, whatever the lock file says",
+    settings: { mode: 'online', origins: { [ORIGIN_HOST]: {} } },
+    before: (mirrors) => mirrors.release('honest', { isSigned: false }),
+    rejection: /^SIGNATURE_REQUIRED/,
+  },
+  { name: 'it is not safe to unpack', before: reportUnsafeZips, rejection: /^ARCHIVE_UNSAFE/ },
+  { name: 'it is above maxArchiveSize', settings: SMALL_LIMIT, rejection: /^UPSTREAM_TOO_LARGE/ },
+  { name: 'its origin is not listed', settings: OTHER_ORIGIN, rejection: /^ORIGIN_NOT_ALLOWED/ },
+  {
+    name: 'it was unpublished',
+    settings: IN_HOUSE_ORIGIN,
+    before: (mirrors) => unpublish(mirrors, 'provider'),
+    rejection: /^VERSION_EXISTS/,
+  },
+  {
+    name: 'trustedExportKeys is set',
+    settings: TRUSTED_KEYS,
+    rejection: /^EXPORT_UNVERIFIED/,
+  },
+])('a mirror directory does not supply a provider if $name', async ({ lock, settings, before, rejection }) => {
+  const mirrors = new InMemoryMirrors()
+  const replica = await mirrors.start({ mode: 'sealed', ...settings })
+  await before?.(mirrors)
+  expect(await importDirectory(replica, formatLockFile(lock))).toMatch(rejection)
+  expect(await install(replica, 'provider')).not.toBe('honest')
+})
