@@ -39,9 +39,9 @@ export type InHouseVersionBucketRecord = z.infer<typeof InHouseVersionBucketReco
 export class CachingBucketRecordLister {
   readonly #records: SignedRecordStore
   /** By name and ETag. */
-  readonly #known = new LRUCache<string, object>({
+  readonly #known = new LRUCache<string, { record: object; generation: number }>({
     maxSize: 16_000_000,
-    sizeCalculation: (record) => JSON.stringify(record).length,
+    sizeCalculation: ({ record }) => JSON.stringify(record).length,
   })
 
   constructor(records: SignedRecordStore) {
@@ -55,9 +55,12 @@ export class CachingBucketRecordLister {
   async list<T extends object>(prefix: RecordKey, schema: z.ZodType<T>) {
     const found = mapInBatches(await this.#records.list(prefix), async ({ key, etag }) => {
       const name = [...key, etag].join('/')
-      const known = this.#known.get(name) as T | undefined
-      const record = known ?? (await this.#records.read(key, schema).catch(skipInvalidBucketRecord))
-      if (known === undefined && record !== undefined) this.#known.set(name, record)
+      const known = this.#known.get(name)
+      // A record that is rolled back gets its earlier ETag again, and only a read rejects it.
+      if (known !== undefined && known.generation >= this.#records.recentGeneration(key))
+        return { key, record: known.record as T }
+      const record = await this.#records.read(key, schema).catch(skipInvalidBucketRecord)
+      if (record !== undefined) this.#known.set(name, { record, generation: this.#records.recentGeneration(key) })
       return { key, record }
     })
     return await Array.fromAsync(found)

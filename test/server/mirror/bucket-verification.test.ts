@@ -359,4 +359,12 @@ describe('a version that was published to the bucket', () => {
     await fleet.overwriteAll('published/files/', 'other')
     await expect(readPublished(published)).rejects.toThrow('is missing or altered')
   })
+
+  test('does not come back if its record is rolled back after it was unpublished', async () => {
+    const { fleet, published } = await openFleet()
+    const older = await fleet.read(PUBLISHED_RECORD)
+    await published.removal.remove(getItemVersion('provider'), { before: Infinity, digests: [] })
+    await fleet.overwrite(PUBLISHED_RECORD, older)
+    expect(await readPublished(published)).toEqual([])
+  })
 })

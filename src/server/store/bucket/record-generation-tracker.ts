@@ -25,6 +25,11 @@ export class BucketRecordGenerationTracker {
     return typeof known === 'number' ? known : 0
   }
 
+  /** Like `get`, but reads no file. It is 0 unless this process has recently seen a new generation. */
+  getRecent(key: RecordKey): number {
+    return this.#recent.get(key.join('\0')) ?? 0
+  }
+
   /**
    * Does nothing if a newer generation is known. On a full disk, it updates only memory.
    * @throws MirrorError `STORAGE_FAILED`

@@ -125,6 +125,11 @@ export class SignedRecordStore {
     return (await this.#parts.bucket.stat(recordFilePath(key)))?.etag
   }
 
+  /** Grows when this replica reads or writes a newer state of a record. It makes no request. */
+  recentGeneration(key: RecordKey): number {
+    return this.#parts.generations.getRecent(key)
+  }
+
   /** All names below a prefix, at any depth. The newest ones may be missing. */
   list(prefix: RecordKey): Promise<ListedBucketRecord[]> {
     return Array.fromAsync(this.scan(prefix))
