@@ -8,6 +8,7 @@ import {
   createTestContext,
   flushEventLoop,
   type ProviderTestParts,
+  testFreshness,
   unrestrictedView,
   VERSION_1_0_0,
   widgetProviderAddress,
@@ -155,7 +156,8 @@ it.each([
   await parts.upstream.publish('1.0.0')
   await parts.providers.listVersions(unrestrictedView, widgetProviderAddress, createTestContext())
   await download(parts)
-  parts.clock.advance(365 * 86_400_000)
+  // After many lifetimes, a request would wait seconds for the origin before it gets the stale response.
+  parts.clock.advance(testFreshness.freshForMs + 1)
   await request(parts)
   let closed = false
   const closing = parts.providers.close().then(() => {
