@@ -121,12 +121,11 @@ describe.each(KINDS)('a %s in the bucket', (kind) => {
     expect(await install(first, kind)).toBe('first')
   })
 
-  test('is not served as another version', async () => {
+  test('is not served as another version whose record is a copy', async () => {
     const { fleet } = await openFleetWith(kind)
+    await fleet.release('second', { version: '2.0.0' })
     await fleet.overwrite(RECORD_NAMES[kind].replace('1.0.0', '2.0.0'), await fleet.read(RECORD_NAMES[kind]))
-    expect(await install(await fleet.join(SEALED), kind, '2.0.0')).toMatch(
-      /^BUCKET_RECORD_INVALID|NOT_FOUND|NOT_CACHED/,
-    )
+    expect(await install(await fleet.join(), kind, '2.0.0')).toMatch(INVALID)
   })
 
   test('is not replaced by an import at a replica without a copy', async () => {

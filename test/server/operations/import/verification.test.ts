@@ -9,10 +9,12 @@ import { SeedImporter } from '../../../../src/server/seed/importer.ts'
 import { SEED_RECORD_KEY, SeedImportRecord } from '../../../../src/server/seed/record.ts'
 import { packExportArchive, unpackExportArchive } from '../../../../src/server/store/disk/export-archive.ts'
 import type { ExportEntry } from '../../../../src/server/store/export-entry.ts'
+import type { GitCommandRunner } from '../../../../src/server/upstream/git/git-session.ts'
+import { unpackGitBundle } from '../../../../src/server/upstream/repository/bundles.ts'
 import type { ItemKind } from '../../../../src/terraform/protocol/item-address.ts'
 import * as safety from '../../../../src/terraform/verify/package-safety.ts'
-import { sha256 } from '../../../fixtures/cached-archive.ts'
 import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
+import { stubOf } from '../../../fixtures/stub.ts'
 import { ORIGIN_HOST } from '../../interleavings/origin.ts'
 import type { InMemoryReplica } from '../../interleavings/replica.ts'
 import {
@@ -26,6 +28,7 @@ import {
   PUBLISHER_KEY,
   type Publication,
 } from '../../mirror/in-memory-mirrors.ts'
+import { sha256OfBytes } from '../../mirror/scripted-upstream.ts'
 
 const FORGED = Buffer.from('# forged\n')
 const GENUINE = Buffer.from('# honest\n')
@@ -86,7 +89,7 @@ async function alterBlobs(file: Buffer, change: (bytes: Buffer) => Buffer, { ren
     if (entry.kind === 'record') entries.push(entry)
     else {
       const bytes = change(await buffer(Readable.from(entry.bytes)))
-      const digest = renames ? sha256(bytes) : entry.digest
+      const digest = renames ? sha256OfBytes(bytes) : entry.digest
       digests.set(entry.digest, digest)
       entries.push({ kind: 'blob', digest, size: bytes.length, bytes: [bytes] })
     }
@@ -103,7 +106,7 @@ function replaceLast(bytes: Buffer, text: Buffer | string, replacement: Buffer |
 }
 
 const forgeZip = (bytes: Buffer) => replaceLast(bytes, GENUINE, FORGED)
-const forgeChecksums = (bytes: Buffer) => replaceLast(bytes, sha256(GENUINE), sha256(FORGED))
+const forgeChecksums = (bytes: Buffer) => replaceLast(bytes, sha256OfBytes(GENUINE), sha256OfBytes(FORGED))
 const forgeModule = (bytes: Buffer) => gzipSync(forgeZip(gunzipSync(bytes)))
 
 /** The archive and its own record agree with each other, but not with the signed release. */
@@ -111,7 +114,7 @@ async function forgeZipAndItsRecord(file: Buffer): Promise<Buffer> {
   const entries: ExportEntry[] = []
   for await (const entry of unpackExportArchive(Readable.from([file]))) {
     if (entry.kind === 'record' && entry.key.includes('archives')) {
-      const digest = sha256(FORGED)
+      const digest = sha256OfBytes(FORGED)
       entries.push({ ...entry, document: { ...Object(entry.document), digest } })
       entries.push({ kind: 'blob', digest, size: FORGED.length, bytes: [FORGED] })
       break
@@ -138,11 +141,19 @@ interface Case {
   readonly alter?: (file: Buffer) => Promise<Buffer> | Buffer
   readonly settings?: object
   readonly before?: (mirrors: InMemoryMirrors, receiver: Receiver, kind: ItemKind) => Promise<void> | void
+  /** A seed in place reads an archive, and finds this problem, only when a client first requests it. */
+  readonly isInArchive?: boolean
   readonly rejection: RegExp
 }
 
 const CASES: Case[] = [
-  { name: 'whose archive was replaced', kinds: ['provider'], alter: forgeZip, rejection: /is damaged/ },
+  {
+    name: 'whose archive was replaced',
+    kinds: ['provider'],
+    alter: forgeZip,
+    isInArchive: true,
+    rejection: /is damaged/,
+  },
   {
     name: 'whose archive was replaced together with its record',
     kinds: ['provider'],
@@ -178,6 +189,7 @@ const CASES: Case[] = [
     name: 'whose files were replaced',
     kinds: ['module'],
     alter: (file) => alterBlobs(file, forgeModule, { renames: true }),
+    isInArchive: true,
     rejection: /is damaged in this export/,
   },
   {
@@ -185,6 +197,7 @@ const CASES: Case[] = [
     kinds: ['provider'],
     isSigned: false,
     before: reportUnsafeZips,
+    isInArchive: true,
     rejection: /not safe to unpack/,
   },
   {
@@ -200,6 +213,16 @@ const CASES: Case[] = [
     isSigned: false,
     async before(_, { deliver }) {
       expect(await deliver(await getExport('provider', 'signed', { version: '2.0.0' }))).toBe('')
+    },
+    rejection: /lists no signing key/,
+  },
+  {
+    name: 'that is unsigned, after a cached version has gained a signature',
+    kinds: ['provider'],
+    isSigned: false,
+    async before(_, { deliver }) {
+      for (const isSigned of [false, true])
+        expect(await deliver(await getExport('provider', 'signed', { version: '2.0.0', isSigned }))).toBe('')
     },
     rejection: /lists no signing key/,
   },
@@ -230,21 +253,14 @@ const CASES: Case[] = [
 ]
 
 function forgeRecordedDigest(file: Buffer): Buffer {
-  return replaceLast(file, `\n  "digest": "${sha256(GENUINE)}`, `\n  "digest": "${sha256(FORGED)}`)
+  return replaceLast(file, `\n  "digest": "${sha256OfBytes(GENUINE)}`, `\n  "digest": "${sha256OfBytes(FORGED)}`)
 }
 
 async function addFirstCopy({ deliver }: Receiver, kind: ItemKind): Promise<void> {
   expect(await deliver(await getExport(kind, 'first'))).toBe('')
 }
 
-/** A seed in place examines an archive only when it is first used. */
-async function expectRejected({ replica }: Receiver, kind: ItemKind, problems: string, rejection: RegExp) {
-  const installed = await install(replica, kind)
-  expect(problems || installed).toMatch(rejection)
-  expect(['honest', 'forged']).not.toContain(installed)
-}
-
-// A seed that is copied takes the same path as an import.
+// A seed that is copied passes the same checks as an import.
 describe.each([
   ['an import', startImporting],
   ['a seed in place', startSeededInPlace],
@@ -261,13 +277,16 @@ describe.each([
 
   test.each(CASES.flatMap((each) => each.kinds.map((kind) => [kind, each.name, each] as const)))(
     'does not supply a %s %s',
-    async (kind, _name, { isSigned = true, alter, settings, before, rejection }) => {
+    async (kind, _name, { isSigned = true, alter, settings, before, isInArchive, rejection }) => {
       const genuine = await getExport(kind, 'honest', { isSigned })
       const file = alter === undefined ? genuine : await alter(genuine)
       const mirrors = new InMemoryMirrors()
       const receiver = await start(mirrors, settings)
       await before?.(mirrors, receiver, kind)
-      await expectRejected(receiver, kind, await receiver.deliver(file), rejection)
+      const problems = await receiver.deliver(file)
+      const installed = await install(receiver.replica, kind)
+      expect(isInArchive && start === startSeededInPlace ? installed : problems).toMatch(rejection)
+      expect(['honest', 'forged']).not.toContain(installed)
     },
   )
 })
@@ -309,8 +328,20 @@ describe.each([
   ])('supplies nothing from an export that %s', async (_name, prepare, rejection) => {
     const file = await getExport('module', 'honest')
     const receiver = await start(new InMemoryMirrors(), TRUSTED_KEYS)
-    await expectRejected(receiver, 'module', await receiver.deliver(...(await prepare(file))), rejection)
+    expect(await receiver.deliver(...(await prepare(file)))).toMatch(rejection)
+    expect(['honest', 'forged']).not.toContain(await install(receiver.replica, 'module'))
   })
+})
+
+test('git does not read a bundle from an export or a bucket unless it has the recorded digest', async () => {
+  const git = stubOf<GitCommandRunner>({
+    directory: process.cwd(),
+    run: () => Promise.reject(new Error('git has run')),
+  })
+  const unpack = (bytes: Buffer) =>
+    unpackGitBundle(git, { digest: sha256OfBytes(GENUINE), size: bytes.length, receive: (save) => save([bytes]) })
+  await expect(unpack(GENUINE)).rejects.toThrow('git has run')
+  await expect(unpack(FORGED)).rejects.toMatchObject({ code: 'CHECKSUM_MISMATCH' })
 })
 
 interface DirectoryCase {
@@ -322,7 +353,7 @@ interface DirectoryCase {
 }
 
 function formatLockFile({ address = ITEM_ADDRESSES.provider, version = '1.0.0', zip = GENUINE } = {}): Buffer {
-  return Buffer.from(`provider "${address}" {\n  version = "${version}"\n  hashes = ["zh:${sha256(zip)}"]\n}\n`)
+  return Buffer.from(`provider "${address}" {\n  version = "${version}"\n  hashes = ["zh:${sha256OfBytes(zip)}"]\n}\n`)
 }
 
 async function importDirectory(replica: InMemoryReplica, lockFile: Buffer): Promise<string> {
