@@ -14,11 +14,14 @@ describe.skipIf(!hasGpg)('signatures of GnuPG', () => {
 
   afterAll(() => gpg[Symbol.asyncDispose]())
 
-  function verify(user: string, signature: Buffer) {
-    return verifyOpenPgpSignature(sums, signature, [toSigningKeyEntry(gpg.exportKey(user))], {
-      now: FIXED_NOW,
-      expiredKeys: 'accept',
-    })
+  /** Verifies with the key as a registry's and as a configured key, and expects the same signer. */
+  async function verify(user: string, signature: Buffer) {
+    const keys = [toSigningKeyEntry(gpg.exportKey(user))]
+    const verifyWith = (areKeysFromRegistry: boolean) =>
+      verifyOpenPgpSignature(sums, signature, keys, { now: FIXED_NOW, expiredKeys: 'accept', areKeysFromRegistry })
+    const signer = await verifyWith(true)
+    expect(await verifyWith(false)).toEqual(signer)
+    return signer
   }
 
   it.each(['ed25519', 'nistp256', 'secp256k1', 'brainpoolP256r1', 'rsa3072', 'dsa2048'])(

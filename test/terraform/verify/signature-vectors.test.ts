@@ -53,18 +53,18 @@ function withoutSuffix(signature: string): string {
   return signature.replace(/(\.[0-9A-F]{8})?\.sig$/, '')
 }
 
+const keys = hasTestVectors ? readdirSync(testVectorUrl('signatures/keys')) : []
+const KEY_SOURCES = [
+  ["a registry's keys", true],
+  ['configured keys', false],
+] as const
+
 function keyFile(name: string) {
   return toSigningKeyEntry(readTestVectorBytes(`signatures/keys/${name}`).toString('latin1'))
 }
 
-describe.skipIf(!hasTestVectors)('real signatures', () => {
-  const keys = hasTestVectors ? readdirSync(testVectorUrl('signatures/keys')) : []
-  const rules = { now: FIXED_NOW, expiredKeys: 'accept' } as const
-
-  it('the table of expected results covers every signature file in the test vectors', () => {
-    const files = readdirSync(testVectorUrl('signatures/'), { recursive: true, encoding: 'utf8' })
-    expect(files.filter((file) => file.endsWith('.sig')).sort()).toEqual(Object.keys(GOOD).sort())
-  })
+describe.skipIf(!hasTestVectors).each(KEY_SOURCES)('real signatures, with %s', (_, areKeysFromRegistry) => {
+  const rules = { now: FIXED_NOW, expiredKeys: 'accept', areKeysFromRegistry } as const
 
   it.each(Object.entries(GOOD))(
     'the real signature %s is accepted with exactly the expected keys',
@@ -121,13 +121,20 @@ describe.skipIf(!hasTestVectors)('real signatures', () => {
     const path = 'terraform-provider-null_3.1.0/terraform-provider-null_3.1.0_SHA256SUMS'
     const bytes = readTestVectorBytes(`signatures/${path}.72D7468F.sig`)
     const key = keyFile('hashicorp-releases-terraform-repo.asc')
-    const strict = { now: FIXED_NOW, expiredKeys: 'refuse' } as const
+    const strict = { ...rules, expiredKeys: 'refuse' } as const
     await expect(
       verifyOpenPgpSignature(readTestVectorBytes(`signatures/${path}`), bytes, [key], strict),
     ).rejects.toMatchObject({
       code: 'SIGNATURE_INVALID',
       message: expect.stringMatching(/34365D9472D7468F: the key expired on 2022-04-20.*rejected here/),
     })
+  })
+})
+
+describe.skipIf(!hasTestVectors)('the test vectors', () => {
+  it('the table of expected results covers every signature file in the test vectors', () => {
+    const files = readdirSync(testVectorUrl('signatures/'), { recursive: true, encoding: 'utf8' })
+    expect(files.filter((file) => file.endsWith('.sig')).sort()).toEqual(Object.keys(GOOD).sort())
   })
 
   it('every real public key in the test vectors can be parsed', async () => {

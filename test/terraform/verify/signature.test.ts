@@ -17,8 +17,15 @@ const other = await generatePgpKey()
 const good = await signDetached(sums, acme.privateKey, daysFromFixedNow(-100))
 const upstreamUrl = 'https://acme.example/SHA256SUMS.sig'
 
-function verify(signature: Uint8Array, keys: readonly PublicSigningKey[], expiredKeys: 'accept' | 'refuse' = 'accept') {
-  return verifyOpenPgpSignature(sums, signature, keys, { now: FIXED_NOW, expiredKeys, upstreamUrl })
+/** Other code checks the signature if the keys come from a registry. */
+const KEY_SOURCES = [
+  { source: "a registry's keys", verify: createVerifier(true) },
+  { source: 'configured keys', verify: createVerifier(false) },
+]
+
+function createVerifier(areKeysFromRegistry: boolean) {
+  return (signature: Uint8Array, keys: readonly PublicSigningKey[], expiredKeys: 'accept' | 'refuse' = 'accept') =>
+    verifyOpenPgpSignature(sums, signature, keys, { now: FIXED_NOW, expiredKeys, areKeysFromRegistry, upstreamUrl })
 }
 
 function rejection(code: string, message: string | RegExp = '') {
@@ -26,7 +33,7 @@ function rejection(code: string, message: string | RegExp = '') {
   return { name: 'MirrorError', code, message: text }
 }
 
-describe('verifyOpenPgpSignature', () => {
+describe.each(KEY_SOURCES)('verifyOpenPgpSignature, with $source', ({ verify }) => {
   it('accepts a signature by the listed key, and returns the signer and the time', async () => {
     expect(await verify(good, [toSigningKeyEntry(acme.publicKey)])).toEqual({
       keyId: acme.publicKey.getKeyID().toHex().toUpperCase(),
@@ -39,11 +46,8 @@ describe('verifyOpenPgpSignature', () => {
   })
 
   it('rejects a signature over different data, and names the URL', async () => {
-    const tampered = verifyOpenPgpSignature(Buffer.from(`${sums}\n`), good, [toSigningKeyEntry(acme.publicKey)], {
-      now: FIXED_NOW,
-      expiredKeys: 'accept',
-      upstreamUrl,
-    })
+    const signature = await signDetached(Buffer.from(`${sums}\n`), acme.privateKey, daysFromFixedNow(-100))
+    const tampered = verify(signature, [toSigningKeyEntry(acme.publicKey)])
     await expect(tampered).rejects.toMatchObject({
       ...rejection('SIGNATURE_INVALID', upstreamUrl),
       fields: { upstreamUrl },
@@ -76,7 +80,7 @@ describe('verifyOpenPgpSignature', () => {
   })
 })
 
-describe('the signature format check', () => {
+describe.each(KEY_SOURCES)('the signature format check, with $source', ({ verify }) => {
   it('rejects an ASCII-armored signature, as clients do', async () => {
     const armored = (await openpgp.readSignature({ binarySignature: good })).armor()
     const signature = Buffer.from(armored)
@@ -118,7 +122,7 @@ describe('the signature format check', () => {
   })
 })
 
-describe('key validation at the time of signing', () => {
+describe.each(KEY_SOURCES)('key validation at the time of signing, with $source', ({ verify }) => {
   const retired = openpgp.enums.reasonForRevocation.keyRetired
   const superseded = openpgp.enums.reasonForRevocation.keySuperseded
   const compromised = openpgp.enums.reasonForRevocation.keyCompromised
@@ -185,10 +189,6 @@ describe('key validation at the time of signing', () => {
     await expect(verify(signature, [toSigningKeyEntry(publicKey)], 'refuse')).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', 'expired keys are rejected here'),
     )
-    const late = await signWithoutChecks(sums, privateKey, { date: daysFromFixedNow(-10) })
-    await expect(verify(late, [toSigningKeyEntry(publicKey)])).rejects.toMatchObject(
-      rejection('SIGNATURE_INVALID', 'expired'),
-    )
   })
 
   it('accepts a subkey that expired after signing, under a primary key that never expires', async () => {
@@ -219,24 +219,54 @@ describe('key validation at the time of signing', () => {
       }
     }
   })
+})
 
-  it('rejects a key that had expired when it signed, even if its self-signature is newer', async () => {
-    const { privateKey } = await generatePgpKey()
-    const late = await signWithoutChecks(sums, privateKey, { date: daysFromFixedNow(-10) })
-    const { publicKey } = await openpgp.reformatKey({
+describe('a key that had expired when it signed', async () => {
+  const verifyAtRegistry = createVerifier(true)
+  const verifyConfigured = createVerifier(false)
+  const { privateKey, publicKey } = await generatePgpKey({ keyExpirationTime: 950 * 86_400 })
+  const keys = [toSigningKeyEntry(publicKey)]
+  const date = daysFromFixedNow(-10)
+  const late = await signWithoutChecks(sums, privateKey, { date })
+
+  it('is accepted and flagged if a registry lists it, unless expiredKeys is refuse', async () => {
+    expect(await verifyAtRegistry(late, keys)).toMatchObject({ keyExpired: true })
+    await expect(verifyAtRegistry(late, keys, 'refuse')).rejects.toMatchObject(
+      rejection('SIGNATURE_INVALID', 'expired'),
+    )
+  })
+
+  it('is rejected if it signed different data', async () => {
+    const signature = await signWithoutChecks(Buffer.from(`${sums}\n`), privateKey, { date })
+    await expect(verifyAtRegistry(signature, keys)).rejects.toMatchObject(rejection('SIGNATURE_INVALID', 'digest'))
+  })
+
+  it('is rejected if the registry also lists a revoked copy', async () => {
+    const revoked = await openpgp.revokeKey({ key: privateKey, date: daysFromFixedNow(-200), format: 'object' })
+    await expect(verifyAtRegistry(late, [...keys, toSigningKeyEntry(revoked.publicKey)])).rejects.toMatchObject(
+      rejection('SIGNATURE_INVALID', 'revoked'),
+    )
+  })
+
+  it('is rejected if it is a configured key', async () => {
+    await expect(verifyConfigured(late, keys)).rejects.toMatchObject(rejection('SIGNATURE_INVALID', 'expired'))
+  })
+
+  it('is rejected if it is a configured key, even if its self-signature is newer', async () => {
+    const reformatted = await openpgp.reformatKey({
       privateKey,
       userIDs: { name: 'Acme', email: 'providers@acme.example' },
       keyExpirationTime: 950 * 86_400,
       date: daysFromFixedNow(-5),
       format: 'object',
     })
-    await expect(verify(late, [toSigningKeyEntry(publicKey)])).rejects.toMatchObject(
+    await expect(verifyConfigured(late, [toSigningKeyEntry(reformatted.publicKey)])).rejects.toMatchObject(
       rejection('SIGNATURE_INVALID', 'the key had expired when it signed'),
     )
   })
 })
 
-describe('weak algorithms', () => {
+describe.each(KEY_SOURCES)('weak algorithms, with $source', ({ verify }) => {
   it('a SHA-1 signature is accepted as in clients, and flagged as weak', async () => {
     const key = await generatePgpKey({ type: 'rsa', rsaBits: 2048 })
     const sha1 = await signWithoutChecks(sums, key.privateKey, {
@@ -267,7 +297,7 @@ describe('weak algorithms', () => {
   })
 })
 
-describe('unreadable keys', () => {
+describe.each(KEY_SOURCES)('unreadable keys, with $source', ({ verify }) => {
   const unreadable = [
     ['empty', ''],
     ['text', 'no key here'],
@@ -300,7 +330,7 @@ describe('unreadable keys', () => {
   })
 })
 
-describe('the parser for signing keys', () => {
+describe.each(KEY_SOURCES)('the parser for signing keys, with $source', ({ verify }) => {
   const armor = acme.publicKey.armor()
   const binary = Buffer.from(acme.publicKey.write()).toString('latin1')
   it.each([
