@@ -7,6 +7,7 @@ import { zipSync } from 'fflate'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { packExportArchive, unpackExportArchive } from '../../../../src/server/store/disk/export-archive.ts'
 import type { ExportEntry } from '../../../../src/server/store/export-entry.ts'
+import { replaceExportedArchive } from '../../../fixtures/exported-archive.ts'
 import { freePort } from '../../../fixtures/free-port.ts'
 import { GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -77,24 +78,6 @@ function listCopied({ logLines }: TestMirror): unknown[] {
   return logLines.filter(({ msg }) => msg === 'copied an archive from the seed').map(({ item }) => item)
 }
 
-/** Replaces the last archive of an export, and its digest in all records and checksums. */
-async function replaceArchive(file: Buffer, change: (archive: Buffer) => Uint8Array): Promise<Buffer> {
-  const entries: (ExportEntry & { content?: Buffer })[] = []
-  for await (const entry of unpackExportArchive(toStream([file])))
-    entries.push(entry.kind === 'blob' ? { ...entry, content: await buffer(toStream(entry.bytes)) } : entry)
-  const archive = entries.at(-1)?.content ?? Buffer.alloc(0)
-  const changed = Buffer.from(change(archive))
-  const digests = new Map([[sha256(archive), sha256(changed)]])
-  const rewrite = (text: string) => text.replaceAll(/[0-9a-f]{64}/g, (digest) => digests.get(digest) ?? digest)
-  const rewritten = entries.toReversed().map((entry): ExportEntry => {
-    if (entry.kind === 'record') return { ...entry, document: JSON.parse(rewrite(JSON.stringify(entry.document))) }
-    const bytes = entry.content === archive ? changed : Buffer.from(rewrite(String(entry.content)))
-    digests.set(entry.digest, sha256(bytes))
-    return { kind: 'blob', digest: sha256(bytes), size: bytes.length, bytes: [bytes] }
-  })
-  return await buffer(packExportArchive(toStream(rewritten.toReversed())))
-}
-
 async function* toStream<T>(values: Iterable<T> | AsyncIterable<T>): AsyncGenerator<T> {
   yield* values
 }
@@ -144,7 +127,7 @@ describe('a seed in place', () => {
   })
 
   test("stops the start if an archive and its checksums differ from the publisher's", async () => {
-    const sidecar = await createSidecar({ 'a.tar': await replaceArchive(one, damage) })
+    const sidecar = await createSidecar({ 'a.tar': await replaceExportedArchive(one, damage) })
     await expect(sidecar.start()).rejects.toThrow(/a\.tar: rejected .*signature/)
   })
 
@@ -177,7 +160,7 @@ describe('the first use of an archive', () => {
   })
 
   test('rejects an unsigned zip that is unsafe, every time', async () => {
-    const file = await replaceArchive(unsigned, () => zipSync({ '../escape': Buffer.from('x') }))
+    const file = await replaceExportedArchive(unsigned, () => zipSync({ '../escape': Buffer.from('x') }))
     await using mirror = await (await createSidecar({ 'a.tar': file })).start()
     for (const _ of [1, 2])
       expect((await requestZip(mirror, 'unsigned')).json()).toMatchObject({
@@ -188,7 +171,7 @@ describe('the first use of an archive', () => {
 
   test('rejects a module whose files are not those of its tarDigest, and still lists the cache', async () => {
     const edit = (archive: Buffer) => gzipSync(gunzipSync(archive).fill('X', 512, 513))
-    await using mirror = await (await createSidecar({ 'a.tar': await replaceArchive(net1, edit) })).start()
+    await using mirror = await (await createSidecar({ 'a.tar': await replaceExportedArchive(net1, edit) })).start()
     expect((await requestModuleDownload(mirror, NET, '1.0.0')).json()).toMatchObject({
       code: 'CHECKSUM_MISMATCH',
       error: expect.stringContaining('a.tar: '),
@@ -200,7 +183,7 @@ describe('the first use of an archive', () => {
   })
 
   test('serves a module that another compressor packed', async () => {
-    const file = await replaceArchive(net1, (archive) => gzipSync(gunzipSync(archive), { level: 0 }))
+    const file = await replaceExportedArchive(net1, (archive) => gzipSync(gunzipSync(archive), { level: 0 }))
     await using mirror = await (await createSidecar({ 'a.tar': file })).start()
     for (const _ of [1, 2]) {
       expect(await fetchModuleFiles(mirror, NET, '1.0.0')).toEqual({ 'main.tf': '# 1.0.0\n' })
@@ -251,7 +234,7 @@ describe('after the start', () => {
   })
 
   test('a module survives the removal of its file if another file has it in another archive', async () => {
-    const other = await replaceArchive(net1, (archive) => gzipSync(gunzipSync(archive), { level: 0 }))
+    const other = await replaceExportedArchive(net1, (archive) => gzipSync(gunzipSync(archive), { level: 0 }))
     const sidecar = await createSidecar({ 'a.tar': other, 'b.tar': all })
     await using mirror = await sidecar.start()
     await runAdminCommand(mirror, 'purge', `${REGISTRY_HOST}/${NET}`, '1.1.0', '--yes')
