@@ -1,9 +1,10 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { sampleClients } from '../../../clients.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { gitClientEnv } from '../../../fixtures/git-client.ts'
-import { GitTestbed } from '../../../fixtures/git-testbed.ts'
+import { GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { getMirrorIpUrl, readInstalledModuleDirs, recommendedCliConfig } from '../../../fixtures/module-client.ts'
@@ -11,13 +12,18 @@ import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import type { TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { takeTurns } from '../../../repetitions.ts'
-import { useFleetS3Server } from '../../fleet/fleet.suite.ts'
+import type { TestFleet } from '../../fleet/fleet-fixture.ts'
+import { openFleetWithClock } from '../../fleet/fleet-with-clock.ts'
 import { LARGE_ITEM_KINDS, type LargeItem, publishLargeItem, SMALL_CACHE, warmAndPin } from '../../fleet/large-items.ts'
 
 const HOUR_MS = 3_600_000
+/** Its eviction shows that the bucket would not keep the other items without their pins. */
+const UNPINNED = `${REGISTRY_HOST}/acme/unpinned`
 const WITH_TLS = { listen: { port: 0 } }
 /** Smaller than each item, so that only its pin keeps it. */
 const TINY_CACHE = { archives: { maxSize: '200kB' } }
+/** The same for the bucket. A cleanup first waits two intervals for the other replicas. */
+const TINY_BUCKET = { maxSize: '200kB', syncEvery: '50ms' }
 const OUTAGES = {
   'are down': (origin: TestOrigin) => origin.stop(),
   hang: (origin: TestOrigin) => origin.fault({}, { hang: true }),
@@ -28,7 +34,6 @@ const PLACES = [
   'a single mirror that is full',
 ] as const
 
-const openFleet = useFleetS3Server('memory')
 const clients = sampleClients()
 const cases = Object.keys(OUTAGES).flatMap((outage) =>
   PLACES.flatMap((place) => LARGE_ITEM_KINDS.map((kind) => ({ outage, place, kind }))),
@@ -40,20 +45,35 @@ const rows = cases.flatMap((each) =>
     .map((client) => ({ ...each, ...client })),
 )
 
+/** Runs the cleanup of a bucket that has room for no item. */
+async function cleanUpBucket(testbed: GitTestbed, fleet: TestFleet): Promise<void> {
+  await using cleaner = await fleet.start({ ...testbed.options(), shared: TINY_BUCKET })
+  expect(await runAdminCommand(cleaner, 'verify')).toMatchObject({ code: 0 })
+}
+
 /** Pins one item of each kind at a single mirror and in a fleet. No client has used the mirrors that this returns. */
 async function pinEverywhere(opened: AsyncDisposableStack) {
   const testbed = opened.use(await GitTestbed.open())
-  const fleet = opened.use(await openFleet())
+  const { fleet, advance } = opened.use(await openFleetWithClock())
   const items = new Map<string, LargeItem>()
   for (const kind of LARGE_ITEM_KINDS) items.set(kind, await publishLargeItem(testbed, kind, kind))
 
   const directory = testbed.newPath()
+  const replica = await fleet.start(testbed.options())
   {
     await using roomy = await startMirror({ ...testbed.options(), directory })
-    for (const mirror of [roomy, await fleet.start(testbed.options())])
-      await warmAndPin(mirror, 'infra', [...items.values()])
+    for (const mirror of [roomy, replica]) await warmAndPin(mirror, 'infra', [...items.values()])
     await roomy.stop()
   }
+  await testbed.origin.publish({ provider: UNPINNED, version: '1.0.0', platforms: [CURRENT_PLATFORM] })
+  expect(await runAdminCommand(replica, 'warm', UNPINNED, '--platform', CURRENT_PLATFORM)).toMatchObject({ code: 0 })
+  // The cleanup of a bucket spares what was used in the last minutes.
+  await advance(HOUR_MS, replica)
+  const listBucket = async () => (await requestAdmin(replica, '/packages?scope=fleet')).text
+  expect(await listBucket()).toContain(UNPINNED)
+  await cleanUpBucket(testbed, fleet)
+  expect(await listBucket()).not.toContain(UNPINNED)
+
   const parent = await fleet.start(testbed.options(WITH_TLS))
   const sidecar = {
     origin: { hosts: [], address: '', caPem: parent.caPem },
