@@ -55,18 +55,15 @@ test('a journal is an NDJSON file in the data directory, and is closed with the 
 })
 
 test('blobs, records and metadata survive reopening the data directory', async () => {
-  {
-    await using directory = await openIt()
-    await directory.blobs.put(Buffer.from('bytes'))
-    await directory.records.put(['a', 'b'], { c: 1 })
-    await directory.metadata.set('key', 'value')
-  }
+  const first = await openIt()
+  const { digest } = await first.blobs.put(Buffer.from('bytes'))
+  await first.records.put(['a', 'b'], { c: 1 })
+  await first.metadata.set('key', 'value')
+  await first[Symbol.asyncDispose]()
   await using directory = await openIt()
   expect(await directory.records.get(['a', 'b'])).toEqual({ c: 1 })
   expect(await directory.metadata.get('key')).toBe('value')
-  for await (const { digest } of directory.blobs.list()) {
-    expect(await directory.blobs.read(digest)).toEqual(Buffer.from('bytes'))
-  }
+  expect(await directory.blobs.read(digest)).toEqual(Buffer.from('bytes'))
 })
 
 test.each([
