@@ -1,9 +1,10 @@
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { cacheProviderArchive, fetchListedVersions } from '../../../fixtures/route-statuses.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
+import { repetitions } from '../../../repetitions.ts'
 
 const HOST = 'registry.example.test'
 const MINUTE = 60_000
@@ -20,6 +21,11 @@ beforeEach(async () => {
   await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
 })
 afterEach(() => origin[Symbol.asyncDispose]())
+
+/** The logged warnings, except those for client requests. */
+function warningsOf(mirror: TestMirror): string {
+  return JSON.stringify(mirror.logLines.filter(({ level, msg }) => level === 'warn' && msg !== 'request'))
+}
 
 describe('an origin outage', () => {
   const outages: [string, FaultBehavior | 'stopped', number][] = [
@@ -116,4 +122,57 @@ describe('a web page instead of JSON from the origin', () => {
     expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
     expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
   })
+})
+
+describe('an origin that blocks the mirror', () => {
+  test.each([403, ...repetitions(451)])(
+    "a %i from a new host's service discovery returns 502 with that status, and logs a warning",
+    async (status) => {
+      await using mirror = await startMirror({ origin, config: INFO })
+      origin.fault({ kind: 'discovery' }, { status })
+      const response = await mirror.index('acme/widget')
+      expect([response.status, response.json().upstream_status]).toEqual([502, status])
+      await expect.poll(() => warningsOf(mirror)).toContain(`"upstreamStatus":${status}`)
+    },
+  )
+
+  test.each([403, 404, 500])(
+    'the mirror keeps serving a known host whose service discovery starts to return %i',
+    async (status) => {
+      await using mirror = await startMirror({ origin, now: clock.now, config: INFO })
+      await cacheProviderArchive(mirror)
+      clock.advance(2 * DAY)
+      origin.fault({ kind: 'discovery' }, { status })
+      expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
+      expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
+      // The cached service URLs still work, so uncached versions are served too.
+      expect((await mirror.version('acme/widget', '1.1.0')).status).toBe(200)
+      await expect.poll(() => warningsOf(mirror)).toContain(`"upstreamStatus":${status}`)
+      // They also survive a restart.
+      await mirror.restart()
+      clock.advance(2 * DAY)
+      expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
+    },
+  )
+
+  test('cached providers are still served if the origin returns 404 for everything', async () => {
+    await using mirror = await startMirror({ origin, now: clock.now })
+    await cacheProviderArchive(mirror)
+    clock.advance(2 * DAY)
+    origin.fault({}, { status: 404 })
+    expect(await fetchListedVersions(mirror)).toContain('1.0.0')
+    expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
+    expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
+  })
+})
+
+test('200 concurrent requests all succeed with a single request to the origin', async () => {
+  await using mirror = await startMirror({ origin })
+  origin.fault({ kind: 'versions' }, { delayMs: 200 })
+  const responses = await Promise.all(Array.from({ length: 200 }, () => mirror.index('acme/widget')))
+  expect(new Set(responses.map(({ status, body }) => `${status} ${body}`)).size).toBe(1)
+  expect(responses[0]?.status).toBe(200)
+  expect(origin.count('versions')).toBe(1)
+  const warm = await Promise.all(Array.from({ length: 200 }, () => mirror.index('acme/widget')))
+  expect(warm.filter(({ headers }) => headers['terramirror-cache'] !== 'hit')).toEqual([])
 })

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
-import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { cacheProviderArchive, fetchListedVersions } from '../../../fixtures/route-statuses.ts'
@@ -8,7 +8,6 @@ import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const HOST = 'registry.example.test'
 const MINUTE = 60_000
-const DAY = 24 * 60 * MINUTE
 const INFO = { log: { format: 'json', level: 'info' } }
 
 let origin: TestOrigin
@@ -27,11 +26,6 @@ async function startWidgetOrigin(): Promise<TestOrigin> {
   const origin = await startOrigin()
   for (const version of ['1.0.0', '1.1.0']) await origin.publish({ provider: 'acme/widget', version })
   return origin
-}
-
-/** The logged warnings, except those for client requests. */
-function warningsOf(mirror: TestMirror): string {
-  return JSON.stringify(mirror.logLines.filter(({ level, msg }) => level === 'warn' && msg !== 'request'))
 }
 
 describe("an origin's rate limit", () => {
@@ -121,17 +115,6 @@ describe("an origin's rate limit", () => {
     expect((await mirror.index('acme/widget')).status).toBe(503)
     expect((await mirror.index('other.example.test/acme/widget')).status).toBe(200)
   })
-
-  test('200 concurrent requests all succeed with a single request to the origin', async () => {
-    await using mirror = await startMirror({ origin })
-    origin.fault({ kind: 'versions' }, { delayMs: 200 })
-    const responses = await Promise.all(Array.from({ length: 200 }, () => mirror.index('acme/widget')))
-    expect(new Set(responses.map(({ status, body }) => `${status} ${body}`)).size).toBe(1)
-    expect(responses[0]?.status).toBe(200)
-    expect(origin.count('versions')).toBe(1)
-    const warm = await Promise.all(Array.from({ length: 200 }, () => mirror.index('acme/widget')))
-    expect(warm.filter(({ headers }) => headers['terramirror-cache'] !== 'hit')).toEqual([])
-  })
 })
 
 // These tests each wait longer than a client's deadline, so they run concurrently.
@@ -166,47 +149,5 @@ describe.concurrent('waiting out a rate limit', () => {
     const { json: job } = await requestAdmin(mirror, '/warm', { method: 'POST', body })
     await expect.poll(async () => (await requestAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
     expect(limit.hitCount).toBe(1)
-  })
-})
-
-describe('an origin that blocks the mirror', () => {
-  test.each([403, 451])(
-    "a %i from a new host's service discovery returns 502 with that status, and logs a warning",
-    async (status) => {
-      await using mirror = await startMirror({ origin, config: INFO })
-      origin.fault({ kind: 'discovery' }, { status })
-      const response = await mirror.index('acme/widget')
-      expect([response.status, response.json().upstream_status]).toEqual([502, status])
-      await expect.poll(() => warningsOf(mirror)).toContain(`"upstreamStatus":${status}`)
-    },
-  )
-
-  test.each([403, 404, 500])(
-    'the mirror keeps serving a known host whose service discovery starts to return %i',
-    async (status) => {
-      await using mirror = await startMirror({ origin, now: clock.now, config: INFO })
-      await cacheProviderArchive(mirror)
-      clock.advance(2 * DAY)
-      origin.fault({ kind: 'discovery' }, { status })
-      expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
-      expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
-      // The cached service URLs still work, so uncached versions are served too.
-      expect((await mirror.version('acme/widget', '1.1.0')).status).toBe(200)
-      await expect.poll(() => warningsOf(mirror)).toContain(`"upstreamStatus":${status}`)
-      // They also survive a restart.
-      await mirror.restart()
-      clock.advance(2 * DAY)
-      expect(await fetchListedVersions(mirror)).toEqual(['1.0.0', '1.1.0'])
-    },
-  )
-
-  test('cached providers are still served if the origin returns 404 for everything', async () => {
-    await using mirror = await startMirror({ origin, now: clock.now })
-    await cacheProviderArchive(mirror)
-    clock.advance(2 * DAY)
-    origin.fault({}, { status: 404 })
-    expect(await fetchListedVersions(mirror)).toContain('1.0.0')
-    expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
-    expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
   })
 })
