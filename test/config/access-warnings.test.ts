@@ -11,6 +11,7 @@ import {
 import { matchesGlob } from '../../src/terraform/protocol/glob.ts'
 import { parseFullItemAddress } from '../../src/terraform/protocol/item-address.ts'
 import type { Version } from '../../src/terraform/protocol/versions/version.ts'
+import { repetitions } from '../repetitions.ts'
 
 const KEY = '34365D9472D7468F'
 const ALL = { providers: {}, modules: {}, git: {}, programs: {} }
@@ -138,13 +139,14 @@ describe('a missing claim', () => {
   )
 })
 
-const SOURCES = ['a', 'b'].flatMap((name): object[] => [
+const listKeySources = (name: string): object[] => [
   { keys: `/${name}.json` },
   { keysUrl: `https://${name}.example/keys` },
   { address: `${name}.example:443` },
-])
+]
+const SOURCES = ['a', 'b'].flatMap(listKeySources)
 
-test.each([{}, ...SOURCES])(
+test.each([{}, ...listKeySources('a'), ...repetitions(...listKeySources('b'))])(
   'a blocking identity with the key source %j causes a warning if a wider one has another',
   async (own) => {
     const before = (first: object, later: object) => ({

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../src/base/errors.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { redactConfig } from '../../src/config/redact-config.ts'
+import { RUNS_REPETITIONS } from '../repetitions.ts'
 
 let directory: string
 beforeAll(async () => {
@@ -536,6 +537,6 @@ test('any YAML gives a configuration or a configuration error', async () => {
         (error: unknown) => error === undefined || (error instanceof MirrorError && error.code === 'CONFIGURATION'),
       )
     }),
-    { numRuns: 300 },
+    { numRuns: RUNS_REPETITIONS ? 300 : 50 },
   )
 })

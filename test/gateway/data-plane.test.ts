@@ -15,6 +15,7 @@ import type { GatewayRouteRuleAction } from '../../src/gateway/routing-table.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { createTestCa } from '../fixtures/tls-fixture.ts'
 import { CLIENT_CURVE_LISTS, countTlsRoundTrips } from '../fixtures/tls-round-trips.ts'
+import { takeTurns } from '../repetitions.ts'
 import { createEchoHandler, fetchFullResponse, fetchRoutingOutcome, openHttpResponse, sha256OfStream } from './http.ts'
 
 const address = '127.0.0.1'
@@ -168,7 +169,9 @@ describe("the gateway's request handling", () => {
   })
 })
 
-describe.each(['requestMs', 'backendRequestMs'])('the route timeout %s', (name) => {
+const TIMEOUT_NAMES = ['requestMs', 'backendRequestMs']
+
+describe.each(TIMEOUT_NAMES)('the route timeout %s', (name) => {
   const withTimeout = (ms: number) => ({ timeouts: { requestMs: Infinity, backendRequestMs: Infinity, [name]: ms } })
 
   test('returns 504 for an unresponsive backend, without a retry', async () => {
@@ -191,13 +194,16 @@ describe.each(['requestMs', 'backendRequestMs'])('the route timeout %s', (name) 
     expect(await fetchRoutingOutcome(proxy.target)).toBe(504)
   })
 
-  test.each([10, 1e10])('aborts a stalled response body of %d bytes', async (length) => {
-    await using proxy = await startProxy((_, response) =>
-      response.writeHead(200, { 'content-length': length }).write('a'),
-    )
-    await proxy.setRule(withTimeout(1000))
-    await expect(fetchFullResponse(proxy.target)).rejects.toThrow('aborted')
-  })
+  test.each(takeTurns([10, 1e10], name, TIMEOUT_NAMES))(
+    'aborts a stalled response body of %d bytes',
+    async (length) => {
+      await using proxy = await startProxy((_, response) =>
+        response.writeHead(200, { 'content-length': length }).write('a'),
+      )
+      await proxy.setRule(withTimeout(1000))
+      await expect(fetchFullResponse(proxy.target)).rejects.toThrow('aborted')
+    },
+  )
 
   test('does not fire early if it exceeds the maximum timer delay', async () => {
     await using proxy = await startProxy((_, response) => setTimeout(() => response.end(), 50))

@@ -11,6 +11,7 @@ import { Job, JobWithItems } from '../../src/admin-api/jobs.ts'
 import { WarmStartedResponse } from '../../src/admin-api/warm.ts'
 import { MIRROR_PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
 import { PROGRAM, QUOTED_PROGRAM } from '../programs.ts'
+import { repetitions } from '../repetitions.ts'
 import { SAMPLE_TAR, sampleFinishedJob, samplePackage, sampleRunningJob } from './samples.ts'
 import { StubAdminServer } from './stub-admin-server.ts'
 
@@ -82,16 +83,15 @@ describe('standard output', () => {
 })
 
 describe('the exit code', () => {
-  test.each([
+  test.each<[string, number]>([
     ['list $options > /dev/null', 0],
     ['list --server https://localhost:1/ --token x', 1],
     ['list --no-such-option', 2],
     ['list --server ftp://x/', 2],
-    ['list --limit 0', 2],
     ['warm', 2],
-    ['jobs show', 2],
     ['purge hashicorp/aws $options', 2],
     ['lst', 2],
+    ...repetitions<[string, number]>(['list --limit 0', 2], ['jobs show', 2]),
   ])('"terramirror %s" exits with %d, without a stack trace', async (line, expected) => {
     const { code, stderr } = await shell(`terramirror ${line}`)
     expect(code, stderr).toBe(expected)

@@ -5,6 +5,7 @@ import { CachedPackagePage, CachedRepositoryPage } from '../../../src/admin-api/
 import { Job, JobWithItems } from '../../../src/admin-api/jobs.ts'
 import { UnpublishPreview } from '../../../src/admin-api/publish.ts'
 import { WarmStartedResponse } from '../../../src/admin-api/warm.ts'
+import { repetitions } from '../../repetitions.ts'
 import { isPseudoTerminalAvailable, runInPseudoTerminal } from '../pseudo-terminal.ts'
 import { sampleFailedJobItem, sampleFinishedJob, samplePackage, sampleRunningJob } from '../samples.ts'
 import { StubAdminServer } from '../stub-admin-server.ts'
@@ -115,13 +116,13 @@ describe.skipIf(!isPseudoTerminalAvailable())('commands on a terminal', () => {
   const purge = ['purge', 'hashicorp/aws', '5.100.0', 'linux_amd64']
   const route = 'DELETE packages/registry.terraform.io/hashicorp/aws/5.100.0/linux_amd64'
 
-  test.each([
+  test.each<[string, number, boolean]>([
     ['y\r', 0, true],
-    ['yes\r', 0, true],
     ['n\r', 1, false],
     ['\r', 1, false],
     ['\u0004', 1, false],
     ['\u0003', 1, false],
+    ...repetitions<[string, number, boolean]>(['yes\r', 0, true]),
   ])('typing %j at the purge confirmation prompt exits with %d', async (keys, code, isRemoved) => {
     api.respondWith('GET packages', CachedPackagePage, { items: [samplePackage()], next: null })
     api.respondWith(route, PurgeResult, { removed: ['x'], pinned: [], bytes: 1 })

@@ -28,6 +28,7 @@ import {
   formatHostBlock,
   terraformAvailable,
 } from '../../../fixtures/terraform-cli.ts'
+import { RUNS_REPETITIONS } from '../../../repetitions.ts'
 import { catchMirrorError, measureCpuMs, resultOrMirrorError } from '../parser-assertions.ts'
 
 const VERSIONS = [
@@ -185,7 +186,7 @@ describe('parseVersionConstraint', () => {
         for (const version of VERSIONS)
           expect(satisfiesConstraint(version, parse(printed))).toBe(satisfiesConstraint(version, parsed))
       }),
-      { numRuns: 3000 },
+      { numRuns: RUNS_REPETITIONS ? 3000 : 600 },
     )
   })
 
@@ -247,7 +248,7 @@ describe('satisfiesConstraint', () => {
         const expected = allowed && terms.every((each) => naiveTerm(candidate, each))
         expect(satisfiesConstraint(candidate, parseVersionConstraint(terms.map(write).join(', ')))).toBe(expected)
       }),
-      { numRuns: 5000 },
+      { numRuns: RUNS_REPETITIONS ? 5000 : 1000 },
     )
   })
 
@@ -271,7 +272,7 @@ describe('intersectConstraints', () => {
         )
         expect(formatVersionConstraint(both)).toBe(formatVersionConstraint(parseVersionConstraint(`${a}, ${b}`)))
       }),
-      { numRuns: 2000 },
+      { numRuns: RUNS_REPETITIONS ? 2000 : 400 },
     )
   })
 
