@@ -22,8 +22,8 @@ const UNPINNED = `${REGISTRY_HOST}/acme/unpinned`
 const WITH_TLS = { listen: { port: 0 } }
 /** Smaller than each item, so that only its pin keeps it. */
 const TINY_CACHE = { archives: { maxSize: '200kB' } }
-/** The same for the bucket. A cleanup first waits two intervals for the other replicas. */
-const TINY_BUCKET = { maxSize: '200kB', syncEvery: '50ms' }
+/** A cleanup first waits two intervals for the other replicas. */
+const TINY_BUCKET = { maxSize: '1B', syncEvery: '50ms' }
 const OUTAGES = {
   'are down': (origin: TestOrigin) => origin.stop(),
   hang: (origin: TestOrigin) => origin.fault({}, { hang: true }),
@@ -51,6 +51,13 @@ async function cleanUpBucket(testbed: GitTestbed, fleet: TestFleet): Promise<voi
   expect(await runAdminCommand(cleaner, 'verify')).toMatchObject({ code: 0 })
 }
 
+/** Only the first listing of a replica is sure to be current. */
+async function listBucketPackages(replica: TestMirror): Promise<string> {
+  const { status, text } = await requestAdmin(replica, '/packages?scope=fleet')
+  expect(status, text).toBe(200)
+  return text
+}
+
 /** Pins one item of each kind at a single mirror and in a fleet. No client has used the mirrors that this returns. */
 async function pinEverywhere(opened: AsyncDisposableStack) {
   const testbed = opened.use(await GitTestbed.open())
@@ -69,12 +76,11 @@ async function pinEverywhere(opened: AsyncDisposableStack) {
   expect(await runAdminCommand(replica, 'warm', UNPINNED, '--platform', CURRENT_PLATFORM)).toMatchObject({ code: 0 })
   // The cleanup of a bucket spares what was used in the last minutes.
   await advance(HOUR_MS, replica)
-  const listBucket = async () => (await requestAdmin(replica, '/packages?scope=fleet')).text
-  expect(await listBucket()).toContain(UNPINNED)
+  expect(await listBucketPackages(replica)).toContain(UNPINNED)
   await cleanUpBucket(testbed, fleet)
-  expect(await listBucket()).not.toContain(UNPINNED)
 
   const parent = await fleet.start(testbed.options(WITH_TLS))
+  expect(await listBucketPackages(parent)).not.toContain(UNPINNED)
   const sidecar = {
     origin: { hosts: [], address: '', caPem: parent.caPem },
     config: {
