@@ -23,6 +23,7 @@ export const TESTS_BY_SUBJECT: Readonly<Record<string, readonly string[]>> = {
   'src/server/policy/': ['test/server/access/'],
   'src/server/seed/': ['test/server/e2e/sidecar/'],
   'src/server/startup/': ['test/server/e2e/process/'],
+  'src/server/startup/fleet.ts': ['test/server/fleet/'],
   'src/server/store/': ['test/server/e2e/durability/', 'test/server/upgrade/'],
   'src/server/store/bucket/': ['test/server/fleet/'],
   'src/server/upstream/': ['test/server/e2e/origins/'],
