@@ -105,6 +105,10 @@ describe.each<[string, () => Promise<TestMirror>]>([
     },
   )
 
+  test('reports in its metrics that it is sealed', async () => {
+    expect(await mirror.metrics()).toMatch(/^terramirror_sealed 1$/m)
+  })
+
   test('does not prefetch', async () => {
     const { json } = await requestAdmin(mirror, '/stats')
     expect(json.mode).toBe('sealed')

@@ -99,5 +99,5 @@ test('an unsafe, unsigned archive in a seed is not served, whether the seed is i
   const directory = join(online.directory, 'seeded')
   await expect(startMirror({ origin, config, directory })).rejects.toThrow('is unsigned and not safe to unpack')
   await using inPlace = await startMirror({ origin, config: { ...config, seedInPlace: true } })
-  expect((await inPlace.archive('acme/seeded', '1.0.0', PLATFORM)).json()).toMatchObject({ code: 'ARCHIVE_UNSAFE' })
+  expect(await getStatusAndErrorCode(inPlace.archive('acme/seeded', '1.0.0', PLATFORM))).toBe('502 ARCHIVE_UNSAFE')
 })
