@@ -13,8 +13,10 @@ import type { FleetStore } from '../../../src/server/store/bucket/fleet-store.ts
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { parseRepositoryFromGitSource } from '../../../src/terraform/protocol/repository-address.ts'
 import { stubOf } from '../../fixtures/stub.ts'
+import { neverAbortedSignal } from '../cache/inventory/inventory-fixture.ts'
 import { ORIGIN_HOST } from '../interleavings/origin.ts'
 import type { InMemoryDisk, InMemoryReplica } from '../interleavings/replica.ts'
+import { silentAudit } from '../interleavings/steps.ts'
 import {
   describeError,
   getItemVersion,
@@ -22,8 +24,6 @@ import {
   ITEM_ADDRESSES,
   importFile,
   install,
-  NEVER_ABORTED,
-  NO_AUDIT,
 } from './in-memory-mirrors.ts'
 import { VERSION_1_0_0, widgetProviderAddress, widgetV1ReleaseId } from './parts-fixture.ts'
 import { sha256OfBytes } from './scripted-upstream.ts'
@@ -222,7 +222,7 @@ describe('a record that was rolled back', () => {
     [
       'a replica after a rotation of the key',
       async (fleet, writer) => {
-        await (await fleet.join(withKeys(NEW_KEY, OLD_KEY))).store.signAgain(NEVER_ABORTED)
+        await (await fleet.join(withKeys(NEW_KEY, OLD_KEY))).store.signAgain(neverAbortedSignal)
         return await fleet.join(withKeys(NEW_KEY, OLD_KEY), writer.disk)
       },
     ],
@@ -242,7 +242,7 @@ test('a rotation of the key signs the intact records again, but not an altered o
   const { fleet, first } = await openFleetWith('provider')
   expect(await install(first, 'module')).toBe('first')
   await fleet.alter(RECORD_NAMES.module)
-  await (await fleet.join(withKeys(NEW_KEY, OLD_KEY))).store.signAgain(NEVER_ABORTED)
+  await (await fleet.join(withKeys(NEW_KEY, OLD_KEY))).store.signAgain(neverAbortedSignal)
   const rotated = await fleet.join(withKeys(NEW_KEY))
   expect(await install(rotated, 'provider')).toBe('first')
   expect(await install(rotated, 'module')).toMatch(INVALID)
@@ -321,7 +321,7 @@ test.each<[string, (fleet: Fleet) => Promise<unknown>]>([
 ])('a replica restores a pin set whose record was %s', async (_, tamper) => {
   const { fleet, first } = await openFleetWith('module')
   const item = `${ITEM_ADDRESSES.module} 1.0.0`
-  await first.operations.pins.put('base', { items: [item], lockFiles: [], jobs: [] }, NO_AUDIT)
+  await first.operations.pins.put('base', { items: [item], lockFiles: [], jobs: [] }, silentAudit)
   await tamper(fleet)
   await first.catchUp()
   expect(await (await fleet.join()).operations.pins.get('base')).toMatchObject({ items: [item] })
@@ -329,11 +329,11 @@ test.each<[string, (fleet: Fleet) => Promise<unknown>]>([
 
 test('a replica that has no copy of an altered pin set purges nothing', async () => {
   const { fleet, first } = await openFleetWith('module')
-  await first.operations.pins.put('base', { items: [ITEM_ADDRESSES.module], lockFiles: [], jobs: [] }, NO_AUDIT)
+  await first.operations.pins.put('base', { items: [ITEM_ADDRESSES.module], lockFiles: [], jobs: [] }, silentAudit)
   await first.stop()
   await fleet.alter('pins/base.json')
   const { operations } = await fleet.join()
-  await expect(operations.purge.purge(getItemVersion('module'), { forget: false, audit: NO_AUDIT })).rejects.toThrow(
+  await expect(operations.purge.purge(getItemVersion('module'), { forget: false, audit: silentAudit })).rejects.toThrow(
     'pins/base.json',
   )
 })

@@ -6,16 +6,15 @@ import { onTestFinished, vi } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { loadConfig } from '../../../src/config/load.ts'
 import { createInternalRequestContext } from '../../../src/server/mirror/request-context.ts'
-import type { AuditLog } from '../../../src/server/operations/audit/audit-log.ts'
-import { AuditedChange } from '../../../src/server/operations/audit/audited-change.ts'
 import { type ItemKind, parseFullItemAddress } from '../../../src/terraform/protocol/item-address.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { parseVersionOrThrow } from '../../../src/terraform/protocol/versions/version.ts'
 import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
-import { stubOf } from '../../fixtures/stub.ts'
+import { neverAbortedSignal } from '../cache/inventory/inventory-fixture.ts'
 import { InMemoryOrigin, ORIGIN_HOST } from '../interleavings/origin.ts'
 import { InMemoryDisk, type InMemoryReplica, startInMemoryReplica } from '../interleavings/replica.ts'
 import { InterleavingScheduler } from '../interleavings/scheduler.ts'
+import { silentAudit } from '../interleavings/steps.ts'
 import { createMemoryBucket } from '../store/memory/memory-bucket.ts'
 import { ManualClock } from './parts-fixture.ts'
 import { ScriptedModuleUpstream } from './scripted-module-upstream.ts'
@@ -23,9 +22,6 @@ import { ScriptedProviderUpstream, type ScriptedReleaseOptions, SIGNING_KEY_CREA
 
 export const ITEM_ADDRESSES = { provider: `${ORIGIN_HOST}/acme/widget`, module: `${ORIGIN_HOST}/acme/net/aws` }
 export const PUBLISHER_KEY = await createOriginSigningKey({ createdAt: SIGNING_KEY_CREATED_AT })
-export const NEVER_ABORTED = new AbortController().signal
-/** It has no action, so it writes nothing. */
-export const NO_AUDIT = new AuditedChange(stubOf<AuditLog>({}), undefined)
 
 export interface Publication {
   /** Default `1.0.0`. */
@@ -75,7 +71,7 @@ export class InMemoryMirrors extends InMemoryOrigin {
     await this.release(content, publication)
     const online = await this.start()
     await install(online, kind, publication.version)
-    const prepared = await online.operations.export.prepare({ prefix: '', layout: 'export' }, NEVER_ABORTED)
+    const prepared = await online.operations.export.prepare({ prefix: '', layout: 'export' }, neverAbortedSignal)
     return await buffer(prepared.archive())
   }
 }
@@ -112,8 +108,8 @@ export async function importFile(
   { layout = 'export', signature }: { layout?: 'export' | 'mirror'; signature?: Buffer | undefined } = {},
 ): Promise<string> {
   try {
-    const options = { layout, signature, audit: NO_AUDIT }
-    const { items } = await operations.import.importArchive(Readable.from([file]), NEVER_ABORTED, options)
+    const options = { layout, signature, audit: silentAudit }
+    const { items } = await operations.import.importArchive(Readable.from([file]), neverAbortedSignal, options)
     const rejected = items.filter(({ code }) => code !== undefined)
     return rejected.map(({ code, reason }) => `${code}: ${reason}`).join('\n')
   } catch (error) {

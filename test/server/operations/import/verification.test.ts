@@ -17,6 +17,7 @@ import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import { stubOf } from '../../../fixtures/stub.ts'
 import { ORIGIN_HOST } from '../../interleavings/origin.ts'
 import type { InMemoryReplica } from '../../interleavings/replica.ts'
+import { silentAudit } from '../../interleavings/steps.ts'
 import {
   describeError,
   getItemVersion,
@@ -24,7 +25,6 @@ import {
   ITEM_ADDRESSES,
   importFile,
   install,
-  NO_AUDIT,
   PUBLISHER_KEY,
   type Publication,
 } from '../../mirror/in-memory-mirrors.ts'
@@ -246,7 +246,7 @@ const CASES: Case[] = [
     kinds: ['provider', 'module'],
     async before(_, receiver, kind) {
       await addFirstCopy(receiver, kind)
-      await receiver.replica.operations.purge.purge(getItemVersion(kind), { forget: false, audit: NO_AUDIT })
+      await receiver.replica.operations.purge.purge(getItemVersion(kind), { forget: false, audit: silentAudit })
     },
     rejection: /To accept the change, purge/,
   },
