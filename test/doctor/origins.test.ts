@@ -2,6 +2,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { reservePort } from '../fixtures/free-port.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { startForwardProxy, type TestForwardProxy } from '../fixtures/proxy-fixture.ts'
+import { FORBIDDEN_ADDRESS, resolveNamesTo } from '../fixtures/resolver.ts'
 import { createDoctorFixture } from './doctor-fixture.ts'
 
 const HOST = 'registry.example.test'
@@ -38,6 +39,12 @@ test.each([
   const report = await examine(settings())
   expect(report.warningsAndProblems).toEqual([])
   expect(report.linesStartingWith('ok origin')).toContain('acme/widget 1.0.0 is signed')
+})
+
+test('doctor reports an origin if only a later address of its name is forbidden', async () => {
+  resolveNamesTo('127.0.0.1', FORBIDDEN_ADDRESS)
+  const report = await examine({ url: `http://localhost:${plain.port}` })
+  expect(report.warningsAndProblems).toEqual([expect.stringMatching(/refuses to connect: .*0\.0\.0\.0.*DNS record/)])
 })
 
 test('doctor checks an origin with only a module service at that service', async () => {

@@ -77,15 +77,10 @@ export interface ObservedUpstreamEvents {
 
 export type TestOriginClient = OriginClient & AsyncDisposable & { readonly observed: ObservedUpstreamEvents }
 
-/** A client of `registry.test.example` at `server`. A test of a time limit sets its own. */
-export async function createTestOriginClient(
-  server: RecordingHttpServer | undefined,
-  overrides: Partial<OriginClientOptions> = {},
-): Promise<TestOriginClient> {
-  const observed: ObservedUpstreamEvents = { responses: [], inFlight: 0, received: 0, retried: [] }
-  const client = createOriginClient({
+/** The settings of `registry.test.example`, which resolves nowhere unless it gets an `address`. */
+export async function createTestOriginOptions(overrides: Partial<OriginClientOptions>): Promise<OriginClientOptions> {
+  return {
     hostname: TEST_ORIGIN_HOST as Hostname,
-    ...(server && { address: { host: '127.0.0.1', port: server.port } }),
     allowHttp: false,
     allowPrivateAddresses: false,
     ca: [(await getSharedTestCa()).caPem],
@@ -100,6 +95,20 @@ export async function createTestOriginClient(
     retries: 2,
     concurrency: 8,
     random: () => 0,
+    observer: { sending() {}, responded() {}, received() {}, retried() {} },
+    log: silentLog(),
+    ...overrides,
+  }
+}
+
+/** A client of `registry.test.example` at `server`. A test of a time limit sets its own. */
+export async function createTestOriginClient(
+  server: RecordingHttpServer | undefined,
+  overrides: Partial<OriginClientOptions> = {},
+): Promise<TestOriginClient> {
+  const observed: ObservedUpstreamEvents = { responses: [], inFlight: 0, received: 0, retried: [] }
+  const options = await createTestOriginOptions({
+    ...(server && { address: { host: '127.0.0.1', port: server.port } }),
     observer: {
       sending: (_host, change) => {
         observed.inFlight += change
@@ -110,9 +119,9 @@ export async function createTestOriginClient(
       },
       retried: (_host, reason) => observed.retried.push(reason),
     },
-    log: silentLog(),
     ...overrides,
   })
+  const client = createOriginClient(options)
   return {
     observed,
     fetchMetadata: (request) => client.fetchMetadata(request),

@@ -1,4 +1,6 @@
+import { once } from 'node:events'
 import { mkdir, readdir } from 'node:fs/promises'
+import { connect } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
@@ -10,6 +12,7 @@ import { findPrograms } from '../../../clients.ts'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
+import { getSharedTestCa, startRecordingServer } from '../origin-fixture.ts'
 
 const LIMITS = { downloadBytes: 10_000_000, unpackedBytes: 10_000_000, files: 100 }
 
@@ -164,6 +167,26 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
       'sub/m/deep/inner.tf',
       'sub/m/middle.tf',
     ])
+  })
+
+  it("sends the password in a repository's URL to no submodule on another host", async () => {
+    await using host = await startRecordingServer((_, response) => response.writeHead(404).end())
+    await using outer = await TestGitRepository.create()
+    outer.git('update-index', '--add', '--cacheinfo', `160000,${first},sub`)
+    outer.git('config', '--file=.gitmodules', 'submodule.sub.path', 'sub')
+    outer.git('config', '--file=.gitmodules', 'submodule.sub.url', `https://localhost:${host.port}/sub.git`)
+    outer.git('add', '.gitmodules')
+    outer.git('commit', '--quiet', '-m', 'sub')
+    const dial = async () => {
+      const socket = connect(host.port, '127.0.0.1')
+      await once(socket, 'connect')
+      return socket
+    }
+    const fetcher = createFetcher({ dial, ca: [(await getSharedTestCa()).caPem] })
+    const source = parseRemoteModuleSource(outer.source()) as GitModuleSource
+    const opening = fetcher.open({ ...source, login: { user: 'me', password: 'planted' } }, AbortSignal.timeout(30_000))
+    await expect(opening).rejects.toMatchObject({ fields: { upstreamStatus: 404 } })
+    expect(new Set(host.requests.map(({ headers }) => headers.authorization))).toEqual(new Set([undefined]))
   })
 
   it('accepts malformed dates and authors in old commits, but rejects a tree that contains .GIT', async () => {
