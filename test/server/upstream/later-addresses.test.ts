@@ -56,9 +56,14 @@ describe.each([
     })
 
     test.each([
-      ['a forbidden address', FORBIDDEN_ADDRESS, {}],
-      ['a host outside allowedHosts', 'other.test.example', { allowedHosts: ['localhost'] }],
-    ])('if a redirect leads through a proxy to %s', async (_, host, rules) => {
+      ['a forbidden address', FORBIDDEN_ADDRESS, atAddress],
+      ['a private address', '[::ffff:127.0.0.1]', atUrl],
+      [
+        'a host outside allowedHosts',
+        'other.test.example',
+        (site: RedirectingSite) => ({ ...atUrl(site), allowedHosts: [] }),
+      ],
+    ])('if a redirect leads through a proxy to %s', async (_, host, allow) => {
       await using site = await startRedirectingSite('another port')
       const port = portOf(site.targetOrigin)
       // The proxy sends every host to the target, and resolves no name.
@@ -66,7 +71,7 @@ describe.each([
       site.redirect = ({ url }, response) =>
         response.writeHead(302, { location: `https://${host}:${port}${url}` }).end()
       const proxySettings = { httpsProxy: `http://127.0.0.1:${proxy.port}`, noProxy: '' }
-      const settings = { ...rules, allowPrivateAddresses: true, proxy: proxySettings }
+      const settings = { ...allow(site), proxy: proxySettings }
       expect(await fetchFrom(site.origin, settings)).toMatchObject(REFUSED)
       expect([site.redirected.length, proxy.requests]).toEqual([1, []])
     })

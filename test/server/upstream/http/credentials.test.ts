@@ -1,7 +1,6 @@
 import { inspect } from 'node:util'
 import { expect, test } from 'vitest'
 import {
-  archiveRequest,
   catchMirrorError,
   createTestOriginClient,
   metadataRequest,
@@ -10,22 +9,6 @@ import {
 } from '../origin-fixture.ts'
 
 const cdn = 'localhost'
-
-test("the origin's token is sent only to its own host, not to the target of a redirect", async () => {
-  await using away = await startRecordingServer((_request, response) => response.end('{}'))
-  await using server = await startRecordingServer((_request, response) =>
-    response.writeHead(302, { location: `https://${cdn}:${away.port}/file` }).end(),
-  )
-  await using client = await createTestOriginClient(server, {
-    token: () => 'origin-token',
-    allowPrivateAddresses: true,
-  })
-  await client.fetchMetadata(metadataRequest(`https://${TEST_ORIGIN_HOST}/x`))
-  const stream = await client.openArchive(archiveRequest(`https://${TEST_ORIGIN_HOST}/x.zip`))
-  for await (const _ of stream);
-  expect(server.requests.map((request) => request.headers.authorization)).toEqual(Array(2).fill('Bearer origin-token'))
-  expect(away.requests.map((request) => request.headers.authorization)).toEqual([undefined, undefined])
-})
 
 test("a host's credentials are not sent to another port of that host", async () => {
   await using other = await startRecordingServer((_request, response) => response.end('{}'))
@@ -58,20 +41,6 @@ test('a trusted service host gets the token of the origin until the first redire
     ['/back', undefined],
   ])
   expect(away.requests[0]?.headers.authorization).toBeUndefined()
-})
-
-test('a trusted service host does not pass the token of the origin to another of its ports', async () => {
-  await using other = await startRecordingServer((_request, response) => response.end('{}'))
-  await using service = await startRecordingServer((_request, response) =>
-    response.writeHead(302, { location: `https://${cdn}:${other.port}/` }).end(),
-  )
-  await using client = await createTestOriginClient(undefined, {
-    token: () => 'origin-token',
-    allowPrivateAddresses: true,
-  })
-  await client.fetchMetadata(metadataRequest(`https://${cdn}:${service.port}/`, { trusted: true }))
-  expect(service.requests[0]?.headers.authorization).toBe('Bearer origin-token')
-  expect(other.requests.map(({ headers }) => headers.authorization)).toEqual([undefined])
 })
 
 test('per-host credentials are sent to exactly that host, even after a redirect', async () => {

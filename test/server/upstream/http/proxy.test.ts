@@ -124,8 +124,8 @@ test('an https proxy with an untrusted certificate fails with UPSTREAM_TLS', asy
 test.each([
   [407, 1],
   [403, 1],
-  [503, 3],
-  [0, 3],
+  [503, 2],
+  [0, 2],
 ])(
   'a proxy that responds with %i fails the request, and its password is in no error or log',
   async (status, attempts) => {
@@ -136,6 +136,7 @@ test.each([
     proxy.status = status
     await using client = await createTestOriginClient(undefined, {
       log,
+      retries: 1,
       connectTimeoutMs: 300,
       proxy: { httpsProxy: `http://user:hunter2@localhost:${proxy.port}`, noProxy: '' },
     })
