@@ -103,13 +103,15 @@ export async function* readTarEntries(
       // tar-stream never ends the stream of a directory that states a size.
       const chunks = header.isDirectory ? noContent() : (entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>)
       const content = withMappedErrors(chunks, mapError)
-      ends.entry = entry.offset + TAR_BLOCK_BYTES + header.size
+      ends.entry = entry.offset + TAR_BLOCK_BYTES + padToTarBlocks(header.size)
       yield { ...header, content }
       while ((await content.next()).done !== true);
     }
     await reading
     if (sourceError !== undefined) throw sourceError
-    if (ends.input - Math.max(ends.entry, ends.nonZero) >= TAR_BLOCK_BYTES) onEndMarker?.()
+    // The long name of an entry that is cut off can end in a block of zeros too.
+    const hasOnlyZerosLeft = ends.nonZero <= ends.entry
+    if (hasOnlyZerosLeft && ends.input - ends.entry >= TAR_BLOCK_BYTES) onEndMarker?.()
   } catch (error) {
     throw mapError(error)
   } finally {
