@@ -23,6 +23,8 @@ fail() { say "$*"; exit 1; }
 has() { command -v "$1" >/dev/null 2>&1; }
 lower_case() { sed y/ABCDEFGHIJKLMNOPQRSTUVWXYZ/abcdefghijklmnopqrstuvwxyz/; }
 is_curl_confined() { case $(command -v curl) in */snap/bin/*) true ;; *) false ;; esac; }
+uses_curl() { has curl && ! { is_curl_confined && has wget; }; }
+has_gnu_wget() { wget --help 2>&1 | grep -q ca-certificate; }
 is_on_path() { case :$PATH: in *:"$1":* | *:"$1"/:*) true ;; *) false ;; esac; }
 show_log() { { grep '^curl: ' "$work/log" || cat "$work/log"; } | sed 's/^/  /' >&2; }
 
@@ -140,13 +142,20 @@ is_in_no_proxy() (
   exit 1
 )
 
+# BusyBox's wget has no option that stops it from following a redirect.
+warn_of_exposed_password() {
+  if uses_curl || has_gnu_wget; then return; fi
+  authority=${mirror#*//}
+  case ${authority%%/*} in *@*) say "if the mirror redirects to another host, this wget sends the URL's password there. Install curl to prevent that" ;; esac
+}
+
 # download URL FILE [CA_FILE]
 download() {
-  if has curl && ! { is_curl_confined && has wget; }; then
+  if uses_curl; then
     # Without --location, curl would save the body of a redirect. The command itself follows none.
     # A .curlrc is read, because it may name a proxy, but it must not add the headers to the file.
     curl --fail --silent --show-error --globoff --no-include --location --max-redirs 0 --connect-timeout 10 --speed-time 60 ${3:+--cacert "$3"} --output "$2" "$1"
-  elif wget --help 2>&1 | grep -q ca-certificate; then
+  elif has_gnu_wget; then
     wget --no-verbose --tries 1 --timeout 60 ${3:+--ca-certificate "$3"} -O "$2" "$1"
   else
     # Some builds of BusyBox crash on wget's own option for a time limit.
@@ -276,6 +285,7 @@ read_arguments "$@"
 check_machine
 open_work_directory
 recall_arguments
+warn_of_exposed_password
 ! is_in_no_proxy || unset http_proxy https_proxy HTTPS_PROXY all_proxy ALL_PROXY
 is_up_to_date "$releases/$release" || add_release
 activate_release

@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { waitForProcessResult } from '../../client/laptop.ts'
 import { readAdminToken } from '../../fixtures/admin-client.ts'
+import { freePort } from '../../fixtures/free-port.ts'
 import { type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { startReverseProxy } from '../../fixtures/reverse-proxy.ts'
@@ -164,6 +165,25 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     const { stderr } = await install(script, '--mirror', `http://127.0.0.1:${(moved.address() as AddressInfo).port}`)
     expect(stderr).toMatch(/redirects.*by another URL/s)
   })
+
+  test.runIf(hasPrograms('busybox'))(
+    "warns that BusyBox's wget would send a URL's password to a redirect's target",
+    async () => {
+      await mkdir(join(home, 'snap/bin'), { recursive: true })
+      await symlink('/bin/false', join(home, 'snap/bin/curl'))
+      await addTool('wget', 'exec busybox wget "$@"')
+      const installFrom = async (login: string): Promise<string> => {
+        const child = start('sh', [
+          '-c',
+          `PATH=$HOME/snap/bin:$PATH; sh -s bin --mirror http://${login}127.0.0.1:${await freePort()}`,
+        ])
+        child.stdin.end(script)
+        return (await waitForProcessResult(child)).stderr
+      }
+      expect(await installFrom('me:secret@')).toContain('Install curl to prevent that')
+      expect(await installFrom('')).not.toContain('Install curl to prevent that')
+    },
+  )
 
   test('works with a .curlrc that adds the headers to the output', async () => {
     await writeFile(join(home, '.curlrc'), 'include\n')
