@@ -1,3 +1,5 @@
+import { repetitions } from '../repetitions.ts'
+
 /** Overwrites one field of an archive. */
 export interface Damage {
   /** For the report of a failure. */
@@ -35,7 +37,7 @@ export function listZipDamages(zip: Buffer, prefix = ''): Damage[] {
 function listBoundaries(field: Buffer): number[][] {
   const actual = BigInt(`0x${Buffer.from(field.toReversed()).toString('hex')}`)
   const max = (1n << BigInt(8 * field.length)) - 1n
-  const values = [0n, actual - 1n, actual + 1n, 2n ** 53n - 1n, 2n ** 53n, max]
+  const values = [0n, actual + 1n, 2n ** 53n, max, ...repetitions(actual - 1n, 2n ** 53n - 1n)]
   const others = new Set(values.filter((value) => value >= 0n && value <= max && value !== actual))
   return [...others].map((value) => Array.from(field, (_, index) => Number((value >> BigInt(8 * index)) & 0xffn)))
 }
@@ -51,12 +53,12 @@ const TAR_FIELDS = {
   size: {
     offset: 124,
     values: [
-      ...['0', '1', '1000', '1001', '77777777777', '-1', 'x', ''].map((text) => text.padEnd(12, '\0')),
+      ...['0', '1001', '77777777777', '-1', 'x', ...repetitions('', '1', '1000')].map((text) => text.padEnd(12, '\0')),
       ...[binary('\x80', '\x01'), binary('\x80', '\x20\0\0\0\0\0\0'), binary('\x81', ''), binary('\xff', '')],
       '\xff'.repeat(12),
     ],
   },
-  type: { offset: 156, values: [...'0125xgLKS'] },
+  type: { offset: 156, values: [...'025xLS', ...repetitions(...'1gK')] },
   'link target': { offset: 157, values: ['\0', '/'.repeat(100)] },
   magic: { offset: 257, values: ['\0'] },
 }

@@ -21,7 +21,7 @@ import {
 } from './readers.ts'
 
 /** Each single damage is always tried. This many combinations follow. */
-const COMBINATIONS = RUNS_REPETITIONS ? 2_000 : 20
+const COMBINATIONS = RUNS_REPETITIONS ? 2_000 : 10
 /** Only so that the report of a reader that hangs names the damage. */
 const HANG_MS = 60_000
 

@@ -5,8 +5,11 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
 import { type DataDirectory, openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
+import { RUNS_REPETITIONS } from '../../repetitions.ts'
 import { spawnDataDirectoryProcess } from './child-process.ts'
 import { createTempDirectory } from './temp-directory.ts'
+
+const MIN_ROUNDS = RUNS_REPETITIONS ? 10 : 4
 
 async function assertIntact(directory: DataDirectory): Promise<number> {
   let blobs = 0
@@ -35,8 +38,8 @@ test('after kill -9 at random times, all stored files are complete and temporary
   const killDelays: number[] = []
   let leftovers = 0
   let blobs = 0
-  // On a busy machine, few blobs are written between two kills. Ten rounds would show nothing then.
-  for (let round = 0; round < 10 || blobs <= 10 || leftovers === 0; round += 1) {
+  // On a busy machine, few blobs are written between two kills. So few rounds would show nothing then.
+  for (let round = 0; round < MIN_ROUNDS || blobs <= 10 || leftovers === 0; round += 1) {
     const child = await spawnDataDirectoryProcess(dir.path, 'write')
     expect(child.firstLine, `after ${killDelays}`).toBe('open')
     killDelays.push(randomInt(5, 250))

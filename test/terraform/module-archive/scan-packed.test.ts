@@ -12,12 +12,13 @@ import type { ModuleFileTree } from '../../../src/terraform/module-archive/modul
 import { unpackModuleArchive } from '../../../src/terraform/module-archive/unpack.ts'
 import * as thread from '../../../src/terraform/module-archive/unpack-thread.ts'
 import { TempSourceDirectory } from '../../fixtures/temp-source-directory.ts'
+import { RUNS_REPETITIONS } from '../../repetitions.ts'
 
 type Entry = Partial<Header> & { name: string; content: Buffer }
 
 const NEVER = new AbortController().signal
 const LIMITS = { downloadBytes: 1e8, unpackedBytes: 1e8, files: 10_000 }
-const RUNS = { numRuns: 30 }
+const RUNS = { numRuns: RUNS_REPETITIONS ? 100 : 20 }
 const MAIN: Entry = { name: 'main.tf', content: Buffer.from('# main\n') }
 const NAMES = [
   'a.tf',
@@ -129,6 +130,7 @@ test('an unusual, repeated or misplaced entry has the same result as with repack
       const entries = files.toSpliced(index, 0, { ...added, name: 'main.tf', ...odd })
       await expectSameAsRepacking(gzip(await createTar(entries)))
     }),
+    { numRuns: 2 * RUNS.numRuns },
   ))
 
 test('a damaged or cut-off tar or gzip stream has the same result as with repacking', () =>

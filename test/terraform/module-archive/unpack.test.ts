@@ -159,7 +159,7 @@ describe('unpackModuleArchive', () => {
     )
     await using zeros = await TempSourceDirectory.create()
     await truncate(join(zeros.path, 'zeros'), 0).catch(() => writeFile(join(zeros.path, 'zeros'), ''))
-    await truncate(join(zeros.path, 'zeros'), 100_000_000)
+    await truncate(join(zeros.path, 'zeros'), 51_000_000)
     await expect(unpack(zeros.run('tar', '-cz', 'zeros'))).rejects.toThrow(/200 times/)
   })
 
@@ -179,7 +179,9 @@ describe('unpackModuleArchive', () => {
     const bomb = Buffer.concat([header, ...Array.from({ length: 500 }, () => block)])
     expect(bomb.length).toBeLessThan(50_000)
     const spent = process.cpuUsage()
-    await expect(unpack(bomb)).rejects.toThrow(/unpacks to more than/)
+    await expect(unpack(bomb, { limits: { ...LIMITS, unpackedBytes: 1_000_000 } })).rejects.toThrow(
+      /unpacks to more than/,
+    )
     // All 500 blocks would take minutes.
     expect(process.cpuUsage(spent).user / 1e6).toBeLessThan(20)
   })
