@@ -293,7 +293,7 @@ export class CacheInventory {
       else this.#apply(entry, { changed, unsettled })
     }
     // The last process exited while it was writing these records.
-    for (const name of unsettled) if (!changed.has(name)) await this.#reread(name)
+    for (const name of unsettled) if (!changed.has(name)) await this.#reread(name, changed)
     this.#journal.changes -= Math.min(this.#journal.changes, this.all().length)
     return hasSnapshot
   }
@@ -315,18 +315,19 @@ export class CacheInventory {
     let dropped = 0
     for (const item of before) {
       if (changed.has(item.name) || this.get(item.name) !== item) continue
-      await this.#reread(item.name)
+      await this.#reread(item.name, changed)
       dropped += 1
     }
     return dropped
   }
 
-  /** Updates one item from its record, if that can be read. */
-  async #reread(name: string): Promise<void> {
+  /** Updates one item from its record, if that can be read, unless the item is in `changed` by then. */
+  async #reread(name: string, changed?: ReadonlySet<string>): Promise<void> {
     const records = this.#records.find(({ kind }) => kind === detectItemKind(name))
     if (records === undefined) return
     try {
-      this.#set(name, await records.readItem(name))
+      const item = await records.readItem(name)
+      if (!changed?.has(name)) this.#set(name, item)
     } catch (error) {
       this.#journal.warn(error)
     }

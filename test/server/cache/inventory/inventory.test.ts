@@ -173,6 +173,26 @@ it('inventory changes that are made during reconciliation are kept', async () =>
   expect(namesOf(fresh.inventory)).toEqual([withHost(B), withHost(C)])
 })
 
+it.each([
+  { event: 'has no record', hasRecord: false, isStoredAgain: false, expected: [] },
+  { event: 'has a record after all', hasRecord: true, isStoredAgain: false, expected: [withHost(A)] },
+  { event: 'is stored again while its record is read', hasRecord: false, isStoredAgain: true, expected: [withHost(A)] },
+])('reconciliation drops an unlisted item only if it is gone: it $event', async (row) => {
+  const cache = createInventoryFixture()
+  await cache.save(A)
+  await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
+  if (!row.hasRecord) await createInventoryFixture({ records: cache.records }).remove(A)
+  const withoutListing = createRecordStub({
+    async readItem(name) {
+      const item = await cache.itemRecords[0]?.readItem(name)
+      if (row.isStoredAgain) await cache.save(A, 'other bytes')
+      return item
+    },
+  })
+  await cache.inventory.start([withoutListing], neverAbortedSignal)
+  expect(namesOf(cache.inventory)).toEqual(row.expected)
+})
+
 it('an item that is removed while the journal is read does not come back', async () => {
   const journal = await new MemoryStateStore().journal('inventory')
   const cache = createInventoryFixture({ journal })
@@ -189,6 +209,26 @@ it('an item that is removed while the journal is read does not come back', async
   const starting = fresh.inventory.start(blocked, neverAbortedSignal)
   await fresh.inventory.whenComplete()
   expect(namesOf(fresh.inventory)).toEqual([withHost(B)])
+  for (const { go } of blocked) go.resolve()
+  await starting
+})
+
+it('an item that is removed while its interrupted write is checked does not come back', async () => {
+  const journal = await new MemoryStateStore().journal('inventory')
+  const before = createInventoryFixture({ journal })
+  for (const text of [A, B]) await before.save(text)
+  await before.inventory.start(before.itemRecords, neverAbortedSignal)
+  await journal.append({ changing: withHost(A) })
+  const after = createInventoryFixture({ records: before.records, journal })
+  const blocked = after.itemRecords.map((records) => new BlockedRecords(records))
+  vi.spyOn(BlockedRecords.prototype, 'readItem').mockImplementationOnce(async (name) => {
+    const item = await before.itemRecords[0]?.readItem(name)
+    await after.remove(A)
+    return item
+  })
+  const starting = after.inventory.start(blocked, neverAbortedSignal)
+  await after.inventory.whenComplete()
+  expect(namesOf(after.inventory)).toEqual([withHost(B)])
   for (const { go } of blocked) go.resolve()
   await starting
 })
