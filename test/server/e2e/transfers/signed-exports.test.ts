@@ -240,9 +240,10 @@ describe.runIf(hasGpg)('signed exports', () => {
         /too large for a detached/,
       ],
     ])('import fails and stores nothing if the export %s', async (_name, files, message) => {
-      const before = await listStored(untouched)
+      // A mirror that has just started still writes its own files through `tmp`.
+      const before = await listStored(untouched, ['blobs', 'records'])
       expect(await importFiles(untouched, files())).toMatchObject({ code: 1, stderr: expect.stringMatching(message) })
-      expect(await listStored(untouched)).toEqual(before)
+      await expect.poll(() => listStored(untouched)).toEqual(before)
       expect((await lastAudit(untouched)).signer).toBeUndefined()
     })
 
