@@ -373,6 +373,15 @@ test('a running command switches to a new login only if it is for the same accou
   await expect(createLoginTokenGetter(new URL(mirror.url), expired)()).rejects.toThrow('another account')
 })
 
+test('a running command does not renew a login after a logout', async () => {
+  const expired = { ...(await signIn()), renewAt: 0, expiresAt: 0 }
+  const getToken = () => createLoginTokenGetter(new URL(mirror.url), expired)()
+  expect(await getToken()).toBeDefined()
+  await logOut(new URL(mirror.url), () => undefined)
+  await expect(getToken()).rejects.toThrow('you have logged out')
+  expect(await new LoginFile(new URL(mirror.url)).read()).toBeUndefined()
+})
+
 /** Runs a command as the user who signs in, and returns its notices and errors. */
 async function run(args: string[], env: Record<string, string> = {}): Promise<string> {
   const directory = join(mirror.directory, 'user')

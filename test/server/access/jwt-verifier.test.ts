@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { SignJWT } from 'jose'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import type { OidcIdentityConfig } from '../../../src/config/auth-schema.ts'
+import type { AuthConfig, OidcIdentityConfig } from '../../../src/config/auth-schema.ts'
 import { findUnmatchedClaims } from '../../../src/server/access/claims.ts'
 import { IssuerKeyCache } from '../../../src/server/access/issuer-key-cache.ts'
 import { JwtVerifier } from '../../../src/server/access/jwt-verifier.ts'
@@ -15,6 +15,7 @@ import { JsonWebKeySet } from '../../../src/server/upstream/openid-issuer.ts'
 import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { jsonReply } from '../../fixtures/origin/reply.ts'
+import { stubOf } from '../../fixtures/stub.ts'
 import { createTestCa } from '../../fixtures/tls-fixture.ts'
 import { createIdentityConfig, TEST_ISSUER_URL, TEST_JWT_AUDIENCE, TestJwtSigningKey } from './issuer.ts'
 import { getStatusAndErrorCode, ISSUER_HOST, startTwoTeamsOrigin, twoTeamsConfig, withTestToken } from './two-teams.ts'
@@ -235,6 +236,24 @@ describe('stored issuer keys', () => {
     expect(await verifyAtNewReplica(down)).toBeDefined()
     for (const withdrawn of [() => ({ keys: [other] }), down])
       await expect(verifyAtNewReplica(withdrawn)).rejects.toMatchObject({ code: 'TOKEN_REFUSED' })
+  })
+
+  test('a sealed replica does not use issuer keys from the bucket, because it would miss their withdrawal', async () => {
+    const fleet = { find: async () => ({ keys: [jwk] }), share() {} }
+    const verifyAtNewReplica = async (published?: () => object) =>
+      verify(await issuersWith(new Map(), published, fleet).createVerifier([{ ...usual, name: 'ci' }]), key.jwt())
+    expect(await verifyAtNewReplica(() => Promise.reject(new Error('down')))).toBeDefined()
+    await expect(verifyAtNewReplica()).rejects.toMatchObject({ code: 'ISSUER_UNAVAILABLE' })
+  })
+
+  test('a sealed mirror offers no browser login, and says why it fetches no keys', async () => {
+    const identity = { ...usual, name: 'people' }
+    const login = { identity: identity.name, clientId: 'terramirror', browser: {} }
+    const auth = stubOf<AuthConfig>({ identities: [identity], login })
+    const [online, sealed] = [issuersWith(new Map(), () => ({ keys: [jwk] })), issuersWith(new Map())]
+    expect(await online.createBrowserLogin(auth, identitiesWith([]))).toBeDefined()
+    expect(await sealed.createBrowserLogin(auth, identitiesWith([]))).toBeUndefined()
+    await expect(sealed.loadKeys(identity, [identity])).rejects.toThrow('a sealed mirror contacts no issuer')
   })
 
   test("keys stored under the issuer's name alone are used only if all its identities share one address", async () => {

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { RACE_STEPS, type Race, type RaceOutcome, runRace } from '../interleavings/race.ts'
 import { prepareExportFixtures, silentAudit } from '../interleavings/steps.ts'
 import { InterleavingEnvironment, type InterleavingSetup } from '../interleavings/world.ts'
+import { listVersions } from '../mirror/in-memory-mirrors.ts'
 
 /** Each row pauses an operation after it has decided to write or delete, and then invalidates that decision. */
 interface Row extends Race {
@@ -123,7 +124,7 @@ describe.each([
       },
     ])
 
-    test('a replica that knows of an unpublish does not take the version from the bucket', async () => {
+    test('a replica that knows of an unpublish neither lists the version nor takes it from the bucket', async () => {
       await using world = await InterleavingEnvironment.open({ kind, isInHouse: true, replicas: 2 })
       await RACE_STEPS.fetch(world.first, world)
       await world.converge()
@@ -131,6 +132,7 @@ describe.each([
       await world.scheduler.interrupt(unpublish, { point: 'before files.remove' }, async () => {
         await RACE_STEPS.sync(world.last)
         await expect(RACE_STEPS.fetch(world.last, world)).rejects.toMatchObject({ code: 'VERSION_NOT_FOUND' })
+        expect(await listVersions(world.last, kind)).toEqual(['2.0.0'])
       })
     })
   })

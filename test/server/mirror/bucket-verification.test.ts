@@ -4,15 +4,21 @@ import { gzipSync } from 'node:zlib'
 import { describe, expect, test } from 'vitest'
 import { z } from 'zod'
 import { silentLog } from '../../../src/base/log.ts'
+import { SharedGitBundleStore } from '../../../src/server/fleet/shared-bundles.ts'
 import { SharedGitTagStore } from '../../../src/server/fleet/shared-tags.ts'
 import { SharedVersionDateStore } from '../../../src/server/fleet/shared-version-dates.ts'
 import { InHouseBucketReleaseStore } from '../../../src/server/in-house/bucket-release-store.ts'
 import { FleetSigningKey } from '../../../src/server/in-house/fleet-signing-key.ts'
 import { createInternalRequestContext } from '../../../src/server/mirror/request-context.ts'
+import { createSharedIssuerKeyStore } from '../../../src/server/startup/shared-issuer-keys.ts'
+import { blobObjectName } from '../../../src/server/store/bucket/bucket-blobs.ts'
 import type { FleetStore } from '../../../src/server/store/bucket/fleet-store.ts'
+import type { IncomingGitBundle } from '../../../src/server/upstream/git-repository-store.ts'
+import { JsonWebKeySet } from '../../../src/server/upstream/openid-issuer.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { parseRepositoryFromGitSource } from '../../../src/terraform/protocol/repository-address.ts'
 import { stubOf } from '../../fixtures/stub.ts'
+import { TestJwtSigningKey } from '../access/issuer.ts'
 import { neverAbortedSignal } from '../cache/inventory/inventory-fixture.ts'
 import { ORIGIN_HOST } from '../interleavings/origin.ts'
 import type { InMemoryDisk, InMemoryReplica } from '../interleavings/replica.ts'
@@ -304,6 +310,70 @@ test.each<[name: string, prefix: string, use: (replica: Replica) => Promise<unkn
   await first.stop()
   for await (const { name } of fleet.bucket.list(prefix)) await fleet.alter(name)
   await expect(use(await fleet.join())).rejects.toMatchObject({ code: 'BUCKET_RECORD_INVALID' })
+})
+
+test.each<{
+  name: string
+  prefix: string
+  write: (replica: Replica) => Promise<unknown> | undefined
+  isUsed: (replica: Replica) => Promise<boolean>
+}>([
+  {
+    name: "an issuer's keys",
+    prefix: 'issuers/',
+    write: ({ store }) =>
+      void createSharedIssuerKeyStore(store).share(
+        ['issuers', 'ci'],
+        JsonWebKeySet.parse(new TestJwtSigningKey().keySet),
+      ),
+    isUsed: async ({ store }) => (await createSharedIssuerKeyStore(store).find(['issuers', 'ci'])) !== undefined,
+  },
+  {
+    name: 'a job',
+    prefix: 'jobs/',
+    write: ({ operations }) => operations.verify.start({ prefix: '', repair: false }, silentAudit),
+    isUsed: async ({ operations }) => (await operations.jobs.list({ limit: 1 })).items.length > 0,
+  },
+  {
+    name: 'the saved index',
+    prefix: 'index/',
+    // This index says that the module's record has no archive.
+    async write(replica) {
+      await install(replica, 'module')
+      const [{ key = [], etag = '' } = {}] = await replica.store.records.list(['modules'])
+      await replica.store.records.add(['index', '1', '00000'], [[key, etag, '{"rows":[],"otherBlobs":[]}']])
+    },
+    isUsed: async ({ mirror }) => (await mirror.fleet?.inventory.contents(neverAbortedSignal))?.items.length === 0,
+  },
+])('a new replica ignores an altered record of $name', async ({ prefix, write, isUsed }) => {
+  const fleet = new Fleet()
+  const first = await fleet.join()
+  await write(first)
+  await first.catchUp()
+  await first.stop()
+  expect(await isUsed(await fleet.join())).toBe(true)
+  for await (const { name } of fleet.bucket.list(prefix)) await fleet.alter(name)
+  expect(await isUsed(await fleet.join())).toBe(false)
+})
+
+test('a replica does not download a git bundle that is larger than its record says', async () => {
+  const fleet = new Fleet()
+  const { store } = await fleet.join()
+  const bundle = { digest: sha256OfBytes(Buffer.from('bundle')), size: 'bundle'.length }
+  async function download(content: string): Promise<string> {
+    await fleet.overwrite(blobObjectName(bundle.digest), content)
+    const saved: Uint8Array[] = []
+    const gitStore = {
+      async import(_: unknown, { receive }: IncomingGitBundle) {
+        await receive(async (bytes) => void saved.push(...(await Array.fromAsync(bytes))))
+        return { isChanged: true }
+      },
+    }
+    const bundles = new SharedGitBundleStore(stubOf({ store, gitStore, log: silentLog() }), stubOf({}), stubOf({}))
+    await bundles.importBundle(REPOSITORY, stubOf({ bundle }), stubOf({ signal: neverAbortedSignal }))
+    return String(Buffer.concat(saved))
+  }
+  expect([await download('bundle'), await download('a larger object')]).toEqual(['bundle', ''])
 })
 
 test('a release tag keeps its first commit, in the bucket and at a replica whose commit differs', async () => {

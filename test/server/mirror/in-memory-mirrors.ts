@@ -71,9 +71,13 @@ export class InMemoryMirrors extends InMemoryOrigin {
     await this.release(content, publication)
     const online = await this.start()
     await install(online, kind, publication.version)
-    const prepared = await online.operations.export.prepare({ prefix: '', layout: 'export' }, neverAbortedSignal)
-    return await buffer(prepared.archive())
+    return await exportAll(online)
   }
+}
+
+export async function exportAll({ operations }: InMemoryReplica): Promise<Buffer> {
+  const prepared = await operations.export.prepare({ prefix: '', layout: 'export' }, neverAbortedSignal)
+  return await buffer(prepared.archive())
 }
 
 export function getItemVersion(kind: ItemKind, version = '1.0.0') {
@@ -99,6 +103,16 @@ export async function install(replica: InMemoryReplica, kind: ItemKind, version?
   } finally {
     await replica.catchUp()
   }
+}
+
+/** Returns the versions that a client sees. */
+export async function listVersions({ mirror }: InMemoryReplica, kind: ItemKind): Promise<string[]> {
+  const id = getItemVersion(kind)
+  const context = createInternalRequestContext()
+  const { value } = await (id.kind === 'provider'
+    ? mirror.providers.listVersions(mirror.view, id.address, context)
+    : mirror.modules.listVersions(mirror.view, id.address, context))
+  return [...value]
 }
 
 /** Returns the codes and messages of everything that is rejected, or an empty text. */

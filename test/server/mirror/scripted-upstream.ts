@@ -33,6 +33,8 @@ export interface ScriptedReleaseOptions {
   readonly platforms?: readonly string[]
   /** Platforms that the version list names; default all of `platforms`. */
   readonly listed?: readonly string[]
+  /** The first part of each file name. Default `widget`. */
+  readonly name?: string
   /** Another number gives other bytes. */
   readonly generation?: number
   /** The key that signs the release and is listed in its metadata. By default, the release is unsigned. */
@@ -73,11 +75,11 @@ export class ScriptedProviderUpstream implements ProviderUpstream {
   readonly #published = new Map<string, Published>()
 
   async publish(version: string, publication: ScriptedReleaseOptions = {}): Promise<void> {
-    const { platforms = DEFAULT_TEST_PLATFORMS, generation = 1, key, sums = true } = publication
+    const { platforms = DEFAULT_TEST_PLATFORMS, name = 'widget', generation = 1, key, sums = true } = publication
     const files = new Map(
       platforms.map((platform) => {
         const bytes = publication.bytes?.(platform) ?? Buffer.from(`${version} ${platform} generation ${generation}`)
-        return [platform, { filename: `widget_${version}_${platform}.zip`, bytes, digest: sha256OfBytes(bytes) }]
+        return [platform, { filename: `${name}_${version}_${platform}.zip`, bytes, digest: sha256OfBytes(bytes) }]
       }),
     )
     const text = Buffer.from([...files.values()].map(({ filename, digest }) => `${digest}  ${filename}\n`).join(''))

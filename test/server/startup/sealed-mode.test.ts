@@ -1,6 +1,9 @@
 import { createHook } from 'node:async_hooks'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { MirrorError } from '../../../src/base/errors.ts'
+import { parseRepositoryAddress } from '../../../src/terraform/protocol/repository-address.ts'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { GitTestbed, runAdminCommand } from '../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror, type TestMirrorResponse } from '../../fixtures/mirror-fixture.ts'
@@ -10,6 +13,7 @@ import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
 import { publishModuleFiles } from '../../fixtures/origin/sample-modules.ts'
 import { RELEASE_SITE_PATHS, startReleaseSite, type TestReleaseSite } from '../../fixtures/release-site.ts'
 import { openFleetWithClock } from '../fleet/fleet-with-clock.ts'
+import { InMemoryMirrors, importFile, install, listVersions } from '../mirror/in-memory-mirrors.ts'
 
 const PLATFORM = 'linux_amd64'
 const DAY_MS = 86_400_000
@@ -141,5 +145,58 @@ describe('limits of space', () => {
 
     await fleet.start({ shared })
     await expect.poll(() => fleet.objects('blobs/')).toEqual([])
+  })
+})
+
+describe('a sealed replica', () => {
+  const ONLINE = { shared: { bucket: 'fleet', key: 'key-'.repeat(10) } }
+  const SEALED = { ...ONLINE, mode: 'sealed' }
+
+  test('evicts from its disk, and copies an item from the bucket again', async () => {
+    const mirrors = new InMemoryMirrors()
+    const unlimited = await mirrors.start(SEALED)
+    expect(await importFile(unlimited, await mirrors.exportRelease('module', 'first'))).toBe('')
+    await unlimited.catchUp()
+    await unlimited.stop()
+
+    const { mirror, disk, stop } = await mirrors.start({ ...SEALED, archives: { maxSize: '1B' } }, unlimited.disk)
+    expect(mirror.inventory.all()).toHaveLength(1)
+    void mirror.space.watch()
+    await expect.poll(() => mirror.inventory.all(), { interval: 1 }).toEqual([])
+    await stop()
+    expect(await install(await mirrors.start(SEALED, disk), 'module')).toBe('first')
+  })
+
+  test.each(['provider', 'module'] as const)(
+    'lists a %s version during a bucket outage, even if no client has seen it before',
+    async (kind) => {
+      const mirrors = new InMemoryMirrors()
+      const online = await mirrors.start(ONLINE)
+      const sealed = await mirrors.start(SEALED)
+      await mirrors.release('first')
+      await mirrors.release('first', { version: UNCACHED })
+      for (const replica of [online, sealed]) expect(await install(replica, kind)).toBe('first')
+      expect(await listVersions(sealed, kind)).toEqual([CACHED])
+      expect(await install(online, kind, UNCACHED)).toBe('first')
+      await sealed.operations.resume()
+      await sealed.catchUp()
+      await sealed.stop()
+
+      const restarted = await mirrors.start(SEALED, sealed.disk)
+      vi.spyOn(mirrors.bucket, 'list').mockImplementation(() => {
+        throw new MirrorError('BUCKET_REFUSED', 'the bucket denies access', { operation: 'list' })
+      })
+      expect(await listVersions(restarted, kind)).toEqual([CACHED, UNCACHED])
+    },
+  )
+
+  test.runIf(findGitHttpBackend())('does not report a git host as healthy after it has read the bucket', async () => {
+    const git = { [REGISTRY_HOST]: { include: ['git/acme/*'] } }
+    const replica = await new InMemoryMirrors().start({ ...SEALED, git, dataDir: testbed.newPath() })
+    expect(await importFile(replica, await readFile(exportFile))).not.toContain('git')
+    const address = parseRepositoryAddress(REGISTRY_HOST, `git/acme/v${CACHED}.git`)
+    expect(await replica.mirror.git?.updates.fetch(address, { by: 'client' })).toBeDefined()
+    const hosts = (await replica.operations.origins.list()).map(({ host }) => host)
+    expect(hosts).not.toContain(`git::${REGISTRY_HOST}`)
   })
 })

@@ -3,8 +3,10 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { gunzipSync, gzipSync } from 'node:zlib'
+import * as openpgp from 'openpgp'
 import { describe, expect, test, vi } from 'vitest'
 import { packTar } from '../../../../src/base/files/tar.ts'
+import { createInternalRequestContext } from '../../../../src/server/mirror/request-context.ts'
 import { SeedImporter } from '../../../../src/server/seed/importer.ts'
 import { SEED_RECORD_KEY, SeedImportRecord } from '../../../../src/server/seed/record.ts'
 import { packExportArchive, unpackExportArchive } from '../../../../src/server/store/disk/export-archive.ts'
@@ -12,14 +14,20 @@ import type { ExportEntry } from '../../../../src/server/store/export-entry.ts'
 import type { GitCommandRunner } from '../../../../src/server/upstream/git/git-session.ts'
 import { unpackGitBundle } from '../../../../src/server/upstream/repository/bundles.ts'
 import type { ItemKind } from '../../../../src/terraform/protocol/item-address.ts'
+import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
+import { MIRRORED_PROGRAMS } from '../../../../src/terraform/protocol/programs.ts'
+import { PackageHasher } from '../../../../src/terraform/verify/h1-worker.ts'
 import * as safety from '../../../../src/terraform/verify/package-safety.ts'
 import { createOriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import { stubOf } from '../../../fixtures/stub.ts'
+import { createUncheckedSigner, generateBackdatedKey } from '../../../terraform/verify/signature-case.ts'
+import { writeFileTree } from '../../in-house/in-house-fixture.ts'
 import { ORIGIN_HOST } from '../../interleavings/origin.ts'
 import type { InMemoryReplica } from '../../interleavings/replica.ts'
 import { silentAudit } from '../../interleavings/steps.ts'
 import {
   describeError,
+  exportAll,
   getItemVersion,
   InMemoryMirrors,
   ITEM_ADDRESSES,
@@ -28,12 +36,14 @@ import {
   PUBLISHER_KEY,
   type Publication,
 } from '../../mirror/in-memory-mirrors.ts'
-import { sha256OfBytes } from '../../mirror/scripted-upstream.ts'
+import { ManualClock, widgetV1ReleaseId } from '../../mirror/parts-fixture.ts'
+import { SIGNING_KEY_CREATED_AT, sha256OfBytes } from '../../mirror/scripted-upstream.ts'
 
 const FORGED = Buffer.from('# forged\n')
 const GENUINE = Buffer.from('# honest\n')
 const OTHER_ORIGIN = { origins: { 'other.example.test': {} } }
 const IN_HOUSE_ORIGIN = { origins: { [ORIGIN_HOST]: { filesystem: './in-house' } } }
+const PACKAGE_ID = { ...widgetV1ReleaseId, platform: parsePlatform('linux_amd64') }
 const TRUSTED_KEYS = { trustedExportKeys: [PUBLISHER_KEY.asciiArmor] }
 const SMALL_LIMIT = { archives: { maxArchiveSize: '5B' } }
 
@@ -97,6 +107,17 @@ async function alterBlobs(file: Buffer, change: (bytes: Buffer) => Buffer, { ren
   const tar = await buffer(packExportArchive(Readable.from(entries)))
   const text = tar.toString('latin1').replaceAll(/(?<=")[0-9a-f]{64}(?=")/g, (digest) => digests.get(digest) ?? digest)
   return Buffer.from(text, 'latin1')
+}
+
+/** Changes each record of an export. */
+async function alterRecords(file: Buffer, change: (json: string) => string): Promise<Buffer> {
+  const entries: ExportEntry[] = []
+  for await (const entry of unpackExportArchive(Readable.from([file]))) {
+    if (entry.kind === 'record')
+      entries.push({ ...entry, document: JSON.parse(change(JSON.stringify(entry.document))) })
+    else entries.push({ ...entry, bytes: await Array.fromAsync(entry.bytes) })
+  }
+  return await buffer(packExportArchive(Readable.from(entries)))
 }
 
 /** Replaces the last occurrence of a text with one of the same length. */
@@ -333,6 +354,108 @@ describe.each([
   })
 })
 
+test.each([
+  ['is weak', () => createOriginSigningKey({ algorithm: 'rsa1024', createdAt: SIGNING_KEY_CREATED_AT }), /2048 bits/],
+  [
+    'was made in text mode',
+    async () => createUncheckedSigner(await generateBackdatedKey(), { type: openpgp.enums.signature.text }),
+    /not a binary signature/,
+  ],
+])('an import supplies nothing if the signature of a trusted key %s', async (_name, createKey, rejection) => {
+  const [file, key] = [await getExport('module', 'honest'), await createKey()]
+  const { replica, deliver } = await startImporting(new InMemoryMirrors(), { trustedExportKeys: [key.asciiArmor] })
+  expect(await deliver(file, await key.sign(file))).toMatch(rejection)
+  expect(await install(replica, 'module')).toMatch(/^NOT_CACHED/)
+})
+
+test("a program is verified with the importing mirror's keys, not with the keys in the export", async () => {
+  const mirrors = new InMemoryMirrors()
+  await mirrors.providers.publish('1.0.0', { name: 'terraform', key: PUBLISHER_KEY })
+  await writeFile('vendor.asc', PUBLISHER_KEY.asciiArmor)
+  const trusting = { programs: { terraform: { keys: 'vendor.asc' } } }
+  const online = await mirrors.start(trusting)
+  const id = { ...PACKAGE_ID, address: MIRRORED_PROGRAMS.terraform.address }
+  await online.mirror.providers.getArchive(online.mirror.view, id, { context: createInternalRequestContext() })
+  const file = await exportAll(online)
+  expect(await (await startImporting(mirrors, trusting)).deliver(file)).toBe('')
+  expect(await (await startImporting(mirrors, { programs: {} })).deliver(file)).toMatch(/^SIGNATURE_INVALID/)
+})
+
+test('an unsigned hash in an export does not reach clients', async () => {
+  const forgedHash = `h1:${Buffer.from(sha256OfBytes(FORGED), 'hex').toString('base64')}`
+  const packages = JSON.stringify({ linux_amd64: { hashes: [`zh:${sha256OfBytes(GENUINE)}`, forgedHash] } })
+  const file = await alterRecords(await getExport('provider', 'honest'), (json) =>
+    json.replace('"document":{', `"document":{"packages":${packages},`),
+  )
+  expect(String(file)).toContain(forgedHash)
+  const { replica, deliver } = await startImporting(new InMemoryMirrors())
+  // Once the mirror has computed its own hash, that replaces all others.
+  vi.mocked(PackageHasher.prototype.hash).mockRejectedValue(new Error('the hash is not available'))
+  expect(await deliver(file)).toBe('')
+  const { providers, view } = replica.mirror
+  const { value } = await providers.listPackages(view, PACKAGE_ID, createInternalRequestContext())
+  expect(JSON.stringify(value)).toContain(sha256OfBytes(GENUINE))
+  expect(JSON.stringify(value)).not.toContain(forgedHash)
+})
+
+describe('the release date in an export', () => {
+  // Without a date, the provider is as old as its signature, which is a month.
+  const LONG_AGO = Date.UTC(2020)
+  const YESTERDAY = new ManualClock().now() - 86_400_000
+
+  test.each<[string, [content: string, releasedAt?: number][], boolean]>([
+    ['counts for minimumAge', [['honest', LONG_AGO]], true],
+    [
+      'does not replace a known date',
+      [
+        ['honest', YESTERDAY],
+        ['honest', LONG_AGO],
+      ],
+      false,
+    ],
+    ['does not count if its item is rejected', [['honest'], ['other', LONG_AGO]], false],
+    ['does not count if it is not a valid time', [['honest', -1]], false],
+  ])('%s', async (_name, exports, isOldEnough) => {
+    const files = []
+    for (const [content, releasedAt] of exports) {
+      const addDate = (json: string) => JSON.stringify({ ...JSON.parse(json), releasedAt })
+      files.push(await alterRecords(await getExport('provider', content), addDate))
+    }
+    const { replica, deliver } = await startImporting(new InMemoryMirrors(), { policy: { minimumAge: '60d' } })
+    for (const file of files) await deliver(file)
+    const asClient = {
+      ...replica,
+      mirror: { ...replica.mirror, view: replica.mirror.access.views.get(undefined) ?? replica.mirror.view },
+    }
+    expect(await install(replica, 'provider')).toBe('honest')
+    expect((await install(asClient, 'provider')) === 'honest').toBe(isOldEnough)
+  })
+})
+
+describe('a git bundle', () => {
+  const GIT = { git: { [ORIGIN_HOST]: { include: ['acme/*'] } } }
+
+  // The bundle is not valid, so git rejects it if nothing else has.
+  test.each([
+    ['reaches git if its repository is included', GIT, /^MODULE_INVALID/],
+    [
+      'is rejected if its repository is not included',
+      { git: { [ORIGIN_HOST]: { include: ['other/*'] } } },
+      /^ORIGIN_NOT_ALLOWED/,
+    ],
+    ['is rejected if it is above maxArchiveSize', { ...GIT, ...SMALL_LIMIT }, /^UPSTREAM_TOO_LARGE/],
+  ])('%s', async (_name, settings, rejection) => {
+    const digest = sha256OfBytes(GENUINE)
+    const document = { format: 1, address: `git::https://${ORIGIN_HOST}/acme/net.git`, digest }
+    const entries: ExportEntry[] = [
+      { kind: 'record', key: ['git-bundles', ORIGIN_HOST, 'acme', 'net'], document },
+      { kind: 'blob', digest, size: GENUINE.length, bytes: [GENUINE] },
+    ]
+    const { deliver } = await startImporting(new InMemoryMirrors(), settings)
+    expect(await deliver(await buffer(packExportArchive(Readable.from(entries))))).toMatch(rejection)
+  })
+})
+
 test('git does not read a bundle from an export or a bucket unless it has the recorded digest', async () => {
   const git = stubOf<GitCommandRunner>({
     directory: process.cwd(),
@@ -408,4 +531,33 @@ test.each<DirectoryCase>([
   await before?.(mirrors)
   expect(await importDirectory(replica, formatLockFile(lock))).toMatch(rejection)
   expect(await install(replica, 'provider')).not.toBe('honest')
+})
+
+describe("the mirror's own signature for an imported provider without SHA256SUMS", () => {
+  async function isSignedByMirror({ mirror }: InMemoryReplica): Promise<boolean> {
+    const { value } = await mirror.providers.getDownload(mirror.view, PACKAGE_ID, createInternalRequestContext())
+    return value.isSignedByMirror
+  }
+
+  test('covers a match with a lock file, but only while unsigned providers are accepted', async () => {
+    const mirrors = new InMemoryMirrors()
+    // Creating the mirror's own key would take long.
+    await writeFileTree('data/state', { 'signing-key.asc': (await generateBackdatedKey()).privateKey.armor() })
+    const exporting = await mirrors.start({ mode: 'sealed' })
+    expect(await importDirectory(exporting, formatLockFile())).toBe('')
+    const { replica, deliver } = await startImporting(mirrors)
+    expect([await deliver(await exportAll(exporting)), await isSignedByMirror(replica)]).toEqual(['', true])
+    await replica.stop()
+    const strict = await mirrors.start({ mode: 'sealed', origins: { [ORIGIN_HOST]: {} } }, replica.disk)
+    expect(await isSignedByMirror(strict)).toBe(false)
+  })
+
+  test('does not cover a checksum that only the origin has stated', async () => {
+    const mirrors = new InMemoryMirrors()
+    await mirrors.providers.publish('1.0.0', { sums: false })
+    const online = await mirrors.start()
+    await install(online, 'provider')
+    const { replica, deliver } = await startImporting(mirrors)
+    expect([await deliver(await exportAll(online)), await isSignedByMirror(replica)]).toEqual(['', false])
+  })
 })

@@ -18,6 +18,7 @@ import {
   createProviderTestParts,
   createRecordingLog,
   createTestContext,
+  ManualClock,
   VERSION_1_0_0,
   widgetProviderAddress,
   widgetV1ReleaseId,
@@ -95,8 +96,11 @@ describe('a crash while a release is replaced', () => {
     for (let step = 0; ; step++) {
       const stores = { records: new MemoryRecordStore(), blobs: new MemoryBlobStore() }
       const staged = await testbed(stores)
+      const firstCopy = await createProviderTestParts(stores).providerStore.records.readFreeze(id)
       const crashing = createCrashingStores(stores.records, stores.blobs, step)
-      const process = await createMaintenanceFixture({ ...crashing, upstream: staged.upstream })
+      const clock = new ManualClock()
+      clock.advance(60_000)
+      const process = await createMaintenanceFixture({ ...crashing, clock, upstream: staged.upstream })
       const outcome = await Promise.race([
         process.refresh.refresh(request, { accept: true }).then(() => 'ended'),
         // Let writes that have already started finish.
@@ -108,6 +112,9 @@ describe('a crash while a release is replaced', () => {
       expect(await assertOldOrNew(createProviderTestParts(stores), staged)).toBe(state)
       expect(await stores.records.children(['replacements'])).toEqual([])
       expect((await next.providerStore.records.readRetired(widgetV1ReleaseId)).size).toBe(0)
+      // `explain` shows this date of the first copy.
+      const frozen = await next.providerStore.records.readFreeze(id)
+      expect(frozen?.pinnedAt).toBe(state === 'old' ? firstCopy?.pinnedAt : new Date(clock.now()).toISOString())
       // A crash between deleting a record and its blob leaves an orphan blob, which `verify` finds.
       const stale = await stores.blobs.stat(String(staged.old.archived.linux_amd64))
       if (state === 'old') expect(stale).toBeDefined()
