@@ -111,3 +111,19 @@ test.each<[string, string, (updater: RepositoryUpdater, address: RepositoryAddre
   rest.resolve()
   await updater.idle()
 })
+
+test.each([true, false])(
+  'a repeated import counts as done only if its repository is included: %s',
+  async (isIncluded) => {
+    const updater = new RepositoryUpdater(
+      stubOf<RepositoryUpdaterParts>({
+        gitStore: { repeatImport: async () => true },
+        space: { use: (_: unknown, work: () => unknown) => work(), measure() {} },
+        source: {},
+        isAllowed: () => isIncluded,
+        shutdown: new AbortController().signal,
+      }),
+    )
+    expect(await updater.repeatImport(net, stubOf({}))).toBe(isIncluded)
+  },
+)

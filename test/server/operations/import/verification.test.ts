@@ -404,7 +404,7 @@ describe('the release date in an export', () => {
   const YESTERDAY = new ManualClock().now() - 86_400_000
 
   test.each<[string, [content: string, releasedAt?: number][], boolean]>([
-    ['counts for minimumAge', [['honest', LONG_AGO]], true],
+    ['counts for minimumAge, also after an export without a date', [['honest'], ['honest', LONG_AGO]], true],
     [
       'does not replace a known date',
       [
@@ -419,16 +419,15 @@ describe('the release date in an export', () => {
     const files = []
     for (const [content, releasedAt] of exports) {
       const addDate = (json: string) => JSON.stringify({ ...JSON.parse(json), releasedAt })
-      files.push(await alterRecords(await getExport('provider', content), addDate))
+      const file = await getExport('provider', content)
+      files.push(releasedAt === undefined ? file : await alterRecords(file, addDate))
     }
     const { replica, deliver } = await startImporting(new InMemoryMirrors(), { policy: { minimumAge: '60d' } })
     for (const file of files) await deliver(file)
-    const asClient = {
-      ...replica,
-      mirror: { ...replica.mirror, view: replica.mirror.access.views.get(undefined) ?? replica.mirror.view },
-    }
+    const { mirror } = replica
+    const withPolicy = { ...replica, mirror: { ...mirror, view: mirror.access.views.get(undefined) ?? mirror.view } }
     expect(await install(replica, 'provider')).toBe('honest')
-    expect((await install(asClient, 'provider')) === 'honest').toBe(isOldEnough)
+    expect((await install(withPolicy, 'provider')) === 'honest').toBe(isOldEnough)
   })
 })
 
