@@ -14,7 +14,7 @@ const FILES_PER_CONNECTION = 1.5
  */
 export class ConnectionTracker {
   /** By both addresses, which a plain socket and the TLS socket above it share. Unix sockets have no addresses. */
-  readonly #open = new Map<string | Socket, { readonly socket: Socket; responses: number }>()
+  readonly #open = new Map<string | Socket, { readonly socket: Socket; responses: number; isRetired?: true }>()
 
   /** Beyond `max`, each new connection closes the oldest idle connection, which may be the new one itself. */
   constructor(server: Server, max: number) {
@@ -32,6 +32,7 @@ export class ConnectionTracker {
       connection.responses++
       outgoing.once('close', () => {
         connection.responses--
+        if (connection.isRetired) connection.socket.destroy()
       })
     })
   }
@@ -45,6 +46,12 @@ export class ConnectionTracker {
       socket.destroy()
       if (++closed === count) return
     }
+  }
+
+  /** Closes each connection that is open now, as soon as its running response has ended. */
+  closeAfterResponses(): void {
+    this.closeIdle()
+    for (const connection of this.#open.values()) connection.isRetired = true
   }
 
   /** Closes all connections, including those that the HTTP server does not have yet. */

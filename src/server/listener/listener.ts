@@ -68,6 +68,7 @@ export async function openHttpListener(options: HttpListenerOptions): Promise<Ht
   if (accept !== undefined)
     interceptConnections(server, identity === undefined ? 'connection' : 'secureConnection', accept)
   const connections = new ConnectionTracker(server, options.maxConnections ?? 256)
+  if (identity !== undefined) closeConnectionsWhenClientCaChanges(identity, connections)
   const release = await bind(server, address, key)
   const bound = server.address()
   return {
@@ -99,6 +100,20 @@ function createSecureServer(
   if (identity.contextForName)
     server.prependListener('connection', (socket: Socket) => use(identity.secureContext(socket.localAddress)))
   return server
+}
+
+/** Only the handshake checks a client's certificate, and a client can keep its connection open indefinitely. */
+function closeConnectionsWhenClientCaChanges(
+  identity: NonNullable<HttpListenerOptions['identity']>,
+  connections: ConnectionTracker,
+): void {
+  let trusted = identity.secureContext().ca
+  if (trusted === undefined) return
+  identity.onChange(() => {
+    const { ca } = identity.secureContext()
+    if (ca !== trusted) connections.closeAfterResponses()
+    trusted = ca
+  })
 }
 
 /** Resolves to a function that must be called before the server is closed. */

@@ -2,20 +2,23 @@ import 'reflect-metadata'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import type { ServerResponse } from 'node:http'
 import https from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import * as x509 from '@peculiar/x509'
 import { pino } from 'pino'
-import { afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
+import { afterEach, beforeAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
 import {
   openServerCertificateSource,
   type ServerCertificateSource,
   type TlsSettings,
 } from '../../../src/base/tls/server-certificate-source.ts'
+import { openHttpListener } from '../../../src/server/listener/listener.ts'
 import { createTestCa, type TestCa } from '../../fixtures/tls-fixture.ts'
 
 type Pair = { cert: string; key: string }
@@ -192,6 +195,46 @@ test('clientCaFile admits only clients with a certificate from that CA, also aft
   await writeFile(path('clients.pem'), other.cert)
   await expect.poll(() => connectAndRequest(server.port, other)).toBe('HTTP/1.1 200 OK')
   await expect(connectAndRequest(server.port, client)).rejects.toThrow()
+})
+
+test('after clientCaFile changes, an open connection finishes its response and serves no further request', async () => {
+  const [client, other] = [await createClient(), await createClient()]
+  await writePair(first)
+  await writeFile(path('clients.pem'), client.cert)
+  await using identity = await open({ clientCaFile: path('clients.pem') })
+  const download = Promise.withResolvers<ServerResponse>()
+  const { port, close } = await openHttpListener({
+    address: { host: '127.0.0.1', port: 0 },
+    key: 'listen',
+    identity,
+    handle: ({ url }, response) => (url === '/download' ? download.resolve(response) : response.end()),
+    onHandshakeFailure: () => undefined,
+  })
+  onTestFinished(() => close(0))
+  const [idle, busy] = [await handshake(port, client), await handshake(port, client)]
+  const requestAgain = async () => {
+    idle.write('GET / HTTP/1.1\r\nHost: mirror\r\n\r\n')
+    expect(String(await once(idle, 'data'))).toContain('200 OK')
+  }
+  await requestAgain()
+  busy.write('GET /download HTTP/1.1\r\nHost: mirror\r\n\r\n')
+  const running = await download.promise
+  // A new server certificate closes nothing.
+  await writePair(second)
+  await expect.poll(() => shownName(port, client)).toContain('second.test')
+  await requestAgain()
+  // A resumed session needs no certificate.
+  const earlier = await handshake(port, client)
+  const [session] = await once(earlier.end().resume(), 'session')
+  expect(await connectAndRequest(port, { session })).toBe('HTTP/1.1 200 OK')
+
+  await writeFile(path('clients.pem'), other.cert)
+
+  await expect.poll(() => connectAndRequest(port, other)).toBe('HTTP/1.1 200 OK')
+  await expect.poll(() => idle.destroyed).toBe(true)
+  running.end('the whole file')
+  expect(await text(busy)).toMatch(/the whole file$/)
+  await expect(connectAndRequest(port, { session })).rejects.toThrow()
 })
 
 /** With TLS 1.3, a client sees its rejection only after the handshake. */
