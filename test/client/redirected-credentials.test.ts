@@ -1,16 +1,23 @@
-import { writeFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import * as certificates from '../../src/base/net/ca-certificates.ts'
 import { findGitHubOidcCredentials } from '../../src/client/credentials.ts'
 import { startLoopbackForwarder } from '../../src/client/exec/forwarder.ts'
+import { GIT_FORWARDER_SECRET_HEADER } from '../../src/client/exec/git-configuration.ts'
+import { probeForwarderGitUrl } from '../../src/client/exec/git-routing.ts'
 import { ExecDirectRegistryFallback } from '../../src/client/exec/registry-fallback.ts'
+import type { ExecSession } from '../../src/client/exec/session.ts'
+import { startTerragruntRegistryProxy } from '../../src/client/exec/terragrunt-registry-proxy.ts'
 import { ExecTrafficRecorder } from '../../src/client/exec/traffic-recorder.ts'
 import { fetchFollowingRedirectsForCli } from '../../src/client/http-request.ts'
 import { OidcLoginClient } from '../../src/client/login/oidc-login-client.ts'
 import { type ConnectedMirror, MirrorConnection } from '../../src/client/mirror-connection.ts'
+import { diagnoseAdminListener } from '../../src/doctor/admin-listener.ts'
+import type { DoctorContext } from '../../src/doctor/doctor-context.ts'
 import { sendDoctorProbeRequest } from '../../src/doctor/probe-request.ts'
 import { ORIGIN_FALLBACK_CHECK_PATH } from '../../src/terraform/protocol/client-profile.ts'
+import type { Hostname } from '../../src/terraform/protocol/hostname.ts'
 import {
   expectFollowedWithoutSecret,
   expectNotFollowed,
@@ -22,7 +29,7 @@ import {
 } from '../fixtures/redirecting-site.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
-import { getSharedTestCa } from '../server/upstream/origin-fixture.ts'
+import { getSharedTestCa, startRecordingServer } from '../server/upstream/origin-fixture.ts'
 
 type Case = [credential: string, send: SendPlantedSecret]
 
@@ -93,6 +100,32 @@ function probeAsDoctor({ origin }: RedirectingSite): Promise<unknown> {
   return sendDoctorProbeRequest(new URL(origin), { login }, AbortSignal.timeout(60_000))
 }
 
+async function checkAdminApiAsDoctor({ origin }: RedirectingSite): Promise<unknown> {
+  await using directory = await createTempDirectory()
+  const certFile = join(directory.path, 'ca.pem')
+  await writeFile(certFile, caPem)
+  const admin = { token: SECRET, listen: { host: 'localhost', port: Number(new URL(origin).port) } }
+  const config = { admin, listen: { tls: { certFile } }, stateDir: directory.path }
+  return await diagnoseAdminListener({ config, env: {}, isRunning: true } as DoctorContext, AbortSignal.timeout(60_000))
+}
+
+/** The site stands in for the forwarder. Like Terragrunt, the client follows any redirect that it gets. */
+async function requestAsTerragrunt({ origin }: RedirectingSite): Promise<unknown> {
+  await using opened = new AsyncDisposableStack()
+  const directory = opened.use(await createTempDirectory()).path
+  const caFile = join(directory, 'ca.pem')
+  await writeFile(caFile, caPem)
+  const session = { directory, settings: { url: `${origin}/` } } as ExecSession
+  const env = { HOME: directory, SSL_CERT_FILE: caFile, TG_TF_REGISTRY_TOKEN: SECRET }
+  const variables = await startTerragruntRegistryProxy(
+    { registry: 'registry.test.example' as Hostname, session, env },
+    opened,
+  )
+  const url = new URL(`https://${variables.TG_TF_DEFAULT_REGISTRY_HOST}/v1/modules/acme/net/aws/versions`)
+  const headers = { authorization: `Bearer ${variables.TF_TOKEN_127_0_0_1}` }
+  return await fetchFollowingRedirectsForCli(url, { headers }, [await readFile(variables.SSL_CERT_FILE ?? '', 'utf8')])
+}
+
 const FOLLOWED: Case[] = [
   ["the user's token for a registry", askRegistryForDownload],
   ['a custom header', ({ origin }) => fetchFollowingRedirectsForCli(new URL(origin), { headers: { 'x-key': SECRET } })],
@@ -106,6 +139,8 @@ const NOT_FOLLOWED: Case[] = [
   ["a GitHub job's request token", requestGitHubToken],
   ['the admin token', runAdminCommand],
   ['the token that doctor checks', probeAsDoctor],
+  ['the admin token that doctor checks', checkAdminApiAsDoctor],
+  ["Terragrunt's token for a registry", requestAsTerragrunt],
 ]
 
 describe.each(HTTPS_REDIRECT_TARGETS)('at a redirect to %s', (target) => {
@@ -137,4 +172,21 @@ test("exec's forwarder passes neither the client's token to the mirror, nor the 
   expect(site.redirected).toEqual([expect.stringContaining('Terraform')])
   expect(site.redirected.join()).not.toContain(SECRET)
   expect([response.status, response.headers.get('location'), site.atTarget]).toEqual([307, null, []])
+})
+
+test("exec's git probe does not take the forwarder's secret to the host that the forwarder redirects to", async () => {
+  await using host = await startRecordingServer((_, response) => response.end(), { http: true })
+  const prefix = `http://127.0.0.1:${host.port}/`
+  await using forwarder = await startRecordingServer(
+    (_, response) => response.writeHead(302, { location: prefix }).end(),
+    { http: true },
+  )
+  const url = `http://127.0.0.1:${forwarder.port}/`
+  const target = await probeForwarderGitUrl(`${prefix}net.git`, {
+    url,
+    secret: SECRET,
+    routes: [{ prefix, target: url }],
+  })
+  expect(forwarder.requests.map(({ headers }) => headers[GIT_FORWARDER_SECRET_HEADER.toLowerCase()])).toEqual([SECRET])
+  expect([host.requests.length, target]).toEqual([0, undefined])
 })

@@ -16,6 +16,7 @@ import { freePort } from '../fixtures/free-port.ts'
 import { createTestCa } from '../fixtures/tls-fixture.ts'
 import { CLIENT_CURVE_LISTS, countTlsRoundTrips } from '../fixtures/tls-round-trips.ts'
 import { takeTurns } from '../repetitions.ts'
+import { startRecordingServer } from '../server/upstream/origin-fixture.ts'
 import { createEchoHandler, fetchFullResponse, fetchRoutingOutcome, openHttpResponse, sha256OfStream } from './http.ts'
 
 const address = '127.0.0.1'
@@ -113,6 +114,14 @@ describe("the gateway's request handling", () => {
     await using proxy = await startProxy()
     await proxy.setRule({ redirect: { statusCode: 308, ...redirect } })
     expect(await fetchRoutingOutcome({ ...proxy.target, host: 'h:1', path })).toBe(`308 ${location}`)
+  })
+
+  test("returns a backend's redirect to the client, and does not follow it with the client's token", async () => {
+    await using other = await startRecordingServer((_, response) => response.end(), { http: true })
+    const location = `http://${address}:${other.port}/`
+    await using proxy = await startProxy((_, response) => response.writeHead(307, { location }).end())
+    const outcome = await fetchRoutingOutcome({ ...proxy.target, headers: { authorization: 'Bearer planted' } })
+    expect([outcome, other.requests.length]).toEqual([`307 ${location}`, 0])
   })
 
   test('fails the request, without crashing, if a filter has a value that HTTP forbids', async () => {

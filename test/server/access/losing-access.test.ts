@@ -84,11 +84,12 @@ async function fetchArchiveLink(options: MirrorRequestOptions): Promise<string> 
   return new URL(url, new URL(version, mirror.url)).pathname
 }
 
+const openCatalog = (page: string, cookie: string) => mirror.request(`/${page}`, { headers: { cookie } })
+const openConsole = (page: string, cookie: string) =>
+  requestAdmin(mirror, `//console/${page}`, { token: null, headers: { cookie } })
+
 /** Opens every kind of session, and gets every kind of link. */
 async function signInEverywhere() {
-  const openCatalog = (page: string, cookie: string) => mirror.request(`/${page}`, { headers: { cookie } })
-  const openConsole = (page: string, cookie: string) =>
-    requestAdmin(mirror, `//console/${page}`, { token: null, headers: { cookie } })
   const jwt = issueJwtToAda()
   return {
     jwt,
@@ -315,6 +316,24 @@ test('with strictAccess, a browser whose session has ended is rejected instead o
   expect(await getStatusAndErrorCode(mirror.request(index, { headers }))).toBe('200')
   await mirror.request('/sign-out', { headers })
   expect(await getStatusAndErrorCode(mirror.request(index, { headers }))).toBe('401 TOKEN_EXPIRED')
+})
+
+test.for([
+  ['catalog', openCatalog],
+  ['console', openConsole],
+] as const)('a browser keeps a pending sign-in to the %s for 15 minutes, or until it completes', async ([, open]) => {
+  await reload()
+  const cookies: string[] = []
+  const openAndRecord = async (page: string, cookie: string) => {
+    const response = await open(page, cookie)
+    cookies.push(...(response.headers['set-cookie'] ?? []))
+    return response
+  }
+  await signInAtProvider(origin, openAndRecord, issueJwtToAda)
+  expect(cookies.filter((cookie) => cookie.startsWith('terramirror-sso-'))).toEqual([
+    expect.stringContaining('; Max-Age=900;'),
+    expect.stringContaining('=; Max-Age=0;'),
+  ])
 })
 
 test('a cached JWT is rejected if its client expects an earlier identity, which the JWT no longer matches', async () => {

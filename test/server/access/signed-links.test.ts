@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { LinkSigner } from '../../../src/server/access/signed-links.ts'
+import { EXPLAIN_MISSING_VERSION_PATH } from '../../../src/terraform/protocol/missing-version.ts'
 import { type InProcessTestMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { TestClock } from '../../fixtures/test-clock.ts'
@@ -8,13 +9,17 @@ import {
   fetchDownloadLinks,
   getMetadataPaths,
   getStatusAndErrorCode,
+  RED_TEAM_REGISTRY_HOST,
   SHARED_REGISTRY_HOST,
   startTwoTeamsOrigin,
+  stripLinkSignature,
   twoTeamsConfig,
   withTestToken,
 } from './two-teams.ts'
 
 const [OLD_KEY, NEW_KEY] = ['o'.repeat(32), 'n'.repeat(32)]
+const RED = `${SHARED_REGISTRY_HOST}/red`
+const CONFIG = { ...twoTeamsConfig(), archives: { uncompressed: true } }
 const opened = new AsyncDisposableStack()
 const clock = new TestClock()
 let origin: TestOrigin
@@ -23,14 +28,21 @@ let links: string[]
 
 beforeAll(async () => {
   origin = opened.use(await startTwoTeamsOrigin())
-  mirror = opened.use(await startMirror({ origin, now: clock.now, config: { ...twoTeamsConfig() } }))
+  mirror = opened.use(await startMirror({ origin, now: clock.now, config: CONFIG }))
 })
 afterAll(() => opened.disposeAsync())
-beforeEach(() => getLinks(twoTeamsConfig()))
+beforeEach(() => getLinks(CONFIG))
 
 async function getLinks(config?: Record<string, unknown>): Promise<void> {
   if (config !== undefined) await mirror.reload(config)
   links = Object.values(await fetchDownloadLinks(mirror, `${SHARED_REGISTRY_HOST}/red`, withTestToken('red')))
+}
+
+/** The link that the mirror lists once the uncompressed copy is ready. */
+async function getLinkToCopy(): Promise<string> {
+  const { shasum } = (await mirror.request(getMetadataPaths(RED).download, withTestToken('red'))).json()
+  const [archive = ''] = links
+  return archive.replace('/providers/', '/providers-uncompressed/').replace(/~[^/]+/, `$&/copies/${shasum}`)
 }
 
 /** The distinct results of all kinds of links. HEAD and Range must agree with GET. */
@@ -49,7 +61,7 @@ async function use(paths = links, at: TestMirror = mirror): Promise<string> {
 
 describe('signed download links', () => {
   test('a signed link works without credentials, even after a restart', async () => {
-    expect(await use()).toBe('200')
+    expect(await use([...links, await getLinkToCopy()])).toBe('200')
     await mirror.restart()
     expect(await use()).toBe('200')
   })
@@ -76,10 +88,33 @@ describe('signed download links', () => {
   test.each([
     ['another version', '/1.0.0/', '/1.1.0/'],
     ['another provider or module', '/red/', '/acme/'],
+    ['another name in the same namespace', /\/(widget|net)\//, '/other/'],
+    ['another registry', SHARED_REGISTRY_HOST, RED_TEAM_REGISTRY_HOST],
     ['another owner', '~red', '~blue'],
     ['a later expiry', '~red.', '~red.1'],
   ])('a signed link is rejected if it is edited to have %s', async (_, from, to) => {
-    expect(await use(links.map((link) => link.replace(from, to)))).toBe('403 LINK_INVALID')
+    const all = [...links, await getLinkToCopy()]
+    expect(await use(all.map((link) => link.replace(from, to)))).toBe('403 LINK_INVALID')
+  })
+
+  test("a module's signed link opens no other archive of the same version", async () => {
+    const { module } = await fetchDownloadLinks(mirror, RED, withTestToken('red'))
+    const otherDigest = module.replace(/archives\/\w+/, `archives/${'0'.repeat(64)}`)
+    const withoutDigest = module.replace(/archives\/\w+/, 'archive')
+    expect(await use([module])).toBe('200')
+    expect((await mirror.request(stripLinkSignature(withoutDigest), withTestToken('red'))).status).toBe(200)
+    expect(await use([otherDigest, withoutDigest])).toBe('403 LINK_INVALID')
+  })
+
+  test.each([
+    ['the details of its version', `/v1/providers/${RED}/widget/1.0.0`],
+    ['the hashes of its archive', `/v1/providers/${RED}/widget/1.0.0/hashes/linux_amd64`],
+    ['the list of uncompressed copies', `/providers-uncompressed/${RED}/widget/1.0.0.json`],
+    ['the diagnosis of a failed init', `/${EXPLAIN_MISSING_VERSION_PATH}${RED}/widget`],
+  ])('a signed link grants no access to %s', async (_, path) => {
+    const [segment] = /~[^/]+/.exec(links[0] ?? '') ?? []
+    expect((await mirror.request(links[0] ?? '')).status).toBe(200)
+    expect(await use([path.replace('/red/', `/red/${segment}/`)])).toBe('403 LINK_INVALID')
   })
 
   test('a signed link grants no access to metadata or HTML pages', async () => {

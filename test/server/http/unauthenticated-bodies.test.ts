@@ -1,7 +1,9 @@
 import { once } from 'node:events'
 import { type IncomingMessage, request } from 'node:http'
+import { PassThrough } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { GitRequestBodyReader } from '../../../src/server/http/requests/git-request-body.ts'
 import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
 import { getTestToken, SHARED_REGISTRY_HOST } from '../access/two-teams.ts'
@@ -54,3 +56,34 @@ test.for([
     expect(await startPost(new URL(path, mirror[listener]), headers, 'x'.repeat(bytes))).toMatch(response)
   },
 )
+
+test('a stalled git request holds its memory for a minute, and another request waits 20 seconds for it', async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+  onTestFinished(() => void vi.useRealTimers())
+  const reader = new GitRequestBodyReader()
+  const outcomes: string[] = []
+  const startLargeRequest = () => {
+    const body = Object.assign(new PassThrough(), { headers: {} })
+    body.write(Buffer.alloc(MIB))
+    reader.read(body as unknown as IncomingMessage).then(
+      () => outcomes.push('read'),
+      ({ code }) => outcomes.push(code),
+    )
+    return body
+  }
+  const outcomesWithin = async (ms: number) => {
+    await vi.advanceTimersByTimeAsync(ms)
+    return outcomes.splice(0)
+  }
+  // Two requests of unknown length take all the memory.
+  startLargeRequest()
+  startLargeRequest()
+  startLargeRequest().end()
+  expect(await outcomesWithin(19_999)).toEqual([])
+  expect(await outcomesWithin(1)).toEqual(['OVERLOADED'])
+  expect(await outcomesWithin(39_999)).toEqual([])
+  expect(await outcomesWithin(1)).toEqual(['REQUEST_INVALID', 'REQUEST_INVALID'])
+  // A complete request keeps only the memory that it needs.
+  for (let count = 0; count < 3; count++) startLargeRequest().end()
+  expect(await outcomesWithin(0)).toEqual(['read', 'read', 'read'])
+})

@@ -1,4 +1,7 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import * as addressAttempts from '../../../src/base/net/address-attempts.ts'
+import { loadConfig } from '../../../src/config/load.ts'
+import { loadBucketSettings } from '../../../src/server/startup/bucket-settings.ts'
 import type { OriginClientOptions } from '../../../src/server/upstream/http/origin-client.ts'
 import type { Hostname } from '../../../src/terraform/protocol/hostname.ts'
 import { startForwardProxy } from '../../fixtures/proxy-fixture.ts'
@@ -46,6 +49,22 @@ describe.each([
       server.requests.length = 0
       resolveNamesTo('127.0.0.1', FORBIDDEN_ADDRESS, '127.0.0.2')
       expect(await fetchFrom(origin, allow(origin))).toMatchObject(REFUSED)
+      expect(server.requests).toHaveLength(0)
+    })
+
+    test('if a name has a forbidden address in the second round for a distant host', async () => {
+      await using server = await startRecordingServer((_request, response) => response.writeHead(404).end())
+      // A refused connection stands in for a slow one, which would take half a second.
+      const wasAbandoned = vi.spyOn(addressAttempts, 'wasAddressAbandoned')
+      onTestFinished(() => wasAbandoned.mockRestore())
+      const fetchInSecondRound = (address: string) => {
+        wasAbandoned.mockReturnValueOnce(true)
+        resolveNamesTo(address).mockResolvedValueOnce([{ address: '127.0.0.2', family: 4 }] as never)
+        return fetchFrom(`https://localhost:${server.port}`, { allowPrivateAddresses: true })
+      }
+      expect(await fetchInSecondRound('127.0.0.1')).toMatchObject({ fields: { upstreamStatus: 404 } })
+      server.requests.length = 0
+      expect(await fetchInSecondRound(FORBIDDEN_ADDRESS)).toMatchObject(REFUSED)
       expect(server.requests).toHaveLength(0)
     })
 
@@ -99,4 +118,22 @@ test('each connection uses the addresses that were checked for it, even if a nam
   expect(lookup).toHaveBeenCalledOnce()
   await expect(client.fetchMetadata(request)).rejects.toMatchObject(REFUSED)
   expect(server.requests).toHaveLength(1)
+})
+
+test('a mirror with a proxy connects directly to a bucket at a private address, but not at a forbidden one', async () => {
+  await using bucket = await startRecordingServer((_, response) => response.end())
+  await using proxy = await startForwardProxy(bucket.port)
+  proxy.status = 403
+  const set = [
+    'shared.bucket=s3://mirror',
+    `shared.key=${'0123456789abcdef'.repeat(4)}`,
+    `upstream.proxy=http://127.0.0.1:${proxy.port}`,
+  ]
+  const { shared = expect.unreachable(), upstream } = await loadConfig({ set, cwd: process.cwd(), env: {} })
+  const { network } = await loadBucketSettings(shared, upstream, {})
+  const connect = async () => (await network?.dial?.('bucket.test.example', bucket.port))?.destroy()
+  resolveNamesTo('127.0.0.1')
+  expect(await connect()).toBeDefined()
+  resolveNamesTo(FORBIDDEN_ADDRESS)
+  await expect(connect()).rejects.toThrow('through the proxy')
 })

@@ -7,13 +7,16 @@ import { KubeApiClient } from '../../../src/gateway/kubernetes/api-client.ts'
 import { OriginClientPool } from '../../../src/server/startup/origin-clients.ts'
 import { type BucketSettings, openBucket } from '../../../src/server/store/bucket/open-bucket.ts'
 import type { OriginClientOptions } from '../../../src/server/upstream/http/origin-client.ts'
-import type { UpstreamMetadataRequest } from '../../../src/server/upstream/http-client.ts'
+import type { OriginClient, UpstreamMetadataRequest } from '../../../src/server/upstream/http-client.ts'
 import {
   NetworkMirrorUpstream,
   type NetworkMirrorUpstreamParts,
 } from '../../../src/server/upstream/network-mirror/network-mirror-upstream.ts'
 import { fetchIssuerKeys, postToIssuer } from '../../../src/server/upstream/openid-issuer.ts'
+import { ReleaseSiteUpstream } from '../../../src/server/upstream/release-site/release-site-upstream.ts'
+import { PROGRAM_VERSION_LIST_SOURCES } from '../../../src/server/upstream/release-site/version-sources.ts'
 import type { Hostname } from '../../../src/terraform/protocol/hostname.ts'
+import { MIRRORED_PROGRAMS } from '../../../src/terraform/protocol/programs.ts'
 import {
   expectFollowedWithoutSecret,
   expectNotFollowed,
@@ -86,6 +89,23 @@ async function fetchFromNetworkMirror({ origin, targetOrigin }: RedirectingSite)
   }
 }
 
+/** The site stands in for GitHub. */
+async function listTerragruntVersions({ origin }: RedirectingSite): Promise<unknown> {
+  await using real = await createTestOriginClient(undefined, ANY_TARGET)
+  const client: OriginClient = {
+    ...real,
+    fetchMetadata: (request) =>
+      real.fetchMetadata({
+        ...request,
+        url: String(request.url).replace(PROGRAM_VERSION_LIST_SOURCES.terragrunt.url, origin),
+      }),
+  }
+  const program = MIRRORED_PROGRAMS.terragrunt
+  const gitLogin = { user: 'me', password: SECRET }
+  const upstream = new ReleaseSiteUpstream({ program, url: undefined, client, gitLogin, maxArchiveBytes: 1_000 })
+  return await upstream.versions(program.address, metadataRequest(origin))
+}
+
 async function requestParent({ origin }: RedirectingSite): Promise<unknown> {
   await using directory = await createTempDirectory()
   const file = join(directory.path, 'config.yaml')
@@ -146,6 +166,11 @@ function readAzureBucket(site: RedirectingSite, { clientSecret, token }: { clien
   return readBucket(site, { azure: { account: 'account' }, endpoint: `${site.origin}/account`, env })
 }
 
+/** The key itself is never sent. Its signature follows the account's name in `Authorization`. */
+function readAzureBucketWithKey(site: RedirectingSite): Promise<unknown> {
+  return readBucket(site, { azure: { account: SECRET, key: btoa('key') }, endpoint: `${site.origin}/account`, env: {} })
+}
+
 async function requestKubernetes({ origin: server }: RedirectingSite): Promise<unknown> {
   const tls = { ca: (await getSharedTestCa()).caPem }
   await using client = new KubeApiClient({ server, namespace: 'default', tls, readToken: async () => SECRET })
@@ -169,6 +194,7 @@ const FOLLOWED: Case[] = [
   ["the origin's token for a network mirror's archive", fetchFromNetworkMirror],
   ["an archive's password for its checksum file", fetchWithChecksumFiles],
   ["the token for an OIDC issuer's keys", fetchKeys],
+  ["the git login for a program's versions", listTerragruntVersions],
 ]
 
 const FOLLOWED_BY_GIT: Case[] = [
@@ -188,6 +214,7 @@ const NOT_FOLLOWED: Case[] = [
   ["an S3 bucket's session token", readS3Bucket],
   ["an Azure container's token", (site) => readAzureBucket(site, { clientSecret: 'other', token: SECRET })],
   ["an Azure service principal's secret", (site) => readAzureBucket(site, { clientSecret: SECRET })],
+  ["an Azure account key's signature", readAzureBucketWithKey],
   ["the gateway's Kubernetes token", requestKubernetes],
 ]
 

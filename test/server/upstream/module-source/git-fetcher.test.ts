@@ -2,10 +2,11 @@ import { once } from 'node:events'
 import { mkdir, readdir } from 'node:fs/promises'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
 import { GitFetcher } from '../../../../src/server/upstream/git/git-fetcher.ts'
+import { createOutboundUrlGuard } from '../../../../src/server/upstream/http/outbound-url-guard.ts'
 import type { ModuleFileTree } from '../../../../src/server/upstream/module-upstream.ts'
 import { type GitModuleSource, parseRemoteModuleSource } from '../../../../src/terraform/protocol/module-source.ts'
 import { findPrograms } from '../../../clients.ts'
@@ -69,6 +70,16 @@ function createFetcher(more: Partial<ConstructorParameters<typeof GitFetcher>[0]
     allowFile: true,
     ...more,
   })
+}
+
+async function createRepositoryWithSubmodule(url: string): Promise<TestGitRepository> {
+  const outer = await TestGitRepository.create()
+  outer.git('update-index', '--add', '--cacheinfo', `160000,${first},sub`)
+  outer.git('config', '--file=.gitmodules', 'submodule.sub.path', 'sub')
+  outer.git('config', '--file=.gitmodules', 'submodule.sub.url', url)
+  outer.git('add', '.gitmodules')
+  outer.git('commit', '--quiet', '-m', 'sub')
+  return outer
 }
 
 function open(location: string, more: Parameters<typeof createFetcher>[0] = {}): Promise<ModuleFileTree> {
@@ -171,12 +182,7 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
 
   it("sends the password in a repository's URL to no submodule on another host", async () => {
     await using host = await startRecordingServer((_, response) => response.writeHead(404).end())
-    await using outer = await TestGitRepository.create()
-    outer.git('update-index', '--add', '--cacheinfo', `160000,${first},sub`)
-    outer.git('config', '--file=.gitmodules', 'submodule.sub.path', 'sub')
-    outer.git('config', '--file=.gitmodules', 'submodule.sub.url', `https://localhost:${host.port}/sub.git`)
-    outer.git('add', '.gitmodules')
-    outer.git('commit', '--quiet', '-m', 'sub')
+    await using outer = await createRepositoryWithSubmodule(`https://localhost:${host.port}/sub.git`)
     const dial = async () => {
       const socket = connect(host.port, '127.0.0.1')
       await once(socket, 'connect')
@@ -187,6 +193,16 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
     const opening = fetcher.open({ ...source, login: { user: 'me', password: 'planted' } }, AbortSignal.timeout(30_000))
     await expect(opening).rejects.toMatchObject({ fields: { upstreamStatus: 404 } })
     expect(new Set(host.requests.map(({ headers }) => headers.authorization))).toEqual(new Set([undefined]))
+  })
+
+  it('rejects a submodule on plain HTTP, as it does a repository', async () => {
+    await using host = await startRecordingServer((_, response) => response.writeHead(404).end(), { http: true })
+    await using outer = await createRepositoryWithSubmodule(`http://localhost:${host.port}/sub.git`)
+    await expect(open(outer.source())).rejects.toMatchObject({
+      code: 'MODULE_SOURCE_REFUSED',
+      fields: { scheme: 'git::http' },
+    })
+    expect(host.requests).toEqual([])
   })
 
   it('accepts malformed dates and authors in old commits, but rejects a tree that contains .GIT', async () => {
@@ -257,6 +273,28 @@ describe.runIf(hasPrograms('git'))('GitFetcher', () => {
       code: 'MODULE_SOURCE_REFUSED',
       fields: { scheme: 'git::file' },
     })
+  })
+
+  it.each<[string, (fetcher: GitFetcher, source: GitModuleSource, signal: AbortSignal) => Promise<unknown>]>([
+    ['fetch a module', (fetcher, source, signal) => fetcher.open(source, signal)],
+    ['resolve a ref', (fetcher, source, signal) => fetcher.currentCommit(source, signal)],
+    [
+      'update a repository',
+      (fetcher, source, signal) => fetcher.connect(source, signal, ({ run }) => run(['version'])),
+    ],
+  ])('rejects a private address before it starts git to %s', async (_, start) => {
+    await using host = await startRecordingServer((_request, response) => response.writeHead(404).end())
+    const source = parseRemoteModuleSource(`git::https://127.0.0.1:${host.port}/net.git`) as GitModuleSource
+    const startWith = (allowPrivateAddresses: boolean) => {
+      const origin = { hostname: 'registry.test.example', hasAddress: false, allowHttp: false, allowedHosts: undefined }
+      const assertUrlAllowed = createOutboundUrlGuard({ ...origin, allowPrivateAddresses })
+      return start(createFetcher({ assertUrlAllowed }), source, AbortSignal.timeout(30_000))
+    }
+    // Git's proxy would reject the address too. Without git, the error shows which came first.
+    vi.stubEnv('PATH', '/nonexistent')
+    onTestFinished(() => void vi.unstubAllEnvs())
+    await expect(startWith(true)).rejects.toThrow('`git` is not installed')
+    await expect(startWith(false)).rejects.toMatchObject({ code: 'UPSTREAM_REFUSED' })
   })
 
   it('stops a fetch when the abort signal fires, and leaves no temporary files', async () => {
