@@ -57,6 +57,7 @@ const LARGE = [
   'test/server/e2e/origin-faults/origin-faults.test.ts',
   'test/server/e2e/origins/outages.test.ts',
   'test/server/e2e/process/shutdown.test.ts',
+  'test/server/e2e/protocol/status-cached.test.ts',
   'test/server/e2e/protocol/uncompressed.test.ts',
   'test/server/e2e/resources/full-cache.test.ts',
   'test/server/e2e/resources/memory.test.ts',

@@ -136,7 +136,7 @@ describe('an origin that blocks the mirror', () => {
     },
   )
 
-  test.each([403, 404, 500])(
+  test.each([403, 404, ...repetitions(500)])(
     'the mirror keeps serving a known host whose service discovery starts to return %i',
     async (status) => {
       await using mirror = await startMirror({ origin, now: clock.now, config: INFO })

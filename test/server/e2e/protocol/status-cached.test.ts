@@ -8,6 +8,7 @@ import type { PublishProviderOptions } from '../../../fixtures/origin/release.ts
 import { fetchVerificationFiles } from '../../../fixtures/registry-client.ts'
 import { cacheProviderArchive, expectRouteStatuses } from '../../../fixtures/route-statuses.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
+import { repetitions } from '../../../repetitions.ts'
 
 /** Status codes for items that are cached, are rejected, or cannot be stored. */
 
@@ -31,11 +32,11 @@ beforeEach(() => {
 afterAll(() => opened.disposeAsync())
 
 describe('cached providers while the origin fails', () => {
-  const rows: [string, FaultBehavior | 'stopped' | 'withdrawn' | 'version withdrawn'][] = [
+  type Row = [string, FaultBehavior | 'stopped' | 'withdrawn' | 'version withdrawn']
+  const rows: Row[] = [
     ['refuses connections', 'stopped'],
-    ['breaks every connection', { drop: true }],
-    ['returns 500', { status: 500 }],
     ['returns 403', { status: 403 }],
+    ...repetitions<Row>(['breaks every connection', { drop: true }], ['returns 500', { status: 500 }]),
     ['returns web pages', { body: '<html/>', contentType: 'text/html' }],
     ['returns 429', { status: 429, headers: { 'retry-after': '30' } }],
     ['is unresponsive', { hang: true }],
