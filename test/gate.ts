@@ -19,6 +19,7 @@ export const TESTS_BY_SUBJECT: Readonly<Record<string, readonly string[]>> = {
   'src/server/mirror/modules/': ['test/server/e2e/modules/'],
   'src/server/mirror/providers/': ['test/server/e2e/clients/', 'test/server/e2e/verification/'],
   'src/server/mirror/repositories/': ['test/server/e2e/git/'],
+  'src/server/mirror/visibility/': ['test/server/access/'],
   'src/server/operations/': ['test/server/e2e/operations/', 'test/server/e2e/transfers/'],
   'src/server/policy/': ['test/server/access/'],
   'src/server/seed/': ['test/server/e2e/sidecar/'],
