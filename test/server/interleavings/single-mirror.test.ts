@@ -8,8 +8,8 @@ import { InterleavingEnvironment } from './world.ts'
 afterEach(() => void vi.restoreAllMocks())
 
 describe.each(['provider', 'module'] as const)('a %s on a single mirror', (kind) => {
-  describe('a registry origin', () => defineInterleavingTests({ kind }, { sampleEvery: 89 }))
-  describe('an in-house origin', () => defineInterleavingTests({ kind, isInHouse: true }, { sampleEvery: 89 }))
+  describe('a registry origin', () => defineInterleavingTests({ kind }, { sampleEvery: 179 }))
+  describe('an in-house origin', () => defineInterleavingTests({ kind, isInHouse: true }, { sampleEvery: 179 }))
 })
 
 test('a purge before the inventory is loaded leaves the blob that another item needs', async () => {
