@@ -47,7 +47,8 @@ export interface HttpListener {
 }
 
 /**
- * Opens the port or socket. When the identity gets a new certificate, it is used without dropping connections.
+ * Opens the port or socket. A new server certificate drops no connection. A new client CA closes each connection after
+ * its running response.
  * @throws MirrorError `CONFIGURATION`
  */
 export async function openHttpListener(options: HttpListenerOptions): Promise<HttpListener> {
