@@ -30,6 +30,8 @@ const HIDDEN_OVER_SSH = /cannot find repository|not authorized to read|could not
 const UNQUOTED_NAMES =
   /(?<=Cannot find repository: |not authorized to read |Project not found: ).*|(?<=or identifier ).*(?= does not exist)/g
 
+const SERVER_ERROR_LINE = /^(?:fatal|error): .*returned error: 5\d\d/
+
 type Explain = (fields: { host: string; upstreamUrl: string }, gitMessage: string, stderr: string) => MirrorError
 
 /** Git's error messages, and the errors that they map to. The first match wins. */
@@ -125,8 +127,8 @@ export function findHostRequiringLogin(error: unknown): URL | undefined {
 /** Whether git failed with status 401, which unlike 403 says that the host does not know the login. */
 export function isGitUnauthorized(error: unknown): boolean {
   if (!(error instanceof GitFailed)) return false
-  const stderr = withoutNames(error.stderr)
-  return NO_LOGIN.test(stderr) || /^fatal: authentication failed|error: 401/im.test(stderr)
+  const diagnosis = getDiagnosis(error)
+  return NO_LOGIN.test(diagnosis) || /^fatal: authentication failed|error: 401/im.test(diagnosis)
 }
 
 /** Whether git failed because a host, or our own proxy, denied access. */
@@ -209,13 +211,12 @@ function tlsReason(gitMessage: string): string {
 }
 
 /**
- * The part of git's output that says why it failed. That excludes the page of a server error, which may say "not found"
- * or "access denied" about the host's own backend.
+ * The part of git's output that says why it failed. For a server error, that is only git's own line: the host's page
+ * may say "not found" or "access denied" about its backend.
  */
 function getDiagnosis(error: GitFailed): string {
   const output = withoutNames(error.stderr)
-  const withoutPage = output.replaceAll(/^remote:.*/gm, '')
-  return /returned error: 5\d\d/.test(withoutPage) ? withoutPage : output
+  return output.split('\n').findLast((line) => SERVER_ERROR_LINE.test(line)) ?? output
 }
 
 /** Removes names that others chose, because a repository may be called `certificate-not-found`. */
@@ -223,7 +224,7 @@ function withoutNames(stderr: string): string {
   return stderr
     .replaceAll(UNQUOTED_NAMES, '')
     .replaceAll(URLS, '')
-    .replaceAll(/'[^']*'/g, '')
+    .replaceAll(/'[^'\n]*'/g, '')
     .replaceAll(/\brefs\/\S+/g, '')
 }
 

@@ -4,6 +4,7 @@ import {
   findGitRateLimitStatus,
   isGitAccessDenied,
   isGitNotFoundError,
+  isGitUnauthorized,
   isRepositoryDenied,
   summarizeGitStderr,
   translateGitError,
@@ -70,13 +71,26 @@ test.each([
   'protocol h2 not supported by backend',
   'backend certificate expired',
   'write /tmp/pack: no space left on device',
+  'backend error: 401',
+  "Backend not found. We're working on it.",
+  'Please wait\rnot found',
+  'Please wait\u2028access denied',
 ])('status 503 is an outage, even if its page says %j', (page) => {
-  const failure = new GitFailed(
-    `remote: ${page}\nfatal: unable to access 'https://git.test/a/b/': The requested URL returned error: 503\n`,
-  )
-  const error = translateGitError(failure, new URL('https://git.test/a/b'), undefined)
-  expect(error).toMatchObject({ code: 'UPSTREAM_STATUS', fields: { upstreamStatus: 503 } })
-  expect([isRepositoryDenied(error), isGitAccessDenied(failure), isGitNotFoundError(failure)]).not.toContain(true)
+  const ownLine = "fatal: unable to access 'https://git.test/a/b/': The requested URL returned error: 503\n"
+  // Only the end of a long output is kept, so its first line may have lost its prefix.
+  for (const prefix of ['remote: ', '']) {
+    const failure = new GitFailed(`${prefix}${page}\n${ownLine}`)
+    const error = translateGitError(failure, new URL('https://git.test/a/b'), undefined)
+    expect(error).toMatchObject({ code: 'UPSTREAM_STATUS', fields: { upstreamStatus: 503 } })
+    expect(isRepositoryDenied(error)).toBe(false)
+    for (const isLasting of [isGitAccessDenied, isGitUnauthorized, isGitNotFoundError])
+      expect(isLasting(failure), isLasting.name).toBe(false)
+  }
+})
+
+test("an apostrophe in a page does not hide git's own reason", () => {
+  const failure = new GitFailed("remote: We're sorry\nfatal: Authentication failed for 'https://git.test/a/b/'\n")
+  expect([isGitUnauthorized(failure), isGitAccessDenied(failure)]).toEqual([true, true])
 })
 
 test('status 404 is a missing repository, even if its page has the number of a server error', () => {
