@@ -268,6 +268,11 @@ export function isNotFoundAtOriginError(error: unknown): error is MirrorError<No
   return isMirrorError(error) && error.is(...NOT_FOUND_AT_ORIGIN_CODES)
 }
 
+/** True if a repository could be read, but lacks the tag, branch or commit that was requested. */
+export function isMissingRefError(error: unknown): error is MirrorError<'UPSTREAM_INVALID'> {
+  return isMirrorError(error) && error.is('UPSTREAM_INVALID') && error.fields.missingRef !== undefined
+}
+
 /**
  * True if a sidecar's parent denied a request, or does not offer an item. Unlike an outage, this also applies to cached
  * items.

@@ -1,3 +1,4 @@
+import { isMissingRefError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
@@ -71,8 +72,8 @@ export class GitTreeFetch {
   }
 
   /**
-   * An optional submodule is left out only if the mirror may not read it. An outage must not decide which files a
-   * version has, and released mirrors have frozen digests that include the readable ones.
+   * An optional submodule is left out only if the mirror may not read it, or its commit is gone. An outage must not
+   * decide which files a version has, and released mirrors have frozen digests that include the readable ones.
    */
   async #fetchSubmodule(
     parent: GitModuleSource,
@@ -86,11 +87,12 @@ export class GitTreeFetch {
       const { entries } = await session.run(source, () => this.fetch(source, location))
       return entries
     } catch (error) {
-      if (!isOptional || !isRepositoryDenied(error)) throw error
+      const isUnreadable = isRepositoryDenied(error) || isMissingRefError(error)
+      if (!isOptional || !isUnreadable) throw error
       session.clearFailure()
       log.warn(
         { repository: redactUrl(parent.url), submodule: location.prefix, code: error.code, reason: error.message },
-        'left out a submodule with "update = none" that the mirror may not read; clients do not fetch it either',
+        'left out a submodule with "update = none" that the mirror cannot read; clients do not fetch it either',
       )
       return []
     }

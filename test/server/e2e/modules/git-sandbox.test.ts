@@ -156,24 +156,27 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
       return publish(own(`acme/optional${count}.git`))
     }
 
-    test('is left out with a warning if the mirror may not read it, and included otherwise', async () => {
+    test('is left out with a warning if it is denied or its commit is gone, and included otherwise', async () => {
+      await using rewritten = await TestGitRepository.create()
+      await rewritten.commit({ 'other.tf': '' })
+      origin.serveGit('acme/rewritten', { path: rewritten.path })
       origin.serveGit('acme/private', { path: net.path, login: 'somebody:else' })
       const denied = ['../private.git', '../missing.git', elsewhere(), `git@${REGISTRY_HOST}:acme/net.git`]
-      const module = await publishWithSubmodules(...denied, '../net.git')
-      expect(Object.keys(await fetchModuleFiles(mirror, module, '1.0.0'))).toEqual(['.gitmodules', 's4/main.tf'])
-      expect(mirror.logText.match(/left out a submodule/g)).toHaveLength(denied.length)
+      const module = await publishWithSubmodules(...denied, '../rewritten.git', '../net.git')
+      expect(Object.keys(await fetchModuleFiles(mirror, module, '1.0.0'))).toEqual(['.gitmodules', 's5/main.tf'])
+      expect(mirror.logText.match(/left out a submodule/g)).toHaveLength(denied.length + 1)
       expect(forbiddenRequests()).toEqual([])
     })
 
-    test.each([{ status: 503, body: 'upstream not found', contentType: 'text/plain' }, { body: '<html>Maintenance' }])(
-      'is not left out for an outage, even after another one was denied: %j',
-      async (behavior) => {
-        const module = await publishWithSubmodules(elsewhere(), '../net.git')
-        using outage = origin.fault({ kind: 'git', repository: 'acme/net' }, behavior)
-        expect((await requestModuleDownload(mirror, module, '1.0.0')).status).toBe(502)
-        expect(outage.hitCount).toBeGreaterThan(0)
-      },
-    )
+    test.each([
+      { status: 503, body: "Backend not found. We're on it.", contentType: 'text/plain' },
+      { body: '<html>Maintenance' },
+    ])('is not left out for an outage, even after another one was denied: %j', async (behavior) => {
+      const module = await publishWithSubmodules(elsewhere(), '../net.git')
+      using outage = origin.fault({ kind: 'git', repository: 'acme/net' }, behavior)
+      expect((await requestModuleDownload(mirror, module, '1.0.0')).status).toBe(502)
+      expect(outage.hitCount).toBeGreaterThan(0)
+    })
   })
 
   test('git does not follow http-alternates to another address', async () => {
