@@ -126,7 +126,7 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
   const path = config.seedInPlace ? config.seed : undefined
   const seedArchives = path ? new SeedBlobStore({ path, checked, holds, inventory, pins, shutdown, log }) : undefined
   const blobs: BlobStore = seedArchives ?? new EvictionSafeBlobStore(checked, holds)
-  const providerStore = new ProviderStore(records, inventory, log)
+  const providerStore = new ProviderStore(records, inventory, log, { hasParent: config.parent !== undefined })
   const moduleStore = new ModuleStore({ records, inventory, holds, log })
   const itemRecords = Object.values({
     provider: new ProviderItemRecordStore(providerStore),

@@ -1,13 +1,18 @@
+import type { VerifiedSigner } from '../../../terraform/protocol/authentication.ts'
 import { claimsMirrorSignature } from '../../../terraform/protocol/provider-registry.ts'
-import type { ProviderReleaseId } from '../../cache/item-name.ts'
-import type { AllowedUpstreamSources } from '../upstreams.ts'
-import type { ReleasePackage } from './release-record.ts'
+import type { ProviderReleaseRecord, ReleasePackage } from './release-record.ts'
 
 /** True if the package's signature is a parent's substitute. No other origin is believed when it says so. */
-export function isSignedByParent(
-  { address }: ProviderReleaseId,
-  { document }: ReleasePackage,
-  sources: Pick<AllowedUpstreamSources, 'parentOf'>,
-): boolean {
-  return sources.parentOf?.(address.hostname) !== undefined && claimsMirrorSignature(document)
+export function isSignedByParent({ document }: ReleasePackage, hasParent: boolean): boolean {
+  return hasParent && claimsMirrorSignature(document)
+}
+
+/** The key with which the publisher signed a release. Undefined if it is unsigned, or only a parent has signed it. */
+export function findPublisherKey({ platforms }: ProviderReleaseRecord, hasParent: boolean): VerifiedSigner | undefined {
+  for (const published of Object.values(platforms)) {
+    const { authentication } = published
+    if (isSignedByParent(published, hasParent)) continue
+    if (authentication.rule === 'signed-checksums') return authentication.signer
+  }
+  return undefined
 }

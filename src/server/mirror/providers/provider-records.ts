@@ -6,6 +6,7 @@ import { parseVersion, type Version } from '../../../terraform/protocol/versions
 import type { PackageId, ProviderReleaseId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
+import { findPublisherKey } from './parent-signature.ts'
 import {
   ProviderArchiveRecord,
   ProviderReleaseRecord,
@@ -37,10 +38,12 @@ export const EMPTY_VERSION_RECORDS: ProviderVersionRecords = {
 export class ProviderRecordReader {
   readonly #records: RecordStore
   readonly #log: Log
+  readonly #hasParent: boolean
 
-  constructor(records: RecordStore, log: Log) {
+  constructor(records: RecordStore, log: Log, { hasParent = false } = {}) {
     this.#records = records
     this.#log = log
+    this.#hasParent = hasParent
   }
 
   /** Every provider that has a record. */
@@ -95,7 +98,7 @@ export class ProviderRecordReader {
     return this.#read(getArchiveRecordKey(id), ProviderArchiveRecord)
   }
 
-  /** Set once a release of this provider was signed. */
+  /** Set once the publisher has signed a release of this provider. */
   async readTrust(address: ProviderAddress): Promise<SignedOnlyTrustRecord | undefined> {
     return (
       (await this.#read(getSignedOnlyTrustRecordKey(address), SignedOnlyTrustRecord)) ??
@@ -116,11 +119,11 @@ export class ProviderRecordReader {
   async #findSignedRelease(address: ProviderAddress): Promise<SignedOnlyTrustRecord | undefined> {
     for (const version of await this.versions(address)) {
       const release = await this.readRelease({ address, version })
-      for (const { authentication } of Object.values(release?.platforms ?? {})) {
-        if (release === undefined || authentication.rule !== 'signed-checksums') continue
-        const { keyId, fingerprint } = authentication.signer
-        return { format: 1, signedSince: release.firstSeenAt, version: release.version, keyId, fingerprint }
-      }
+      if (release === undefined) continue
+      const key = findPublisherKey(release, this.#hasParent)
+      if (key === undefined) continue
+      const { keyId, fingerprint } = key
+      return { format: 1, signedSince: release.firstSeenAt, version: release.version, keyId, fingerprint }
     }
     return undefined
   }

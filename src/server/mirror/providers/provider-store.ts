@@ -38,8 +38,8 @@ export class ProviderStore {
   readonly #trust = new LRUCache<string, Promise<SignedOnlyTrustRecord | undefined>>(maxEntries(5_000))
 
   /** Reports changes of items to `inventory`. */
-  constructor(records: RecordStore, inventory: CacheInventory, log: Log) {
-    this.records = new ProviderRecordReader(records, log)
+  constructor(records: RecordStore, inventory: CacheInventory, log: Log, { hasParent = false } = {}) {
+    this.records = new ProviderRecordReader(records, log, { hasParent })
     this.#store = records
     this.#inventory = inventory
   }
@@ -69,7 +69,7 @@ export class ProviderStore {
   }
 
   /**
-   * Set once a release of this provider was signed.
+   * Set once the publisher has signed a release of this provider.
    * @throws MirrorError `STORAGE_FAILED`
    */
   findTrust(address: ProviderAddress): Promise<SignedOnlyTrustRecord | undefined> {

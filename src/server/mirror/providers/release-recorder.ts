@@ -10,7 +10,7 @@ import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
-import { isSignedByParent } from './parent-signature.ts'
+import { findPublisherKey } from './parent-signature.ts'
 import type { ProviderStore } from './provider-store.ts'
 import {
   buildReleaseRecord,
@@ -182,12 +182,10 @@ export class ReleaseRecorder {
       held.use(await holds.hold(digest, 'recording'))
       await blobs.put(bytes)
     }
-    const signed = Object.values(release.platforms)
-      .filter((published) => !isSignedByParent(locked.id, published, sources))
-      .map(({ authentication }) => authentication)
-      .find((authentication) => authentication.rule === 'signed-checksums')
-    if (signed !== undefined && (await providerStore.findTrust(address)) === undefined) {
-      const { keyId, fingerprint } = signed.signer
+    const hasParent = sources.parentOf?.(address.hostname) !== undefined
+    const key = findPublisherKey(release, hasParent)
+    if (key !== undefined && (await providerStore.findTrust(address)) === undefined) {
+      const { keyId, fingerprint } = key
       const { version, recordedAt: signedSince } = release
       await providerStore.saveTrust(address, { format: 1, signedSince, version, keyId, fingerprint })
     }

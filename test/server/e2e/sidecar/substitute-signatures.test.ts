@@ -57,8 +57,8 @@ async function install(mirror: TestMirror, type: string, version: string) {
 const getErrorCode = async (mirror: TestMirror, type: string, version: string) =>
   (await requestDownloadMetadata(mirror, `acme/${type}`, version, PLATFORM)).json().code
 
-test("each sidecar of a chain accepts an unsigned version after a version with its parent's substitute signature", async () => {
-  await publish('chained', '2.0.0', { key: null })
+test("each sidecar of a chain accepts an unsigned version after its parent's substitute signature, also after a restart", async () => {
+  for (const version of ['2.0.0', '3.0.0']) await publish('chained', version, { key: null })
   await using parent = await startParent('whenListed')
   await importWithLockFile(parent, 'chained', '1.0.0')
   await using middle = await startSidecar(parent, 'whenListed')
@@ -68,6 +68,8 @@ test("each sidecar of a chain accepts an unsigned version after a version with i
     signed_by_mirror: true,
   })
   for (const sidecar of [middle, last]) await install(sidecar, 'chained', '2.0.0')
+  await last.restart()
+  await install(last, 'chained', '3.0.0')
 })
 
 test.each([

@@ -120,23 +120,31 @@ describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
   })
   afterEach(() => close())
 
-  function openStore(): ProviderStore {
+  function openStore({ hasParent = false } = {}): ProviderStore {
     const recording = createRecordingLog()
     lines = recording.lines
-    return new ProviderStore(records, new CacheInventory(recording), recording.log)
+    return new ProviderStore(records, new CacheInventory(recording), recording.log, { hasParent })
   }
 
-  it("rebuilds a provider's lost trust record from a signed release", async () => {
+  it.each([
+    ["a publisher's signature", { hasParent: false }, {}, trust],
+    ["a publisher's signature at a sidecar", { hasParent: true }, {}, trust],
+    ["a signature that an origin calls a mirror's", { hasParent: false }, { signed_by_mirror: true }, trust],
+    ["a parent's substitute signature", { hasParent: true }, { signed_by_mirror: true }, undefined],
+  ])("rebuilds a lost trust record only from a publisher's signature: %s", async (_, mirror, document, expected) => {
     await createLockingWriter(openStore()).saveRelease(widgetV1ReleaseId, release)
     expect(await openStore().findTrust(widgetProviderAddress)).toBeUndefined()
     const signer = { keyId: 'ABCD', fingerprint: 'abcd', userId: '', signedAt: at, keyExpired: false, weak: false }
     const authentication = { rule: 'signed-checksums', digest, sums: digest, signature: digest, signer } as const
-    const platforms = Object.entries(release.platforms).map(([name, entry]) => [name, { ...entry, authentication }])
+    const platforms = Object.entries(release.platforms).map(([name, entry]) => [
+      name,
+      { ...entry, authentication, document },
+    ])
     await createLockingWriter(openStore()).saveRelease(widgetV1ReleaseId, {
       ...release,
       platforms: Object.fromEntries(platforms),
     })
-    expect(await openStore().findTrust(widgetProviderAddress)).toEqual(trust)
+    expect(await openStore(mirror).findTrust(widgetProviderAddress)).toEqual(expected)
     expect(await openStore().findTrust(gadgetProviderAddress)).toBeUndefined()
   })
 
