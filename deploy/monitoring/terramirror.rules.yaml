@@ -98,7 +98,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Pinned items fill Terramirror's cache
-          description: "{{ $labels.instance }} cannot evict enough, so its next download will fail. Delete a pin set, or raise archives.maxSize."
+          description: "{{ $labels.instance }} cannot evict enough, so its next download will fail. Delete a pin set, or raise archives.maxSize and restart the mirror."
           runbook: docs/monitoring.md#terramirrorcachefullofpins
 
       - alert: TerramirrorEvictsAllTheTime
@@ -112,8 +112,12 @@ groups:
           description: "{{ $labels.instance }} evicted {{ $value | humanize1024 }}B within a day, which is more than half of its cache."
           runbook: docs/monitoring.md#terramirrorevictsallthetime
 
+      # Other verdicts, such as UPSTREAM_STATUS, mean that a file did not arrive.
       - alert: TerramirrorVerificationRefused
-        expr: sum by (instance, verdict) (increase(terramirror_verification_verdicts_total{verdict=~"[A-Z][A-Z_]+"}[1h])) > 0
+        expr: |
+          sum by (instance, verdict) (increase(terramirror_verification_verdicts_total{
+            verdict=~"CHECKSUM.*|SIGNATURE_.*|KEY_UNREADABLE|ARCHIVE_UNSAFE|RELEASE_CHANGED"
+          }[1h])) > 0
         labels: { severity: warning }
         annotations:
           summary: A provider failed verification
@@ -125,7 +129,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: An origin republished a version with different content
-          description: "An origin of {{ $labels.instance }} republished a version with different content. The original is still served."
+          description: "An origin of {{ $labels.instance }} republished a version with different content. If that version was cached, the mirror rejects the new files. If not, it serves them, and its log line has adopted: true."
           runbook: docs/monitoring.md#terramirrorreleasechanged
 
       - alert: TerramirrorDamagedBlobs
@@ -133,7 +137,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Terramirror found damaged files
-          description: "Cached files on {{ $labels.instance }} no longer match their checksums. They were quarantined, and no client received them. Check the disk."
+          description: "Cached files on {{ $labels.instance }} no longer match their checksums. They were quarantined. Check the disk."
           runbook: docs/monitoring.md#terramirrordamagedblobs
 
       - alert: TerramirrorDamagedPinSet

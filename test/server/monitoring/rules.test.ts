@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
+import { VERIFICATION_ERROR_CODES } from '../../../src/base/errors.ts'
 import { findMetricNamesInPromQl, listMirrorMetrics } from './metric-names.ts'
 import { describeIfPrometheusInstalled, MONITORING_CONFIG_DIRECTORY, runPromtool } from './prometheus-tools.ts'
 
@@ -44,6 +45,14 @@ describe('alert rules', () => {
     const names = findMetricNamesInPromQl(expr)
     expect(names.length > 0 || alert === 'TerramirrorDown').toBe(true)
     for (const name of names) expect(known, name).toContain(name)
+  })
+
+  it('the alert about verification matches every code of a failed verification, and no outage', () => {
+    const { expr = '' } = rules.find(({ alert }) => alert === 'TerramirrorVerificationRefused') ?? {}
+    const pattern = new RegExp(`^(?:${/verdict=~"(.*)"/.exec(expr)?.[1]})$`)
+    const others = ['signed-checksums', 'UPSTREAM_STATUS', 'UPSTREAM_TIMEOUT', 'PARENT_DENIED', 'OVERLOADED']
+    const verdicts = [...VERIFICATION_ERROR_CODES, ...others]
+    expect(verdicts.filter((verdict) => pattern.test(verdict))).toEqual(VERIFICATION_ERROR_CODES)
   })
 
   it.each(rules)('the $alert alert has a promtool test', ({ alert }) => {

@@ -1,5 +1,5 @@
 import { LRUCache } from 'lru-cache'
-import { isMirrorError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, isMissingRefError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
 import { FailureStreak } from '../../../base/runtime/failure-streak.ts'
 import { isExcludedHostError } from '../http/outbound-url-guard.ts'
 
@@ -8,15 +8,15 @@ const ABSENT_STATUSES = [404, 410]
 
 /** A file that an origin's metadata links to. */
 export interface LinkedDownload {
-  readonly kind: 'checksums' | 'archive' | 'module'
+  readonly kind: 'checksums' | 'signature' | 'archive' | 'module'
   readonly url: string | URL
   /** The same for all platforms of a release. */
   readonly item: string
 }
 
 /**
- * The health of the hosts that archives, checksums and modules are downloaded from. An origin's own health cannot show
- * it, because each version list resets that. A failure after a redirect counts against the host of the link.
+ * The health of the hosts that providers' files and modules are downloaded from. An origin's own health cannot show it,
+ * because each version list resets that. A failure after a redirect counts against the host of the link.
  */
 export class DownloadHostTracker {
   readonly #hosts = new LRUCache<string, FailureStreak>({ max: MAX_HOSTS })
@@ -47,10 +47,8 @@ export class DownloadHostTracker {
 }
 
 function isMissingFile(error: unknown): boolean {
-  if (isNotFoundAtOriginError(error)) return true
-  if (!isMirrorError(error)) return false
-  if (error.is('UPSTREAM_INVALID')) return error.fields.missingRef !== undefined
-  return error.is('UPSTREAM_STATUS') && ABSENT_STATUSES.includes(error.fields.upstreamStatus)
+  if (isNotFoundAtOriginError(error) || isMissingRefError(error)) return true
+  return isMirrorError(error) && error.is('UPSTREAM_STATUS') && ABSENT_STATUSES.includes(error.fields.upstreamStatus)
 }
 
 /** The other two errors come from this mirror's own limits. */

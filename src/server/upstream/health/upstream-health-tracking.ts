@@ -95,10 +95,19 @@ function reportRelease(health: OriginHealthRecorder, { platforms }: UnverifiedRe
   else health.failed(failure.error)
 }
 
-function reportChecksums(health: OriginHealthRecorder, { checksums }: UnverifiedRelease): void {
+/** A signature counts only if the release fails without it: its checksums have arrived, and the origin lists keys. */
+function reportChecksums(health: OriginHealthRecorder, { checksums, platforms }: UnverifiedRelease): void {
   const [item = ''] = checksums.map(({ sumsUrl }) => withoutQuery(sumsUrl))
-  for (const { sumsUrl: url, sums } of checksums)
-    health.downloaded({ kind: 'checksums', url, item }, isMirrorError(sums) ? sums : undefined)
+  const published = platforms.filter((platform) => platform.kind === 'published')
+  const signed = published.filter(({ signingKeys }) => signingKeys.length > 0)
+  const signedChecksums = new Set(signed.map((platform) => platform.checksums))
+  const report = (kind: LinkedDownload['kind'], url: string, file: unknown): void =>
+    health.downloaded({ kind, url, item }, isMirrorError(file) ? file : undefined)
+  for (const [index, { sumsUrl, sums, signatureUrl, signature }] of checksums.entries()) {
+    report('checksums', sumsUrl, sums)
+    const needsSignature = !isMirrorError(sums) && signedChecksums.has(index)
+    if (needsSignature && signatureUrl !== undefined) report('signature', signatureUrl, signature)
+  }
 }
 
 /** The URL of the metadata names the release, apart from a registry's suffix for the platform. */

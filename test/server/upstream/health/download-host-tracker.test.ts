@@ -1,4 +1,4 @@
-import { beforeEach, describe, expect, test } from 'vitest'
+import { beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { Metrics } from '../../../../src/server/metrics/metrics.ts'
 import { DownloadHostTracker } from '../../../../src/server/upstream/health/download-host-tracker.ts'
@@ -8,9 +8,14 @@ import {
   trackProviderUpstreamHealth,
 } from '../../../../src/server/upstream/health/upstream-health-tracking.ts'
 import { createOutboundUrlGuard } from '../../../../src/server/upstream/http/outbound-url-guard.ts'
+import { createOriginSigningKey, type OriginSigningKey } from '../../../fixtures/origin/origin-key.ts'
 import { widgetProviderAddress as address } from '../../mirror/parts-fixture.ts'
 import { createAcmeModuleId, ScriptedModuleUpstream } from '../../mirror/scripted-module-upstream.ts'
-import { ScriptedProviderUpstream, upstreamStatusError } from '../../mirror/scripted-upstream.ts'
+import {
+  ScriptedProviderUpstream,
+  SIGNING_KEY_CREATED_AT,
+  upstreamStatusError,
+} from '../../mirror/scripted-upstream.ts'
 
 const HOST = 'files.example.test'
 const fields = { host: HOST, upstreamUrl: `https://${HOST}/file` }
@@ -114,9 +119,14 @@ describe('the health of a download host', () => {
   })
 })
 
-describe.each(['checksums', 'archive', 'archive body', 'git module'] as const)(
+describe.each(['checksums', 'signature', 'archive', 'archive body', 'git module'] as const)(
   'a download of the kind "%s"',
   (kind) => {
+    let key: OriginSigningKey
+    beforeAll(async () => {
+      key = await createOriginSigningKey({ createdAt: SIGNING_KEY_CREATED_AT })
+    })
+
     function createTracker(parts: { parentOf?: () => { host: string; probe: () => Promise<boolean> } } = {}) {
       const origins = { [address.hostname]: { verification: { signatures: 'required' as const } } }
       return new OriginHealthTracker({ origins, findOriginKey: (host) => host, now: Date.now, ...parts })
@@ -138,18 +148,20 @@ describe.each(['checksums', 'archive', 'archive body', 'git module'] as const)(
         return void (await Promise.allSettled([modules.open(located, request)]))
       }
       const registry = new ScriptedProviderUpstream()
-      await registry.publish('1.0.0')
+      await registry.publish('1.0.0', { key })
       const providers = trackProviderUpstreamHealth(registry, recorder)
-      if (kind === 'checksums') {
+      if (kind === 'checksums' || kind === 'signature') {
         const sumsUrl = `https://${HOST}/${name}/SHA256SUMS?signed=${platform}`
+        const urls = { sumsUrl, signatureUrl: `https://${HOST}/${name}/SHA256SUMS.sig` }
+        const failure = error && (kind === 'checksums' ? { sums: error } : { signature: error })
         registry.transformRelease = (release) => ({
           ...release,
-          checksums: release.checksums.map((each) => ({ ...each, sumsUrl, sums: error ?? each.sums })),
+          checksums: release.checksums.map((each) => ({ ...each, ...urls, ...failure })),
         })
         const query = {
           address,
           spelling: '1.0.0',
-          platforms: [],
+          platforms: [{ os: 'linux', arch: 'amd64' }],
           includeUnlistedPlatforms: true,
           softDeadline: signal,
         }
