@@ -27,7 +27,9 @@ const TITLES = {
   TerramirrorPinnedWarmFailed: 'The last warm of the pin set nightly failed',
   TerramirrorCacheFullOfPins: 'Pinned items fill the cache',
 }
-const FIRING = `ALERTS{alertstate="firing", alertname=~"${Object.keys(TITLES).join('|')}"}`
+/** No case has a file that fails verification, so that alert must stay silent. */
+const ALERTS = [...Object.keys(TITLES), 'TerramirrorVerificationRefused']
+const FIRING = `ALERTS{alertstate="firing", alertname=~"${ALERTS.join('|')}"}`
 
 interface Situation {
   /** The mirror that is monitored. */
@@ -72,16 +74,18 @@ async function openFleet(config = {}) {
   return () => fleet.start({ origin, now: clock.now, config: withDefaults(config) })
 }
 
-/** Publishes a new provider whose archives are on the download host, and returns its name. */
+/** Publishes a new provider whose archives and signature are on the download host, and returns its name. */
 async function publish(options: Partial<PublishProviderOptions> = {}): Promise<string> {
   const provider = origin.unusedProvider()
+  const atDownloadHost = (path: unknown) => origin.url(DOWNLOAD_HOST) + String(path).slice(1)
   await origin.publish({
     provider,
     version: '1.0.0',
     platforms: [LINUX_PLATFORM],
     document: (document) => ({
       ...document,
-      download_url: origin.url(DOWNLOAD_HOST) + String(document.download_url).slice(1),
+      download_url: atDownloadHost(document.download_url),
+      shasums_signature_url: atDownloadHost(document.shasums_signature_url),
     }),
     ...options,
   })
@@ -141,6 +145,22 @@ const FAILURES: readonly [name: string, alert: keyof typeof TITLES, provoke: () 
         async repair() {
           outage.clear()
           expect(await install()).toEqual([200, 200])
+        },
+      }
+    },
+  ],
+  [
+    'a download host that fails only for signatures',
+    'TerramirrorDownloadHostFailing',
+    async () => {
+      const mirror = await start()
+      const outage = origin.fault({ kind: 'signature' }, { status: 503 })
+      return {
+        mirror,
+        repeat: async () => expect(await download(mirror, await publish())).toBe(502),
+        async repair() {
+          outage.clear()
+          expect(await download(mirror, await publish())).toBe(200)
         },
       }
     },
@@ -263,6 +283,20 @@ const EVERYDAY_EVENTS: readonly [name: string, arrange: () => Promise<Situation>
   ['one release whose archives return 404', () => missArchives(404)],
   ['one release whose archives return 403', () => missArchives(403)],
   [
+    'unsigned providers whose missing signatures return 403',
+    async () => {
+      const settings = { allowPrivateAddresses: true, verification: { signatures: 'whenListed' } }
+      const mirror = await start({ origins: { [REGISTRY_HOST]: settings } })
+      const missing = origin.fault({ kind: 'signature' }, { status: 403 })
+      async function repeat(): Promise<void> {
+        const before = missing.hitCount
+        expect((await mirror.version(await publish({ listedKeys: [] }), '1.0.0')).status).toBe(200)
+        expect(missing.hitCount).toBeGreaterThan(before)
+      }
+      return { mirror, repeat }
+    },
+  ],
+  [
     'a short outage of a download host, with no download after it',
     async () => {
       const [mirror, provider] = [await start(), await publish()]
@@ -343,6 +377,15 @@ test('a bucket that rejects only archives stays reported while smaller writes su
   mirror.link.fault = undefined
   expect(await download(mirror, await publish({ archiveBytes: 1_100_000 }))).toBe(200)
   await expect.poll(isFailing).toBe(false)
+})
+
+test('while the bucket is down, the console names that cause above its one entry about unreadable parts', async () => {
+  const mirror = await (await openFleet())()
+  const { open } = await signInToConsole(mirror, await readAdminToken(mirror))
+  mirror.link.fault = () => 403
+  await requestAdmin(mirror, '/jobs')
+  const entries = (await open('')).text.match(/The bucket is failing|This page is incomplete/g)
+  expect(entries).toEqual(['The bucket is failing', 'This page is incomplete'])
 })
 
 describeIfPrometheusInstalled('the alerts for lasting failures', () => {

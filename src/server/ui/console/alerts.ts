@@ -18,12 +18,14 @@ export type OverviewPageData = DeepReadonly<{
   origins: OriginState[]
   rejections: RejectedRequestSummary[]
   jobs: Job[]
+  /** The parts of the page that could not be read, such as `jobs`. */
+  unreadable: string[]
 }>
 
 /** Lists what needs attention, failures first. A full cache is normal, unless it makes downloads fail. */
 export async function findConsoleAlerts(
   context: ConsolePageContext,
-  { statistics, origins, rejections, jobs }: OverviewPageData,
+  { statistics, origins, rejections, jobs, unreadable }: OverviewPageData,
 ): Promise<ConsoleAlert[]> {
   const { reload, accessWarnings = [], damagedPinSets = [] } = statistics
   const recent = rejections.filter(({ lastAt }) => context.now - lastAt < RECENT_MS)
@@ -34,6 +36,7 @@ export async function findConsoleAlerts(
     ...checkStorage(recent),
     ...damagedPinSets.map(toDamagedPinSetAlert),
     ...listLastingFailures(context, statistics),
+    ...checkUnreadableParts(unreadable),
     ...checkPendingRestart(reload),
     ...(await checkVerificationFailures(context, recent)),
     ...checkLatestJobs(jobs, context.now),
@@ -87,6 +90,12 @@ function checkStorage(rejections: DeepReadonly<RejectedRequestSummary[]>): Conso
 function toDamagedPinSetAlert(name: string): ConsoleAlert {
   const text = 'Nothing is evicted until you create the set again, or delete it with "terramirror pin delete".'
   return { severity: 'bad', title: `The pin set ${name} is damaged`, text }
+}
+
+function checkUnreadableParts(parts: readonly string[]): ConsoleAlert[] {
+  if (parts.length === 0) return []
+  const title = `The ${new Intl.ListFormat('en').format(parts)} could not be read`
+  return [{ severity: 'bad', title, text: 'This page is incomplete.' }]
 }
 
 function checkPendingRestart(reload: DeepReadonly<MirrorStatistics['reload']>): ConsoleAlert[] {

@@ -41,9 +41,9 @@ export async function renderOverviewPage(context: ConsolePageContext): Promise<R
     attempt('bucket', () => operations.fleet?.statistics(context.signal)),
   ])
   const { hours = [], rejections = [] } = activity ?? {}
-  const alerts = await findConsoleAlerts(context, { statistics, origins, rejections, jobs: jobs?.items ?? [] })
-  for (const part of failures.keys())
-    alerts.unshift({ severity: 'bad', title: `The ${part} could not be read`, text: 'This page is incomplete.' })
+  const unreadable = [...failures.keys()].sort()
+  const data = { statistics, origins, rejections, jobs: jobs?.items ?? [], unreadable }
+  const alerts = await findConsoleAlerts(context, data)
   const title =
     alerts.length === 0
       ? 'Nothing needs attention'
