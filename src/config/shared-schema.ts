@@ -145,6 +145,9 @@ function azureSectionSchema() {
 function keys() {
   const error =
     'expected a key of at least 32 characters without spaces or line breaks; "terramirror token --key" prints one'
-  const key = z.string({ error }).regex(/^[\x21-\x7e]{32,}$/, { error })
+  const key = z
+    .string({ error })
+    .trim()
+    .regex(/^[\x21-\x7e]{32,}$/, { error })
   return z.preprocess((value) => (typeof value === 'string' ? [value] : value), z.tuple([key], key, { error }))
 }

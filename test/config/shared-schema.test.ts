@@ -35,6 +35,16 @@ test('an account key may have spaces and line breaks around it', async () => {
   expect((await load(`azure.key= ${ACCOUNT_KEY} \r\n`)).shared?.azure?.key).toBe(ACCOUNT_KEY)
 })
 
+test("the fleet's key may end with a line break, as in a Secret that was made from a file", async () => {
+  const [current, previous] = ['c'.repeat(32), 'p'.repeat(32)]
+  expect((await load(`key=${current}\n`)).shared?.key).toEqual([current])
+  expect((await load(`key=${JSON.stringify([`${current}\r\n`, `${previous}\n`])}`)).shared?.key).toEqual([
+    current,
+    previous,
+  ])
+  await expect(load(`key=${'k'.repeat(31)}\n`)).rejects.toThrow('at least 32 characters')
+})
+
 test('an account key is never shown, even inside a connection string', async () => {
   expect(JSON.stringify(redactConfig(await load(`azure.key=${ACCOUNT_KEY}`)))).not.toContain(ACCOUNT_KEY)
   for (const setting of ['azure.key', 'azure.account', 'azure', 'endpoint']) {
