@@ -98,7 +98,7 @@ test('the command exits with 2 if every item fails, and the set keeps its items'
   await putSet('prod', OLD_ITEM)
   expect(await warm(`${REGISTRY_HOST}/acme/missing`)).toMatchObject({
     code: 2,
-    stderr: expect.stringContaining('nothing to pin'),
+    stderr: expect.stringContaining('the job cached nothing, so there is nothing to pin'),
   })
   expect(await getSet()).toMatchObject({ items: [OLD_ITEM], incomplete: expect.any(String) })
 })

@@ -130,7 +130,11 @@ export class PinSetOperations {
       const effect = (await this.#markIncomplete(name, results))
         ? '; the existing set keeps its items, and is now incomplete'
         : ''
-      throw invalid([`the lock files, items and jobs of this request name nothing to pin${effect}`])
+      const cause =
+        results.length > 0
+          ? 'the job cached nothing, so there is nothing to pin'
+          : 'the lock files and items of this request name nothing to pin'
+      throw invalid([cause + effect])
     }
     const replaces = results.every((result) => result.replaces)
     if (!replaces) await this.#assertNotDamaged(name, incomplete)
