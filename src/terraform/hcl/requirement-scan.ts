@@ -19,6 +19,8 @@ export interface RequirementLocation extends FileAndLine {
   readonly optional: boolean
   /** Only the state or another setup could need the item, so it may be missing from its registry. */
   readonly isUnused?: boolean
+  /** The location is an entry of a lock file. */
+  readonly isLocked?: boolean
   /** The item is probably not needed. It is fetched just in case, and a failure is only a warning. */
   readonly isExtra?: boolean
 }

@@ -19,6 +19,7 @@ const MAX_TEXT_LENGTH = 600
 
 const RETRY = 'Fix the cause, and run warm again.'
 const FIX_FILE = 'Correct the file, or skip its root with --exclude.'
+const TIDY_LOCK_FILE = 'If no module or state needs the provider anymore, run init to remove it from the lock file.'
 const PROBLEM_REMEDIES: Readonly<Record<RequirementScanProblemKind, string>> = {
   syntax: FIX_FILE,
   invalid: FIX_FILE,
@@ -179,10 +180,13 @@ export class WarmCoverageTracker {
 
   #addFailure(
     item: string,
-    { file, line, isExtra }: RequirementLocation,
+    { file, line, isExtra, isLocked }: RequirementLocation,
     { outcome, reason = outcome, code = '' }: JobItemResult,
   ): void {
-    const remedy = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? RETRY
+    const fix = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? RETRY
+    // Clients ignore an entry that nothing needs, but only they can tell, because they also read the state.
+    const mayBeUnusedEntry = isLocked && (outcome === 'notPublished' || outcome === 'refused')
+    const remedy = mayBeUnusedEntry ? `${fix} ${TIDY_LOCK_FILE}` : fix
     this.add({ file, line, item, reason: `${item}: ${reason}${code && ` (${code})`}`, remedy, isExtra })
   }
 }

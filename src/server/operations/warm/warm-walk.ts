@@ -60,7 +60,9 @@ class WarmWalk {
     const walked = await walker.walk(trees)
     this.#reportOutdatedLocks(walked)
     const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
-    await this.#work.each(locks, (lock) => this.#addPackages({ ...lock, platforms, origin: lock }, lock))
+    await this.#work.each(locks, (lock) =>
+      this.#addPackages({ ...lock, platforms, origin: { ...lock, isLocked: true } }, lock),
+    )
     await this.#work.each(this.#choices(walked), (choice) => this.#choose(choice))
     await this.#work.packages(Array.from(this.#packages, ([name, wanted]) => ({ name, ...wanted })))
     const releases = new Map(Array.from(this.#packages.values(), ({ id }) => [formatReleaseId(id), id]))

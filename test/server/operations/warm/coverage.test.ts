@@ -127,6 +127,18 @@ it('a lock file mismatch in an optional root is reported, but does not fail a re
   expect(job).toMatchObject({ outcomes: { done: 1, failed: 0 }, coverage: { notCovered: [gap] } })
 })
 
+it('a lock file entry that cannot be cached fails the job, with the advice to remove it if it is unused', async () => {
+  const parts = createWarmFixture()
+  await parts.providersUpstream.publish('acme/widget', '1.0.0')
+  const lock = (source: string, version: string) => `provider "${source}" {\n  version = "${version}"\n}\n`
+  const entries = [lock(`${HOST}/acme/widget`, '9.0.0'), lock(`${HOST}/acme/gone`, '1.0.0')]
+  const configuration = { 'main.tf': requireProvider('nothing'), '.terraform.lock.hcl': entries.join('') }
+  const { job } = await runWarmJob(parts, { configuration })
+  const advised = { file: '.terraform.lock.hcl', remedy: expect.stringContaining('remove it from the lock file') }
+  const unlocked = { file: 'main.tf', remedy: expect.not.stringContaining('lock file') }
+  expect(job).toMatchObject({ succeeded: false, coverage: { notCovered: [advised, advised, unlocked] } })
+})
+
 it('a registry module is read with the arguments of each call', async () => {
   const parts = createWarmFixture()
   const inner = callModule(`${HOST}/acme/base/aws`, 'version = var.v')
