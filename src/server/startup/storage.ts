@@ -1,6 +1,6 @@
 import { realpath } from 'node:fs/promises'
 import { MirrorError } from '../../base/errors.ts'
-import type { Config } from '../../config/schema.ts'
+import { type Config, isSingleSealedMirror } from '../../config/schema.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import { parseSha256OrThrow } from '../../terraform/protocol/package-hash.ts'
 import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
@@ -66,7 +66,7 @@ export async function openServerDiskStorage(parts: StorageParts, opened: AsyncDi
     now,
     onDamaged: (digest) => {
       metrics.storage.damaged()
-      const remedy = getDamagedCacheFileRemedy(config.mode === 'sealed')
+      const remedy = getDamagedCacheFileRemedy(isSingleSealedMirror(config) ? 'none' : 'origin')
       log.error({ digest }, `a stored file was damaged, and was moved to the quarantine; ${remedy}`)
     },
   })
@@ -197,7 +197,7 @@ function createSpace(
   pins: PinSetStore,
 ): DiskSpaceMonitor {
   const { maxSize, minFree } = config.archives
-  const keepsAll = config.mode === 'sealed' && config.shared === undefined
+  const keepsAll = isSingleSealedMirror(config)
   if (keepsAll && minFree !== undefined)
     log.warn('a single sealed mirror ignores archives.minFree, so an import can fill the disk; monitor its free space')
   const space = new DiskSpaceMonitor({

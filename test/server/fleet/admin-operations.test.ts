@@ -1,6 +1,7 @@
 import { hostname } from 'node:os'
 import { describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { fetchModuleFiles, formatModuleCalls, requestModuleDownload } from '../../fixtures/module-client.ts'
@@ -256,6 +257,17 @@ describe('jobs in a fleet', () => {
       .poll(() => fleet.objects('journals/'))
       .toEqual([expect.stringContaining(running.id), 'journals/recent/chunk.json'])
   })
+})
+
+test('a sealed replica does not explain an item that only the bucket has as unavailable', async () => {
+  await using fleet = await openFleet()
+  const [holder, empty] = [await fleet.start(), await fleet.start({ config: { mode: 'sealed' } })]
+  await cacheWidgetInBucket(fleet, holder, '1.0.0')
+  for (const item of [WIDGET_PROVIDER, `${WIDGET_PROVIDER}@1.0.0`, `${NET_MODULE}@1.0.0`]) {
+    const { stdout } = await runAdminCommand(empty, 'explain', `${REGISTRY_HOST}/${item}`)
+    expect(stdout).toContain('clients get it if the bucket has it')
+    expect(stdout).not.toMatch(/is not available|cannot install/)
+  }
 })
 
 test("a cleanup at an empty replica purges fleet-wide, except items pinned by another replica's warm", async () => {

@@ -1,5 +1,6 @@
 import type { ExplainFinding } from '../../../admin-api/explain.ts'
 import type { MirrorError } from '../../../base/errors.ts'
+import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 
 type FindingLabel = Pick<ExplainFinding, 'about' | 'part'>
 
@@ -32,17 +33,31 @@ function verdictOf(error: MirrorError): ExplainFinding['verdict'] {
   return 'refused'
 }
 
+/** Where a mirror gets what it has not cached. A sealed replica still has its fleet's bucket. */
+export type FetchSource = 'origin' | 'bucket' | 'none'
+
+export function getFetchSource(
+  sources: Pick<AllowedUpstreamSources, 'isSealed' | 'canFetch'>,
+  host: string,
+): FetchSource {
+  if (!sources.isSealed(host)) return 'origin'
+  return sources.canFetch(host) ? 'bucket' : 'none'
+}
+
+const NOT_CACHED: Readonly<Record<FetchSource, string>> = {
+  origin: 'Not cached: the mirror fetches it when the first client requests it.',
+  bucket: 'Not cached at this replica: clients get it if the bucket has it.',
+  none: 'Not cached: clients cannot install it. Import it, or warm it while online.',
+}
+
 /** Reports that an archive is not cached, and what happens when a client requests it. */
-export function createNotCachedFinding(topic: FindingLabel, isSealed: boolean): ExplainFinding {
-  const then = isSealed
-    ? 'clients cannot install it. Import it, or warm it while online'
-    : 'the mirror fetches it when the first client requests it'
-  return { ...topic, verdict: 'missing', text: `Not cached: ${then}.` }
+export function createNotCachedFinding(topic: FindingLabel, source: FetchSource): ExplainFinding {
+  return { ...topic, verdict: 'missing', text: NOT_CACHED[source] }
 }
 
 /** Says how a damaged or lost file is replaced. */
-export function getDamagedCacheFileRemedy(isSealed: boolean): string {
-  return isSealed
+export function getDamagedCacheFileRemedy(source: FetchSource): string {
+  return source === 'none'
     ? 'import it again from an export without --after, because a sealed mirror fetches nothing'
     : 'it is fetched again on the next request'
 }

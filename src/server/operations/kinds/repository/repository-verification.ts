@@ -37,7 +37,7 @@ export async function verifyRepository(
   log.error({ item: name }, `verification: ${DAMAGED}`)
   if (!repair) return { outcome: 'failed', reason: DAMAGED }
   if (!sources.canFetch(address.host))
-    return { outcome: 'failed', reason: `${DAMAGED}; ${getDamagedCacheFileRemedy(true)}` }
+    return { outcome: 'failed', reason: `${DAMAGED}; ${getDamagedCacheFileRemedy('none')}` }
   try {
     await awaitUnlessAborted(updates.repair(address), check.signal)
     return { outcome: 'done', bytes, reason: `${DAMAGED}; it was fetched again` }
