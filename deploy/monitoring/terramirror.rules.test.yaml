@@ -12,7 +12,7 @@ tests:
       - { series: 'terramirror_requests_total{instance="m", status="502", outcome="none"}', values: "0+5x200" }
       - { series: 'terramirror_requests_total{instance="m", status="200", outcome="stale"}', values: "7x200" }
       - { series: 'terramirror_origin_failing{instance="m", origin="a"}', values: "0x200" }
-      # Failed once, and was not requested again.
+      # Failed half an hour ago, and was not requested again.
       - { series: 'terramirror_origin_failing{instance="m", origin="b"}', values: "1x200" }
       - { series: 'terramirror_origin_last_error_timestamp_seconds{instance="m", origin="b"}', values: "-1800x200" }
       - { series: 'terramirror_disk_free_bytes{instance="m"}', values: "60x200" }
@@ -66,7 +66,7 @@ tests:
           - exp_labels: { severity: critical, job: terramirror, instance: m }
             exp_annotations:
               summary: Terramirror cannot be reached
-              description: Prometheus has received no metrics from m for 5 minutes. Clients that use only this mirror cannot install providers or modules.
+              description: Prometheus has received no metrics from m for 5 minutes. Either it is down, or the scrape fails.
               runbook: docs/monitoring.md#terramirrordown
 
   - name: a mirror that Prometheus does not know

@@ -10,7 +10,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Terramirror cannot be reached
-          description: Prometheus has received no metrics from {{ if $labels.instance }}{{ $labels.instance }}{{ else }}any instance{{ end }} for 5 minutes. Clients that use only this mirror cannot install providers or modules.
+          description: Prometheus has received no metrics from {{ if $labels.instance }}{{ $labels.instance }}{{ else }}any instance{{ end }} for 5 minutes. Either it is down, or the scrape fails.
           runbook: docs/monitoring.md#terramirrordown
 
       - alert: TerramirrorNotReady
@@ -33,14 +33,14 @@ groups:
           description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} have returned 5xx for 15 minutes."
           runbook: docs/monitoring.md#terramirrorservererrors
 
-      # A single failure should not page anyone: only failures within the last half hour count.
+      # An origin counts as failing until its next response, so the alert ends half an hour after the last failure.
       - alert: TerramirrorOriginFailing
         expr: terramirror_origin_failing == 1 and time() - terramirror_origin_last_error_timestamp_seconds < 1800
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: An origin is failing
-          description: "{{ $labels.origin }} has been failing for 15 minutes, as seen from {{ $labels.instance }}. Clients may get only cached items from this origin. Run terramirror origins to see what fails."
+          description: "A request from {{ $labels.instance }} to {{ $labels.origin }} failed, and none has succeeded for 15 minutes. Clients may get only cached items from this origin. Run terramirror origins to see what fails."
           runbook: docs/monitoring.md#terramirrororiginfailing
 
       # No success for 30 minutes, and a failure in the last 15. With `for`, rare downloads would never fire it.
@@ -89,7 +89,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Terramirror has no space for new downloads
-          description: "{{ $labels.instance }} rejected downloads, because the cache is full and nothing could be evicted."
+          description: "{{ $labels.instance }} rejected downloads to stay within archives.maxSize or archives.minFree."
           runbook: docs/monitoring.md#terramirrorstoragefull
 
       - alert: TerramirrorCacheFullOfPins
@@ -147,7 +147,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Terramirror has a damaged pin set
-          description: "{{ $labels.instance }} evicts nothing until the set is replaced or deleted, so its cache will fill up."
+          description: "Until the set is replaced or deleted, nothing is evicted from the cache of {{ $labels.instance }}, or from its fleet's bucket."
           runbook: docs/monitoring.md#terramirrordamagedpinset
 
       - alert: TerramirrorPinnedWarmFailed

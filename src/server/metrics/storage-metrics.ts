@@ -94,7 +94,7 @@ export class StorageMetrics implements CacheEvictionObserver, CacheVerificationO
     }
     this.#spaceRejections = new Counter({
       name: 'terramirror_space_refusals_total',
-      help: 'Downloads that were rejected because the disk was full and nothing could be evicted.',
+      help: 'Downloads that were rejected to stay within archives.maxSize or archives.minFree.',
       registers,
     })
     this.#scrubbedBytes = new Counter({
