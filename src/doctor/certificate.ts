@@ -104,7 +104,7 @@ async function checkGeneratedCertificate(
     return [
       report.problem(
         `${file} is missing or not a certificate`,
-        `Restore ${directory} from a backup. Without one, delete the directory and give every client the new CA.`,
+        'Restart the mirror. It writes this file again, or says which file to restore.',
       ),
     ]
   }

@@ -68,5 +68,9 @@ async function diagnoseProvider(
   }
   const findings = await diagnoseRegistryProtocol(inputs, signal)
   // The sidecar may still serve the provider from its cache, and scripts rely on the exit code.
-  return findings.map((finding) => (finding.verdict === 'problem' ? { ...finding, verdict: 'warning' } : finding))
+  return findings.map((finding) => {
+    if (finding.verdict !== 'problem') return finding
+    const remedy = `${finding.remedy} How an origin is reached is set at the parent, so run this check there too.`
+    return { ...finding, verdict: 'warning', remedy }
+  })
 }

@@ -9,7 +9,7 @@ import { type DoctorTokenAccountMatch, diagnoseJwtIdentityMatch } from './jwt.ts
 import { reportDoctorPolicyAccess } from './policies.ts'
 
 const WARNING_DAYS = 14
-const CREATE_TOKEN_REMEDY = 'Create a new one: terramirror token NAME.'
+const CREATE_TOKEN_REMEDY = 'Create a new one: terramirror token NAME, with the same --policy as before.'
 
 /** Reports client and admin tokens that have expired or will expire soon. */
 export function diagnoseTokenExpiry({ config: { auth, admin }, now }: DoctorContext): DoctorFinding[] {
@@ -24,7 +24,9 @@ export function diagnoseTokenExpiry({ config: { auth, admin }, now }: DoctorCont
     const daysLeft = (expires - now().getTime()) / 86_400_000
     if (daysLeft > WARNING_DAYS) return []
     const text = `${key} ${daysLeft > 0 ? 'expires' : 'expired'} at ${new Date(expires).toISOString()}`
-    return [report.warning(text, 'Give its holder a new one from "terramirror token", then remove the entry.')]
+    const remedy =
+      'Give its holder a new one from "terramirror token", with the same --policy or --role. Then remove the entry.'
+    return [report.warning(text, remedy)]
   })
   if (findings.length > 0 || tokens.length === 0) return findings
   return [report.ok(`${tokens.length} configured, and none expires within ${WARNING_DAYS} days`)]

@@ -10,6 +10,7 @@ import { readConsoleItemFromForm } from './console-item.ts'
 import { buildConsoleUrl, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
 import { countJobFailures } from './job-pages.ts'
 import { listLastingFailures } from './lasting-failures.ts'
+import { getErrorCodeRemedy } from './rejections.ts'
 
 const RECENT_MS = 24 * HOUR_MS
 
@@ -117,8 +118,8 @@ async function checkVerificationFailures(
       severity: isChanged ? 'warn' : 'bad',
       title: `${stripDefaultOrigin(context, item)} ${isChanged ? 'was republished with different content' : 'failed verification'}`,
       text: isChanged
-        ? 'Clients still get the first copy. Ask the publisher why it changed.'
-        : 'Clients did not get it. Ask the publisher to fix the release.',
+        ? 'Clients get only the first copy, as far as it is cached. Ask the publisher why it changed.'
+        : `Clients did not get it. ${getErrorCodeRemedy(code)}`,
       link: { label: 'See why', href: buildConsoleUrl('item', { q: item }) },
     })
   }

@@ -13,6 +13,10 @@ const DETAILED_ROWS = 50
 /** What an operator can do, by error code. The first match counts. */
 const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^RELEASE_CHANGED/, 'Ask the publisher why. If the new files are right, refresh the item and replace them.'],
+  [
+    /^SIGNATURE_REQUIRED/,
+    'If its registry signs nothing, set “signatures: addIfMissing” for that origin. Otherwise, ask the publisher.',
+  ],
   [/^(?:SIGNATURE|KEY)_/, 'Ask the publisher which key is right. Until then, use another version.'],
   [
     /^(?:CHECKSUM|ARCHIVE_UNSAFE|MODULE_INVALID)/,
@@ -21,18 +25,22 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^PLATFORM_NOT_FOUND/, 'Use a version that is published for this platform.'],
   [/_NOT_FOUND$|^NO_\w+_SERVICE|^INVALID_ADDRESS/, 'Check the address and version in the caller’s configuration.'],
   [/^NOT_CACHED/, 'Export it from a mirror that is online, and import it here.'],
-  [/^ORIGIN_NOT_ALLOWED/, 'Add it to “origins” or “git”, and to the caller’s policy, if it should be served.'],
+  [
+    /^ORIGIN_NOT_ALLOWED/,
+    'Add it to “origins” or “git”, and to the caller’s policy, if it should be served. “origins” replaces the default registries.',
+  ],
   [/^UPSTREAM_RATE_LIMITED/, 'Wait, or give the mirror a token for that host.'],
   [/^UPSTREAM_/, 'Check the origin with “terramirror doctor”. Cached items are still served.'],
+  [/^ISSUER_UNAVAILABLE/, 'Check the token’s issuer with “terramirror doctor”.'],
   [/^LINK_/, 'Have the caller run the command again.'],
   [
     new RegExp(`^(?:${AUTHENTICATION_ERROR_CODES.join('|')})`),
     'Check the caller’s token with “terramirror doctor”, or create one with “terramirror token”.',
   ],
-  [/^STORAGE_/, 'Check the disk. Free some space, unpin items, or raise “archives.maxSize”.'],
+  [/^STORAGE_/, 'Check the disk. Free some space, unpin items, or raise “archives.maxSize” and restart.'],
   [/^BUCKET_/, 'Check the bucket with “terramirror doctor”.'],
   [/^CONFIGURATION_FILE_INVALID/, 'The project must add this platform to its lock file.'],
-  [/^OVERLOADED/, 'Raise the limit that the message names, or add a replica.'],
+  [/^OVERLOADED/, 'Have the caller try again. If it happens often, add a replica.'],
 ]
 
 /**
@@ -88,5 +96,9 @@ function remedyFor({ code, rule, token }: RejectedRequestSummary): string {
       : 'If this caller should have access, correct its token or “auth.identities”.'
   if (rule === 'minimumAge') return 'Wait, or use an older version.'
   if (rule !== undefined) return 'Use something that the policy allows, or change the policy.'
-  return REMEDIES.find(([pattern]) => pattern.test(code))?.[1] ?? 'Look up the code in the manual, under “Errors”.'
+  return getErrorCodeRemedy(code)
+}
+
+export function getErrorCodeRemedy(code: string): string {
+  return REMEDIES.find(([pattern]) => pattern.test(code))?.[1] ?? 'Look up the code in the manual, under “Error codes”.'
 }
