@@ -69,7 +69,7 @@ export async function connectToMirror(
     if (anonymous.profile.strictAccess)
       closeAndFail(
         anonymous,
-        `${url.host} has strictAccess, so a rejected token ends the command\nRun: terramirror login ${url}`,
+        `${url.host} has strictAccess, so a rejected token ends the command\nCorrect or remove that token. If the mirror offers a login, run: terramirror login ${url}`,
       )
     return anonymous
   })
@@ -235,7 +235,7 @@ export function isDenialFromProxy({ fields }: MirrorError<'UPSTREAM_STATUS'>): b
 function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string | undefined): string {
   if (error.is('UPSTREAM_TLS')) {
     const forget = ca
-      ? '. If it no longer has one, omit these options. "terramirror logout" forgets the CA of a login'
+      ? `. If it no longer has one, omit these options. "terramirror logout ${redactUrl(url)}" forgets the CA of a login`
       : ''
     return `${error.message}. If it has a private CA, get the CA from the mirror's operator and pass --ca-file or --ca-fingerprint${forget}`
   }

@@ -220,7 +220,7 @@ export class AutomaticCertificate implements AsyncDisposable {
     if (machineName === undefined || names.includes(machineName)) return names
     if (isNamePermittedByCa(machineName, ca.permitted)) return [...names, machineName]
     if (!this.#hasLoggedMachineName) {
-      const message = `the TLS certificate leaves out this machine's name ${machineName}, for which the private CA is not allowed to sign; if clients use it, add it to listen.tls.names`
+      const message = `the TLS certificate leaves out this machine's name ${machineName}, for which the private CA is not allowed to sign; if clients use it, add it to listen.tls.names and restart`
       log.info({ machineName }, message)
     }
     this.#hasLoggedMachineName = true

@@ -208,7 +208,7 @@ function assertNoGaps(gaps: unknown, client: AdminClient): void {
   const reason =
     gaps === undefined
       ? `the mirror at ${client.name} is too old to look for gaps; upgrade it`
-      : `the export has ${pluralize(Number(gaps), 'gap')}; warm what is missing, with --pin if you export a pin set`
+      : `the export has ${pluralize(Number(gaps), 'gap')}; warm what is missing (for a pin set, add it to the set's own warm command, because --pin replaces the set)`
   throw new CommandError(`no file was written, because ${reason}, or leave out --strict`)
 }
 

@@ -178,7 +178,9 @@ async function send(
   { quiet }: Options,
 ): Promise<ImportResult> {
   const source = open()
-  const ifInterrupted = 'the items that arrived completely are cached'
+  // The mirror verifies a signed export whole before it imports anything.
+  const ifInterrupted =
+    signature === undefined ? 'the items that arrived completely are cached' : 'it is safe to import it again'
   // Older mirrors have no `layout` parameter, and an export does not need it.
   const request = {
     path: ['import'],

@@ -24,7 +24,7 @@ export function findVarFilesIgnoredByWarm(
         file,
         line,
         reason: `a source or version depends on var.${name}, and its value in this file for -var-file was not used`,
-        remedy: `Run warm with --env 'TF_CLI_ARGS=-var ${name}=VALUE' for each value that init gets.`,
+        remedy: `Run warm with --env 'TF_CLI_ARGS=-var ${name}=VALUE' for each value that init gets. With --pin, give each run its own set.`,
       })),
   )
 }

@@ -69,7 +69,7 @@ export class DirectoryTombstoneStore implements InHouseTombstoneStore {
     try {
       return text === undefined ? undefined : InHouseVersionTombstone.parse(JSON.parse(text))
     } catch {
-      const remedy = 'Restore it from a backup, or delete it and unpublish the version again.'
+      const remedy = 'Restore it from a backup. If you delete it, its version number can be published again.'
       this.#parts.report({ path, level: 'rejected', text: 'is not the record of an unpublished version', remedy })
       return undefined
     }

@@ -108,7 +108,7 @@ export class FleetSigningKey {
     const privateKey = await openpgp.readPrivateKey({ armoredKey })
     return await openpgp.decryptKey({ privateKey, passphrase: [...this.#passphrases] }).catch((error: unknown) => {
       const record = `${RECORD.join('/')}.json`
-      const message = `shared.key cannot decrypt ${record} in the bucket ${this.#parts.fleetStore.bucket.name}; add the previous key, or delete the object`
+      const message = `shared.key cannot decrypt ${record} in the bucket ${this.#parts.fleetStore.bucket.name}; add the previous key and restart, or delete the object`
       throw new MirrorError('BUCKET_RECORD_INVALID', message, { record }, error)
     })
   }

@@ -68,7 +68,7 @@ export function toAwaitedItem(
 /** The origin did not respond within the time that a caller can wait. */
 export function originTimeoutError({ name, hostname, url }: AwaitedOriginItem): MirrorError<'UPSTREAM_TIMEOUT'> {
   const upstreamUrl = url === undefined ? `https://${hostname}/` : redactUrl(url)
-  const message = `${name}: ${hostname} did not respond in time; the request continues, so try again shortly, or raise upstream.metadataTimeout`
+  const message = `${name}: ${hostname} did not respond in time; the request continues, so try again shortly, or raise upstream.metadataTimeout and TF_REGISTRY_CLIENT_TIMEOUT`
   return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl })
 }
 

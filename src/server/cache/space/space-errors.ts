@@ -28,7 +28,7 @@ export function cacheFullError(
     return storageFullError(`There is no space left: ${damage}. Limits: ${facts.join('; ')}.`)
   }
   return storageFullError(
-    `There is no space left: ${facts.join('; ')}. Nothing more can be evicted now: ${prettyBytes(pinned)} are pinned, and the rest is in use or consists of checksums and signatures. Delete pin sets, raise the limit, or use a larger disk.`,
+    `There is no space left: ${facts.join('; ')}. Nothing more can be evicted now: ${prettyBytes(pinned)} are pinned, and the rest is in use or consists of checksums and signatures. Delete pin sets, use a larger disk, or change the limit and restart the mirror.`,
   )
 }
 
@@ -36,14 +36,14 @@ export function cacheFullError(
 export function tooLargeForCacheError(maxSize: number, bytes?: number): MirrorError<'STORAGE_FULL'> {
   const size = bytes === undefined ? 'This download is' : `This download (${prettyBytes(bytes)}) is`
   return storageFullError(
-    `${size} larger than the cache size limit: archives.maxSize is ${prettyBytes(maxSize)}. Raise it.`,
+    `${size} larger than the cache size limit: archives.maxSize is ${prettyBytes(maxSize)}. Raise it, and restart the mirror.`,
   )
 }
 
 /** The download does not fit on the disk, even if everything else is evicted. */
 export function tooLargeForDiskError(minFree: number, bytes: number): MirrorError<'STORAGE_FULL'> {
   return storageFullError(
-    `This download (${prettyBytes(bytes)}) does not fit on the disk, even if everything else is evicted: archives.minFree keeps ${prettyBytes(minFree)} free. Use a larger disk, or lower the limit.`,
+    `This download (${prettyBytes(bytes)}) does not fit on the disk, even if everything else is evicted: archives.minFree keeps ${prettyBytes(minFree)} free. Use a larger disk, or lower the limit and restart the mirror.`,
   )
 }
 

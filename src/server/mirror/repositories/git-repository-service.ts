@@ -243,6 +243,6 @@ async function* detectPackStart(response: AsyncIterable<Uint8Array>, onPack: () 
 /** The message includes git's own wording, which programs use to distinguish a missing commit from an outage. */
 function missingObject(repository: RepositoryAddress): MirrorError<'MODULE_NOT_FOUND'> {
   const address = formatRepositoryAddress(repository)
-  const message = `${address} does not have a commit that the client requested (not our ref); check the id, also in submodules. If the commit is on no branch or tag, see git.${repository.host}.commitsById in the mirror's configuration`
+  const message = `${address} does not have a commit that the client requested (not our ref); check the id, also in submodules. If the commit is on no branch or tag, see git.${repository.host}.commitsById at the mirror that fetches from that host. A sealed mirror has only imported commits`
   return new MirrorError('MODULE_NOT_FOUND', message, { address })
 }

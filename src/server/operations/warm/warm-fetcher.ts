@@ -37,9 +37,9 @@ import { WarmedGitRefTracker } from './warmed-refs.ts'
 /** Time limit for the inventory to become complete. */
 const INVENTORY_MS = 5 * 60_000
 const EVICTED =
-  'it was purged, or evicted from the full cache, before the job ended. If it was evicted, allow more space with archives.maxSize or archives.minFree, delete a pin set, or warm fewer items'
+  'it was purged, or evicted from the full cache, before the job ended. If it was evicted, delete a pin set, warm fewer items, or allow more space with archives.maxSize or archives.minFree and restart the mirror'
 const EVICTED_FROM_BUCKET =
-  'it was purged or evicted from the bucket before the job ended. Warm it again, and if it was evicted, raise shared.maxSize or shared.maxAge'
+  'it was purged or evicted from the bucket before the job ended. Warm it again, and if it was evicted, raise shared.maxSize or shared.maxAge and restart the replicas'
 const MORE_SPACE = 'Or allow more space with archives.maxSize or archives.minFree, and restart the mirror.'
 /** A module's repository may have a long history. */
 const MODULE_MS = 20 * 60_000

@@ -51,7 +51,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     this.#url = url
     this.#client = client
     this.#token = token
-    this.#tokenAdvice = token ? 'check the token in parent.tokenFile' : 'set parent.tokenFile'
+    this.#tokenAdvice = token ? 'check the token in parent.tokenFile' : 'set parent.tokenFile and restart the sidecar'
   }
 
   get isHanging(): boolean {
