@@ -210,6 +210,10 @@ export function isMirrorError(error: unknown): error is MirrorError {
   return error instanceof MirrorError
 }
 
+export function hasErrorCode<C extends ErrorCode>(error: unknown, ...codes: C[]): error is MirrorError<C> {
+  return isMirrorError(error) && error.is(...codes)
+}
+
 /** The result of `work`, or undefined if it throws. */
 export function tryOrUndefined<T>(work: () => T): T | undefined {
   try {
@@ -265,12 +269,12 @@ export type NotFoundAtOriginCode = (typeof NOT_FOUND_AT_ORIGIN_CODES)[number]
  * as final and looks elsewhere.
  */
 export function isNotFoundAtOriginError(error: unknown): error is MirrorError<NotFoundAtOriginCode> {
-  return isMirrorError(error) && error.is(...NOT_FOUND_AT_ORIGIN_CODES)
+  return hasErrorCode(error, ...NOT_FOUND_AT_ORIGIN_CODES)
 }
 
 /** True if a repository could be read, but lacks the tag, branch or commit that was requested. */
 export function isMissingRefError(error: unknown): error is MirrorError<'UPSTREAM_INVALID'> {
-  return isMirrorError(error) && error.is('UPSTREAM_INVALID') && error.fields.missingRef !== undefined
+  return hasErrorCode(error, 'UPSTREAM_INVALID') && error.fields.missingRef !== undefined
 }
 
 /**
@@ -298,12 +302,12 @@ export type VerificationErrorCode = (typeof VERIFICATION_ERROR_CODES)[number]
 
 /** True if the origin's files failed verification. A retry fails too, until the origin publishes other files. */
 export function isVerificationError(error: unknown): error is MirrorError<VerificationErrorCode> {
-  return isMirrorError(error) && error.is(...VERIFICATION_ERROR_CODES)
+  return hasErrorCode(error, ...VERIFICATION_ERROR_CODES)
 }
 
 /** True if the origin's files failed verification at another mirror, such as a sidecar's parent. */
 export function isUpstreamVerificationError(error: unknown): error is MirrorError<'UPSTREAM_STATUS'> {
-  return isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.subcode !== undefined
+  return hasErrorCode(error, 'UPSTREAM_STATUS') && error.fields.subcode !== undefined
 }
 
 /** The codes for a client that fails authentication. */

@@ -1,4 +1,4 @@
-import { isMirrorError, MirrorError } from '../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { listDefaultRootCas } from '../base/net/ca-certificates.ts'
 import { isLoopbackUrl } from '../base/net/loopback.ts'
@@ -53,7 +53,7 @@ export async function connectToMirror(
   // A job may have the OIDC permission only for its cloud provider, and the mirror may not need a token.
   const missing = await credentials?.getToken().then(
     () => undefined,
-    (error: unknown) => (isMirrorError(error) && error.is('CREDENTIALS_MISSING') ? error : Promise.reject(error)),
+    (error: unknown) => (hasErrorCode(error, 'CREDENTIALS_MISSING') ? error : Promise.reject(error)),
   )
   const terraformCredentials = credentials === undefined ? await findTerraformCredentials(url) : undefined
   const mirror = await openWithCredentials(
@@ -61,7 +61,7 @@ export async function connectToMirror(
     missing ? undefined : (credentials ?? terraformCredentials),
     warn,
   ).catch(async (error: unknown) => {
-    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
+    if (!hasErrorCode(error, 'UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
     if (terraformCredentials === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
     // Nothing renews the token of `terraform login`, and the mirror may not need it.
     warn(`${error.message}. Trying without it.`)
@@ -212,11 +212,11 @@ export async function sendFirstMirrorRequest<T>(
   try {
     return await request(installedCa ? { ...endpoint, ca: [installedCa] } : endpoint).catch((error: unknown) => {
       // The system's CA certificates are slow to read, and most mirrors do not need them. A reverse proxy may.
-      if (endpoint.ca !== undefined || !isMirrorError(error) || !error.is('UPSTREAM_TLS')) throw error
+      if (endpoint.ca !== undefined || !hasErrorCode(error, 'UPSTREAM_TLS')) throw error
       return request({ ...endpoint, ca: listDefaultRootCas() })
     })
   } catch (error) {
-    if (!isMirrorError(error) || !error.is(...MIRROR_FAILURES)) throw error
+    if (!hasErrorCode(error, ...MIRROR_FAILURES)) throw error
     const message = `cannot use the mirror ${redactUrl(endpoint.url)}: ${explain(error, endpoint, source)}`
     throw new MirrorError(error.code, message, error.fields, error)
   }

@@ -1,5 +1,5 @@
 import { isIP } from 'node:net'
-import { MirrorError } from '../base/errors.ts'
+import { hasErrorCode } from '../base/errors.ts'
 import { getUnbracketedHostname } from '../base/net/host-port.ts'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 
@@ -13,7 +13,7 @@ export function parseRegistryHost(written: string): HostParseResult {
   try {
     return { host: parseHostname(text) }
   } catch (error) {
-    if (!(error instanceof MirrorError && error.is('HOSTILE_INPUT'))) throw error
+    if (!hasErrorCode(error, 'HOSTILE_INPUT')) throw error
     return { problem: `not a host name: ${error.fields.reason}` }
   }
 }

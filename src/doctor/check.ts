@@ -1,5 +1,5 @@
 import { settledWithin } from '../base/concurrency/deadline.ts'
-import { isMirrorError } from '../base/errors.ts'
+import { hasErrorCode, isMirrorError } from '../base/errors.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 
 /** How long a check may take to end after its signal has fired. */
@@ -31,8 +31,7 @@ async function runCheck({ name, run }: DoctorCheck, timeoutMs: number): Promise<
     if (await settledWithin(running, GRACE_MS)) return await running
     return [report.problem(`no result after ${timeoutMs / 1000} s`, hanging)]
   } catch (error) {
-    if (isMirrorError(error) && error.is('CONFIGURATION'))
-      return [report.problem(error.message, 'Correct that setting.')]
+    if (hasErrorCode(error, 'CONFIGURATION')) return [report.problem(error.message, 'Correct that setting.')]
     return [report.problem(describeError(error), signal.aborted ? hanging : 'This is unexpected: please report it.')]
   }
 }

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { isMirrorError } from '../base/errors.ts'
+import { hasErrorCode } from '../base/errors.ts'
 import { loadConfigOfRunningMirror } from '../command-line/listen-overrides.ts'
 import { findMirrorConfigFile } from '../config/config-file.ts'
 import type { LoadConfigOptions } from '../config/load.ts'
@@ -43,7 +43,7 @@ export async function loadConfigWithDoctorFindings(
     const mounts = await diagnoseMountedFiles([...sources, ...(await listNamedFiles(config))])
     return { config, findings: [report.ok(found), ...warnings.map(warn), ...mounts] }
   } catch (error) {
-    if (!isMirrorError(error) || !error.is('CONFIGURATION')) throw error
+    if (!hasErrorCode(error, 'CONFIGURATION')) throw error
     const { problems = [error.message] } = error.fields
     const remedy =
       "Correct it as docs/configuration.md says; the mirror does not start with it, and a running one keeps its previous configuration. If this is another program's file, name yours with --config."

@@ -1,6 +1,6 @@
 import { awaitUnlessAborted } from '../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../base/concurrency/deadline.ts'
-import { getErrorMessage, isMirrorError } from '../base/errors.ts'
+import { getErrorMessage, hasErrorCode, isMirrorError } from '../base/errors.ts'
 import { redactUrl } from '../base/redaction.ts'
 import { AttemptFailed, abortedUpstreamRequestError } from '../server/upstream/http/upstream-errors.ts'
 import type { UpstreamRequestContext } from '../server/upstream/provider-upstream.ts'
@@ -91,7 +91,7 @@ async function runDownloadCheck(
     const limit = AbortSignal.any([signal, AbortSignal.timeout(2 * metadataTimeoutMs)])
     return report.ok(await runDownload(download, new URL(`https://${hostname}/`), limit))
   } catch (error) {
-    if (isMirrorError(error) && error.is('PROVIDER_NOT_FOUND', 'MODULE_NOT_FOUND')) return report.skipped(error.message)
+    if (hasErrorCode(error, 'PROVIDER_NOT_FOUND', 'MODULE_NOT_FOUND')) return report.skipped(error.message)
     // If the time ran out between two attempts, as it does in a rate limit, the last attempt has the reason.
     const failure = isMirrorError(error) && error.cause instanceof AttemptFailed ? error.cause.failure : error
     return report.warning(getErrorMessage(failure), getOriginRemedy(failure, hostname))

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { awaitUnlessAborted } from '../base/concurrency/await-unless-aborted.ts'
-import { getErrorMessage, isMirrorError } from '../base/errors.ts'
+import { getErrorMessage, hasErrorCode } from '../base/errors.ts'
 import { isGitUnauthorized } from '../server/upstream/git/git-failure.ts'
 import { listGitAuthHeaders } from '../server/upstream/git/git-login.ts'
 import type { GitCommandRunner } from '../server/upstream/git/git-session.ts'
@@ -52,7 +52,7 @@ async function checkHost(host: string, context: DoctorContext, signal: AbortSign
     await awaitUnlessAborted(upstreams.getGitFetcher(host).connect(source, signal, list), signal)
   } catch (error) {
     failure = signal.aborted ? 'the host did not respond in time' : getErrorMessage(error)
-    isUnreachable = signal.aborted || (isMirrorError(error) && error.is(...CONNECTION_ERRORS))
+    isUnreachable = signal.aborted || hasErrorCode(error, ...CONNECTION_ERRORS)
   }
   // Git tries each form of the login and then none, so a public repository is listed even with a rejected token.
   if (logins > 0 && denials >= logins) {

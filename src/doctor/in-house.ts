@@ -1,5 +1,5 @@
 import { tmpdir } from 'node:os'
-import { isMirrorError } from '../base/errors.ts'
+import { hasErrorCode, isMirrorError } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { openInHouseDirectory } from '../server/in-house/origin.ts'
 import { findBrokenModuleSymlinks, findInHouseReleaseProblems } from '../server/in-house/release-check.ts'
@@ -96,7 +96,7 @@ async function checkModule(
     await using tree = await release.open(signal)
     return findBrokenModuleSymlinks(name, tree)
   } catch (error) {
-    if (!isMirrorError(error) || !error.is('MODULE_INVALID')) throw error
+    if (!hasErrorCode(error, 'MODULE_INVALID')) throw error
     const remedy = "Replace it with the module's directory, or with a zip or tar.gz of it."
     return [{ path: name, level: 'rejected', text: `is not a module: ${error.fields.reason}`, remedy }]
   }

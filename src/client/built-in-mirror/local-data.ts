@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { DataDirectoryLock } from '../../base/files/data-directory-lock.ts'
 import { createDirectoryLockHolder, type LockHolder, parseLockHolder } from '../../base/files/lock-holder.ts'
 import { writeAtomically } from '../../base/files/replace-file.ts'
@@ -66,7 +66,7 @@ async function lockData({ home, data }: BuiltInMirrorInstancePaths): Promise<Asy
   try {
     return await DataDirectoryLock.acquire({ directory: data, key: 'dataDir', log: silentLog() })
   } catch (error) {
-    if (isMirrorError(error) && error.is('CONFIGURATION') && error.fields.isInUse) return undefined
+    if (hasErrorCode(error, 'CONFIGURATION') && error.fields.isInUse) return undefined
     throw error
   }
 }

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
-import { isMirrorError, type MirrorError } from '../../base/errors.ts'
+import { hasErrorCode, isMirrorError, type MirrorError } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
@@ -132,8 +132,7 @@ function isTransient(error: MirrorError): boolean {
 
 /** A range does not fall back to an older release, because an outage must not change which version runs. */
 function addOutageAdvice(error: unknown, requested: ProgramToInstall): void {
-  if (findExactVersionInConstraint(requested.constraint) || !isMirrorError(error) || !error.is('UPSTREAM_STATUS'))
-    return
+  if (findExactVersionInConstraint(requested.constraint) || !hasErrorCode(error, 'UPSTREAM_STATUS')) return
   if (error.fields.detail?.startsWith('UPSTREAM_'))
     error.message += `\n"${requested.text}" needs the release site. Until that works again, name an exact version that the mirror has cached.`
 }

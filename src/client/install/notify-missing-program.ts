@@ -1,4 +1,4 @@
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { EXPLAIN_MISSING_VERSION_PATH } from '../../terraform/protocol/missing-version.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -18,7 +18,7 @@ export async function notifyMirrorOfMissingProgram(
   requested: ProgramToInstall,
   connection: MirrorConnection,
 ): Promise<void> {
-  const isNotCached = isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.detail === 'NOT_CACHED'
+  const isNotCached = hasErrorCode(error, 'UPSTREAM_STATUS') && error.fields.detail === 'NOT_CACHED'
   if (!isNotCached && !(error instanceof CommandError)) return
   const version = formatVersionConstraint(requested.constraint)
   const query = new URLSearchParams({ version, platform: CURRENT_PLATFORM })

@@ -1,4 +1,4 @@
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../base/errors.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
@@ -66,7 +66,7 @@ export async function findSignedProgramArchive(
   const signature = await connection.fetch(sumsPath + program.signatureSuffixes[0])
   const rules = { now: new Date(), expiredKeys: 'accept' } as const
   const { keyId } = await verifyOpenPgpSignature(sums, signature, [keys], rules).catch((error: unknown) => {
-    if (!isMirrorError(error) || !error.is('SIGNATURE_INVALID')) throw error
+    if (!hasErrorCode(error, 'SIGNATURE_INVALID')) throw error
     const remedy = `If the signing key has changed, upgrade Terramirror, or name the key with --${program.name}-keys or TERRAMIRROR_${program.name.toUpperCase()}_KEYS. Do not take that key from the mirror`
     const message = `the checksums of ${name} from the mirror have no valid signature by a trusted key: ${error.fields.reason}. ${remedy}`
     throw new MirrorError('SIGNATURE_INVALID', message, error.fields, error)
@@ -95,7 +95,7 @@ async function chooseVersion(
   for (const version of matching.slice(0, MAX_CANDIDATES)) {
     // A tag may precede its files or signature, and a sealed mirror lists a version that it has for any platform.
     const files = await connection.fetch(site + programReleaseDirectory(program, version)).catch((error: unknown) => {
-      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
+      if (!hasErrorCode(error, 'UPSTREAM_STATUS')) throw error
       if (!NOT_OFFERED.includes(error.fields.detail ?? '')) throw error
     })
     if (files?.includes(`${programArchiveName(program, version, platform)}"`)) return version

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { parseCliConfig } from '../../terraform/hcl/cli-config/cli-config.ts'
@@ -88,7 +88,7 @@ export class ProviderHashFetcher implements AsyncDisposable {
     try {
       return await (await this.#connectFor(hostname)).fetch(path, undefined, TIMEOUT_MS)
     } catch (error) {
-      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
+      if (!hasErrorCode(error, 'UPSTREAM_STATUS')) throw error
       if (!this.#mirror.isBuiltIn || error.fields.detail !== 'ORIGIN_NOT_ALLOWED') throw error
       const fix = `set ${formatTfTokenVariableName(hostname)}, or add the host to "origins" in ${getBuiltInMirrorConfigPath()}`
       throw new MirrorError('UPSTREAM_STATUS', `the built-in mirror does not serve ${hostname}; ${fix}`, error.fields)
@@ -119,7 +119,7 @@ async function warnIfReplaced(hostname: Hostname): Promise<void> {
 
 /** The mirror's own code for a rejected request. */
 export function getMirrorRejectionCode(error: unknown): string | undefined {
-  return isMirrorError(error) && error.is('UPSTREAM_STATUS') ? error.fields.detail : undefined
+  return hasErrorCode(error, 'UPSTREAM_STATUS') ? error.fields.detail : undefined
 }
 
 function formatReleasePath({ address: { hostname, namespace, type }, version }: Release): string {

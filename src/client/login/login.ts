@@ -1,5 +1,5 @@
 import { spawn } from 'node:child_process'
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode, isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import {
@@ -146,8 +146,7 @@ async function findAcceptedToken(
 function checkRejection(rejection: Error, { rank, isStrict }: MatchedIdentity, warn: (text: string) => void): void {
   if (findPossibleRank(rejection) >= rank) return
   const { cause } = rejection
-  if (isStrict || (isMirrorError(cause) && cause.is('UPSTREAM_STATUS') && cause.fields.upstreamStatus === 401))
-    throw rejection
+  if (isStrict || (hasErrorCode(cause, 'UPSTREAM_STATUS') && cause.fields.upstreamStatus === 401)) throw rejection
   // Behind a reverse proxy that limits headers, the smaller token may be the only way in.
   warn(`One of your two tokens could not be checked, so you may get the wrong policy: ${rejection.message}`)
 }
@@ -198,7 +197,7 @@ function getUserName({ token }: StoredLoginToken): string {
 async function fetchSettings(endpoint: MirrorEndpoint): Promise<OidcLoginSettings> {
   using connection = new MirrorConnection(endpoint)
   const body = await connection.fetch(OIDC_LOGIN_SETTINGS_PATH).catch((error: unknown) => {
-    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || isResponseFromAdminPort(error)) throw error
+    if (!hasErrorCode(error, 'UPSTREAM_STATUS') || isResponseFromAdminPort(error)) throw error
     if (isDenialFromProxy(error)) throw error
     // An older mirror requires credentials for a path that it does not know.
     if ([401, 404].includes(error.fields.upstreamStatus)) return ''

@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -115,7 +115,7 @@ export async function runInitWithPreparedProviders(
 }
 
 function isRejectedByMirror({ error }: Skip): boolean {
-  return isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.detail !== undefined
+  return hasErrorCode(error, 'UPSTREAM_STATUS') && error.fields.detail !== undefined
 }
 
 function describeSkip({ error, entry }: Skip): SkippedProvider {

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
 import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
 import {
@@ -64,7 +64,7 @@ async function checkIssuer(
     return { config, keys, finding: report.ok(`${file ?? issuer} has ${pluralize(length, 'key')}`) }
   } catch (error) {
     if (!(error instanceof Error)) throw error
-    if (isMirrorError(error) && error.is('CONFIGURATION')) {
+    if (hasErrorCode(error, 'CONFIGURATION')) {
       return fallBack(report.problem(error.message, 'Correct it: the mirror does not start with it.'))
     }
     return reportUnavailable(`the keys of ${issuer} cannot be fetched: ${error.message}`, CHECK_CONNECTION)

@@ -1,5 +1,5 @@
 import { Readable } from 'node:stream'
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { readFirstChunk } from '../../base/files/first-chunk.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { isTfOrTofuFile, validateModuleCode } from '../../terraform/hcl/module-check.ts'
@@ -50,7 +50,7 @@ export async function prepareModuleUpload(
   try {
     return await readRelease(path, options, resources)
   } catch (error) {
-    if (isMirrorError(error) && error.is('MODULE_INVALID')) throw cliUsageError(`${path}: ${error.fields.reason}`)
+    if (hasErrorCode(error, 'MODULE_INVALID')) throw cliUsageError(`${path}: ${error.fields.reason}`)
     if (error instanceof Error && 'syscall' in error) return await wrapFileReadError(path, Promise.reject(error))
     throw error
   }

@@ -2,7 +2,7 @@ import { statSync } from 'node:fs'
 import { posix } from 'node:path'
 import type { z } from 'zod'
 import { WarmRequest } from '../../admin-api/warm.ts'
-import { isMirrorError, tryOrUndefined } from '../../base/errors.ts'
+import { hasErrorCode, isMirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { readTextFileOrStdin } from '../../command-line/text-files.ts'
@@ -43,7 +43,7 @@ export async function buildWarmRequest(options: WarmCommandArguments): Promise<W
   try {
     return await readWarmArguments(options)
   } catch (error) {
-    throw isMirrorError(error) && error.is('REQUEST_INVALID') ? cliUsageError(error.message) : error
+    throw hasErrorCode(error, 'REQUEST_INVALID') ? cliUsageError(error.message) : error
   }
 }
 

@@ -2,7 +2,7 @@ import { decodeJwt } from 'jose'
 import { LRUCache } from 'lru-cache'
 import * as oidc from 'openid-client'
 import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
-import { isMirrorError, MirrorError, tryOrUndefined } from '../../base/errors.ts'
+import { hasErrorCode, isMirrorError, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { getOidcTokenHolderName } from '../../base/token-holder.ts'
 import type { LoginConfig, OidcIdentityConfig } from '../../config/auth-schema.ts'
@@ -131,7 +131,7 @@ export class OidcBrowserLogin implements BrowserLogin {
 }
 
 function toSignInError(error: Error, issuer: string): MirrorError {
-  if (isMirrorError(error) && error.is('TOKEN_REFUSED')) {
+  if (hasErrorCode(error, 'TOKEN_REFUSED')) {
     const { holder = {}, reason } = error.fields
     const message = `this mirror does not accept your account: ${reason}; ask its operator about ${getOidcTokenHolderName(holder)} and this request id`
     return new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)

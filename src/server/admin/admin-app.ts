@@ -3,7 +3,7 @@ import type { HonoRequest, MiddlewareHandler } from 'hono'
 import { except } from 'hono/combine'
 import { HTTPException } from 'hono/http-exception'
 import { routePath } from 'hono/route'
-import { isMirrorError, MirrorError, toError } from '../../base/errors.ts'
+import { hasErrorCode, MirrorError, toError } from '../../base/errors.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponse } from '../http/responses/error-response.ts'
 import type { AuditLog } from '../operations/audit/audit-log.ts'
@@ -171,7 +171,7 @@ function toAdminError(error: unknown): Error {
     const problem = error.status === 415 ? 'Content-Type: expected application/json' : 'body: expected JSON'
     return createInvalidRequestError([problem], error)
   }
-  if (isMirrorError(error) && error.is('INVALID_ADDRESS')) return createInvalidRequestError([error.message], error)
+  if (hasErrorCode(error, 'INVALID_ADDRESS')) return createInvalidRequestError([error.message], error)
   return toError(error)
 }
 

@@ -2,7 +2,7 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult, RefreshConflict, RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../admin-api/common.ts'
-import { type ErrorFieldsByCode, isMirrorError } from '../../base/errors.ts'
+import { type ErrorFieldsByCode, hasErrorCode } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import {
   formatItemName,
@@ -117,7 +117,7 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
     try {
       return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept, audit })), 200)
     } catch (error) {
-      if (!isMirrorError(error) || !error.is('ACCEPT_REQUIRED')) throw error
+      if (!hasErrorCode(error, 'ACCEPT_REQUIRED')) throw error
       const logContext = getRequestLogContext(context.env.incoming)
       logContext.error = error
       const conflict = { ...toErrorResponseBody(error, logContext.id), ...changedResult(error.fields) }

@@ -1,6 +1,6 @@
 import { hash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../base/errors.ts'
 import { getOidcTokenHolderName } from '../../base/token-holder.ts'
 import type { AddressPattern } from '../../terraform/protocol/address-pattern.ts'
 import { EXPECTED_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
@@ -120,8 +120,7 @@ export class OperatorAuthenticator {
         }
       )
     } catch (error) {
-      if (!isMirrorError(error) || !error.is('TOKEN_REFUSED', 'TOKEN_EXPIRED'))
-        return { refusal: 'wrong', error: error as Error }
+      if (!hasErrorCode(error, 'TOKEN_REFUSED', 'TOKEN_EXPIRED')) return { refusal: 'wrong', error: error as Error }
       const { holder } = error.fields
       return {
         refusal: error.code === 'TOKEN_EXPIRED' ? 'expired' : 'wrong',

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import {
   formatRepositoryAddress,
   parseRepositoryFromGitSource,
@@ -113,7 +113,7 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
     try {
       return await retryPolicy.withTimeout(OPTIONAL_LIST_TIMEOUT_MS, list)
     } catch (error) {
-      if (isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) return []
+      if (hasErrorCode(error, 'BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) return []
       throw error
     }
   }

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../base/errors.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleVersionId, type ModuleVersionId, parseItemName } from '../cache/item-name.ts'
@@ -91,7 +91,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
     return this.#runSerially(id, async () => {
       await store.blobs.upload(record.state.digest, { renew: true })
       const shared = await store.records.update(keyOf(id), SharedModuleRecord, change).catch((error: unknown) => {
-        if (isMirrorError(error) && error.is('ITEM_PURGED')) releaseBlob(record.state.digest)
+        if (hasErrorCode(error, 'ITEM_PURGED')) releaseBlob(record.state.digest)
         throw error
       })
       const winner = shared?.record && (await this.#applySharedRecord(id, shared)) ? shared.record : record

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { createPinSetRecord, PinSetRecord, type PinSetUpdateFunction } from '../cache/pins/pinned-set.ts'
 import type { ChangeFeedFollower } from '../store/bucket/change-feed.ts'
@@ -105,7 +105,7 @@ export class SharedPinStore implements ChangeFeedFollower {
   #update(name: string, change: SharedChange, options: { repair: boolean }): Promise<void> {
     return this.#serial.run(name, async () => {
       const set = await this.#store.records.update(['pins', name], SharedSetSchema, change, options).catch((error) => {
-        if (isMirrorError(error) && error.is('BUCKET_RECORD_INVALID')) this.#sets.damagedInBucket.add(name)
+        if (hasErrorCode(error, 'BUCKET_RECORD_INVALID')) this.#sets.damagedInBucket.add(name)
         throw error
       })
       if (set === null) await this.#sets.delete(name)

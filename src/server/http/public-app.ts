@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { Hono } from 'hono'
 import { getPath } from 'hono/utils/url'
-import { MirrorError } from '../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../base/errors.ts'
 import type { CallerAccessProfile } from '../../terraform/protocol/client-profile.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
@@ -118,7 +118,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HonoNodeEnv> {
     const logContext = getRequestLogContext(context.env.incoming)
     logContext.error = error
     const maySeePage = logContext.caller !== undefined && logContext.caller.assertScope === undefined
-    if (error instanceof MirrorError && error.is('ROUTE_NOT_FOUND') && isBrowserRequest(context) && maySeePage) {
+    if (hasErrorCode(error, 'ROUTE_NOT_FOUND') && isBrowserRequest(context) && maySeePage) {
       const [isListed, address] = PROVIDER_PAGE.exec(new URL(context.req.url).pathname) ?? []
       if (isListed) {
         delete logContext.error

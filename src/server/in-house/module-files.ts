@@ -3,7 +3,7 @@ import { pipeline } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createGunzip } from 'node:zlib'
 import { mapInBatches } from '../../base/concurrency/map-in-batches.ts'
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { ZipReader } from '../../base/files/zip.ts'
 import { invalidModuleError } from '../../terraform/module-archive/tree-links.ts'
 import { parseModuleVersion, type Version } from '../../terraform/protocol/versions/version.ts'
@@ -103,7 +103,7 @@ async function measureComplete(
   try {
     return await directory.unlessUnreadable(path, memoizeFileInspection('module', entry, check))
   } catch (error) {
-    if (!isMirrorError(error) || !error.is('MODULE_INVALID')) throw error
+    if (!hasErrorCode(error, 'MODULE_INVALID')) throw error
     const remedy = 'Wait until the copy has finished, or copy it again.'
     directory.report({ path, level: 'rejected', text: `is incomplete: ${error.fields.reason}`, remedy })
     return undefined

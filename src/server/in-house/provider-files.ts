@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { posix } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { z } from 'zod'
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { readFirstChunk } from '../../base/files/first-chunk.ts'
 import { ZipReader } from '../../base/files/zip.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
@@ -197,7 +197,7 @@ function readDigests(
     }
     return digests
   } catch (error) {
-    if (!isMirrorError(error) || !error.is('CHECKSUMS_INVALID')) throw error
+    if (!hasErrorCode(error, 'CHECKSUMS_INVALID')) throw error
     const remedy = 'Wait until the copy has finished, or create it again with sha256sum.'
     report({ path, level: 'rejected', text: `is not usable: ${error.fields.reason}`, remedy })
     return undefined

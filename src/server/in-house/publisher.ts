@@ -5,7 +5,7 @@ import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
 import type { PublishResult } from '../../admin-api/publish.ts'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../base/errors.ts'
 import { toStorageError } from '../../base/files/storage-error.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../../base/files/tar.ts'
 import { validateModuleCode } from '../../terraform/hcl/module-check.ts'
@@ -155,7 +155,7 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   if (version === undefined) throw invalid(['a module needs a version, such as 1.2.0'])
   const opening = openInHouseModuleArchive(() => body, parts, signal, { mayBeCutOff: !upload.hasLength })
   await using tree = await opening.catch((error: unknown) => {
-    throw isMirrorError(error) && error.is('MODULE_INVALID') ? invalid([`the module: ${error.fields.reason}`]) : error
+    throw hasErrorCode(error, 'MODULE_INVALID') ? invalid([`the module: ${error.fields.reason}`]) : error
   })
   assertAcceptable(findBrokenModuleSymlinks('the module', tree))
   const findings = await validateModuleCode(tree.files, { signal })

@@ -1,4 +1,4 @@
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import type { PublicSigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { verifyOpenPgpSignature } from '../../terraform/verify/signature.ts'
@@ -57,7 +57,7 @@ export async function findInHouseSignatureProblem(
     await verifyOpenPgpSignature(sums, signature, keys, { now: new Date(), expiredKeys })
     return undefined
   } catch (error) {
-    if (!isMirrorError(error) || !error.is('SIGNATURE_INVALID', 'KEY_UNREADABLE')) throw error
+    if (!hasErrorCode(error, 'SIGNATURE_INVALID', 'KEY_UNREADABLE')) throw error
     return error.fields.reason
   }
 }

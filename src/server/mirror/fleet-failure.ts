@@ -1,4 +1,4 @@
-import { isMirrorError, isNotFoundAtOriginError } from '../../base/errors.ts'
+import { hasErrorCode, isMirrorError, isNotFoundAtOriginError } from '../../base/errors.ts'
 
 /**
  * Picks the error for a client after both the origin and the fleet's bucket have failed. The origin's error is more
@@ -7,6 +7,6 @@ import { isMirrorError, isNotFoundAtOriginError } from '../../base/errors.ts'
 export function chooseOriginOrBucketError(originError: unknown, bucketError: unknown): unknown {
   if (bucketError === undefined) return originError
   const isMissing = isMirrorError(originError) && (originError.is('NOT_CACHED') || isNotFoundAtOriginError(originError))
-  const isOutage = isMirrorError(bucketError) && bucketError.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')
+  const isOutage = hasErrorCode(bucketError, 'BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')
   return isOutage && !isMissing ? originError : bucketError
 }

@@ -1,4 +1,4 @@
-import { MirrorError } from '../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByAddress, type MirroredProgram } from '../../terraform/protocol/programs.ts'
@@ -135,7 +135,7 @@ export async function findIfVisibleToCaller<T>(
     return (await runIfVisibleToCaller(view, item, undefined, async () => ({ value: await find(), outcome: 'hit' })))
       .value
   } catch (error) {
-    if (error instanceof MirrorError && error.is('VERSION_NOT_FOUND', 'NOT_CACHED')) return undefined
+    if (hasErrorCode(error, 'VERSION_NOT_FOUND', 'NOT_CACHED')) return undefined
     throw error
   }
 }

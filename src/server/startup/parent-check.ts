@@ -1,4 +1,4 @@
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { CLIENT_PROFILE_PATH } from '../../terraform/protocol/client-profile.ts'
 import type { MirrorInfrastructure } from './infrastructure.ts'
 
@@ -12,7 +12,7 @@ export async function warnIfParentDenies({ config, upstreams, shutdown, log }: M
   try {
     await upstreams.clients.parent().get(CLIENT_PROFILE_PATH, { signal, hops: [], isProbe: true })
   } catch (error) {
-    if (isMirrorError(error) && error.is('PARENT_DENIED')) log.warn({ code: error.code }, error.message)
+    if (hasErrorCode(error, 'PARENT_DENIED')) log.warn({ code: error.code }, error.message)
     else log.debug({ err: error }, 'could not check whether the parent accepts this sidecar')
   }
 }

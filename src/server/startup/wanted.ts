@@ -1,4 +1,4 @@
-import { isMirrorError } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { parseRepositoryFromGitSource } from '../../terraform/protocol/repository-address.ts'
 import { cachedRefLacksDirectory } from '../operations/wanted/lacks-directory.ts'
@@ -48,7 +48,7 @@ export function openWantedList({
 
 /** A repository can be purged after it was listed. */
 function isGone(error: unknown): boolean {
-  return isMirrorError(error) && error.is('NOT_CACHED', 'MODULE_NOT_FOUND')
+  return hasErrorCode(error, 'NOT_CACHED', 'MODULE_NOT_FOUND')
 }
 
 function createLocalStore(records: RecordStore): WantedListStore {

@@ -1,4 +1,4 @@
-import { createInvalidInputError, isMirrorError } from '../../base/errors.ts'
+import { createInvalidInputError, hasErrorCode } from '../../base/errors.ts'
 import type { Hostname } from './hostname.ts'
 import { formatModuleAddress, type ModuleAddress, parseModuleAddressText } from './module-address.ts'
 import { formatPlatform, type Platform } from './platform.ts'
@@ -87,7 +87,7 @@ export function parseFullItemAddress(text: string): ItemAddress {
     return parseAs(detectItemKind(text) ?? 'provider')
   } catch (error) {
     // An error quotes one segment, which may be a part of a password with a slash.
-    if (!/@[^@]*\//.test(text) || !isMirrorError(error) || !error.is('INVALID_ADDRESS', 'HOSTILE_INPUT')) throw error
+    if (!/@[^@]*\//.test(text) || !hasErrorCode(error, 'INVALID_ADDRESS', 'HOSTILE_INPUT')) throw error
     throw createInvalidInputError(error.code, 'an address', text, 'it must not contain credentials')
   }
 }

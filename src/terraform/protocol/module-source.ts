@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { MirrorError, tryOrUndefined } from '../../base/errors.ts'
+import { hasErrorCode, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { type BasicAuthLogin, findUrlLogin, stripUrlLogin } from '../../base/net/basic-auth.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import type { Hostname } from './hostname.ts'
@@ -150,7 +150,7 @@ export function parseRegistrySource(text: string, registry: Hostname): ParsedMod
     const parsed = parseModuleAddress({ hostname, namespace, name, targetSystem })
     return { kind: 'registry', address: parsed, subfolder: parseSubdirectory(directories.join('/'), 'registry') }
   } catch (error) {
-    if (error instanceof MirrorError && error.is('INVALID_ADDRESS', 'HOSTILE_INPUT')) return undefined
+    if (hasErrorCode(error, 'INVALID_ADDRESS', 'HOSTILE_INPUT')) return undefined
     throw error
   }
 }

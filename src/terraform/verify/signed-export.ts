@@ -1,5 +1,5 @@
 import type { Key, SignaturePacket } from 'openpgp'
-import { getErrorMessage, isMirrorError, MirrorError } from '../../base/errors.ts'
+import { getErrorMessage, hasErrorCode, MirrorError } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { startsWithGzipOrZstd } from '../../base/files/decompress.ts'
 import { isInlinePgpKey } from '../../base/inline-pgp-key.ts'
@@ -93,7 +93,7 @@ export async function prepareExportVerification(
   const eligible = await findEligibleSignatures(packets.slice(0, MAX_SIGNATURE_PACKETS), keys, rules)
   return (read, options) =>
     verify(read, eligible, readers, options?.isComplete).catch((error: unknown) => {
-      throw isMirrorError(error) && error.is('REQUEST_INVALID') ? unverifiedExportError(error.message, error) : error
+      throw hasErrorCode(error, 'REQUEST_INVALID') ? unverifiedExportError(error.message, error) : error
     })
 }
 

@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http'
-import { AUTHENTICATION_ERROR_CODES, isMirrorError } from '../../../base/errors.ts'
+import { AUTHENTICATION_ERROR_CODES, hasErrorCode, isMirrorError } from '../../../base/errors.ts'
 import { type Log, REQUEST_LOG_MESSAGE, writeRawLogLine } from '../../../base/log.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
@@ -85,7 +85,7 @@ export class RequestLogAndMetricsRecorder {
       staleForMs,
       times: 1,
     })
-    if (isMirrorError(error) && error.is(...AUTHENTICATION_ERROR_CODES)) this.#access.denied(error.code)
+    if (hasErrorCode(error, ...AUTHENTICATION_ERROR_CODES)) this.#access.denied(error.code)
     this.#history?.ended(logContext, { incoming, status, complete })
     logRequest(this.#log, logContext, { incoming, status, complete })
   }

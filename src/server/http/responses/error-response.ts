@@ -1,5 +1,6 @@
 import {
   type ErrorCode,
+  hasErrorCode,
   isMirrorError,
   isUpstreamVerificationError,
   isVerificationError,
@@ -178,7 +179,7 @@ export function toErrorResponse(
 
 /** The totals of the cache would show what other teams have fetched. */
 function withoutTotals(error: unknown): unknown {
-  if (!isMirrorError(error) || !error.is('STORAGE_FULL')) return error
+  if (!hasErrorCode(error, 'STORAGE_FULL')) return error
   const message = 'this mirror has no space left; its operator can find the details in the log under this request id'
   return new MirrorError('STORAGE_FULL', message, error.fields)
 }
@@ -195,7 +196,7 @@ function formatAuthChallenges(code: string): string {
 }
 
 function allowedMethods(error: unknown): string {
-  const allowed = isMirrorError(error) && error.is('METHOD_NOT_ALLOWED') ? error.fields.allow : undefined
+  const allowed = hasErrorCode(error, 'METHOD_NOT_ALLOWED') ? error.fields.allow : undefined
   return allowed ?? 'GET, HEAD'
 }
 

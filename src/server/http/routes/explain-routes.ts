@@ -1,5 +1,5 @@
 import { Hono } from 'hono'
-import { createInvalidInputError, isMirrorError } from '../../../base/errors.ts'
+import { createInvalidInputError, hasErrorCode } from '../../../base/errors.ts'
 import { formatItemAddress, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import {
   EXPLAIN_MISSING_GIT_REF_PATH,
@@ -54,7 +54,7 @@ export function createFailedInitDiagnosisRoutes(
     const version = await diagnoseFailedInitRequirement(view, requirement, requestContext, parts).catch(
       (error: unknown) => {
         // Set the version only on failure, because a successful request with a version would count as a fetch.
-        const isDenied = isMirrorError(error) && error.is('VERSION_NOT_FOUND') && error.cause instanceof HiddenByPolicy
+        const isDenied = hasErrorCode(error, 'VERSION_NOT_FOUND') && error.cause instanceof HiddenByPolicy
         const named = isDenied ? error.fields.version : findExactVersionInConstraint(constraint)
         if (named !== undefined) fields.version = named
         throw error

@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http'
 import { setImmediate } from 'node:timers/promises'
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
-import { isMirrorError, MirrorError, toError } from '../../../base/errors.ts'
+import { hasErrorCode, isMirrorError, MirrorError, toError } from '../../../base/errors.ts'
 import { DIRECT_GIT_FALLBACK_ERROR_PATTERN, GIT_ERROR_CODE_HEADER } from '../../../terraform/protocol/client-profile.ts'
 import { REVALIDATE_GIT_REFS_HEADER } from '../../../terraform/protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
@@ -75,7 +75,7 @@ export function createGitRoutes(
       ...logContext,
       printsText: true,
     })
-    if (context.req.method === 'POST' && isMirrorError(error) && error.is('MODULE_NOT_FOUND')) return errorPacket(body)
+    if (context.req.method === 'POST' && hasErrorCode(error, 'MODULE_NOT_FOUND')) return errorPacket(body)
     context.env.outgoing.statusMessage = reasonPhrase
     const code = isMirrorError(logContext.error) ? logContext.error.code : undefined
     const isShown = code !== undefined && !(hasParent && DIRECT_GIT_FALLBACK_ERROR_PATTERN.test(code))
@@ -164,7 +164,7 @@ function errorPacket(text: string): Response {
  */
 function challengeIfAnonymous(error: Error, { auth, caller }: RequestLogContext): Error {
   const isAnonymous = auth !== undefined && caller?.fields.caller === undefined
-  if (!isAnonymous || !isMirrorError(error) || !error.is('ORIGIN_NOT_ALLOWED')) return error
+  if (!isAnonymous || !hasErrorCode(error, 'ORIGIN_NOT_ALLOWED')) return error
   return new MirrorError('CREDENTIALS_MISSING', 'this mirror does not serve that repository without a valid token', {})
 }
 

@@ -1,5 +1,5 @@
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
-import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../../base/errors.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { BlobStore, IncomingBlob } from '../../store/blob-store.ts'
@@ -110,7 +110,7 @@ async function* acceptIfPublished(
   try {
     yield* archive
   } catch (error) {
-    if (!isMirrorError(error) || !error.is('UPSTREAM_INVALID') || !isPublished()) throw error
+    if (!hasErrorCode(error, 'UPSTREAM_INVALID') || !isPublished()) throw error
   }
 }
 

@@ -1,4 +1,4 @@
-import { isMirrorError, isVerificationError, MirrorError } from '../../../base/errors.ts'
+import { hasErrorCode, isMirrorError, isVerificationError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
@@ -181,7 +181,7 @@ async function mayReuseStoredBlob(
 
 function addRepublishAdvice(error: unknown, id: PackageId, { releases }: ProviderArchiveFetchParts): void {
   const isRepublished = findRejectedChange(releases.getLastCheck(id).check) !== undefined
-  if (isRepublished && isMirrorError(error) && error.is('CHECKSUM_MISMATCH'))
+  if (isRepublished && hasErrorCode(error, 'CHECKSUM_MISMATCH'))
     error.message += `. The origin has republished this version. If the change is legitimate, the mirror's operator can run "terramirror refresh ${formatReleaseId(id)} --accept"`
 }
 
@@ -232,7 +232,7 @@ export async function recordArchive(
 /** True if the origin sent the same wrong bytes twice. Different ones may be the fault of a connection. */
 function isFinal(error: MirrorError, previous: unknown): boolean {
   if (error.is('ARCHIVE_UNSAFE')) return true
-  if (!isMirrorError(previous) || !previous.is('CHECKSUM_MISMATCH') || !error.is('CHECKSUM_MISMATCH')) return false
+  if (!hasErrorCode(previous, 'CHECKSUM_MISMATCH') || !error.is('CHECKSUM_MISMATCH')) return false
   return error.fields.actual === previous.fields.actual
 }
 

@@ -1,6 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
-import { isMirrorError } from '../../../base/errors.ts'
+import { hasErrorCode } from '../../../base/errors.ts'
 import { parseJsonObject } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import { isFresh } from '../../../base/runtime/age.ts'
@@ -57,7 +57,7 @@ export class ParentUseReporter {
     const { done } = this.#reports.run(item, () => this.#send(id, parent, { ...createInternalRequestContext(), hops }))
     done.catch((error: unknown) => {
       // With progressive delivery, the parent ignores a range, but it has counted the use.
-      if (!isMirrorError(error) || !error.is('UPSTREAM_TOO_LARGE'))
+      if (!hasErrorCode(error, 'UPSTREAM_TOO_LARGE'))
         log.warn({ item, err: error }, 'could not tell the parent that a package is in use')
     })
   }

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import { hasErrorCode, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -158,7 +158,7 @@ export class ReleaseRecorder {
       if (!isRecorded && offered.packages.length > 0) await this.#save(version, next)
       return undefined
     } catch (error) {
-      if (!isMirrorError(error) || !error.is('STORAGE_FULL', 'STORAGE_FAILED')) throw error
+      if (!hasErrorCode(error, 'STORAGE_FULL', 'STORAGE_FAILED')) throw error
       log.error({ release: formatReleaseId(version.id), err: error }, 'could not record a release')
       return { error, verificationFiles }
     }

@@ -1,5 +1,5 @@
 import { LRUCache } from 'lru-cache'
-import { isMirrorError, isNotFoundAtOriginError, MirrorError } from '../../../base/errors.ts'
+import { hasErrorCode, isNotFoundAtOriginError, MirrorError } from '../../../base/errors.ts'
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -156,8 +156,7 @@ export class WarmVersionResolver {
     try {
       return await list(view)
     } catch (error) {
-      if (isNotFoundAtOriginError(error) || (isMirrorError(error) && error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED')))
-        return none
+      if (isNotFoundAtOriginError(error) || hasErrorCode(error, 'ORIGIN_NOT_ALLOWED', 'NOT_CACHED')) return none
       throw error
     }
   }

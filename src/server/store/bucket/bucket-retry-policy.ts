@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { type Bucket, isBucketFailure } from './bucket.ts'
 
@@ -109,7 +109,7 @@ export class BucketRetryPolicy {
       try {
         return await this.withIdleTimeout(end === undefined ? outageTimeoutMs : end - performance.now(), work)
       } catch (error) {
-        if (!isMirrorError(error) || !error.is('BUCKET_UNAVAILABLE')) throw error
+        if (!hasErrorCode(error, 'BUCKET_UNAVAILABLE')) throw error
         // The outage began when the bucket stopped responding, and the next attempt may hang just as long.
         const { silentMs = 0 } = error.fields
         end ??= performance.now() - silentMs + outageTimeoutMs

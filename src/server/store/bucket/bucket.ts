@@ -1,4 +1,4 @@
-import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import { hasErrorCode, type MirrorError } from '../../../base/errors.ts'
 
 /** An object, without its content. */
 export interface BucketObjectStat {
@@ -79,7 +79,7 @@ export interface Bucket extends Disposable {
 
 /** True if the bucket could not be used, whatever the reason. */
 export function isBucketFailure(error: unknown): error is MirrorError<'BUCKET_UNAVAILABLE' | 'BUCKET_REFUSED'> {
-  return isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')
+  return hasErrorCode(error, 'BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')
 }
 
 /**

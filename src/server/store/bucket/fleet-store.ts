@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { forEachConcurrently } from '../../../base/concurrency/for-each-concurrently.ts'
-import { isMirrorError } from '../../../base/errors.ts'
+import { hasErrorCode } from '../../../base/errors.ts'
 import type { RecordStore } from '../record-store.ts'
 import type { Bucket } from './bucket.ts'
 import { BucketBlobStore, type BucketBlobStoreParts } from './bucket-blobs.ts'
@@ -98,7 +98,7 @@ export class FleetStore implements AsyncDisposable {
     try {
       await this.retryPolicy.withIdleTimeout(JOIN_MS, () => this.#assertUsable().then(() => this.changes.create()))
     } catch (err) {
-      if (!isMirrorError(err) || !err.is('BUCKET_UNAVAILABLE')) throw err
+      if (!hasErrorCode(err, 'BUCKET_UNAVAILABLE')) throw err
       this.#parts.log.warn({ err }, 'starting without the bucket')
     }
   }

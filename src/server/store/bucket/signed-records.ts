@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
-import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { parseRecordFilePath, recordDirectoryPath, recordFilePath } from '../disk/record-path.ts'
 import type { RecordKey } from '../record-store.ts'
@@ -194,5 +194,5 @@ export class SignedRecordStore {
  * @throws any other error
  */
 export function skipInvalidBucketRecord(error: unknown): undefined {
-  if (!isMirrorError(error) || !error.is('BUCKET_RECORD_INVALID')) throw error
+  if (!hasErrorCode(error, 'BUCKET_RECORD_INVALID')) throw error
 }

@@ -4,7 +4,7 @@ import { raw } from 'hono/html'
 import { LRUCache } from 'lru-cache'
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { StoppableThread } from '../../../base/concurrency/stoppable-thread.ts'
-import { isMirrorError } from '../../../base/errors.ts'
+import { hasErrorCode } from '../../../base/errors.ts'
 import { MODULE_DOCS_TTL_MS } from '../../operations/catalog/module-docs.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 
@@ -28,7 +28,7 @@ export async function renderReadme(text: string): Promise<HtmlMarkup> {
   try {
     return raw(await rendered.forceFetch(hash('sha256', text), { context: text }))
   } catch (error) {
-    if (!isMirrorError(error) || !error.is('OVERLOADED')) throw error
+    if (!hasErrorCode(error, 'OVERLOADED')) throw error
     return raw(plainText(text, 'the mirror is busy with other READMEs'))
   }
 }

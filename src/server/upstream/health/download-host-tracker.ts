@@ -1,5 +1,11 @@
 import { LRUCache } from 'lru-cache'
-import { isMirrorError, isMissingRefError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
+import {
+  hasErrorCode,
+  isMirrorError,
+  isMissingRefError,
+  isNotFoundAtOriginError,
+  type MirrorError,
+} from '../../../base/errors.ts'
 import { FailureStreak } from '../../../base/runtime/failure-streak.ts'
 import { isExcludedHostError } from '../http/outbound-url-guard.ts'
 
@@ -48,7 +54,7 @@ export class DownloadHostTracker {
 
 function isMissingFile(error: unknown): boolean {
   if (isNotFoundAtOriginError(error) || isMissingRefError(error)) return true
-  return isMirrorError(error) && error.is('UPSTREAM_STATUS') && ABSENT_STATUSES.includes(error.fields.upstreamStatus)
+  return hasErrorCode(error, 'UPSTREAM_STATUS') && ABSENT_STATUSES.includes(error.fields.upstreamStatus)
 }
 
 /** The other two errors come from this mirror's own limits. */

@@ -1,4 +1,4 @@
-import { isMirrorError } from '../../../base/errors.ts'
+import { hasErrorCode } from '../../../base/errors.ts'
 import { findTerraformGetLocation, type ModuleDownloadLocation } from '../../../terraform/protocol/module-location.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
 import { invalidUpstreamResponseError } from '../http/upstream-errors.ts'
@@ -45,7 +45,7 @@ async function fetchPageLocation(
     return status < 300 ? findTerraformGetLocation({ url, header, body }) : undefined
   } catch (error) {
     // A response this large is an archive, not a page.
-    if (isMirrorError(error) && error.is('UPSTREAM_TOO_LARGE')) return undefined
+    if (hasErrorCode(error, 'UPSTREAM_TOO_LARGE')) return undefined
     throw error
   }
 }

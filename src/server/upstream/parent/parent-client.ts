@@ -1,6 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, isRejectedByParent, MirrorError, NOT_FOUND_AT_ORIGIN_CODES } from '../../../base/errors.ts'
+import {
+  hasErrorCode,
+  isMirrorError,
+  isRejectedByParent,
+  MirrorError,
+  NOT_FOUND_AT_ORIGIN_CODES,
+} from '../../../base/errors.ts'
 import { CLIENT_PROFILE_PATH } from '../../../terraform/protocol/client-profile.ts'
 import { METADATA_SERVING_DEADLINE_MS } from '../../../terraform/protocol/metadata-timeout.ts'
 import { parseMirrorErrorBody } from '../../../terraform/protocol/mirror-error.ts'
@@ -107,7 +113,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
       } catch (error) {
         if (!signal.aborted && isWaitCutOff(error) && (await sleep(DOWNLOAD_PAUSE_MS).then(() => this.#probe(signal))))
           continue
-        if (isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 401)
+        if (hasErrorCode(error, 'UPSTREAM_STATUS') && error.fields.upstreamStatus === 401)
           throw new MirrorError(error.code, `${error.message}; ${this.#tokenAdvice}`, error.fields)
         if (!limit.signal.aborted) throw error
         const message = `the parent ${this.host} did not finish its download within ${DOWNLOAD_MINUTES} minutes; check its log, or warm the item there`

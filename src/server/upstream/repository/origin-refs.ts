@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { hasErrorCode, MirrorError } from '../../../base/errors.ts'
 import type { GitModuleSource } from '../../../terraform/protocol/module-source.ts'
 import {
   isPublicGitHost,
@@ -86,7 +86,7 @@ function addressAt(url: URL, { address, base }: { address: RepositoryAddress; ba
  * @throws MirrorError `MODULE_NOT_FOUND`, or any other error unchanged
  */
 export function rethrow404AsModuleNotFound(error: unknown): never {
-  if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus !== 404) throw error
+  if (!hasErrorCode(error, 'UPSTREAM_STATUS') || error.fields.upstreamStatus !== 404) throw error
   const { host, upstreamUrl, upstreamStatus } = error.fields
   const message = `there is no repository ${upstreamUrl}; check its name, and for a private one the token in hosts.${host}`
   throw new MirrorError('MODULE_NOT_FOUND', message, { address: upstreamUrl, upstreamUrl, upstreamStatus }, error)
