@@ -252,6 +252,11 @@ export function createInvalidInputError<C extends 'HOSTILE_INPUT' | 'INVALID_ADD
   return new MirrorError(code, `not ${expected}: ${JSON.stringify(input)}: ${reason}`, { input, reason })
 }
 
+/** The error for a request with one problem, which is also its message. */
+export function invalidRequestError(problem: string, cause?: unknown): MirrorError<'REQUEST_INVALID'> {
+  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
+}
+
 /** See `isNotFoundAtOriginError`. */
 export const NOT_FOUND_AT_ORIGIN_CODES = [
   'PROVIDER_NOT_FOUND',

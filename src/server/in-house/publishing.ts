@@ -1,5 +1,5 @@
 import type { PublishResult } from '../../admin-api/publish.ts'
-import { MirrorError } from '../../base/errors.ts'
+import { invalidRequestError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { dispatchByItemKind, type ItemSelector, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
@@ -38,7 +38,7 @@ export function createPublishOperation(parts: PublishOperationParts) {
     const origin = inHouse.find(hostname)
     if (origin === undefined) {
       const problem = `${hostname} is not an in-house origin; set "filesystem" for it under "origins"`
-      throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+      throw invalidRequestError(problem)
     }
     if (item.kind === 'module') {
       for (const hostname of origin.moduleHosts) authorize(formatModuleAddress({ ...item.address, hostname }))

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { MirrorError } from '../../base/errors.ts'
+import { invalidRequestError, MirrorError } from '../../base/errors.ts'
 import type { JsonValue } from '../../base/json.ts'
 import { measureJsonComplexity } from '../../base/json-complexity.ts'
 import type { RecordKey } from './record-store.ts'
@@ -40,7 +40,7 @@ export function parseExportJson(name: string, text: string): JsonValue {
 /** The file is not an export, or is incomplete. */
 export function invalidExportError(reason: string, cause?: unknown): MirrorError<'REQUEST_INVALID'> {
   const problem = `this is not a complete export of a mirror: ${reason}`
-  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
+  return invalidRequestError(problem, cause)
 }
 
 /**

@@ -1,4 +1,4 @@
-import { getErrorMessage, MirrorError, tryOrUndefined } from '../../base/errors.ts'
+import { getErrorMessage, invalidRequestError, tryOrUndefined } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import { type ItemAddress, parseItemAddress } from './item-address.ts'
@@ -47,21 +47,25 @@ export function parseWarmRequestItem(text: string): WarmRequestItem {
   // In a URL, the part before `@` is a credential. It must not become an address, which later messages would repeat.
   const isUrl = /^[^/]*:(?!\d+\/)/.test(source) || rest.includes('/')
   if (isUrl) {
-    throw invalid(
+    throw invalidRequestError(
       `${quote(text)}: expected [HOST/]NAMESPACE/TYPE [VERSION], or git::https://HOST/PATH for a repository`,
     )
   }
   const isProgram = findMirroredProgramByName(source) !== undefined
   if (!source.includes('/') && !isProgram) {
-    throw invalid(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
+    throw invalidRequestError(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
   }
   if (separator === '') return { source }
   // The shell treated an unquoted `>` as a redirection.
   if (!/[\da-z]/i.test(version)) {
-    throw invalid(`${quote(source)}: the version is missing; put it in quotes: '${redactInput(source)}@~> 5.0'`)
+    throw invalidRequestError(
+      `${quote(source)}: the version is missing; put it in quotes: '${redactInput(source)}@~> 5.0'`,
+    )
   }
   if (version !== 'latest' && !/\d/.test(version)) {
-    throw invalid(`${quote(source)}: ${quote(version)} is not a version; expected 5.100.0, '~> 5.0' or latest`)
+    throw invalidRequestError(
+      `${quote(source)}: ${quote(version)} is not a version; expected 5.100.0, '~> 5.0' or latest`,
+    )
   }
   // People copy versions from release tags.
   return {
@@ -74,7 +78,7 @@ export function parseWarmRequestItem(text: string): WarmRequestItem {
 /** A ref may follow as a word of its own. It becomes part of the source, because a tag may be called `latest`. */
 function parseGitSource(text: string): WarmRequestItem {
   const [source = '', ref, ...rest] = text.trim().split(/\s+/)
-  if (rest.length > 0) throw invalid('expected git::https://HOST/PATH [REF]')
+  if (rest.length > 0) throw invalidRequestError('expected git::https://HOST/PATH [REF]')
   if (ref === undefined) return { source }
   // The second word may be the rest of a password with a space, which messages recognize by its `@`.
   const encoded = encodeURIComponent(ref).replaceAll('%40', '@')
@@ -88,7 +92,7 @@ function parseGitSource(text: string): WarmRequestItem {
 function groupByKind(sources: readonly WarmRequestItem[]): WarmRequestItems {
   const { provider: providers = [], module: modules = [] } = Object.groupBy(sources, ({ source }) => detectKind(source))
   const wrong = modules.find(({ platforms }) => platforms !== undefined)
-  if (wrong !== undefined) throw invalid(`${wrong.source} is a module, and modules have no platforms`)
+  if (wrong !== undefined) throw invalidRequestError(`${wrong.source} is a module, and modules have no platforms`)
   return { providers, modules }
 }
 
@@ -111,7 +115,7 @@ export function parseWarmList(text: string, file: string): WarmRequestItems {
       providers.push(...sources.providers)
       modules.push(...sources.modules)
     } catch (error) {
-      throw invalid(`${file}:${index + 1}: ${getErrorMessage(error)}`)
+      throw invalidRequestError(`${file}:${index + 1}: ${getErrorMessage(error)}`)
     }
   }
   return { providers, modules }
@@ -138,8 +142,4 @@ export function formatWarmListModuleLine(
 
 function quote(input: string): string {
   return JSON.stringify(redactInput(input))
-}
-
-function invalid(problem: string): MirrorError {
-  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
 }

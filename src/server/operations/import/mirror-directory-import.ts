@@ -1,6 +1,6 @@
 import { basename } from 'node:path/posix'
 import type { ImportItemResult } from '../../../admin-api/transfer.ts'
-import { isMirrorError, isNotFoundAtOriginError, MirrorError } from '../../../base/errors.ts'
+import { invalidRequestError, isMirrorError, isNotFoundAtOriginError, MirrorError } from '../../../base/errors.ts'
 import type { TarEntry } from '../../../base/files/tar.ts'
 import type { LockedProvider, parseLockFile } from '../../../terraform/hcl/lock-file.ts'
 import { formatProviderZipName, parseMirrorDirectoryPath } from '../../../terraform/protocol/mirror-directory.ts'
@@ -157,7 +157,7 @@ export class MirrorDirectoryImporter {
 /** The error for a tar that cannot be read to its end. */
 export function damagedMirrorDirectoryTarError(cause: unknown): MirrorError<'REQUEST_INVALID'> {
   const problem = 'the tar of the directory is damaged or incomplete'
-  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
+  return invalidRequestError(problem, cause)
 }
 
 /** True if the published checksum cannot be obtained now. A rejected release does not count: it fails the import. */
@@ -172,7 +172,7 @@ function isChecksumUnavailable(error: MirrorError): boolean {
 async function readText({ name, size, content }: TarEntry): Promise<string> {
   if (size > MAX_LOCK_FILE_BYTES) {
     const problem = `${name} is larger than ${MAX_LOCK_FILE_BYTES} bytes`
-    throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+    throw invalidRequestError(problem)
   }
   return Buffer.concat(await Array.fromAsync(content)).toString('utf8')
 }

@@ -1,5 +1,5 @@
 import type { PurgeResult } from '../../../admin-api/changes.ts'
-import { MirrorError } from '../../../base/errors.ts'
+import { invalidRequestError, MirrorError } from '../../../base/errors.ts'
 import { dispatchByItemKind, formatItemName, type ItemSelector } from '../../../terraform/protocol/item-address.ts'
 import type { ItemRemover } from '../../cache/inventory/item-remover.ts'
 import type { LostItemIndex } from '../../mirror/lost-items.ts'
@@ -63,5 +63,5 @@ export class CachePurger {
 
 function cannotForgetPlatformError(): MirrorError<'REQUEST_INVALID'> {
   const problem = 'checksums and signatures belong to a whole version: forget a version or a provider, not a platform'
-  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+  return invalidRequestError(problem)
 }

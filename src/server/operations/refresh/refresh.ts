@@ -1,5 +1,5 @@
 import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.ts'
-import { MirrorError } from '../../../base/errors.ts'
+import { invalidRequestError, type MirrorError } from '../../../base/errors.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
@@ -64,5 +64,5 @@ export class CachedItemRefresher {
 
 function sealedMirrorError(): MirrorError<'REQUEST_INVALID'> {
   const problem = 'this mirror is sealed: it contacts no origin, so there is nothing to refresh'
-  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+  return invalidRequestError(problem)
 }

@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { MirrorError } from '../../../base/errors.ts'
+import { invalidRequestError, MirrorError } from '../../../base/errors.ts'
 import {
   getTerraformFileKind,
   isInTerragruntStackDirectory,
@@ -208,7 +208,7 @@ function cleanPath(path: string): string {
   const clean = posix.normalize(path.replaceAll('\\', '/'))
   if (clean.startsWith('/') || clean.endsWith('/') || clean.endsWith('..') || /\p{Cc}/u.test(clean)) {
     const problem = `configuration: ${JSON.stringify(path.slice(0, 80))} is not the path of a file, relative to the configuration's root`
-    throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+    throw invalidRequestError(problem)
   }
   return clean === '.' ? '' : clean
 }
