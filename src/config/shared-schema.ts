@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { HOUR_MS } from '../base/time-units.ts'
 import { baseUrlSchema } from './address-schemas.ts'
 import type { ReportConfigProblem } from './schema-path.ts'
 import {
@@ -10,7 +11,6 @@ import {
   textSettingSchema,
 } from './value-schemas.ts'
 
-const HOUR = 3_600_000
 /** Wider than AWS's rules: other servers accept uppercase letters, underscores, and Ceph's `TENANT:BUCKET`. */
 const BUCKET = /^(?!arn:)\w[\w.:-]{0,254}(?:\/(?!\.\.?(?:\/|$))[^/\s\p{Cc}]+)*\/?$/u
 /** A container's name, and a prefix that Azure does not alter. It drops final dots, and reads `\` as a slash. */
@@ -82,22 +82,22 @@ export function sharedBucketSectionSchema(path: FilePathSchema) {
         'The maximum total size of the archives in the bucket. The least recently used archives that are not pinned are evicted.',
       example: '500GB',
     }),
-    maxAge: durationSettingSchema(1, 3_650 * 24 * HOUR)
+    maxAge: durationSettingSchema(1, 3_650 * 24 * HOUR_MS)
       .exactOptional()
       .meta({
         description:
           'Items that no replica has served or warmed for this long are evicted from the bucket, unless they are pinned.',
         example: '180d',
       }),
-    syncEvery: durationSettingSchema(1, HOUR)
+    syncEvery: durationSettingSchema(1, HOUR_MS)
       .prefault('5s')
       .describe('How often a replica checks for changes that operators made on other replicas.'),
-    takeoverAfter: durationSettingSchema(1, HOUR)
+    takeoverAfter: durationSettingSchema(1, HOUR_MS)
       .prefault('10s')
       .describe(
         'If a replica is silent for this long, another replica takes over its downloads. Its jobs are taken over after three times this period.',
       ),
-    outageTimeout: durationSettingSchema(1, HOUR)
+    outageTimeout: durationSettingSchema(1, HOUR_MS)
       .prefault('60s')
       .describe('How long a request for an uncached archive waits while the bucket is down.'),
   })

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { MS_PER_DAY } from './value-schemas.ts'
+import { DAY_MS } from '../base/time-units.ts'
 
 /** The name of a token, as the log and the audit show it. */
 export function tokenNameSchema() {
@@ -31,7 +31,7 @@ export function tokenExpirySchema() {
   return z
     .string({ error })
     .transform((text, context) => {
-      if (date.safeParse(text).success) return Date.parse(text) + MS_PER_DAY
+      if (date.safeParse(text).success) return Date.parse(text) + DAY_MS
       if (timestamps.safeParse(text).success) return Date.parse(text)
       context.addIssue({ code: 'custom', message: error })
       return z.NEVER

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { DAY_MS } from '../base/time-units.ts'
 import { METADATA_SERVING_DEADLINE_MS } from '../terraform/protocol/metadata-timeout.ts'
 import { proxySettingSchema } from './address-schemas.ts'
 import {
@@ -6,7 +7,6 @@ import {
   durationSettingSchema,
   type FilePathSchema,
   integerSettingSchema,
-  MS_PER_DAY,
   optionalSectionSchema,
   sizeSettingSchema,
   textSettingSchema,
@@ -15,10 +15,10 @@ import {
 /** How the mirror connects to origins. */
 export function upstreamSectionSchema(path: FilePathSchema) {
   return optionalSectionSchema({
-    connectTimeout: durationSettingSchema(1, MS_PER_DAY)
+    connectTimeout: durationSettingSchema(1, DAY_MS)
       .prefault('5s')
       .describe('The time limit for the DNS lookup, the connection and the TLS handshake.'),
-    idleTimeout: durationSettingSchema(1, MS_PER_DAY)
+    idleTimeout: durationSettingSchema(1, DAY_MS)
       .prefault('60s')
       .describe('How long to wait for a response, or for more of its data.'),
     metadataTimeout: durationSettingSchema(METADATA_SERVING_DEADLINE_MS, 4 * 60_000)

@@ -1,8 +1,7 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
+import { DAY_MS } from '../base/time-units.ts'
 import { parseByteSize, parseDuration } from './units.ts'
-
-export const MS_PER_DAY = 86_400_000
 
 /*
  * The kinds of values that the configuration has, as zod schemas. No message shows the value itself: it may be a secret
@@ -124,7 +123,7 @@ function quantity(
 }
 
 function formatLimit(milliseconds: number): string {
-  return milliseconds >= MS_PER_DAY ? `${milliseconds / MS_PER_DAY}d` : `${milliseconds / 1000}s`
+  return milliseconds >= DAY_MS ? `${milliseconds / DAY_MS}d` : `${milliseconds / 1000}s`
 }
 
 /** A bearer token that a header can carry. It is trimmed, because a Secret made from a file ends with a line break. */

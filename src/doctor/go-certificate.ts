@@ -1,6 +1,7 @@
 import type { X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
 import { tryOrUndefined } from '../base/errors.ts'
+import { DAY_MS } from '../base/time-units.ts'
 import { readCaNameConstraints, readSubjectAltNames } from '../base/tls/certificate-extensions.ts'
 import { isNamePermittedByCa, normalizeCertificateName } from '../base/tls/certificate-names.ts'
 import type { DoctorFinding, DoctorFindingFactory } from './finding.ts'
@@ -8,7 +9,6 @@ import type { DoctorFinding, DoctorFindingFactory } from './finding.ts'
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1'
 const ANY_USAGE = '2.5.29.37.0'
 const WEAK_HASH = /sha1|md5/i
-const DAY_MS = 86_400_000
 const EXPIRY_WARNING_MS = 14 * DAY_MS
 /** Go rejects shorter keys since version 1.24. Most other programs require 2048 bits. */
 const MIN_RSA_BITS = 1024

@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto'
 import { expect, test } from 'vitest'
-import { DAY_MS } from '../../src/base/tls/x509-library.ts'
+import { DAY_MS } from '../../src/base/time-units.ts'
 import { GatewayCertificateIssuer } from '../../src/gateway/certificate-issuer.ts'
 import type { KubernetesResource } from '../deploy/kubernetes.ts'
 import { buildKubeResource, TEST_GATEWAY_SETTINGS } from './objects.ts'

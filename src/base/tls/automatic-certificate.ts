@@ -3,6 +3,7 @@ import { MirrorError } from '../errors.ts'
 import type { AtomicWriteDirectory } from '../files/atomic-write-directory.ts'
 import type { Log } from '../log.ts'
 import { listSystemCas, parseCertificates } from '../net/ca-certificates.ts'
+import { DAY_MS } from '../time-units.ts'
 import { type CertificateAuthority, isMirrorCa } from './certificate-authority.ts'
 import {
   type CertificateNameGroup,
@@ -14,7 +15,6 @@ import {
 import { isNamePermittedByCa } from './certificate-names.ts'
 import { type CertificateKeyPair, findCertificateRenewalReason, issueServerCertificate } from './server-certificate.ts'
 import { CA_CERTIFICATE_FILE, ensurePrivateCa } from './stored-ca.ts'
-import { DAY_MS } from './x509-library.ts'
 
 export interface AutomaticCertificateOptions {
   /** Where keys and certificates are kept; only the mirror can open it. */

@@ -1,10 +1,10 @@
 import { createPrivateKey, KeyObject, X509Certificate } from 'node:crypto'
 import type * as x509 from '@peculiar/x509'
+import { DAY_MS } from '../time-units.ts'
 import { loadAsn1Library, NAME_CONSTRAINTS_OID, readCaNameConstraints } from './certificate-extensions.ts'
 import { buildCaNameConstraints, type CaNameConstraints } from './certificate-names.ts'
 import {
   createCertificateSerialAndValidity,
-  DAY_MS,
   generateEcdsaKeyPair,
   importEcdsaSigningKey,
   loadX509Library,

@@ -1,12 +1,12 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
 import type { Extension } from '@peculiar/x509'
+import { DAY_MS } from '../time-units.ts'
 import type { CertificateAuthority } from './certificate-authority.ts'
 import { loadAsn1Library, readSubjectAltNames } from './certificate-extensions.ts'
 import { normalizeCertificateName } from './certificate-names.ts'
 import {
   createCertificateSerialAndValidity,
-  DAY_MS,
   generateEcdsaKeyPair,
   importEcdsaSigningKey,
   loadX509Library,

@@ -1,9 +1,8 @@
 import { type KeyObject, randomBytes } from 'node:crypto'
+import { DAY_MS } from '../time-units.ts'
 
 /** ECDSA with P-256: every TLS client of the last decade accepts it, and a key takes a millisecond. */
 const KEY_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
-
-export const DAY_MS = 86_400_000
 
 /** Loads @peculiar/x509, which issues certificates. That takes 0.1 s, so it happens only on demand. */
 export async function loadX509Library() {

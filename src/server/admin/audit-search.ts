@@ -1,14 +1,13 @@
 import { LRUCache } from 'lru-cache'
 import { type AuditCoverage, AuditLogLine, type AuditQuery } from '../../admin-api/audit.ts'
 import { redactUrlsInText } from '../../base/redaction.ts'
+import { DAY_MS } from '../../base/time-units.ts'
 import { replaceVersionAtSignWithSpace } from '../../terraform/protocol/item-address.ts'
 import type { CursorPage } from '../cache/cursor-page.ts'
 import { stripPlatformFromName } from '../cache/inventory/import-times.ts'
 import { AUDIT_INTERRUPTED, type AuditLog } from '../operations/audit/audit-log.ts'
 import type { PaginationOptions } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
-
-const DAY_MS = 86_400_000
 
 type AuditFilters = Omit<AuditQuery, 'cursor' | 'limit'>
 type SearchParts = { readonly audit: AuditLog; readonly replica?: string | undefined }

@@ -1,9 +1,8 @@
 import { formatAge } from '../../base/age-text.ts'
 import { pluralize } from '../../base/plural.ts'
+import { DAY_MS, HOUR_MS } from '../../base/time-units.ts'
 
-const MINUTE = 60_000
-const HOUR = 60 * MINUTE
-const DAY = 24 * HOUR
+const MINUTE_MS = 60_000
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec']
 
 /** Milliseconds since 1970, or RFC 3339 text. All formats are in UTC. */
@@ -27,7 +26,7 @@ export function formatTimeOfDay(time: Time): string {
 
 /** `Today 09:41`, `Nov 26 09:41`, or with the year if it is long ago. */
 export function formatDayAndTime(time: Time, now: number): string {
-  const days = Math.floor(now / DAY) - Math.floor(new Date(time).getTime() / DAY)
+  const days = Math.floor(now / DAY_MS) - Math.floor(new Date(time).getTime() / DAY_MS)
   const day = days === 0 ? 'Today' : days === 1 ? 'Yesterday' : days < 300 ? formatMonthAndDay(time) : formatDate(time)
   return `${day} ${formatTimeOfDay(time)}`
 }
@@ -40,9 +39,9 @@ export function formatRelativeTime(time: Time | null, now: number): string {
 
 /** `40 s`, `3 min`, `5 h`, `12 days` */
 export function formatDuration(ms: number): string {
-  if (ms < MINUTE) return `${Math.max(1, Math.round(ms / 1_000))} s`
-  if (ms < HOUR) return `${Math.floor(ms / MINUTE)} min`
-  return ms < 2 * DAY ? `${Math.floor(ms / HOUR)} h` : `${Math.floor(ms / DAY)} days`
+  if (ms < MINUTE_MS) return `${Math.max(1, Math.round(ms / 1_000))} s`
+  if (ms < HOUR_MS) return `${Math.floor(ms / MINUTE_MS)} min`
+  return ms < 2 * DAY_MS ? `${Math.floor(ms / HOUR_MS)} h` : `${Math.floor(ms / DAY_MS)} days`
 }
 
 /** `1 version`, `1,284 versions`, `2 repositories` */

@@ -8,13 +8,13 @@ import { checkServerIdentity, connect, type PeerCertificate } from 'node:tls'
 import { promisify } from 'node:util'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { DAY_MS } from '../../../src/base/time-units.ts'
 import { parseCertificateAuthority } from '../../../src/base/tls/certificate-authority.ts'
 import { issueServerCertificate } from '../../../src/base/tls/server-certificate.ts'
 import {
   openServerCertificateSource,
   type ServerCertificateSourceOptions,
 } from '../../../src/base/tls/server-certificate-source.ts'
-import { DAY_MS } from '../../../src/base/tls/x509-library.ts'
 import { loadUserSpecifiedCa } from '../../../src/client/mirror-trust.ts'
 import { openHttpListener } from '../../../src/server/listener/listener.ts'
 import { hasPrograms } from '../../prerequisites.ts'

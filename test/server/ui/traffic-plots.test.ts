@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
+import { HOUR_MS } from '../../../src/base/time-units.ts'
 import {
-  HOUR_MS,
   storedActivitySchema,
   upgradeStoredActivity,
 } from '../../../src/server/operations/activity/activity-history.ts'

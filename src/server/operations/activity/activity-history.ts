@@ -1,6 +1,5 @@
 import { z } from 'zod'
 
-export const HOUR_MS = 3_600_000
 /** A log that has ever dropped fetches keeps at least this many, in every release. */
 const FEWEST_AFTER_DROP = 6_500
 

@@ -1,8 +1,8 @@
 import { isIP } from 'node:net'
+import { HOUR_MS } from '../../../base/time-units.ts'
 import {
   type ActivityHistory,
   type CallerItemUsageSummary,
-  HOUR_MS,
   HourlyTraffic,
   type RejectedRequestSummary,
   type StoredUsageHistoryCoverage,

@@ -1,5 +1,6 @@
 import { html } from 'hono/html'
-import { HOUR_MS, type HourlyTraffic } from '../../operations/activity/activity-history.ts'
+import { HOUR_MS } from '../../../base/time-units.ts'
+import type { HourlyTraffic } from '../../operations/activity/activity-history.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatMonthAndDay, formatTimeOfDay } from '../format.ts'
 import type { RadioGroup } from '../radio-group.ts'
