@@ -1,3 +1,4 @@
+import { listFirst } from '../base/list-first.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import { findMirroredProgramByAddress } from '../terraform/protocol/programs.ts'
 import {
@@ -47,7 +48,7 @@ export function skipsSeedItem(config: Config, address: string): boolean {
 
 /** The warning of the log and of `doctor`. */
 export function describeSkippedSeedItems(config: Config, addresses: ReadonlySet<string>): [string, string] {
-  const names = `${[...addresses].slice(0, 3).join(', ')}${addresses.size > 3 ? ` and ${addresses.size - 3} more` : ''}`
+  const names = listFirst([...addresses], 3)
   return [
     `skipping items of the seed that this sidecar does not serve: ${names}`,
     `If its jobs need them, add this to the configuration: ${suggestOriginAndGitSettings(config, addresses).join('; ')}`,

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { getErrorMessage, isMirrorError } from '../base/errors.ts'
 import { parseJson } from '../base/json.ts'
+import { listFirst } from '../base/list-first.ts'
 import { pluralize } from '../base/plural.ts'
 import { describeSkippedSeedItems, skipsSeedItem, suggestOriginAndGitSettings } from '../config/unlisted-sources.ts'
 import { SeedChain } from '../server/seed/chain.ts'
@@ -49,11 +50,10 @@ export async function diagnoseSeedImport(context: DoctorContext, signal: AbortSi
   // Cached and purged items count too, because the next pod will lack them.
   const banned = new Set(record.banned)
   const lost = gaps.filter((name) => !banned.has(name) && !skipsSeedItem(config, name.replace(/ .*/, '')))
-  const more = lost.length > MAX_NAMED ? ` and ${lost.length - MAX_NAMED} more` : ''
   if (lost.length > 0)
     notes.push(
       report.warning(
-        `an export from --after omits ${lost.slice(0, MAX_NAMED).join(', ')}${more}, which no file of the seed has`,
+        `an export from --after omits ${listFirst(lost, MAX_NAMED)}, which no file of the seed has`,
         'Add the earlier exports, or replace all with a full export. If you have purged a version, ban it, because a new pod does not know of the purge.',
       ),
     )

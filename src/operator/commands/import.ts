@@ -12,6 +12,7 @@ import {
   SIGNED_IMPORT_TIMEOUT_MS,
 } from '../../admin-api/transfer.ts'
 import { WantedList } from '../../admin-api/wanted.ts'
+import { listFirst } from '../../base/list-first.ts'
 import { pluralize } from '../../base/plural.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
@@ -232,9 +233,10 @@ function formatResult(items: readonly ImportItemResult[], changes: readonly stri
     ({ outcome, reason }) => `${outcome} ${reason}`,
   )
   // Thousands of items can fail for the same reason, such as a host that is not among the origins.
-  const notes = Array.from(groups.values(), ([first, ...others]) => {
-    const item = others.length === 0 ? first?.item : `${first?.item} and ${others.length} more`
-    return first === undefined ? '' : formatJobItemResult('import', { ...first, item: String(item) })
+  const notes = Array.from(groups.values(), (alike) => {
+    const [first] = alike
+    const names = alike.map(({ item }) => item)
+    return first === undefined ? '' : formatJobItemResult('import', { ...first, item: listFirst(names, 1) })
   })
   return [...notes, ...changes, formatOutcomeCounts({ kind: 'import', state: 'done', outcomes: counts }), ''].join('\n')
 }

@@ -4,6 +4,7 @@ import { MAX_PREVIOUS_ITEMS, type PreviousExportItem } from '../../admin-api/inc
 import { getErrorMessage } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress, startsWithGzipOrZstd } from '../../base/files/decompress.ts'
+import { listFirst } from '../../base/list-first.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { type ExportVisitor, type ScannedExportItem, scanExport } from './export-scanner.ts'
@@ -80,8 +81,7 @@ export function warnOfChangedReleases(
 }
 
 function formatParts({ name, parts }: { name: string; parts: readonly string[] }): string {
-  const more = parts.length > MAX_NAMED ? ` and ${parts.length - MAX_NAMED} more` : ''
-  return `${name} ${parts.slice(0, MAX_NAMED).join(', ')}${more}`.trimEnd()
+  return `${name} ${listFirst(parts, MAX_NAMED)}`.trimEnd()
 }
 
 function invalid(cause?: unknown): Error {

@@ -1,3 +1,4 @@
+import { listFirst } from '../../base/list-first.ts'
 import { type AddressPattern, matchesAddressPattern } from '../../terraform/protocol/address-pattern.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 import { formatItemAddress, type ItemAddress, type ItemKind } from '../../terraform/protocol/item-address.ts'
@@ -179,8 +180,7 @@ export function findPolicyExclusionReason<Pattern extends string>(
   if (excluded !== undefined) return `it is excluded by "${excluded}"`
   const { include } = selection
   if (include === undefined || include.some(matches)) return undefined
-  const more = include.length > MAX_NAMED_PATTERNS ? ` and ${include.length - MAX_NAMED_PATTERNS} more` : ''
-  return `no pattern includes it (${include.slice(0, MAX_NAMED_PATTERNS).join(', ')}${more})`
+  return `no pattern includes it (${listFirst(include, MAX_NAMED_PATTERNS)})`
 }
 
 /** For example, `policies.payments.versions: it does not satisfy ">= 5.0.0"`. */

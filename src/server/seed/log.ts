@@ -1,4 +1,5 @@
 import type { ImportItemResult } from '../../admin-api/transfer.ts'
+import { listFirst } from '../../base/list-first.ts'
 import type { Log } from '../../base/log.ts'
 import { pluralize } from '../../base/plural.ts'
 import type { SeedFile } from './files.ts'
@@ -28,12 +29,10 @@ export async function* logSeedProgress(
 /** One line for each reason, because thousands of items can share one. */
 export function summarizeImportReasons(items: readonly ImportItemResult[]): string[] {
   const groups = [...Map.groupBy(items, ({ reason }) => reason)]
-  const lines = groups
-    .slice(0, MAX_REASONS)
-    .map(
-      ([reason, [first, ...others]]) =>
-        `${first?.item}${others.length > 0 ? ` and ${others.length} more` : ''}: ${reason}`,
-    )
+  const lines = groups.slice(0, MAX_REASONS).map(([reason, alike]) => {
+    const names = alike.map(({ item }) => item)
+    return `${listFirst(names, 1)}: ${reason}`
+  })
   const rest = groups.slice(MAX_REASONS).flatMap(([, alike]) => alike)
   return rest.length === 0 ? lines : [...lines, pluralize(rest.length, 'more item')]
 }

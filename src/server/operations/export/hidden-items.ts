@@ -1,5 +1,6 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { getErrorMessage } from '../../../base/errors.ts'
+import { listFirst } from '../../../base/list-first.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CallerPolicyFilter } from '../../mirror/view.ts'
@@ -28,8 +29,7 @@ export async function warnOfHiddenExportItems(
   try {
     const hidden = await Array.fromAsync(listHidden(contents, filter, limit))
     if (hidden.length === 0) return []
-    const more = hidden.length > MAX_NAMES ? ` and ${hidden.length - MAX_NAMES} more` : ''
-    const names = hidden.slice(0, MAX_NAMES).join(', ') + more
+    const names = listFirst(hidden, MAX_NAMES)
     return [{ kind: 'notice', reason: `the export includes ${names}, which this mirror's policy hides; ${REMEDY}` }]
   } catch (error) {
     const cause = limit.aborted ? 'the check took too long' : getErrorMessage(error)

@@ -1,4 +1,5 @@
 import type { TarInputFile } from '../../../base/files/tar.ts'
+import { listFirst } from '../../../base/list-first.ts'
 import { formatMirrorDirectoryPath, formatProviderZipName } from '../../../terraform/protocol/mirror-directory.ts'
 import { buildMirrorIndexJson, buildMirrorVersionJson } from '../../../terraform/protocol/network-mirror.ts'
 import { type PackageHash, toZhHash } from '../../../terraform/protocol/package-hash.ts'
@@ -50,10 +51,9 @@ export async function* toMirrorDirectoryFiles(
 /** One warning for all the modules, repositories and programs that were selected. */
 export function warnOfNonProviders(items: readonly { readonly name: string }[]): string[] {
   if (items.length === 0) return []
-  const names = items.slice(0, MAX_NAMED).map(({ name }) => name)
-  const more = items.length > MAX_NAMED ? ` and ${items.length - MAX_NAMED} more` : ''
+  const names = items.map(({ name }) => name)
   const remedy = 'to transfer modules and programs, export without --layout mirror'
-  return [`this layout has only providers, so it leaves out ${names.join(', ')}${more}; ${remedy}`]
+  return [`this layout has only providers, so it leaves out ${listFirst(names, MAX_NAMED)}; ${remedy}`]
 }
 
 function toJsonFile(name: string, value: unknown): TarInputFile {

@@ -1,3 +1,4 @@
+import { listFirst } from '../../../base/list-first.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
@@ -70,8 +71,7 @@ export function reportWarmLockFileMismatch(
 /** Shows the hashes of both sides. */
 export function describeLockFileMismatch({ locks, hashes }: LockFileMismatch<Hashed>): string {
   const known = locks.flatMap((lock) => hashesOf(lock))
-  const more = known.length > MAX_SHOWN ? ` and ${known.length - MAX_SHOWN} more` : ''
-  return `the lock file has ${known.slice(0, MAX_SHOWN).join(', ')}${more}; the archive has ${hashes.join(', ')}`
+  return `the lock file has ${listFirst(known, MAX_SHOWN)}; the archive has ${hashes.join(', ')}`
 }
 
 /**

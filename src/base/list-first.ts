@@ -1,0 +1,5 @@
+/** Names the first `max` items, and counts the rest: `a, b and 3 more`. */
+export function listFirst(names: readonly string[], max: number): string {
+  const more = names.length > max ? ` and ${names.length - max} more` : ''
+  return names.slice(0, max).join(', ') + more
+}
