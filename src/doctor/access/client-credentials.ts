@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto'
 import { domainToASCII } from 'node:url'
+import { decodeTfTokenVariableName } from '../../client/registry-tokens.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import type { LoadedCliConfigFile } from '../cli-config-file.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from '../finding.ts'
@@ -78,7 +79,7 @@ function findStoredTokens({
   context,
 }: LoadedCliConfigFile): (DoctorClientToken & { readonly host: string })[] {
   const variables = Object.entries(context.env).flatMap(([source, value]) => {
-    const name = /^TF_TOKEN_(.+)/.exec(source)?.[1]?.replaceAll('__', '-').replaceAll('_', '.')
+    const name = decodeTfTokenVariableName(source)
     return name && value ? [{ host: normalize(name), value, source }] : []
   })
   const blocks = settings.credentials.flatMap(({ label, token, line }) =>
