@@ -1,7 +1,7 @@
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import type { Context } from 'hono'
 import { toError } from '../../../base/errors.ts'
-import type { ProviderArchiveInfo } from '../../mirror/providers/archive-cache.ts'
+import type { ArchiveInfo } from '../../mirror/archive-info.ts'
 import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
 import { type ByteRange, parseByteRange } from '../requests/byte-range.ts'
@@ -17,7 +17,7 @@ const ZIP = 'application/zip'
  */
 export function respondToArchiveHead(
   context: Context<HonoNodeEnv>,
-  { value, outcome }: ValueWithCacheOutcome<ProviderArchiveInfo>,
+  { value, outcome }: ValueWithCacheOutcome<ArchiveInfo>,
   { mediaType, allowsUnconditionalRanges }: ArchiveResponseOptions,
 ): Response {
   getRequestLogContext(context.env.incoming).outcome = outcome

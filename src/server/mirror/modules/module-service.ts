@@ -6,13 +6,14 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
+import type { ArchiveInfo } from '../archive-info.ts'
 import type { LostItemIndex } from '../lost-items.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { createInternalRequestContext } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 import { type CallerAccessView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
 import { runIfListedByParent } from '../visibility/parent-listing.ts'
-import type { ModuleArchiveCache, ModuleArchiveInfo, ServedModuleArchiveLocation } from './module-archive-cache.ts'
+import type { ModuleArchiveCache, ServedModuleArchiveLocation } from './module-archive-cache.ts'
 import type { CachedModuleSnapshot, ModuleRecord } from './module-record.ts'
 import type { ModuleVersionLister } from './module-version-lister.ts'
 
@@ -147,7 +148,7 @@ export class ModuleService {
     view: CallerAccessView,
     id: ModuleVersionId,
     digest: Sha256,
-  ): Promise<ValueWithCacheOutcome<ModuleArchiveInfo>> {
+  ): Promise<ValueWithCacheOutcome<ArchiveInfo>> {
     return await this.#ifVisible(view, id, undefined, () => this.#parts.archives.describe(id, digest))
   }
 

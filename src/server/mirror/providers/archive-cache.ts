@@ -9,6 +9,7 @@ import { formatPackageId, type PackageId } from '../../cache/item-name.ts'
 import { isBlobIntact, type OpenBlobHandle } from '../../store/blob-store.ts'
 import type { SeedArchives } from '../../store/seed-archives.ts'
 import type { ArchiveDownloadStream } from '../../upstream/provider-upstream.ts'
+import { type ArchiveInfo, MAX_OPEN_ATTEMPTS } from '../archive-info.ts'
 import type { ForegroundOriginFetchCounter } from '../client-fetch-tracker.ts'
 import type { CacheOutcome, RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import { notCachedError } from '../upstreams.ts'
@@ -30,16 +31,6 @@ import type { ProviderArchiveRecord, ReleasePackage } from './release-record.ts'
 
 /** How often the progress of a download is reported. */
 const PROGRESS_MS = 250
-
-/** The maximum number of attempts to open an archive, which is fetched again if it was evicted in between. */
-const MAX_OPEN_ATTEMPTS = 3
-
-/** What is known of an archive without opening it. */
-export interface ProviderArchiveInfo {
-  readonly digest: string
-  /** In bytes; undefined while it is not cached. */
-  readonly size: number | undefined
-}
 
 export interface GetProviderArchiveOptions {
   readonly context: RequestContext
@@ -108,7 +99,7 @@ export class ProviderArchiveCache {
    * Returns an archive's digest and size without opening it. On a miss, starts the download in the background.
    * @throws the same errors as `open`
    */
-  async describe(id: PackageId, context: RequestContext): Promise<ValueWithCacheOutcome<ProviderArchiveInfo>> {
+  async describe(id: PackageId, context: RequestContext): Promise<ValueWithCacheOutcome<ArchiveInfo>> {
     const cached = await this.find(id)
     if (cached !== undefined) return { value: { digest: cached.digest, size: cached.size }, outcome: 'hit' }
     const digest = await this.getDigest(id, context)

@@ -9,6 +9,7 @@ import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
 import type { ItemUsageObserver } from '../../cache/inventory/item-usage-tracker.ts'
 import { formatPackageId, formatReleaseId, type PackageId, type ProviderReleaseId } from '../../cache/item-name.ts'
 import type { OpenBlobHandle } from '../../store/blob-store.ts'
+import type { ArchiveInfo } from '../archive-info.ts'
 import type { ItemCacheValidityEpoch } from '../epochs.ts'
 import type { LostItemIndex } from '../lost-items.ts'
 import {
@@ -20,7 +21,7 @@ import {
 import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
 import { type CallerAccessView, findIfVisibleToCaller, listVisibleVersions, runIfVisibleToCaller } from '../view.ts'
 import { runIfListedByParent } from '../visibility/parent-listing.ts'
-import type { GetProviderArchiveOptions, ProviderArchiveCache, ProviderArchiveInfo } from './archive-cache.ts'
+import type { GetProviderArchiveOptions, ProviderArchiveCache } from './archive-cache.ts'
 import type { ArchiveHitCounter } from './archive-hit-counter.ts'
 import type { DownloadMetadataReader, PackageDownloadMetadata } from './download-metadata.ts'
 import type { InProgressArchiveReader } from './in-progress-archive.ts'
@@ -282,7 +283,7 @@ export class ProviderService {
     view: CallerAccessView,
     id: PackageId,
     context: RequestContext,
-  ): Promise<ValueWithCacheOutcome<ProviderArchiveInfo>> {
+  ): Promise<ValueWithCacheOutcome<ArchiveInfo>> {
     return await this.#ifVisible(view, id, context, () => this.#parts.archives.describe(id, context))
   }
 
