@@ -216,7 +216,7 @@ function explainRejection(file: string, cause: AdminApiError): CommandError {
 function adviseOn(subcode: string | undefined): string {
   // The mirror's message has the remedy.
   if (subcode === 'FILE_UNSUPPORTED') return ''
-  const advice = `\ncompare its SHA-256, without any compression, with the output of "terramirror export"; if they match, export again. The items that arrived completely are cached`
+  const advice = `\ncompare its SHA-256, without any compression, with the output of "terramirror export"; if they match, export again. The items that arrived completely are cached, unless the export is signed`
   // Only mirrors that cannot decompress reject a file for this reason.
   if (subcode !== 'FILE_NOT_PLAIN_TAR') return advice
   return `\nif the file is compressed, decompress it first: this mirror is too old to do that${advice}`

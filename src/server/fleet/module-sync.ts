@@ -252,7 +252,7 @@ export class ModuleBucketSync implements ChangeFeedFollower {
     const fields = { module: name, held: own.state.digest, offered: record?.state.digest }
     log.error(
       fields,
-      'the bucket has different files than this replica; "terramirror refresh --accept" resolves this for all replicas',
+      'the bucket has different files than this replica; "terramirror refresh --accept" at an online replica resolves this for all replicas',
     )
     return false
   }

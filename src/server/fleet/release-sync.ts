@@ -307,7 +307,7 @@ export class ReleaseBucketSync implements ChangeFeedFollower {
     observer.releaseChanged(name)
     log.error(
       { release: name, err: releaseChangedError(id, conflict) },
-      'the bucket has different files than this replica; "terramirror refresh --accept" resolves this for all replicas',
+      'the bucket has different files than this replica; "terramirror refresh --accept" at an online replica resolves this for all replicas',
     )
   }
 }

@@ -41,7 +41,10 @@ export async function unpackModuleTar(
   async function* decodeWithinLimit(): AsyncGenerator<Uint8Array> {
     for await (const chunk of decode(path, format)) {
       allowedBytes -= chunk.length
-      if (allowedBytes < 0) throw invalidModuleError(`it has more than ${MAX_OTHER_BYTES} bytes that belong to no file`)
+      if (allowedBytes < 0) {
+        const remedy = 'ask its publisher to pack it again without padding'
+        throw invalidModuleError(`it has more than ${MAX_OTHER_BYTES} bytes that belong to no file; ${remedy}`)
+      }
       yield chunk
     }
   }
