@@ -136,7 +136,10 @@ function closeAndFail(mirror: ConnectedMirror, message: string): never {
   throw new MirrorError('CREDENTIALS_MISSING', message, {})
 }
 
-/** A renewal cannot add a scope. Without its claims, a login may match only a later identity, with another policy. */
+/**
+ * Warns if the mirror now requests a scope that the stored login lacks. Only a new login can add it. Without that
+ * scope's claims, the login may match only a later identity, with another policy.
+ */
 async function warnOfNewScopes(
   url: URL,
   { connection, profile }: ConnectedMirror,

@@ -102,7 +102,7 @@ async function download(request: ArchiveDownloadRequest, parts: ArchiveDownloadP
   }
 }
 
-/** Bytes with the published digest are not a proxy's page, whatever they look like. */
+/** Ignores `UPSTREAM_INVALID`, such as the "web page" error, if the bytes have the published digest. */
 async function* acceptIfPublished(
   archive: ArchiveDownloadStream,
   isPublished: () => boolean,

@@ -75,7 +75,8 @@ export async function fetchAndCacheArchive(
   const first = await tryDownload(id, published, fetch, parts)
   if (first.record !== undefined) return first.record
 
-  // A signed URL may have expired, or the release was replaced. Without an error, the new one is already recorded.
+  // After an error, fetch the metadata again: a signed URL may have expired, or the release may have changed.
+  // No error means that the recorded release was replaced or forgotten meanwhile.
   if (first.error !== undefined) {
     fetch.progress.abandon(first.error)
     const fields = { archive: formatPackageId(id), err: first.error }

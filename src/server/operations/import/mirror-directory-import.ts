@@ -100,7 +100,7 @@ export class MirrorDirectoryImporter {
     await using _hold = await holds.hold(digest, 'recording')
     await incoming.commit()
     await this.#authenticate(id, digest, { locked, signal })
-    // The bytes are stored already, and the digest is right: nothing is opened.
+    // `accept` reuses the stored blob. It calls this callback only if the release names another digest.
     await archives.accept(id, () => Promise.reject(checksumMismatchError(id, digest, 'another one')))
     return 'done'
   }

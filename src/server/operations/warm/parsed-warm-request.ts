@@ -15,7 +15,7 @@ export interface ProviderToWarm {
   readonly address: ProviderAddress
   readonly wanted: VersionConstraintToWarm
   readonly platforms: PlatformSelection
-  /** Missing if the request names it. */
+  /** The file and line that require it. Undefined if the request names the item directly. */
   readonly origin?: RequirementLocation
 }
 

@@ -120,7 +120,7 @@ function isKnownComplete({ headers }: StreamingOriginResponse, start: Buffer): b
   return hasMarkedEnd && start.length < maxDetailBytes
 }
 
-/** That word may be the start of a secret. */
+/** Drops the last word of a text that may be cut off, because half a secret would not be masked. */
 function withoutLastWord(text: Buffer): Buffer {
   return Buffer.from(text.toString().replace(/(?<!\S)\S+$/, '…'))
 }
