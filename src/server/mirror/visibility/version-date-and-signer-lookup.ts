@@ -34,6 +34,10 @@ const MAX_WAIT_MS = 3_000
 const BACK_OFF_MS = 10_000
 /** How long a request for a date that may have been blocked counts as "no date". */
 const BLOCKED_MS = 60_000
+/** The `releasedAt` of a version that has no date. */
+const UNKNOWN_DATE = 0
+/** The `releasedAt` of a version that is only known to be old. Unlike `UNKNOWN_DATE`, it counts as a date. */
+const EARLIEST_DATE = 1
 
 /** What the origin and the cache know about the versions of one address. Policies do not apply here. */
 export interface VersionMetadataSource {
@@ -143,7 +147,7 @@ export class VersionDateAndSignerLookup {
       release = await source.getRelease?.(item.version, context)
     }
     const facts = await this.#toFacts(item, dates, release, required.firstSeen)
-    if (dateFetch === undefined || isCached || facts.releasedAt !== 0) return facts
+    if (dateFetch === undefined || isCached || facts.releasedAt !== UNKNOWN_DATE) return facts
     // A version without any date counts as old, and an outage must not cause that.
     const failure = await awaitOriginOrTimeout(
       dateFetch.done,
@@ -209,7 +213,10 @@ export class VersionDateAndSignerLookup {
     return true
   }
 
-  /** A version gets `firstSeenAt` only once it was looked up. Most versions of a list never are, and may have dates. */
+  /**
+   * A version's date and signers. With `needsFirstSeen`, a version without a date gets `firstSeenAt`, but only once it
+   * was looked up. Most versions of a list never are, and may have dates.
+   */
   async #toFacts(
     item: ItemVersion,
     dates: Dates,
@@ -218,7 +225,7 @@ export class VersionDateAndSignerLookup {
   ): Promise<VersionDateAndSigners> {
     const { kinds, now } = this.#parts
     const facts = toProvenance(item.version, dates, release)
-    if (!needsFirstSeen || facts.releasedAt !== 0) return facts
+    if (!needsFirstSeen || facts.releasedAt !== UNKNOWN_DATE) return facts
     const source = dispatchByItemKind(kinds, item)
     const recordedAt = release?.firstSeenAt ?? (await source.findFirstCachedAt?.(item.version))
     const listedAt = dates.seen[item.version] ?? now()
@@ -239,9 +246,10 @@ export class VersionDateAndSignerLookup {
     const { appeared = {}, seen = {}, published, undated } = await history.get(formatItemAddress(item))
     const isBackfilled = (version: Version) => listedDates.get(version) === BACKFILLED_AT
     const publishedAt = (version: Version) => {
-      const [current, first] = [listedDates.get(version), published[version]]
       if (isBackfilled(version)) return null
-      return current === undefined ? (first ?? (undated?.[version] && null)) : Math.min(current, first ?? current)
+      const dates = [listedDates.get(version), published[version]].filter((date) => typeof date === 'number')
+      if (dates.length > 0) return Math.min(...dates)
+      return undated?.[version] ? null : undefined
     }
     return { appeared, seen, isBackfilled, publishedAt }
   }
@@ -263,7 +271,10 @@ interface Dates {
   readonly publishedAt: (version: Version) => number | null | undefined
 }
 
-/** If the registry has no date, the later of signing and first appearance is used, because signers can backdate. */
+/**
+ * A version's signers and release date. If the registry has no date, the later of signing and first appearance is used,
+ * because signers can backdate.
+ */
 function toProvenance(
   version: Version,
   { appeared, isBackfilled, publishedAt }: Dates,
@@ -272,8 +283,9 @@ function toProvenance(
   const signers = Object.values(release?.platforms ?? {}).map(({ authentication }) =>
     authentication.rule === 'signed-checksums' ? authentication.signer : undefined,
   )
-  const signedAt = signers.map((signer) => (signer === undefined ? 0 : Date.parse(signer.signedAt)))
-  const releasedAt = publishedAt(version) ?? Math.max(appeared[version] ?? 0, ...signedAt)
-  // 0 would mean that nothing is known.
-  return { version, signers, releasedAt: isBackfilled(version) ? Math.min(releasedAt || 1, BACKFILLED_AT) : releasedAt }
+  const signedAt = signers.map((signer) => (signer === undefined ? UNKNOWN_DATE : Date.parse(signer.signedAt)))
+  const releasedAt = publishedAt(version) ?? Math.max(appeared[version] ?? UNKNOWN_DATE, ...signedAt)
+  if (!isBackfilled(version)) return { version, signers, releasedAt }
+  const hasDate = releasedAt > UNKNOWN_DATE
+  return { version, signers, releasedAt: hasDate ? Math.min(releasedAt, BACKFILLED_AT) : EARLIEST_DATE }
 }
