@@ -75,26 +75,50 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEn
     const named = describeWarm(request)
     if (dryRun) change.discard()
     await change.begin(named ?? 'nothing', { pin, strict, platforms, followModules })
-    if (named === undefined && (wait || pin !== undefined)) throw createInvalidRequestError([NOTHING_TO_WARM])
-    if (dryRun) {
-      const plan = await parts.warm.plan(request, AbortSignal.any([context.req.raw.signal, parts.stopping]))
-      const reason = wait || strict ? findWarmPlanFailure(plan, { strict }) : undefined
-      const result = { ...plan, ...warnIfEmpty(plan.items.length) }
-      return reason === undefined ? context.json(result, 200) : fail(context, result, `the dry run failed: ${reason}`)
-    }
-    const job = await parts.warm.start(
-      { ...request, strict, ...(pin !== undefined && { allowUncovered: !strict }) },
-      change,
-    )
-    change.target += TARGET_WORDS.job + job.id
-    // A separate entry, so that a search for the action `pin` finds every change to a pin set.
-    const target = `${pin}${TARGET_WORDS.pinJob}${job.id}`
-    if (pin !== undefined) await parts.audit.record([{ ...change.caller, action: 'pin', target, result: 'done' }])
-    if (wait) context.set('finish', respondWhenJobEnds.bind(undefined, context, parts, { id: job.id, pin, strict }))
-    const started = { ...job, ...(named === undefined && { warnings: [NOTHING_TO_WARM] }) }
-    return context.json(started, 202, { Location: `${parts.base}/jobs/${job.id}` })
+    const isEmpty = named === undefined
+    if (isEmpty && (wait || pin !== undefined)) throw createInvalidRequestError([NOTHING_TO_WARM])
+    if (dryRun) return await planWarm(context, parts, request, { wait, strict })
+    return await startWarm(context, parts, request, { wait, strict, isEmpty })
   })
   return routes
+}
+
+/** Responds to a dry run with its plan. Only with `wait` or `strict` can the plan's result fail the request. */
+async function planWarm(
+  context: Context<AdminHonoEnv>,
+  parts: WarmRouteParts,
+  request: WarmRequest,
+  { wait, strict }: { wait: boolean; strict: boolean | undefined },
+): Promise<Response> {
+  const plan = await parts.warm.plan(request, AbortSignal.any([context.req.raw.signal, parts.stopping]))
+  const reason = wait || strict ? findWarmPlanFailure(plan, { strict }) : undefined
+  const result = { ...plan, ...warnIfEmpty(plan.items.length) }
+  if (reason !== undefined) return fail(context, result, `the dry run failed: ${reason}`)
+  return context.json(result, 200)
+}
+
+/** Starts the job, and responds with 202. With `wait`, the job's result replaces that response. */
+async function startWarm(
+  context: Context<AdminHonoEnv>,
+  parts: WarmRouteParts,
+  request: WarmRequest,
+  { wait, strict, isEmpty }: { wait: boolean; strict: boolean | undefined; isEmpty: boolean },
+): Promise<Response> {
+  const { change } = context.var
+  const { pin } = request
+  const job = await parts.warm.start(
+    { ...request, strict, ...(pin !== undefined && { allowUncovered: !strict }) },
+    change,
+  )
+  change.target += TARGET_WORDS.job + job.id
+  if (pin !== undefined) {
+    // The pin gets its own audit entry, so that a search for the action `pin` finds every change to a pin set.
+    const target = `${pin}${TARGET_WORDS.pinJob}${job.id}`
+    await parts.audit.record([{ ...change.caller, action: 'pin', target, result: 'done' }])
+  }
+  if (wait) context.set('finish', respondWhenJobEnds.bind(undefined, context, parts, { id: job.id, pin, strict }))
+  const started = { ...job, ...(isEmpty && { warnings: [NOTHING_TO_WARM] }) }
+  return context.json(started, 202, { Location: `${parts.base}/jobs/${job.id}` })
 }
 
 /**
