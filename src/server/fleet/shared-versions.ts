@@ -128,7 +128,8 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
 
   async #list(key: RecordKey): Promise<ListedBucketRecord[]> {
     const { store, isUnpublished } = this.#parts
-    const [address, listed] = [key.slice(1).join('/'), [] as ListedBucketRecord[]]
+    const address = key.slice(1).join('/')
+    const listed: ListedBucketRecord[] = []
     for (const record of await store.records.list(key))
       if (!(await isUnpublished(`${address} ${record.key.at(-1)}`))) listed.push(record)
     return listed

@@ -87,7 +87,10 @@ export class CliInstallerPackager implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const packing of this.#packed.values()) await (await packing.catch(() => undefined))?.[Symbol.asyncDispose]()
+    for (const packing of this.#packed.values()) {
+      const packed = await packing.catch(() => undefined)
+      await packed?.[Symbol.asyncDispose]()
+    }
   }
 
   async #programDigest(mirror: InstallerMirrorUrlAndCa): Promise<string> {

@@ -265,7 +265,10 @@ function listUnfetchedPlatforms(
   })
 }
 
-/** The file name comes from SHA256SUMS, so it is checked for path separators and control characters. */
+/**
+ * The package for a platform, if the checksums name exactly one. Its file name comes from SHA256SUMS, so it is checked
+ * for path separators and control characters.
+ */
 function inferPackage(platform: Platform, accepted: readonly AcceptedChecksums[]): PackageFromChecksums | undefined {
   const suffix = `_${formatPlatform(platform)}.zip`
   const found = new Map<string, PackageFromChecksums>()
@@ -275,8 +278,9 @@ function inferPackage(platform: Platform, accepted: readonly AcceptedChecksums[]
       found.set(filename, { filename, digest, authentication: { ...basis, digest } })
     }
   }
-  const [[filename, inferred] = ['', undefined]] = found
-  return found.size === 1 && PLAIN_NAME.test(filename) ? inferred : undefined
+  const [only, ...others] = found.values()
+  if (only === undefined || others.length > 0) return undefined
+  return PLAIN_NAME.test(only.filename) ? only : undefined
 }
 
 function signerNotes({ basis, sumsUrl }: AcceptedChecksums): VerificationNote[] {
