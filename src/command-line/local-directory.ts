@@ -29,9 +29,7 @@ export class ConfinedLocalDirectory {
       readdirSync(this.top)
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException
-      const reason =
-        code === 'ENOENT' ? 'does not exist' : code === 'ENOTDIR' ? 'is not a directory' : `cannot be read (${code})`
-      throw cliUsageError(`${path} ${reason}`)
+      throw cliUsageError(`${path} ${describeUnreadableDirectory(code)}`)
     }
     this.workTree = findWorkTree(this.top)
   }
@@ -89,9 +87,16 @@ export class ConfinedLocalDirectory {
   }
 }
 
+function describeUnreadableDirectory(code: string | undefined): string {
+  if (code === 'ENOENT') return 'does not exist'
+  if (code === 'ENOTDIR') return 'is not a directory'
+  return `cannot be read (${code})`
+}
+
 function plainEntry(name: string, type: { isFile(): boolean; isDirectory(): boolean }): ConfinedLocalDirectoryEntry {
   const isDirectory = type.isDirectory()
-  return { name, kind: isDirectory ? 'directory' : type.isFile() ? 'file' : 'other', isLink: false, isDirectory }
+  if (isDirectory) return { name, kind: 'directory', isLink: false, isDirectory }
+  return { name, kind: type.isFile() ? 'file' : 'other', isLink: false, isDirectory }
 }
 
 function findWorkTree(directory: string): string | undefined {

@@ -80,8 +80,11 @@ function listSteps(labels: readonly string[], schema: z.core.$ZodType, settings:
     const child = value ?? keys.get(key)
     return child === undefined ? [] : [{ key, rest: labels.slice(index + 1), child }]
   })
-  // Known keys first, then those that leave a rest, then the longest.
-  const rank = (step: Step) => (known.includes(step.key) ? 0 : step.rest.length > 0 ? 1 : 2)
+  const rank = (step: Step) => {
+    if (known.includes(step.key)) return 0
+    return step.rest.length > 0 ? 1 : 2
+  }
+  // Known keys come first, then keys that leave a rest, then the longest.
   return steps.sort((a, b) => rank(a) - rank(b) || b.key.length - a.key.length)
 }
 

@@ -55,7 +55,9 @@ export function integerSettingSchema(minimum: number, maximum: number) {
 export function booleanSettingSchema() {
   const fromText = (value: unknown) => {
     if (typeof value !== 'string') return value
-    return /^(?:true|yes|on)$/i.test(value) ? true : /^(?:false|no|off)$/i.test(value) ? false : value
+    if (/^(?:true|yes|on)$/i.test(value)) return true
+    if (/^(?:false|no|off)$/i.test(value)) return false
+    return value
   }
   return z.preprocess(fromText, z.boolean({ error: 'expected true or false' })).meta({ kind: '`true` or `false`' })
 }

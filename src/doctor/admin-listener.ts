@@ -84,12 +84,8 @@ async function checkWhileRunning(
       const responds = report.ok(`it responds on ${location}, and only with the token`)
       return [responds, ...checkLastReload(withToken.body), ...checkCache(withToken.body)]
     }
-    const source =
-      configured === undefined
-        ? file
-        : env.TERRAMIRROR_ADMIN_TOKEN
-          ? 'admin.token or TERRAMIRROR_ADMIN_TOKEN'
-          : 'admin.token'
+    const setting = env.TERRAMIRROR_ADMIN_TOKEN ? 'admin.token or TERRAMIRROR_ADMIN_TOKEN' : 'admin.token'
+    const source = configured === undefined ? file : setting
     return report.problem(
       `${location} does not accept the token of ${source}`,
       'The mirror runs with another token: look for a rejected reload in its log, restart it, or use that token.',

@@ -74,8 +74,12 @@ export async function chooseMirror(command: Command): Promise<MirrorChoice> {
   }
   if (local || !mirror) return { kind: 'builtIn', isImplied: !local }
   const option = isFlag ? '--mirror' : 'TERRAMIRROR_URL'
-  const source = named ? option : readLastLoginMirrorUrl() ? 'your last login' : 'the installation of this command'
+  const source = named ? option : describeDefaultMirrorSource()
   return { kind: 'team', source, url: parseBaseUrl(mirror, option), isDefault: !named, options }
+}
+
+function describeDefaultMirrorSource(): string {
+  return readLastLoginMirrorUrl() ? 'your last login' : 'the installation of this command'
 }
 
 /**

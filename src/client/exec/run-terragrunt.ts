@@ -117,7 +117,10 @@ async function findClient(
   )
 }
 
-/** A script named `terraform` may run OpenTofu, so Terragrunt goes by `-version`. Undefined for other files. */
+/**
+ * Identifies the client behind a script by its `-version` output, as Terragrunt does, because a script named
+ * `terraform` may run OpenTofu. Undefined for other files.
+ */
 async function identifyScript(file: string | undefined, env: NodeJS.ProcessEnv): Promise<TerraformOrTofu | undefined> {
   if (file === undefined || (await text(createReadStream(file, { end: 1 })).catch(() => '')) !== '#!') return undefined
   const running = promisify(execFile)(file, ['-version'], {
@@ -126,7 +129,8 @@ async function identifyScript(file: string | undefined, env: NodeJS.ProcessEnv):
   })
   running.child.stdin?.end()
   const [, product] = /^(OpenTofu|Terraform) v/m.exec((await running.catch(() => undefined))?.stdout ?? '') ?? []
-  return product === 'OpenTofu' ? 'tofu' : product === 'Terraform' ? 'terraform' : undefined
+  if (product === 'OpenTofu') return 'tofu'
+  return product === 'Terraform' ? 'terraform' : undefined
 }
 
 /** Whether Terragrunt runs the units below its working directory. */

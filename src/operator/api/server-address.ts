@@ -48,7 +48,8 @@ export function parseAdminServerAddress(text: string, source = '--server'): Admi
     throw cliUsageError(`${source}: the token would be sent unencrypted over plain http; give an https URL`)
   }
   const basePath = url.pathname.replace(/\/?(admin\/api\/v1\/?)?$/, '/')
-  const port = url.port === '' ? (isSecure ? 443 : 80) : Number(url.port)
+  const defaultPort = isSecure ? 443 : 80
+  const port = url.port === '' ? defaultPort : Number(url.port)
   const name = new URL(basePath, url).href
   const isOurs = isLocalhostName(host)
   return { name, isSecure, target: { host, port }, serverName: host, basePath, isOurs, isConfigured: false }
@@ -68,7 +69,8 @@ export function getConfiguredAdminAddress({ admin, listen }: Pick<Config, 'admin
   }
   const host = toLocalConnectAddress(configured)
   const isSecure = listen.tls !== 'off'
-  const shown = isLocalhostName(host) ? 'localhost' : isIP(host) === 6 ? `[${host}]` : host
+  const urlHost = isIP(host) === 6 ? `[${host}]` : host
+  const shown = isLocalhostName(host) ? 'localhost' : urlHost
   return {
     name: `${isSecure ? 'https' : 'http'}://${shown}:${port}/`,
     isSecure,

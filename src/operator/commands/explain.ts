@@ -76,8 +76,7 @@ function mergeDuplicates(findings: readonly ExplainFinding[]): ExplainFinding[] 
 /** A status marker, the subject and the text, with the authentication and other details below. */
 function formatFinding(finding: ExplainFinding, width: number): string[] {
   const { about, verdict, text, code, upstreamUrl, at, authentication } = finding
-  const isAbsent = verdict === 'missing' && code === undefined
-  const mark = verdict === 'ok' ? 'ok' : isAbsent ? '- ' : '! '
+  const mark = getStatusMarker(finding)
   const [first = '', ...more] = text.split('\n')
   const verdictText = verdict === 'ok' ? '' : `${verdict}: `
   const details = [
@@ -91,4 +90,10 @@ function formatFinding(finding: ExplainFinding, width: number): string[] {
     `${mark}  ${about.padEnd(width)}  ${verdictText}${first}${code === undefined ? '' : ` (${code})`}`,
     ...details.map((line) => `${margin}${line}`),
   ]
+}
+
+function getStatusMarker({ verdict, code }: ExplainFinding): string {
+  if (verdict === 'ok') return 'ok'
+  const isAbsent = verdict === 'missing' && code === undefined
+  return isAbsent ? '- ' : '! '
 }

@@ -226,9 +226,15 @@ function noMatchError({ prefix = '', pins, since, layout }: AdminQueryParams): C
 
 /** Converts a date or a time span to an ISO timestamp for the API. */
 function parseSince(text: string): string {
-  const ago = parseDuration(text)
-  const isDate = /^\d{4}-\d{2}-\d{2}(?:T|$)/.test(text)
-  const time = new Date(ago === undefined ? (isDate ? text : Number.NaN) : Date.now() - ago)
+  const time = parseDateOrTimeSpan(text)
   if (!Number.isNaN(time.getTime())) return time.toISOString()
   throw new InvalidArgumentError('Expected a date such as 2026-12-01, or a time span such as 14d.')
+}
+
+/** Counts a time span back from now. Returns an invalid date if the text is neither a date nor a time span. */
+function parseDateOrTimeSpan(text: string): Date {
+  const ago = parseDuration(text)
+  if (ago !== undefined) return new Date(Date.now() - ago)
+  const isDate = /^\d{4}-\d{2}-\d{2}(?:T|$)/.test(text)
+  return new Date(isDate ? text : Number.NaN)
 }

@@ -116,7 +116,8 @@ function formatJob(job: Job): string {
 
 function formatVerdict(job: Job): string | undefined {
   const { succeeded } = withJobVerdict(job)
-  return succeeded === undefined ? undefined : succeeded ? 'succeeded' : 'failed'
+  if (succeeded === undefined) return undefined
+  return succeeded ? 'succeeded' : 'failed'
 }
 
 function defineWatch(command: Command): void {

@@ -55,10 +55,7 @@ async function show(
     throw new CommandError(`nothing is cached for ${formatItemArgument(item)}; terramirror explain has the details`)
   }
   if (options.json) return printJson({ items: items.map(toItemJsonRow), next: null })
-  const texts = items.map((each) =>
-    each.cachedAt === null ? formatUncached(each) : 'platform' in each ? formatPackage(each) : formatModule(each),
-  )
-  await print(texts.join('\n'))
+  await print(items.map(formatItem).join('\n'))
 }
 
 async function showRepository(
@@ -85,6 +82,11 @@ function formatRepository(repository: CachedRepository): string {
     ['moved tags', moves],
     ...usageRows(repository),
   ])
+}
+
+function formatItem(item: CachedPackage | CachedModule | UncachedInHouseItem): string {
+  if (item.cachedAt === null) return formatUncached(item)
+  return 'platform' in item ? formatPackage(item) : formatModule(item)
 }
 
 function formatPackage(cached: CachedPackage): string {

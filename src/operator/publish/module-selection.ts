@@ -256,12 +256,10 @@ function viewOfCheckout({ tracked, untracked, changed }: GitCheckoutStatus): Git
   return {
     isTracked,
     expected: tracked.filter((path) => !changedPaths.has(path)),
-    reasonToLeaveOut: (path) =>
-      isTracked(path)
-        ? undefined
-        : isUntracked(path)
-          ? PUBLISH_EXCLUSION_REASONS.untracked
-          : PUBLISH_EXCLUSION_REASONS.ignored,
+    reasonToLeaveOut(path) {
+      if (isTracked(path)) return undefined
+      return isUntracked(path) ? PUBLISH_EXCLUSION_REASONS.untracked : PUBLISH_EXCLUSION_REASONS.ignored
+    },
     warnings: formatPathListMessage('These files were changed or deleted since the last commit', changed),
   }
 }

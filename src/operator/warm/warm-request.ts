@@ -69,7 +69,7 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
     modules: [...modules.map(parseWarmRequestItem), ...named.flatMap((each) => each.modules)],
     lockFiles: await readLockFileOptions(lockFile),
     ...guardAgainstOlderMirrors(addStackLockFilesAsRoots(configuration), options),
-    ...(clients.length > 1 ? { clients } : clients.length === 1 ? { client: clients[0] } : {}),
+    ...toClientFields(clients),
     platforms: readPlatforms(splitPlatformLists(options.platform)),
     followModules,
     dryRun,
@@ -82,6 +82,11 @@ async function readWarmArguments(options: WarmCommandArguments): Promise<WarmReq
   const parsed = WarmRequest.safeParse(request)
   if (parsed.success) return parsed.data
   throw cliUsageError(describeProblem(parsed.error, fromFile))
+}
+
+function toClientFields(clients: readonly string[]) {
+  if (clients.length === 0) return {}
+  return clients.length === 1 ? { client: clients[0] } : { clients }
 }
 
 /** Checks each list alone, so that an error names its file. */
