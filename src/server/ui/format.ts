@@ -26,9 +26,14 @@ export function formatTimeOfDay(time: Time): string {
 
 /** `Today 09:41`, `Nov 26 09:41`, or with the year if it is long ago. */
 export function formatDayAndTime(time: Time, now: number): string {
+  return `${formatDay(time, now)} ${formatTimeOfDay(time)}`
+}
+
+function formatDay(time: Time, now: number): string {
   const days = Math.floor(now / DAY_MS) - Math.floor(new Date(time).getTime() / DAY_MS)
-  const day = days === 0 ? 'Today' : days === 1 ? 'Yesterday' : days < 300 ? formatMonthAndDay(time) : formatDate(time)
-  return `${day} ${formatTimeOfDay(time)}`
+  if (days === 0) return 'Today'
+  if (days === 1) return 'Yesterday'
+  return days < 300 ? formatMonthAndDay(time) : formatDate(time)
 }
 
 /** `2 min ago`; `Never` for 0 and null. */

@@ -72,10 +72,12 @@ export function splitMarkdownSections(text: string): MarkdownSection[] {
 }
 
 function plainText(inline: Token | undefined): string {
-  return (inline?.children ?? [])
-    .map(({ type, content }) => (type === 'html_inline' ? '' : type.endsWith('break') ? ' ' : content))
-    .join('')
-    .trim()
+  return (inline?.children ?? []).map(getTokenText).join('').trim()
+}
+
+function getTokenText({ type, content }: Token): string {
+  if (type === 'html_inline') return ''
+  return type.endsWith('break') ? ' ' : content
 }
 
 /** Gives the headings the ids that they have on GitHub. */

@@ -59,7 +59,8 @@ export function sanitizeUntrustedHtml(html: string, { isServed, topLevel, idPref
       return { tagName: `h${level}`, attribs }
     }
     const isInline = INLINE_WRAPPERS.test(name) || (name === 'a' && attribs.href === undefined)
-    return { tagName: isInline ? 'span' : BLOCK_WRAPPERS.test(name) ? 'div' : name, attribs }
+    if (isInline) return { tagName: 'span', attribs }
+    return { tagName: BLOCK_WRAPPERS.test(name) ? 'div' : name, attribs }
   }
   const image = (tagName: string, { src = '', alt = '' }: Attributes): Tag =>
     isServed(src) ? { tagName, attribs: { src, alt } } : { tagName: 'span', attribs: {}, text: alt }

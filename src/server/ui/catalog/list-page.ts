@@ -27,6 +27,12 @@ import {
 } from './catalog-page-context.ts'
 
 const MAX_SHOWN_PLATFORMS = 6
+const SEARCH_PLACEHOLDERS: Record<CatalogKind, string> = {
+  provider: 'Name, version or platform',
+  program: 'Name, version or platform',
+  module: 'Name or version',
+  repository: 'Name',
+}
 
 /** Stands in for a list until the cache has been read. */
 export const CACHE_LOADING_NOTICE = renderEmptyState(
@@ -80,7 +86,7 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
     context.site.mode === 'sealed'
       ? `This mirror is sealed: it serves ${describeWhatSealedMirrorServes(context.site)}.`
       : `These are cached${context.site.hasInHouse && context.listsAll ? ' or in-house' : ''}. Others are fetched on first use.`
-  const placeholder = hasPackages ? 'Name, version or platform' : kind === 'module' ? 'Name or version' : 'Name'
+  const placeholder = SEARCH_PLACEHOLDERS[kind]
   const results =
     page.rows.length === 0 ? nothingFound(context, kind, page) : html`${list}${renderPager(url, summary, page)}`
   const listsOnlyPublicItems = !context.listsAll && kind !== 'program'

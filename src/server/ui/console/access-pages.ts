@@ -87,12 +87,7 @@ export async function renderTokensPage(context: ConsolePageContext): Promise<Ren
     { title: 'Role', cell: describeRole },
     ...validityColumns(context.now),
   ])
-  const anonymous =
-    auth === undefined
-      ? html`Anyone can use this mirror, because it has no <code>auth</code> section.`
-      : auth.anonymous === undefined
-        ? 'Clients without credentials are denied.'
-        : html`Clients without credentials get the policy ${policyLink(auth.anonymous)}.`
+  const anonymous = describeAnonymousAccess(auth)
   return accessPage(
     context,
     'Tokens',
@@ -100,6 +95,12 @@ export async function renderTokensPage(context: ConsolePageContext): Promise<Ren
     html`${renderSection('Clients', '', html`${clients.length === 0 ? html`<p class="soft">No client has a token.</p>` : clientList}<p class="note">${anonymous}</p>`)}
 ${renderSection('Operators', '', operatorList)}`,
   )
+}
+
+function describeAnonymousAccess(auth: RedactedAccessRules['auth']): HtmlContent {
+  if (auth === undefined) return html`Anyone can use this mirror, because it has no <code>auth</code> section.`
+  if (auth.anonymous === undefined) return 'Clients without credentials are denied.'
+  return html`Clients without credentials get the policy ${policyLink(auth.anonymous)}.`
 }
 
 function accessPage(

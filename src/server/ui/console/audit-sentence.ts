@@ -56,24 +56,22 @@ const PURGE_TOTALS = new RegExp(`: (\\d+) items?, (\\d+)${TARGET_WORDS.bytes}$`)
 
 /** Says what an entry records. */
 export function renderAuditSentence(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
-  const { action, result } = line
-  const [, done, tried] = VERBS.find(([prefix]) => action.startsWith(prefix)) ?? [action, action, action]
   const { subject, job, options } = readTarget(line)
   const phrases = Object.entries(options).flatMap(([name, value]) => {
     const phrase = value && Object.hasOwn(OPTIONS, name) && OPTIONS[name]?.([value].flat().join(', '))
     return phrase ? [html`, ${phrase}`] : []
   })
-  const isSet = action === 'pin' && !subject.includes('/')
-  const verb =
-    result !== 'done' || line.effect === 'kept'
-      ? `Tried to ${tried}`
-      : isSet
-        ? job
-          ? 'Asked to update'
-          : 'Updated'
-        : done
+  const verb = chooseVerb(line, subject, job)
   const object = renderObject(context, line, subject)
   return html`${verb}${object && html` ${object}`}${phrases}${job && html` (${renderJob(job)})`}`
+}
+
+function chooseVerb({ action, result, effect }: AuditLogLine, subject: string, job: string | undefined): string {
+  const [, done, tried] = VERBS.find(([prefix]) => action.startsWith(prefix)) ?? [action, action, action]
+  if (result !== 'done' || effect === 'kept') return `Tried to ${tried}`
+  const isPinSet = action === 'pin' && !subject.includes('/')
+  if (!isPinSet) return done
+  return job ? 'Asked to update' : 'Updated'
 }
 
 /** Takes the job and the options from the target only if the entry has no fields for them. */

@@ -98,14 +98,11 @@ export async function renderJobPage(context: ConsolePageContext): Promise<Render
     refused: renderStatusBadge('bad', 'Rejected'),
     failed: renderStatusBadge('bad', 'Failed'),
   }
-  const stateOf = (item: DeepReadonly<JobItem>): HtmlContent =>
-    item.outcome !== null
-      ? outcomes[item.outcome]
-      : !isRunning(job)
-        ? 'Skipped'
-        : item.bytes > 0
-          ? 'In progress'
-          : 'Waiting'
+  const stateOf = (item: DeepReadonly<JobItem>): HtmlContent => {
+    if (item.outcome !== null) return outcomes[item.outcome]
+    if (!isRunning(job)) return 'Skipped'
+    return item.bytes > 0 ? 'In progress' : 'Waiting'
+  }
   const list = renderHtmlTable('Items of this job', items, [
     { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },
     {

@@ -51,8 +51,10 @@ export async function renderOverviewPage(context: ConsolePageContext): Promise<R
       : `${formatCountWithNoun(alerts.length, 'thing')} need${alerts.length === 1 ? 's' : ''} attention`
   const { packages, modules, repositories } = fleet ?? statistics
   const counts = Object.entries({ package: packages, module: modules, repository: repositories }).flatMap(
-    ([noun, total]) =>
-      total === undefined ? [] : total.count === null ? 'counting…' : formatCountWithNoun(total.count, noun),
+    ([noun, total]) => {
+      if (total === undefined) return []
+      return total.count === null ? 'counting…' : formatCountWithNoun(total.count, noun)
+    },
   )
   const level = alerts.length === 0 ? 'ok' : 'warn'
   const summary = html`${statistics.mode === 'sealed' && 'Sealed. '}Cached: ${[...new Set(counts)].join(', ')}.`
