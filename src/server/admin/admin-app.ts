@@ -99,6 +99,11 @@ function isChange({ method, path }: Pick<HonoRequest, 'method' | 'path'>): boole
   return method !== 'GET' && method !== 'HEAD' && path !== INCREMENTAL_EXPORT_PATH
 }
 
+function getRequiredRole(request: Pick<HonoRequest, 'method' | 'path'>): 'publish' | 'write' | 'read' {
+  if (request.path === PUBLISH_PATH) return 'publish'
+  return isChange(request) ? 'write' : 'read'
+}
+
 const recordRoute: MiddlewareHandler<AdminHonoEnv> = async (context, next) => {
   // Use the last match. The earlier matches are middleware for every path.
   const route = routePath(context, -1)
@@ -115,13 +120,13 @@ const awaitDeferredResponse: MiddlewareHandler<AdminHonoEnv> = async (context, n
 }
 
 /**
- * Decides by method and path alone, before the body is read, so that no route can skip the check. `/metrics` is not in
- * this app.
+ * Denies a request that the operator's role does not allow. It decides by method and path alone, before the body is
+ * read, so that no route can skip the check. `/metrics` is not in this app.
  */
 const enforceRole: MiddlewareHandler<AdminHonoEnv> = async (context, next) => {
   const operator = getRequestOperator(context.env.incoming)
   const { name, role } = operator
-  const needed = context.req.path === PUBLISH_PATH ? 'publish' : isChange(context.req) ? 'write' : 'read'
+  const needed = getRequiredRole(context.req)
   if (role !== needed && role !== 'write') {
     // A command may read before it changes something, so the role read alone would be poor advice for a publisher.
     const problem =

@@ -90,5 +90,6 @@ export function getInHousePublicationTime(record: InHouseVersionBucketRecord): n
 /** The digests of the files that a record references. */
 export function getInHouseRecordFileDigests(record: InHouseVersionBucketRecord | undefined) {
   if (record === undefined) return []
-  return 'packages' in record ? record.packages.map(({ digest }) => digest) : record.digest ? [record.digest] : []
+  if ('packages' in record) return record.packages.map(({ digest }) => digest)
+  return record.digest ? [record.digest] : []
 }

@@ -144,7 +144,8 @@ export function formatListenerUrl(address: ListenAddress, { port, secure }: { po
   if ('socket' in address) return `unix:${address.socket}`
   const { host } = address
   const everywhere = host === '0.0.0.0' || host === '::' || host === '127.0.0.1' || host === '::1'
-  const name = everywhere ? 'localhost' : host.includes(':') ? `[${host}]` : host
+  const urlHost = host.includes(':') ? `[${host}]` : host
+  const name = everywhere ? 'localhost' : urlHost
   return `${secure ? 'https' : 'http'}://${name}:${port}/`
 }
 

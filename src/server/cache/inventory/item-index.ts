@@ -66,7 +66,8 @@ export class CachedItemIndex {
   /** The items that need a blob. */
   ownersOf(digest: Sha256): readonly CachedItem[] {
     const owners = this.#owners.get(digest)
-    return owners === undefined ? [] : isList(owners) ? owners : [owners]
+    if (owners === undefined) return []
+    return isList(owners) ? owners : [owners]
   }
 
   /** The number of items of a kind, from one origin or from all. */
@@ -105,8 +106,8 @@ export class CachedItemIndex {
   }
 
   #addOwner(digest: Sha256, item: CachedItem): void {
-    const owners = this.#owners.get(digest)
-    this.#owners.set(digest, owners === undefined ? item : isList(owners) ? [...owners, item] : [owners, item])
+    const owners = this.ownersOf(digest)
+    this.#owners.set(digest, owners.length === 0 ? item : [...owners, item])
   }
 
   #drop(item: CachedItem): void {

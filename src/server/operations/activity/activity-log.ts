@@ -154,8 +154,10 @@ function interleaveGroups<Entry>(entries: readonly Entry[], share: number, group
 function rankFairlyByCaller<Entry extends CallerItemUsageSummary & { code?: string }>(
   entries: readonly Entry[],
 ): Entry[] {
-  const accountOf = ({ caller, project }: CallerItemUsageSummary) =>
-    isIP(caller) === 0 ? caller : project === '' ? '(anonymous)' : '(rejected token)'
+  const accountOf = ({ caller, project }: CallerItemUsageSummary) => {
+    if (isIP(caller) === 0) return caller
+    return project === '' ? '(anonymous)' : '(rejected token)'
+  }
   const all = sortActivityByLatestRequest(entries)
   const recent = all.filter(({ lastAt }) => (all[0]?.lastAt ?? 0) - lastAt < WEEK_MS)
   // If callers are not recorded, interleave by error code instead.

@@ -40,16 +40,26 @@ export function explainVersionList(
   const isListed = version !== undefined && versions.some((listed) => listed.version === version)
   const listing: Listing = version === undefined || isListed ? 'listed' : 'notListed'
   const age = describeAge(found.at, now, isStale)
-  const has = version === undefined ? '' : isListed ? `, including ${version}` : `, but not ${version}`
+  const has = describePresence(version, isListed)
   const advice = listing === 'notListed' ? ` If the version is new, run \`terramirror refresh ${address}\`.` : ''
   const text = `The origin lists ${pluralize(versions.length, 'version')}${has}. ${age}${advice}`
-  const verdict = listing === 'notListed' ? 'missing' : isStale ? 'stale' : 'ok'
+  const verdict = getListVerdict(listing, isStale)
   const rejected = problems.map((problem): ExplainFinding => ({ about: 'list', verdict: 'refused', text: problem }))
   return {
     listing,
     isStale,
     findings: [{ about: 'list', verdict, text, ...time }, ...rejected.slice(0, 10), ...failed],
   }
+}
+
+function describePresence(version: Version | undefined, isListed: boolean): string {
+  if (version === undefined) return ''
+  return isListed ? `, including ${version}` : `, but not ${version}`
+}
+
+function getListVerdict(listing: Listing, isStale: boolean): ExplainFinding['verdict'] {
+  if (listing === 'notListed') return 'missing'
+  return isStale ? 'stale' : 'ok'
 }
 
 function describeAge(at: number, now: number, isStale: boolean): string {

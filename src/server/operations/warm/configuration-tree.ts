@@ -81,7 +81,8 @@ export async function scanRootModulesToWarm(
     const detected = BOTH_CLIENTS.filter((client) => reading.requirements.clients.has(client))
     // Terragrunt runs whichever client is installed.
     const guessed = new Set([defaultClient, ...(isTerragrunt && elsewhere.size === 0 ? BOTH_CLIENTS : elsewhere)])
-    const clients = named.length > 0 ? named : detected.length > 0 ? detected : [...guessed]
+    const inferred = detected.length > 0 ? detected : [...guessed]
+    const clients = named.length > 0 ? named : inferred
     for (const [n, client] of clients.entries()) {
       const isGuess = n > 0 && named.length === 0
       const isRead = client === defaultClient && !isGuess && !extra.has(root)

@@ -46,10 +46,11 @@ export class OriginHealthRecord {
   read(): Pick<OriginState, 'health' | 'lastAnswerAt' | 'lastError' | 'retryAt'> {
     const now = this.#now()
     const failure = [...this.#failures.values()].at(-1)
-    const health = failure ? 'failing' : this.#lastResponseAt === undefined ? 'unknown' : 'well'
+    const health = this.#getHealth(failure)
     // Another host of the same origin may respond meanwhile; the limit of this one still applies.
     const limited = now < this.#limitedUntil
-    const retryAt = limited ? this.#limitedUntil : failure ? this.#postponedUntil : 0
+    const postponedUntil = failure ? this.#postponedUntil : 0
+    const retryAt = limited ? this.#limitedUntil : postponedUntil
     return {
       health: limited ? 'backingOff' : health,
       lastAnswerAt: this.#lastResponseAt === undefined ? null : toIsoTime(this.#lastResponseAt),
@@ -62,6 +63,12 @@ export class OriginHealthRecord {
     const failing = [...this.#failures].filter(([name]) => name !== WHOLE_ORIGIN)
     const newest = failing.slice(-MAX_LISTED_REPOSITORIES).reverse()
     return { count: failing.length, items: newest.map(([name, failure]) => ({ name, ...failure })) }
+  }
+
+  /** The health apart from rate limits. */
+  #getHealth(failure: Failure | undefined): OriginState['health'] {
+    if (failure) return 'failing'
+    return this.#lastResponseAt === undefined ? 'unknown' : 'well'
   }
 }
 

@@ -18,11 +18,12 @@ export async function refreshRelease(
     changed?.files.map(({ filename, cached, offered = null }) => ({ filename, held: cached, offered })) ?? []
   if (changed?.adopted === false) throw acceptRequired(formatProviderAddress(id.address), id.version, changes)
   const added = Object.keys(known.release.platforms).filter((name) => before?.platforms[name] === undefined)
-  return {
-    outcome: changes.length > 0 ? 'replaced' : added.length > 0 ? 'grown' : 'unchanged',
-    added: added.sort(),
-    changes,
-  }
+  return { outcome: getRefreshOutcome({ added, changes }), added: added.sort(), changes }
+}
+
+function getRefreshOutcome({ added, changes }: Pick<RefreshResult, 'added' | 'changes'>): RefreshResult['outcome'] {
+  if (changes.length > 0) return 'replaced'
+  return added.length > 0 ? 'grown' : 'unchanged'
 }
 
 /** If the record of a release was lost, only the first changed file is known. */

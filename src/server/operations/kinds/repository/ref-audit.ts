@@ -1,6 +1,6 @@
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../../mirror/repositories/repository-parts.ts'
-import type { AuditEffects } from '../../audit/audited-change.ts'
+import type { AuditEffect, AuditEffects } from '../../audit/audited-change.ts'
 import { shortRefName } from './cached-refs.ts'
 
 const READ_MS = 30_000
@@ -25,8 +25,12 @@ export async function withRefAudit<T>(
     // No update empties a copy, so it was purged meanwhile, or cannot be read.
     for (const ref of after.size === 0 ? [] : new Set([...before.keys(), ...after.keys()])) {
       if (before.get(ref) === after.get(ref) || shortRefName(ref) === ref) continue
-      const effect = !before.has(ref) ? 'added' : after.has(ref) ? 'replaced' : 'removed'
-      audit.note(effect, [`${name} ${shortRefName(ref)}`])
+      audit.note(getChangedRefEffect(before.get(ref), after.get(ref)), [`${name} ${shortRefName(ref)}`])
     }
   }
+}
+
+function getChangedRefEffect(oldCommit: string | undefined, newCommit: string | undefined): AuditEffect {
+  if (oldCommit === undefined) return 'added'
+  return newCommit === undefined ? 'removed' : 'replaced'
 }
