@@ -54,8 +54,7 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   jsondecode: (text) => decode(asHclString(text), JSON.parse),
   jsonencode: (value = null) => encodeJson(value),
   keys: (object) => [...asHclObject(object).keys()].sort(),
-  length: (value) =>
-    isHclObject(value) ? value.size : typeof value === 'string' ? value.length : asHclList(value).length,
+  length,
   lookup,
   lower: (text) => asHclString(text).toLowerCase(),
   merge: (...objects) => new Map(objects.flatMap((object) => (object === null ? [] : [...asHclObject(object)]))),
@@ -155,6 +154,12 @@ function format(pattern: HclValue | undefined, ...values: (HclValue | undefined)
       throw new HclNotConstantError('format() is only evaluated with %s, %d and %v')
     })
   return joinHclStringsWithinLimit(parts)
+}
+
+function length(value: HclValue | undefined): number {
+  if (isHclObject(value)) return value.size
+  if (typeof value === 'string') return value.length
+  return asHclList(value).length
 }
 
 function lookup(object: HclValue | undefined, key: HclValue | undefined, fallback: HclValue | undefined): HclValue {

@@ -99,5 +99,6 @@ function addEntry(listed: Map<Version, ListedModuleVersion>, item: JsonValue): s
 }
 
 function rank(version: Version, spelling: string): number {
-  return spelling === version ? 0 : spelling === `v${version}` ? 1 : 2
+  if (spelling === version) return 0
+  return spelling === `v${version}` ? 1 : 2
 }

@@ -20,8 +20,8 @@ const FILE_NAME =
 export function parseReleaseFileName(name: string): ParsedReleaseFileName | undefined {
   const groups = name.length > 255 ? undefined : FILE_NAME.exec(name)?.groups
   if (groups === undefined) return undefined
-  const { type, spelling, os, arch, sums, signature } = groups
-  const role = sums === undefined ? (os === undefined ? 'manifest' : 'package') : signature ? 'signature' : 'sums'
+  const { type, spelling, os, arch, sums } = groups
+  const role = getFileRole(groups)
   if (type === undefined || spelling === undefined) return sums === undefined ? undefined : { role }
   const version = parseVersion(spelling.replace(/^v/i, ''))
   if (version === undefined) return undefined
@@ -29,6 +29,13 @@ export function parseReleaseFileName(name: string): ParsedReleaseFileName | unde
   if (role !== 'package') return { role, release }
   const platform = toPlatform(os?.toLowerCase(), arch?.toLowerCase())
   return platform && { role, release, platform }
+}
+
+/** The role according to the groups that `FILE_NAME` matched. */
+function getFileRole({ os, sums, signature }: Record<string, string | undefined>): ParsedReleaseFileName['role'] {
+  if (signature !== undefined) return 'signature'
+  if (sums !== undefined) return 'sums'
+  return os === undefined ? 'manifest' : 'package'
 }
 
 /** The file names in the text of a SHA256SUMS, which is not validated. */

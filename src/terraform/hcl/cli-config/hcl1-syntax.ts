@@ -144,11 +144,18 @@ class NativeReader extends TokenReader {
         continue
       }
       if (needsComma) throw this.unexpected('a comma or the end of the list')
-      const value = kind === '{' ? this.readObject() : kind === '[' ? this.readList() : this.literal()
+      const value = this.#readListItem()
       if (value === undefined) throw this.unexpected('a list item')
       values.push(value)
       needsComma = kind !== '['
     }
+  }
+
+  /** Reads the value that starts at the current token. Undefined if no value starts there. */
+  #readListItem(): Hcl1Value | undefined {
+    if (this.token.kind === '{') return this.readObject()
+    if (this.token.kind === '[') return this.readList()
+    return this.literal()
   }
 }
 

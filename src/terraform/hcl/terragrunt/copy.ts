@@ -52,8 +52,9 @@ export function overlayTerragruntUnitOnModule({
     ) =>
     (path: string) => {
       const file = findGenerated(path)
-      const copy = file === undefined ? findCopy(path) : undefined
-      return file ? ofGenerated(file) : copy ? ofCopy(copy) : otherwise(path)
+      if (file !== undefined) return ofGenerated(file)
+      const copy = findCopy(path)
+      return copy ? ofCopy(copy) : otherwise(path)
     }
   const tree = new SourceTree({
     ...files,

@@ -199,7 +199,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
     )
   }
 
-  /** A value from the environment gets the type of the default. */
+  /** The value of a feature flag. A value from the environment gets the type of the default. */
   #feature(name: string, fallback: HclValue): HclValue {
     useRunnerVariable('TG_FEATURE')
     const { environment } = this.#tree.files
@@ -209,11 +209,9 @@ export class TerragruntFile implements TerragruntConfigLayer {
       ?.replace(/^[^=]*=/, '')
       .trim()
     if (given === undefined) return fallback
-    return typeof fallback === 'boolean'
-      ? asHclBoolean(given)
-      : typeof fallback === 'number'
-        ? asHclNumber(given)
-        : given
+    if (typeof fallback === 'boolean') return asHclBoolean(given)
+    if (typeof fallback === 'number') return asHclNumber(given)
+    return given
   }
 
   /** The directory of the included file: this one, or the one that the block `name` includes. */

@@ -187,12 +187,13 @@ function parseTerm(text: string, owner: Owner): Term | string {
   return { operator: '~>', boundary, limit: getUpperBound(boundary, count), owner }
 }
 
-/** `~> 1.2` and `~> 1` go up to the next major version, `~> 1.2.3` to the next minor one. */
+/** The upper bound of `~>`: the next major version for `~> 1.2` and `~> 1`, the next minor one for `~> 1.2.3`. */
 function getUpperBound(boundary: Version, count: number): Version {
   const lastFixed = Math.max(0, count - 2)
-  const core = getVersionNumbers(boundary).map((number, index) =>
-    index < lastFixed ? number : index > lastFixed ? 0n : number + 1n,
-  )
+  const core = getVersionNumbers(boundary).map((number, index) => {
+    if (index < lastFixed) return number
+    return index === lastFixed ? number + 1n : 0n
+  })
   return core.join('.') as Version
 }
 
