@@ -32,8 +32,13 @@ export async function runWrkLoadTest(
   const [, rate] = /^Requests\/sec:\s+([\d.]+)/m.exec(output) ?? []
   const [, requests] = /^\s+(\d+) requests in /m.exec(output) ?? []
   const [, amount, unit] = /^\s+99%\s+([\d.]+)(us|ms|s)$/m.exec(output) ?? []
-  const ms = Number(amount) * (unit === 's' ? 1_000 : unit === 'us' ? 0.001 : 1)
-  return { requests: Number(requests), requestsPerSecond: Number(rate), p99Ms: ms }
+  return { requests: Number(requests), requestsPerSecond: Number(rate), p99Ms: toMilliseconds(Number(amount), unit) }
+}
+
+function toMilliseconds(amount: number, unit: string | undefined): number {
+  if (unit === 's') return amount * 1_000
+  if (unit === 'us') return amount * 0.001
+  return amount
 }
 
 export interface CurlDownloadResult {

@@ -81,8 +81,8 @@ async function readWith(program: string, text: string): Promise<{ verdict: strin
   const env = { TF_CLI_CONFIG_FILE: file, CHECKPOINT_DISABLE: '1', HOME: directory }
   const { stderr } = await run(program, ['version', '-no-color'], { env, timeout: 60_000 })
   const [parseError, line] = /Error parsing .*?: (?:At (\d+):)?/.exec(stderr.replaceAll(/\n│?/g, ' ')) ?? []
-  const verdict = parseError !== undefined ? 'ignores' : stderr.includes('Error') ? 'complains' : 'accepts'
-  return { verdict, line: line === undefined ? undefined : Number(line) }
+  if (parseError !== undefined) return { verdict: 'ignores', line: line === undefined ? undefined : Number(line) }
+  return { verdict: stderr.includes('Error') ? 'complains' : 'accepts', line: undefined }
 }
 
 function findFault(read: () => unknown): HclFileError | undefined {

@@ -51,7 +51,8 @@ function compareShapes(before: readonly unknown[], after: readonly unknown[], pa
 
 function typeOf(value: unknown): string {
   if (value === undefined) return 'missing'
-  return value === null ? 'null' : Array.isArray(value) ? 'array' : typeof value
+  if (value === null) return 'null'
+  return Array.isArray(value) ? 'array' : typeof value
 }
 
 function compareRecords(before: ScriptRunResult['files'], after: ScriptRunResult['files']): string[] {

@@ -48,16 +48,12 @@ async function unpack(bytes: Buffer, options: { limits?: typeof LIMITS; stated?:
     limits: options.limits ?? LIMITS,
   })
   const spool = await readFile(spoolPath)
-  return Object.fromEntries(
-    entries.map((entry) => [
-      entry.path.replace(/^\.\//, ''),
-      entry.kind === 'link'
-        ? { link: entry.target }
-        : entry.executable
-          ? { run: spool.subarray(entry.content.offset, entry.content.offset + entry.size).toString() }
-          : spool.subarray(entry.content.offset, entry.content.offset + entry.size).toString(),
-    ]),
-  )
+  const contentOf = (entry: (typeof entries)[number]) => {
+    if (entry.kind === 'link') return { link: entry.target }
+    const text = spool.subarray(entry.content.offset, entry.content.offset + entry.size).toString()
+    return entry.executable ? { run: text } : text
+  }
+  return Object.fromEntries(entries.map((entry) => [entry.path.replace(/^\.\//, ''), contentOf(entry)]))
 }
 
 const tarOf = (format: string, ...options: string[]): Buffer =>

@@ -79,12 +79,12 @@ test('kill -9 at six random points of a write leaves no corrupt or partial files
   const provider = 'acme/widget'
   let killedUnfinished = 0
   let killedPublished = 0
-  for (let round = 0; round < 6; round++) {
+  // Three kills fall within the download, one around fsync and rename, two while the records are written.
+  const phases = ['download', 'download', 'download', 'commit', 'record', 'record'] as const
+  for (const [round, phase] of phases.entries()) {
     const version = `1.${round}.0`
     const release = await origin.publish({ provider, version, platforms: [PLATFORM], archiveBytes: ARCHIVE_BYTES })
     const { sha256: digest, body } = release.package(PLATFORM)
-    // Three kills fall within the download, one around fsync and rename, two while the records are written.
-    const phase = round < 3 ? 'download' : round < 4 ? 'commit' : 'record'
     const fraction = random()
     const label = `in round ${round} with seed ${seed}: ${phase} at ${fraction}`
     const fault = origin.fault({ kind: 'archive', times: 1 }, phase === 'download' ? { trickle: 12_000_000 } : {})

@@ -37,7 +37,8 @@ test('a static network mirror on a web server works as an origin, and its hashes
     const name = url.replace(`/providers/${IN_HOUSE_PROVIDER}/`, '')
     requests.push(name)
     const body = name.endsWith('.zip') ? (files[name] ?? zip) : files[name]
-    response.writeHead(headers.authorization !== 'Bearer secret' ? 401 : body === undefined ? 404 : 200).end(body)
+    const statusWithToken = body === undefined ? 404 : 200
+    response.writeHead(headers.authorization === 'Bearer secret' ? statusWithToken : 401).end(body)
   })
   const networkMirror = `http://127.0.0.1:${web.port}/providers`
   const origins = { [IN_HOUSE_HOST]: { networkMirror, allowHttp: true, token: 'secret', ...UNSIGNED } }

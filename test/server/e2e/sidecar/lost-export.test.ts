@@ -16,7 +16,8 @@ const { HEAVY, SEED } = process.env
 const WEEKS = HEAVY ? 6 : 4
 /** With this seed, every range and ref last changes in a middle week, so a loss leaves an older state to install. */
 const SHORT_RUN_SEED = 279
-const SEEDS = SEED ? [Number(SEED)] : HEAVY ? [1, 2, 3] : [SHORT_RUN_SEED]
+const DEFAULT_SEEDS = HEAVY ? [1, 2, 3] : [SHORT_RUN_SEED]
+const SEEDS = SEED ? [Number(SEED)] : DEFAULT_SEEDS
 const FAILED = 'failed'
 
 const airGap = new AirGapTestbed()

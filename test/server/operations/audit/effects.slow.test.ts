@@ -244,8 +244,9 @@ test('after random operations, some interrupted, a search finds each version tha
       const effects = (await findNew(`target=${encodeURIComponent(version)}`))
         .filter((line) => line.versions?.includes(version))
         .map((line) => line.effect)
+      const cacheChange = after.has(version) ? 'added' : 'removed'
       // A replaced archive is removed, and downloaded when it is next needed.
-      const effect = name === 'accept' ? 'replaced' : after.has(version) ? 'added' : 'removed'
+      const effect = name === 'accept' ? 'replaced' : cacheChange
       if (before.get(version) === after.get(version)) {
         expect(
           effects.filter((each) => each !== 'unfinished'),

@@ -31,8 +31,9 @@ test('a CLI configuration in JSON keeps its meaning when formatted as HCL 1', ()
     provider_installation: { direct: [{ exclude: ['a/b'] }], filesystem_mirror: [{ path: '/p' }] },
   })
   const meaning = (text: string) =>
-    JSON.stringify(parseCliConfig(text, 'terraform'), (key, value) =>
-      key === 'line' ? 0 : value instanceof Map ? [...value] : value,
-    )
+    JSON.stringify(parseCliConfig(text, 'terraform'), (key, value) => {
+      if (key === 'line') return 0
+      return value instanceof Map ? [...value] : value
+    })
   expect(meaning(formatHcl1(parseHcl1(json).root.items))).toBe(meaning(json))
 })
