@@ -9,7 +9,7 @@ import { findPrograms } from './clients.ts'
 import { MIRROR_PROCESS_ENV } from './fixtures/mirror-fixture.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from './fixtures/terraform-cli.ts'
 import { hasPrograms } from './prerequisites.ts'
-import { repetitions } from './repetitions.ts'
+import { RUNS_REPETITIONS, repetitions } from './repetitions.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const terraform = terraformAvailable()
@@ -178,7 +178,7 @@ describe.skipIf(terraform === undefined)('the demo with the real terraform', () 
   })
 })
 
-test.runIf(hasPrograms('tofu'))('the demo succeeds with only the real tofu', async () => {
+test.runIf(RUNS_REPETITIONS && hasPrograms('tofu'))('the demo succeeds with only the real tofu', async () => {
   const run = await startDemo([], { tofu: findPrograms('tofu')[0] ?? '' })
   expect(await run.code(), run.output()).toBe(0)
   expectResults(run.output(), 'tofu')

@@ -8,6 +8,7 @@ import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../prerequisites.ts'
+import { repetitions } from '../repetitions.ts'
 import { TEST_ISSUER_URL, TestJwtSigningKey } from '../server/access/issuer.ts'
 import { formatProviderRequirement } from '../server/e2e/transfers/air-gap.ts'
 import { getMirrorConfigText, getPodTemplate, hasHelm, renderChart } from './helm.ts'
@@ -110,8 +111,8 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && can
   })
 
   test.each([
-    ['the chart', 'parent', fromChart, ['terraform', 'tofu']],
-    ['the chart', 'seed', fromChart, ['terraform', 'tofu']],
+    ['the chart', 'parent', fromChart, ['terraform', ...repetitions('tofu')]],
+    ['the chart', 'seed', fromChart, ['tofu', ...repetitions('terraform')]],
     ['Compose', 'parent', fromCompose, ['tofu']],
     ['Compose', 'seed', fromCompose, ['terraform']],
     ['the snippet for CI runners', 'parent', fromRunnerLines, ['terraform']],

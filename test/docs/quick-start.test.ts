@@ -14,6 +14,7 @@ import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { publishModuleFiles } from '../fixtures/origin/sample-modules.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
+import { repetitions } from '../repetitions.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
 import { readDocsCodeBlocks } from './guide.ts'
 
@@ -64,11 +65,14 @@ describe.runIf(hasPrograms(...CLIENTS, 'curl', 'git'))('in a fresh clone, for a 
     const [start, runTests, networkMirror = '', warm = '', sidecar = '', runner = '', ownRegistry = ''] =
       readDocsCodeBlocks('../README.md', 'sh')
 
-    test.each(CLIENTS)('caches a provider with %s and the network mirror', async (client) => {
-      await using _mirror = await startMirror(START_WITHOUT_BUILD)
-      expect(await run(withClient(networkMirror, client))).toMatch(/^registry\.\S+\/hashicorp\/null +3\.2\.4/m)
-      expect(listArchives('data')).toHaveLength(1)
-    })
+    test.each(['terraform', ...repetitions('tofu')])(
+      'caches a provider with %s and the network mirror',
+      async (client) => {
+        await using _mirror = await startMirror(START_WITHOUT_BUILD)
+        expect(await run(withClient(networkMirror, client))).toMatch(/^registry\.\S+\/hashicorp\/null +3\.2\.4/m)
+        expect(listArchives('data')).toHaveLength(1)
+      },
+    )
 
     test('caches a provider with curl', async () => {
       await using _mirror = await startMirror(START_WITHOUT_BUILD)
@@ -82,7 +86,7 @@ describe.runIf(hasPrograms(...CLIENTS, 'curl', 'git'))('in a fresh clone, for a 
       expect(await run(warm.replace('wait=true', `wait=true${addition}`))).toContain('registry.opentofu.org/hashicorp')
     })
 
-    test.each(CLIENTS)('caches a provider with %s and the sidecar', async (client) => {
+    test.each(['tofu', ...repetitions('terraform')])('caches a provider with %s and the sidecar', async (client) => {
       await using _mirror = await startMirror(START_WITHOUT_BUILD)
       await using _sidecar = await startMirror(sidecar)
       expect(await run(withClient(runner, client))).toContain(INSTALLED)

@@ -10,6 +10,7 @@ import { startReleaseSite, type TestReleaseSite } from '../fixtures/release-site
 import { terraformAvailable } from '../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { PROGRAM, shellQuote } from '../programs.ts'
+import { RUNS_REPETITIONS } from '../repetitions.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
 import { hasSharedData } from '../shared-data.ts'
 import { readJsonTestVector } from '../terraform/protocol/vectors.ts'
@@ -27,7 +28,9 @@ const MODULE_FILES = {
   'main.tf': 'variable "base_cidr_block" { default = "" }\nvariable "networks" { default = [] }\n',
 }
 
-test.runIf(terraformAvailable() && hasPrograms('git') && hasSharedData('vectors')).each(sampleClients())(
+const CLIENTS = RUNS_REPETITIONS ? sampleClients() : sampleClients().slice(-1)
+
+test.runIf(terraformAvailable() && hasPrograms('git') && hasSharedData('vectors')).each(CLIENTS)(
   'the steps of test:live pass with $name at stand-ins that have the real names and the recorded headers',
   async (client) => {
     const name = getClientCommandName(client)

@@ -13,6 +13,7 @@ import { startOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
 import { hasPrograms, requires } from '../prerequisites.ts'
 import { BASE_ENV, shellQuote } from '../programs.ts'
+import { repetitions } from '../repetitions.ts'
 import { COPY_NODE_MODULES_COMMAND } from './copy-dependencies.ts'
 
 /** Tests packing and installing the project with npm. npm contacts the package registry, as `npm ci` does. */
@@ -92,7 +93,9 @@ describe.runIf(hasPrograms('script')).each(SOURCES)('npm install from $source', 
     expect(/installing the build tools.*building the program/s.test(terminal)).toBe(prepare !== packFile)
   })
 
-  test.for(Object.entries(NODES))(
+  // `test:package` also runs the command with the other version of Node.js.
+  const nodes = Object.entries(NODES).filter(([, each]) => process.env.PACKAGING || each === node)
+  test.for(nodes)(
     'installs a command that prints its commit, serves and stops, with %s on the PATH',
     async ([, node], { skip }) => {
       const env = await environmentWith(node ?? skip())
@@ -158,7 +161,7 @@ describe.runIf(hasOldNode)('installing with Node.js 20', () => {
 })
 
 test.each([
-  'export NODE_ENV=production && npm ci && npm start',
+  ...repetitions('export NODE_ENV=production && npm ci && npm start'),
   'npm ci --omit=dev && npm start',
   'npm ci --ignore-scripts && npm prune --omit=dev && npm start',
   'export HOME=$PWD/home && mkdir ~ && echo allow-scripts=terramirror > ~/.npmrc && npm start',

@@ -2,6 +2,7 @@ import type { Browser, Locator, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { takeTurns } from '../../repetitions.ts'
 import { createIdentityConfig } from '../access/issuer.ts'
 import { getTestToken, RED_TEAM_REGISTRY_HOST, twoTeamsConfig } from '../access/two-teams.ts'
 import { findChromium, launchBrowser, openBrowserPage } from './browser.ts'
@@ -10,8 +11,9 @@ import { extractCodeBlocks } from './page-text.ts'
 
 const PHONE = { width: 360, height: 740 }
 const DESKTOP = { width: 1280, height: 800 }
-const SETTINGS = (['light', 'dark'] as const).flatMap((colorScheme) =>
-  [PHONE, DESKTOP].map((viewport) => ({ colorScheme, viewport })),
+const COLOR_SCHEMES = ['light', 'dark'] as const
+const SETTINGS = COLOR_SCHEMES.flatMap((colorScheme) =>
+  takeTurns([PHONE, DESKTOP], colorScheme, COLOR_SCHEMES).map((viewport) => ({ colorScheme, viewport })),
 )
 
 describe.skipIf(findChromium() === undefined)('the setup page in a real browser', () => {

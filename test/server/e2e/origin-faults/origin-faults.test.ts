@@ -4,6 +4,7 @@ import { afterAll, beforeAll, describe, test, vi } from 'vitest'
 import { findClients } from '../../../clients.ts'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
+import { RUNS_REPETITIONS } from '../../../repetitions.ts'
 import { BLOCK_PAGE, FAULTS, type FaultCase, listCases, nameRequest, REQUESTS } from './cases.ts'
 import { FaultTestbed, type InitResult, NEW_VERSION, OLD_VERSION } from './testbed.ts'
 
@@ -78,7 +79,9 @@ describe.runIf(hasPrograms('git', 'terraform', 'tofu')).concurrent('a passing fa
   )
 
   const coldCases = CASES.filter(({ cache, setup }) => cache === 'cold' && setup === 'host block')
-  test.for([...new Map(coldCases.map((each) => [`${each.client.name}, ${each.item}`, each]))])(
+  // CI checks each item with only one client.
+  const inits = RUNS_REPETITIONS ? coldCases : [...new Map(coldCases.map((each) => [each.item, each])).values()]
+  test.for([...new Map(inits.map((each) => [`${each.client.name}, ${each.item}`, each]))])(
     'is injected into every request that an init causes: %s',
     async ([, each], { expect }) => {
       await using testbed = await FaultTestbed.open(each, repository)
