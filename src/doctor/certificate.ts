@@ -1,6 +1,8 @@
 import type { X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { getErrorMessage, isMirrorError } from '../base/errors.ts'
+import { fallbackIfFileMissing } from '../base/files/storage-error.ts'
 import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
 import { readCaNameConstraints } from '../base/tls/certificate-extensions.ts'
 import { readTlsFiles, type TlsFiles } from '../base/tls/certificate-files.ts'
@@ -9,6 +11,7 @@ import {
   listRequiredCertificateNames,
   normalizeCertificateName,
 } from '../base/tls/certificate-names.ts'
+import { CA_KEY_FILE, parseStoredCa } from '../base/tls/stored-ca.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
 import { diagnoseCertificateChain } from './go-certificate.ts'
@@ -90,6 +93,7 @@ async function checkGeneratedCertificate(
     ),
   )
   const pem = await readFile(join(directory, 'ca.pem'), 'utf8').catch(() => undefined)
+  findings.push(...(await checkCaKey(directory, pem, report)))
   const chain = await readCertificates(join(directory, 'server.pem'))
   const [server] = chain
   if (pem === undefined) {
@@ -101,12 +105,8 @@ async function checkGeneratedCertificate(
   const ca = parseCertificates(pem)[0]
   if (ca === undefined || server === undefined) {
     const file = join(directory, ca === undefined ? 'ca.pem' : 'server.pem')
-    return [
-      report.problem(
-        `${file} is missing or not a certificate`,
-        'Restart the mirror. It writes this file again, or says which file to restore.',
-      ),
-    ]
+    const remedy = `If ${CA_KEY_FILE} is intact, restart the mirror: it writes this file again.`
+    return [...findings, report.problem(`${file} is missing or not a certificate`, remedy)]
   }
   const change = await checkCaPermitsNames(ca, configured, report)
   // Names that were added later are in other certificates, which each start issues.
@@ -121,6 +121,23 @@ async function checkGeneratedCertificate(
       'Correct the clock if it is wrong. Then restart the mirror: it creates certificates that are valid now.',
   }
   return [...findings, ...change, ...(await diagnoseCertificateChain(chain, requirements, report))]
+}
+
+/** Warns if the next start cannot use the CA's key. Only the mirror's user can read that file. */
+async function checkCaKey(
+  directory: string,
+  copyPem: string | undefined,
+  report: DoctorFindingFactory,
+): Promise<DoctorFinding[]> {
+  const file = join(directory, CA_KEY_FILE)
+  try {
+    const keyPem = await fallbackIfFileMissing(readFile(file, 'utf8'), undefined)
+    await parseStoredCa(file, { keyPem, copyPem })
+    return []
+  } catch (error) {
+    if (!isMirrorError(error)) return [report.skipped(`could not check the CA's key: ${getErrorMessage(error)}`)]
+    return [report.warning(error.message, 'Until then, the mirror cannot start, so do not restart it.')]
+  }
 }
 
 /** If the CA may not sign for a name, the next start reissues the CA certificate. */

@@ -205,6 +205,26 @@ describe("doctor's check of the generated certificate", () => {
     expect((await fixture.runDoctor({ set })).linesStartingWith('ok certificate')).toContain('clients accept')
   })
 
+  test.each([
+    ['server.pem', /server\.pem is missing or not a certificate.*restart the mirror/, true],
+    ['ca.pem', /ca\.pem is missing or not a certificate.*restart the mirror/, true],
+    ['ca-key.pem', /ca-key\.pem: the private certificate authority cannot be used.*do not restart it/, false],
+  ])('advises a restart for a damaged %s only if a start repairs it', async (file, finding, isRepaired) => {
+    await using fixture = await createDoctorFixture(origin, sealed)
+    const [dataDir, stateDir] = [join(fixture.directory, 'data'), join(fixture.directory, 'data/state')]
+    async function start(): Promise<boolean> {
+      const place = { dataDir, stateDir, listenHost: '127.0.0.1', log: silentLog() }
+      await using source = await openServerCertificateSource({ ...place, tls: 'auto' }).catch(() => undefined)
+      return source !== undefined
+    }
+    await start()
+    await fixture.write(`data/state/tls/${file}`, 'damaged')
+    const damaged = await fixture.runDoctor()
+    expect(damaged.linesStartingWith(isRepaired ? 'problem certificate' : 'warning certificate')).toMatch(finding)
+    expect(await start()).toBe(isRepaired)
+    expect((await fixture.runDoctor()).linesStartingWith('problem certificate')).toBe('')
+  })
+
   test("reports a certificate with a name outside its CA's name constraints", async () => {
     const { createCertificateAuthority } = await import('../../src/base/tls/certificate-authority.ts')
     const { issueServerCertificate } = await import('../../src/base/tls/server-certificate.ts')

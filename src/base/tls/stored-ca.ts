@@ -13,7 +13,7 @@ import { CERTIFICATE_RENEWAL_WINDOW_MS } from './server-certificate.ts'
 /** A copy of the current certificate. */
 export const CA_CERTIFICATE_FILE = 'ca.pem'
 /** The key, then its certificates. The newest comes first, because older releases read only one. */
-const CA_KEY_FILE = 'ca-key.pem'
+export const CA_KEY_FILE = 'ca-key.pem'
 /** For a configuration that has another name or address at every start. */
 const MAX_EDITIONS = 50
 
@@ -89,22 +89,33 @@ async function addEdition(
 async function readEditions(directory: AtomicWriteDirectory): Promise<CertificateAuthority[]> {
   const keyPem = await directory.read(CA_KEY_FILE)
   const copyPem = await directory.read(CA_CERTIFICATE_FILE)
+  const editions = await parseStoredCa(directory.file(CA_KEY_FILE), { keyPem, copyPem })
+  // A copy or a mount may have changed the file mode.
+  if (keyPem !== undefined) await directory.write(CA_KEY_FILE, keyPem, 0o600)
+  return editions
+}
+
+/**
+ * The editions in the texts of the key file and of its certificate's copy, oldest first. Empty if both are missing.
+ * @throws MirrorError `CONFIGURATION` if they are damaged
+ */
+export async function parseStoredCa(
+  keyFile: string,
+  { keyPem, copyPem }: { keyPem: string | undefined; copyPem: string | undefined },
+): Promise<CertificateAuthority[]> {
   if (keyPem === undefined && copyPem === undefined) return []
   try {
     if (keyPem === undefined) throw new Error('the file is missing')
     const pem = keyPem.includes('CERTIFICATE') ? keyPem : (copyPem ?? '')
     const newest = await parseCertificateAuthority(keyPem, pem)
     const earlier = parseCertificates(pem).filter((each, index) => index > 0 && each.checkPrivateKey(newest.signingKey))
-    // A copy or a mount may have changed the file mode.
-    await directory.write(CA_KEY_FILE, keyPem, 0o600)
     return [
       ...(await Promise.all(earlier.toReversed().map((each) => parseCertificateAuthority(keyPem, `${each}`)))),
       newest,
     ]
   } catch (error) {
-    if (error instanceof MirrorError) throw error
     const reason = getErrorMessage(error)
-    const message = `${directory.file(CA_KEY_FILE)}: the private certificate authority cannot be used (${reason}). Restore ${CA_KEY_FILE} and ${CA_CERTIFICATE_FILE} from a backup, or delete both to create a new CA, which every client must then trust`
+    const message = `${keyFile}: the private certificate authority cannot be used (${reason}). Restore ${CA_KEY_FILE} and ${CA_CERTIFICATE_FILE} from a backup, or delete both to create a new CA, which every client must then trust`
     throw new MirrorError('CONFIGURATION', message, { key: 'listen.tls' }, error)
   }
 }
