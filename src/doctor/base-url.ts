@@ -250,10 +250,15 @@ async function checkDiscovery(
     return [report.ok(`source addresses that begin with ${url.host} lead to the mirror`)]
   }
   const found = base === undefined ? `returns ${status}` : `leads to ${base.href}`
+  const ownUrl = new URL('.well-known/terraform.json', baseUrl)
+  const fix =
+    ownUrl.href === url.href
+      ? 'Check that this URL reaches the mirror, and restart the mirror if its default origin has changed'
+      : `Configure the proxy to redirect it to ${ownUrl.href}`
   return [
     report.warning(
       `${url.href} ${found}: source addresses that begin with ${url.host} do not lead to the mirror`,
-      `Configure the proxy to redirect it to ${new URL('.well-known/terraform.json', baseUrl).href}, unless no configuration uses such addresses.`,
+      `${fix}, unless no configuration uses such addresses.`,
     ),
   ]
 }

@@ -12,7 +12,7 @@ import { ExportedReleases } from './exported-releases.ts'
 
 const MAX_NAMED = 5
 const REMEDIES = [
-  'For a mirror that keeps its data, unpin the changed items there, and purge them with --forget. That removes all their platforms, so import an export without --after.',
+  'For a mirror that keeps its data, purge the changed items there with --forget, and import exports without --after. The steps are in docs/internals/transfers.md#accept-a-changed-release.',
   'For a seed, start a new chain: export without --after, and let that file replace all files of the seed. No new sidecar starts with both copies.',
 ].join(' ')
 

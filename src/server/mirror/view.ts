@@ -59,7 +59,7 @@ export interface CallerPolicyFilter {
 export function assertOriginAllowed(view: CallerAccessView, hostname: Hostname): void {
   if (view.allowsOrigin(hostname)) return
   const remedy = `add the host to "origins"${view.filter?.isEnforced ? ', and to your policy' : ''}`
-  const message = `this mirror does not serve ${hostname}; its operator can ${remedy}. "origins" replaces the default registries`
+  const message = `this mirror does not serve ${hostname}; its operator can ${remedy}. "origins" must then list the public registries too`
   throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname })
 }
 

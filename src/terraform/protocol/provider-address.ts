@@ -88,9 +88,9 @@ function countCodePoints(text: string): number {
 
 function legacyAddress(hostname: Hostname, type: string): MirrorError<'INVALID_ADDRESS'> {
   const input = `${hostname}/${LEGACY_NAMESPACE}/${type}`
-  const reason = 'a legacy address without a namespace, from a state of Terraform 0.12 or older'
+  const reason = 'a legacy address without a namespace'
   const hint =
-    `run \`terraform state replace-provider ${input} ${hostname}/NAMESPACE/${type}\` ` +
+    `if a state of Terraform 0.12 or older has it, run \`terraform state replace-provider ${input} ${hostname}/NAMESPACE/${type}\` ` +
     'with the real namespace (hashicorp for the official providers)'
   return new MirrorError('INVALID_ADDRESS', `${input} is ${reason}; ${hint}`, { input, reason, hint })
 }

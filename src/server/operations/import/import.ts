@@ -46,7 +46,7 @@ const MAX_NAME_LENGTH = 1_000
 const UNDATED =
   'it has no release date, so minimumAge cannot tell its age. If its registry has dates, set minimumAge on the exporting mirror too, then warm and export it again'
 const ACCEPT_CHANGE =
-  '. To accept the change, unpin this version, purge it with --forget, and import it again from an export without --after that has all its platforms'
+  '. To accept the change, purge this version with --forget and import it again. If it is pinned or has other platforms, follow docs/internals/transfers.md#accept-a-changed-release'
 
 /** Imports what another mirror has exported. The same rules apply as to a response of an origin. Contacts no origin. */
 export class CacheImporter {

@@ -30,7 +30,7 @@ const FAILURE_REMEDIES: Readonly<Record<string, string>> = {
   MODULE_SOURCE_REFUSED:
     'Add a git repository to the git setting of the mirror, and restart it if that setting is new. Make any other source reachable for clients yourself.',
   ORIGIN_NOT_ALLOWED:
-    'Add the registry to the origins setting, whose list replaces the default registries. If no client uses this registry, name the client with --for.',
+    'Add the registry to the origins setting, which must then list the public registries too. If no client uses this registry, name the client with --for.',
   CHECKSUM_MISMATCH: 'Find out why the checksums differ before you trust this package.',
   NOT_CACHED: 'Warm it on a mirror that is online, and import it here.',
   PLATFORM_NOT_FOUND: 'Choose a version that is published for this platform, or do not request the platform.',

@@ -27,7 +27,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^NOT_CACHED/, 'Export it from a mirror that is online, and import it here.'],
   [
     /^ORIGIN_NOT_ALLOWED/,
-    'Add it to “origins” or “git”, and to the caller’s policy, if it should be served. “origins” replaces the default registries.',
+    'Add it to “origins” or “git”, and to the caller’s policy, if it should be served. “origins” must then list the public registries too.',
   ],
   [/^UPSTREAM_RATE_LIMITED/, 'Wait, or give the mirror a token for that host.'],
   [/^UPSTREAM_/, 'Check the origin with “terramirror doctor”. Cached items are still served.'],
@@ -37,7 +37,10 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
     new RegExp(`^(?:${AUTHENTICATION_ERROR_CODES.join('|')})`),
     'Check the caller’s token with “terramirror doctor”, or create one with “terramirror token”.',
   ],
-  [/^STORAGE_/, 'Check the disk. Free some space, unpin items, or raise “archives.maxSize” and restart.'],
+  [
+    /^STORAGE_/,
+    'Check the disk and its free space. If the cache is full, delete a pin set, or raise “archives.maxSize” and restart.',
+  ],
   [/^BUCKET_/, 'Check the bucket with “terramirror doctor”.'],
   [/^CONFIGURATION_FILE_INVALID/, 'The project must add this platform to its lock file.'],
   [/^OVERLOADED/, 'Have the caller try again. If it happens often, add a replica.'],

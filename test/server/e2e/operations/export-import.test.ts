@@ -443,7 +443,7 @@ describe('verification on import', () => {
     const first = await mirror.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)
     expect(await importInto(mirror)).toMatchObject({ [ITEM]: 'RELEASE_CHANGED', [OTHER_ITEM]: 'done' })
     expect((await mirror.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).body).toEqual(first.body)
-    expect((await run(mirror, 'import', file)).stdout).toContain('purge it with --forget, and import it again')
+    expect((await run(mirror, 'import', file)).stdout).toContain('purge this version with --forget and import it again')
     await run(mirror, 'purge', WIDGET, '1.0.0', '--forget', '--yes')
     expect(await importInto(mirror)).toMatchObject({ [ITEM]: 'done' })
   })

@@ -82,7 +82,7 @@ describe.runIf(findGitHttpBackend())('export --after', () => {
     const unwritten = testbed.newPath()
     const { code, stderr } = await runAdminCommand(fresh, 'export', unwritten, '--after', full, '--strict')
     expect({ code, isWritten: existsSync(unwritten) }).toEqual({ code: 1, isWritten: false })
-    expect(stderr).toMatch(/a release has changed.*purge .* with --forget.*without --strict.*start a new chain/)
+    expect(stderr).toMatch(/a release has changed.*purge .* with --forget.*without --after.*start a new chain/)
   })
 
   test('warns of an annotated tag that it cannot compare, without failing --strict', async () => {

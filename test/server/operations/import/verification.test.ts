@@ -260,7 +260,7 @@ const CASES: Case[] = [
     name: 'that differs from its first copy',
     kinds: ['provider', 'module'],
     before: (_, receiver, kind) => addFirstCopy(receiver, kind),
-    rejection: /To accept the change, unpin this version, purge it/,
+    rejection: /To accept the change, purge/,
   },
   {
     name: 'that differs from a purged first copy',
@@ -269,7 +269,7 @@ const CASES: Case[] = [
       await addFirstCopy(receiver, kind)
       await receiver.replica.operations.purge.purge(getItemVersion(kind), { forget: false, audit: silentAudit })
     },
-    rejection: /To accept the change, unpin this version, purge it/,
+    rejection: /To accept the change, purge/,
   },
 ]
 
