@@ -30,7 +30,7 @@ const HIDDEN_OVER_SSH = /cannot find repository|not authorized to read|could not
 const UNQUOTED_NAMES =
   /(?<=Cannot find repository: |not authorized to read |Project not found: ).*|(?<=or identifier ).*(?= does not exist)/g
 
-const SERVER_ERROR_LINE = /^(?:fatal|error): .*returned error: 5\d\d/
+const OUTAGE_LINE = /^(?:fatal|error): .*returned error: (?:408|5\d\d)/
 
 type Explain = (fields: { host: string; upstreamUrl: string }, gitMessage: string, stderr: string) => MirrorError
 
@@ -211,12 +211,12 @@ function tlsReason(gitMessage: string): string {
 }
 
 /**
- * The part of git's output that says why it failed. For a server error, that is only git's own line: the host's page
- * may say "not found" or "access denied" about its backend.
+ * The part of git's output that says why it failed. For a server error or a timeout, that is only git's own line: the
+ * host's page may say "not found" or "access denied" about its backend.
  */
 function getDiagnosis(error: GitFailed): string {
   const output = withoutNames(error.stderr)
-  return output.split('\n').findLast((line) => SERVER_ERROR_LINE.test(line)) ?? output
+  return output.split('\n').findLast((line) => OUTAGE_LINE.test(line)) ?? output
 }
 
 /** Removes names that others chose, because a repository may be called `certificate-not-found`. */

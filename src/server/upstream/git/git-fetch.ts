@@ -1,5 +1,7 @@
 import { dirname } from 'node:path'
+import { MirrorError } from '../../../base/errors.ts'
 import type { GitModuleSource } from '../../../terraform/protocol/module-source.ts'
+import { toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import { type GitEnvironment, GitFailed, getBareRepositoryCwdAndEnv, runGit } from './git-command.ts'
 import { resolveRemoteRef, unknownGitRefError } from './git-refs.ts'
 
@@ -44,8 +46,17 @@ export async function fetchCommitIntoNewRepository(
   if (!isShallow) await fetch('--', source.url.href, ...ALL_REFS)
   // The ref may have moved since it was listed, so the fetched commit counts.
   const found = isShallow ? await findCommit(git, [FETCHED_REF]) : await findCommit(git, [commit, source.ref, name])
-  if (found === undefined) throw unknownGitRefError(source.url, source.ref)
-  return { gitDir, commit: found, moving }
+  if (found !== undefined) return { gitDir, commit: found, moving }
+  const hasRefs = (await git('for-each-ref', '--count=1')) !== ''
+  throw hasRefs ? unknownGitRefError(source.url, source.ref) : noRefsError(source.url)
+}
+
+/** Git takes some web pages for a repository without refs, so this does not show that a commit is gone. */
+function noRefsError(url: URL): MirrorError<'UPSTREAM_INVALID'> {
+  const fields = toUpstreamErrorFields(url)
+  const reason = 'it has no branches or tags, or its host sent a web page instead'
+  const message = `the repository ${fields.upstreamUrl} cannot be fetched: ${reason}`
+  return new MirrorError('UPSTREAM_INVALID', message, { ...fields, reason })
 }
 
 /** Fetches one commit without its history. False if the server does not support that. */

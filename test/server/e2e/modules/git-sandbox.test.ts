@@ -170,7 +170,10 @@ describe.skipIf(!ready)('the outbound rules for module sources', () => {
 
     test.each([
       { status: 503, body: "Backend not found. We're on it.", contentType: 'text/plain' },
+      { status: 408, body: 'backend not found', contentType: 'text/plain' },
       { body: '<html>Maintenance' },
+      { body: '<html>Maintenance', contentType: 'text/html' },
+      { status: 204 },
     ])('is not left out for an outage, even after another one was denied: %j', async (behavior) => {
       const module = await publishWithSubmodules(elsewhere(), '../net.git')
       using outage = origin.fault({ kind: 'git', repository: 'acme/net' }, behavior)
