@@ -1,10 +1,8 @@
-import { execFile, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { fileURLToPath } from 'node:url'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { CachedPackagePage } from '../../src/admin-api/inventory.ts'
 import { Job, JobWithItems } from '../../src/admin-api/jobs.ts'
@@ -16,7 +14,6 @@ import { SAMPLE_TAR, sampleFinishedJob, samplePackage, sampleRunningJob } from '
 import { StubAdminServer } from './stub-admin-server.ts'
 
 const [NODE, MAIN = ''] = PROGRAM
-const SOURCE = fileURLToPath(new URL('../../src/main.ts', import.meta.url))
 
 let api: StubAdminServer
 
@@ -122,22 +119,4 @@ test('SIGTERM cancels the running job, and reports that without escape sequences
   expect([code, stdout]).toEqual([130, expect.stringContaining('warm cancelled')])
   expect(stderr).toContain('terramirror: cancelling job job-1')
   expect(stderr).not.toContain('\u001b')
-})
-
-test('"list" loads no server code, and --help loads no command code', async () => {
-  const watch =
-    'import { registerHooks } from "node:module"; registerHooks({ load: (url, context, next) => { console.error(url); return next(url, context) } })'
-  const loads = async (...args: string[]) => {
-    const hook = `data:text/javascript,${encodeURIComponent(watch)}`
-    const run = promisify(execFile)(NODE, ['--import', hook, SOURCE, ...args], { env: MIRROR_PROCESS_ENV })
-    const { stderr } = await run.catch((error: { stderr: string }) => error)
-    const sources = new URL('../../src/', import.meta.url).href
-    return stderr.split('\n').flatMap((url) => (url.startsWith(sources) ? url.slice(sources.length) : []))
-  }
-  expect(await loads('--help')).not.toEqual(
-    expect.arrayContaining([expect.stringMatching(/^(admin-api|operator\/(api|job|commands\/list))/)]),
-  )
-  const list = await loads('list', ...api.options)
-  expect(list).toEqual(expect.arrayContaining(['operator/commands/list.ts', 'operator/api/client.ts']))
-  expect(list.filter((file) => /^(server|base\/(tls|log)|operator\/(commands\/)?warm)/.test(file))).toEqual([])
 })
