@@ -6,7 +6,7 @@ x-bucket-credentials: &bucket-credentials
 
 services:
   terramirror:
-    image: terramirror:1.6.0
+    image: terramirror:1.6.1
     build: ../..
     # With --config, a missing file is an error, and the image's defaults do not apply.
     command: [serve, --config, config.yaml]
