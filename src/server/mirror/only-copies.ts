@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
-import { isMirrorError } from '../../base/errors.ts'
+import { isMirrorError, isMissingRefError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { type ItemAddress, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
@@ -157,9 +157,9 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
 
 /** True if an origin says that the files of a version are gone. A 404 from service discovery is an outage. */
 export function isWithdrawalError(error: unknown): boolean {
+  if (isMissingRefError(error)) return true
   if (!isMirrorError(error)) return false
   if (error.is('CHECKSUMS_INVALID')) return isWithdrawalError(error.cause)
-  if (error.is('UPSTREAM_INVALID')) return error.fields.missingRef !== undefined
   if (!error.is('VERSION_NOT_FOUND', 'UPSTREAM_STATUS')) return false
   return error.fields.upstreamStatus === 404 && !error.fields.upstreamUrl?.includes('/.well-known/')
 }
