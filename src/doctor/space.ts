@@ -39,7 +39,10 @@ export async function diagnoseDiskSpace(config: Config): Promise<readonly Doctor
   }
   if (maxSize !== undefined && maxSize > total) {
     const text = `archives.maxSize (${prettyBytes(maxSize)}) is more than the whole disk (${prettyBytes(total)}): ${effect('the disk will be full first')}`
-    findings.push(report.warning(text, remedy('Lower archives.maxSize or set archives.minFree too')))
+    const fix = ignoresLimits
+      ? 'Remove archives.maxSize.'
+      : remedy('Lower archives.maxSize or set archives.minFree too')
+    findings.push(report.warning(text, fix))
   }
   if (files > 0 && ffree < LOW_INODES) {
     findings.push(
