@@ -225,6 +225,14 @@ describe("doctor's check of the generated certificate", () => {
     expect((await fixture.runDoctor()).linesStartingWith('problem certificate')).toBe('')
   })
 
+  test('warns of a damaged CA key even if ca.pem is missing', async () => {
+    await using fixture = await createDoctorFixture(origin, sealed)
+    await fixture.write('data/state/tls/ca-key.pem', 'damaged')
+    const findings = await fixture.runDoctor()
+    expect(findings.linesStartingWith('warning certificate')).toContain('certificate authority cannot be used')
+    expect(findings.linesStartingWith('ok certificate')).toBe('')
+  })
+
   test("reports a certificate with a name outside its CA's name constraints", async () => {
     const { createCertificateAuthority } = await import('../../src/base/tls/certificate-authority.ts')
     const { issueServerCertificate } = await import('../../src/base/tls/server-certificate.ts')
