@@ -35,7 +35,7 @@ export class BucketCacheRemover {
     return (await this.#findRecords(item)).flatMap(({ digests }) => digests.map((digest) => parseSha256OrThrow(digest)))
   }
 
-  /** Purges the version like `purge --forget`, which older replicas understand too. Running fetches start over. */
+  /** Purges the version like `purge --forget`. Running fetches start over. */
   async forget(item: ItemVersion): Promise<void> {
     const { store, kinds } = this.#parts
     await store.changes.withAnnouncement(kinds[item.kind].topic, [`${formatItemAddress(item)} ${item.version}`], () =>

@@ -26,10 +26,7 @@ export interface FleetParts {
   readonly pins: { isPinned(item: string): boolean; readonly damaged: readonly string[] }
   /** A replica keeps a pinned copy that was purged before the pin was known, and puts it back into the bucket. */
   readonly sharedPins: Pick<SharedPinStore, 'isStillPinned' | 'readAll'>
-  /**
-   * Takes an item name. An older replica can restore an unpublished version to the bucket, from its data directory or
-   * an import.
-   */
+  /** Takes an item name. The bucket can still have a record of such a version, as after an interrupted `unpublish`. */
   readonly isUnpublished: (name: string) => Promise<boolean>
   readonly removal: ItemRemover
   /**

@@ -6,7 +6,7 @@ import type { Bucket } from '../store/bucket/bucket.ts'
 /** Replicas know the clock of the bucket only to a second. */
 const CLOCK_ERROR_MS = 1_000
 
-/** When a record was last purged, on the clock of the bucket. Older replicas neither write nor keep it. */
+/** When a record was last purged, on the clock of the bucket. */
 export const PurgedAtSchema = z.number().optional()
 
 /**

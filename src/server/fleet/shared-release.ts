@@ -37,7 +37,7 @@ export const SharedReleaseRecord = z.object({
   ),
   /** True once an operator has replaced or forgotten this version. Replicas then discard other copies of it. */
   overrules: z.boolean(),
-  /** While `release` is null, replicas discard pinned copies too. Older replicas ignore it. */
+  /** While `release` is null, replicas discard pinned copies too. */
   overrulesPins: z.boolean().optional(),
   purgedAt: PurgedAtSchema,
 })

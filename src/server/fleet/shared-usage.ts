@@ -98,7 +98,7 @@ export class SharedUsageTracker {
   }
 
   /**
-   * Asks all replicas to report their new uses, and gives them time to do so. Older replicas ignore the request.
+   * Asks all replicas to report their new uses, and gives them time to do so.
    * @throws the signal's abort reason
    */
   async collect(signal: AbortSignal): Promise<void> {

@@ -65,19 +65,32 @@ describe('archives', () => {
   const upload = (content: string) => world.bucket.upload(blobObjectName(digest), toSource(content))
   const cleanUp = async () => await world.first.mirror.fleet?.maintain(neverAbortedSignal)
 
-  test.each([
-    { state: 'damaged', content: 'damaged', remove: () => first.blobs.download(digest) },
-    { state: 'old and unused', content: 'archive', remove: cleanUp },
-  ])('an archive that is $state is deleted, unless a replica uploads it again', async ({ content, remove }) => {
-    await upload(content)
-    vi.advanceTimersByTime(HOUR_MS)
-    await remove()
+  test('a damaged archive is deleted, unless a replica uploads it again', async () => {
+    const download = () => first.blobs.download(digest)
+    await upload('damaged')
+    await download()
     expect(await readObjects('blobs/')).toEqual([])
 
-    await upload(content)
-    vi.advanceTimersByTime(HOUR_MS)
-    await interrupt<unknown>(remove, ANNOUNCEMENT, () => upload('archive'))
+    await upload('damaged')
+    await interrupt(download, ANNOUNCEMENT, () => upload('archive'))
     expect(await readObjects('blobs/')).toEqual(['archive'])
+  })
+
+  test('an old archive without a record is deleted', async () => {
+    await upload('archive')
+    vi.advanceTimersByTime(HOUR_MS)
+    await cleanUp()
+    expect(await readObjects('blobs/')).toEqual([])
+  })
+
+  test('an archive that is stored during its deletion can be read under its spare name', async () => {
+    await upload('archive')
+    vi.advanceTimersByTime(HOUR_MS)
+    const store = () => second.blobs.ensureStored(digest, { source: toSource('archive') })
+    await interrupt(cleanUp, 'before bucket.delete(blobs/', store)
+    const objects = await Array.fromAsync(first.blobs.list())
+    expect(objects.map(({ name }) => name)).toEqual([`${blobObjectName(digest)}.1`])
+    expect(await first.blobs.download(digest)).toBe(true)
   })
 
   test('the late upload of a replaced archive does not count as the upload of the new one', async () => {

@@ -10,7 +10,7 @@ const MAX_CHANGES = 1_000
 
 const ChangesSchema = z.array(z.object({ id: z.string(), topic: z.string(), name: z.string() }))
 
-/** A `begin` entry has this JSON as its name, and the matching `end` entry has the token. Older replicas skip both. */
+/** A `begin` entry has this JSON as its name, and the matching `end` entry has the token. */
 const IntentSchema = z.object({ token: z.string(), topic: z.string(), names: z.array(z.string()) })
 
 /** Brings this replica up to date with one kind of record. Both methods may run more often than needed. */
