@@ -41,7 +41,7 @@ jobs:
       - run: main/.ci/run ${{ matrix.stage }}
 
   shared:
-    name: registry data, cluster and compatibility checks (need SHARED_REPOSITORY)
+    name: registry data and cluster (need SHARED_REPOSITORY)
     # A pull request from a fork gets no secrets.
     if: >-
       vars.SHARED_REPOSITORY != '' &&
