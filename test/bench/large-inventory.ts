@@ -12,6 +12,7 @@ import { CachedItemLister, type CacheListingQuery } from '../../src/server/opera
 import { openDataDirectory } from '../../src/server/store/disk/data-directory.ts'
 import { PackageHasher } from '../../src/terraform/verify/h1-worker.ts'
 import { createBlobHolds, createItemDescribers } from '../server/cache/inventory/inventory-fixture.ts'
+import { STUB_HASH_CACHE_PARTS, STUB_INVENTORY_PARTS } from '../server/stub-parts.ts'
 import type { BenchEnvironment } from './bench-environment.ts'
 import type { BenchMirror } from './bench-mirror.ts'
 import { countCachedPackages, pollUntil } from './bench-mirror.ts'
@@ -83,7 +84,11 @@ async function measurePages(dataDir: string): Promise<BenchReportRow[]> {
   const log = silentLog()
   await using dataDirectory = await openDataDirectory({ dataDir, log })
   await using hasher = new PackageHasher()
-  const inventory = new CacheInventory({ log, journal: await dataDirectory.openJournal('inventory') })
+  const inventory = new CacheInventory({
+    ...STUB_INVENTORY_PARTS,
+    log,
+    journal: await dataDirectory.openJournal('inventory'),
+  })
   const providerStore = new ProviderStore(dataDirectory.records, inventory, log)
   const modules = new ModuleStore({
     ...dataDirectory,
@@ -91,7 +96,13 @@ async function measurePages(dataDir: string): Promise<BenchReportRow[]> {
     holds: createBlobHolds(inventory, dataDirectory.blobs),
     log,
   })
-  const hashes = new PackageHashCache({ records: dataDirectory.records, blobs: dataDirectory.blobs, hasher, log })
+  const hashes = new PackageHashCache({
+    ...STUB_HASH_CACHE_PARTS,
+    records: dataDirectory.records,
+    blobs: dataDirectory.blobs,
+    hasher,
+    log,
+  })
   const usage = { of: () => ({ lastUsedAt: undefined, hits: 0 }) }
   const kinds = createItemDescribers({ providerStore, modules, hashes, read: async () => null })
   const listing = new CachedItemLister({ inventory, kinds, usage, pins: { setsOf: () => [] } })

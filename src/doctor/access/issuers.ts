@@ -30,6 +30,7 @@ export async function diagnoseOidcIssuers(context: DoctorContext): Promise<Docto
   if (identities.length === 0) return []
   await using upstreams = config.mode === 'sealed' || isOffline ? undefined : await openDoctorUpstreams(context)
   const issuers = new OidcVerifierAndLoginFactory({
+    fleet: undefined,
     upstreams,
     records: readOnlyRecords(config.stateDir),
     now: () => now().getTime(),

@@ -35,7 +35,7 @@ export async function diagnoseJwtIdentityMatch(
     const text = `the JWT has ${token.length} bytes, but request headers are limited to ${MAX_HEADER_BYTES.withJwts}`
     return { finding: report.problem(text, 'Have the issuer include fewer groups or roles.') }
   }
-  const parts = { now: () => now().getTime(), isStrict: config.strictAccess }
+  const parts = { now: () => now().getTime(), isStrict: config.strictAccess, log: undefined }
   const decision = await new JwtVerifier(identities.map(withLoadedKeys), parts).verify(token)
   const isRejected = decision?.result === 'undecided'
   const match = identities.find(
@@ -69,7 +69,7 @@ export async function diagnoseJwtIdentityMatch(
 function withLoadedKeys({ config, keys: known, finding }: DoctorOidcIssuerResult): OidcIdentityWithIssuerKeys {
   const load = async () => (known && finding.verdict !== 'warning' ? known : Promise.reject(new Error(finding.text)))
   const parts = { issuer: config.issuer, isFile: config.keys !== undefined, now: Date.now, log: silentLog() }
-  return { config, keys: new IssuerKeyCache({ ...parts, known, load }) }
+  return { config, keys: new IssuerKeyCache({ ...parts, known, load, findShared: undefined }) }
 }
 
 function findMismatches({ issuer, audience, claims: patterns }: OidcIdentityConfig, claims: JWTPayload): string[] {

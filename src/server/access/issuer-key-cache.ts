@@ -26,13 +26,13 @@ export type JwtSignatureFailure = Readonly<{ reason: string; isCertain?: boolean
 
 export interface IssuerKeyCacheParts {
   readonly issuer: string
-  readonly isFile?: boolean
+  readonly isFile: boolean
   /** Keys from a file or from an earlier run. */
   readonly known: JSONWebKeySet | undefined
   /** Gets the current keys, within a time limit of its own. */
   readonly load: () => Promise<JSONWebKeySet>
   /** The keys that another replica loaded. Used only if no keys are known and the issuer fails. Never rejects. */
-  readonly findShared?: () => Promise<JSONWebKeySet | undefined>
+  readonly findShared: (() => Promise<JSONWebKeySet | undefined>) | undefined
   readonly now: () => number
   readonly log: Log
 }

@@ -47,7 +47,7 @@ export class JwtVerifier {
 
   constructor(
     identities: readonly OidcIdentityWithIssuerKeys[],
-    parts: { now: () => number; isStrict?: boolean; log?: Log },
+    parts: { now: () => number; isStrict: boolean; log: Log | undefined },
   ) {
     this.#identities = identities
     this.#parts = parts

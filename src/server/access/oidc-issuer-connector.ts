@@ -38,7 +38,7 @@ export interface OidcVerifierAndLoginFactoryParts {
   readonly upstreams: Connections | undefined
   /** Keeps fetched keys, so that a mirror can restart while an issuer is down. */
   readonly records: Pick<RecordStore, 'get' | 'put'>
-  readonly fleet?: FleetIssuerKeys | undefined
+  readonly fleet: FleetIssuerKeys | undefined
   readonly now: () => number
   readonly log: Log
 }
@@ -147,7 +147,14 @@ export class OidcVerifierAndLoginFactory {
 
   async #getKeyCache(config: OidcIdentityConfig, all: readonly OidcIdentityConfig[]): Promise<IssuerKeyCache> {
     const { upstreams, fleet, now, log } = this.#parts
-    const parts = { issuer: config.issuer, load: () => this.loadKeys(config, all), now, log }
+    const parts = {
+      issuer: config.issuer,
+      load: () => this.loadKeys(config, all),
+      isFile: false,
+      findShared: undefined,
+      now,
+      log,
+    }
     if (config.keys !== undefined) return new IssuerKeyCache({ ...parts, isFile: true, known: await parts.load() })
     if (upstreams === undefined) log.warn(sealedMirrorError(formatSettingPath(config, all)).message)
     const id = [getIdentityKeySource(config), ...getDistinctConnections(config, all).keys()].join()

@@ -10,7 +10,7 @@ import type { PaginationOptions } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 
 type AuditFilters = Omit<AuditQuery, 'cursor' | 'limit'>
-type SearchParts = { readonly audit: AuditLog; readonly replica?: string | undefined }
+type SearchParts = { readonly audit: AuditLog; readonly replica: string | undefined }
 type Search = AuditFilters & PaginationOptions
 type PositionedLine = { readonly line: AuditLogLine; readonly position: number }
 /** `found` has the entries of a page, and one more if there is a next page. */

@@ -98,7 +98,7 @@ export async function openInHouseModuleArchive(
   const tree = opened.use(
     await unpackModulePackedByOtherMirror(
       { bytes, revision: { kind: 'archive', digest: '' }, cutOffError },
-      parts,
+      { ...parts, isFromMirror: false },
       signal,
     ),
   )

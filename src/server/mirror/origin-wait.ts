@@ -60,9 +60,9 @@ export interface AwaitedOriginItem {
 export function toAwaitedItem(
   name: string,
   { hostname }: { readonly hostname: Hostname },
-  { sources }: { readonly sources?: AllowedUpstreamSources },
+  { sources }: { readonly sources: AllowedUpstreamSources },
 ): AwaitedOriginItem {
-  return { name, hostname: sources?.parentOf?.(hostname)?.host ?? hostname, url: sources?.urlOf?.(hostname) }
+  return { name, hostname: sources.parentOf?.(hostname)?.host ?? hostname, url: sources.urlOf(hostname) }
 }
 
 /** The origin did not respond within the time that a caller can wait. */

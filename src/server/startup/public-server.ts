@@ -75,6 +75,7 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
     repositoryFiles: git?.operations,
     ...page,
     isSidecar: config.clientConfigDir !== undefined,
+    isTransparent: false,
     behindTlsProxy: config.listen.behindTlsProxy === true,
     installer: () => (config.installer.enabled ? mirror.installer() : undefined),
     providers,

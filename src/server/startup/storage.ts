@@ -1,5 +1,6 @@
 import { realpath } from 'node:fs/promises'
 import { MirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
 import { type Config, isSingleSealedMirror } from '../../config/schema.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import { parseSha256OrThrow } from '../../terraform/protocol/package-hash.ts'
@@ -35,17 +36,25 @@ import type { InstanceStateStore } from '../store/state-store.ts'
 import { VerifyingBlobStore } from '../store/verifying-blob-store.ts'
 import type { ServerOptions } from './server-options.ts'
 
-interface StorageParts extends ServerOptions {
+interface StorageParts {
+  readonly config: Config
+  readonly log: Log
   readonly metrics: Metrics
   readonly shutdown: AbortSignal
   readonly now: () => number
+}
+
+interface DiskStorageParts extends StorageParts {
+  readonly lock: ServerOptions['lock']
+  readonly onFatal: ServerOptions['onFatal']
+  readonly wrapBlobs: ServerOptions['wrapBlobs']
 }
 
 /**
  * Opens the data and state directories, which `opened` closes.
  * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function openServerDiskStorage(parts: StorageParts, opened: AsyncDisposableStack) {
+export async function openServerDiskStorage(parts: DiskStorageParts, opened: AsyncDisposableStack) {
   const { config, metrics, lock, onFatal, now, log } = parts
   const { dataDir, stateDir } = config
   const dataDirectory = opened.use(
@@ -192,7 +201,7 @@ async function findStateLock({ dataDir, stateDir }: Config): Promise<string | fa
  * evict, because it can copy files from the bucket again.
  */
 function createSpace(
-  { config, metrics, wrapBlobs, shutdown, log }: StorageParts,
+  { config, metrics, wrapBlobs, shutdown, log }: DiskStorageParts,
   dataDirectory: DataDirectory,
   pins: PinSetStore,
 ): DiskSpaceMonitor {

@@ -24,6 +24,7 @@ import type { WantedListTracker } from '../operations/wanted/wanted.ts'
 import { packExportArchive, unpackExportArchive } from '../store/disk/export-archive.ts'
 import { decompressExport } from '../store/disk/export-wrappers.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
+import { createOwnHostParts } from './own-hosts.ts'
 
 /** How long an import waits for an in-house origin's list. */
 const LIST_WAIT_MS = 10_000
@@ -44,6 +45,7 @@ export function createExportImportOperations(
   const { config, state, inventory, inHouse, fleet, access, git, shutdown } = mirror
   const parts = {
     ...mirror,
+    ...createOwnHostParts(config),
     wanted,
     repositories: git?.operations,
     defaultOrigin: config.defaultOrigin,

@@ -55,6 +55,9 @@ export async function openTransparentServer(
   const app = createTransparentApp({ ...appParts, responseCache, hosts, gitHosts: () => config.git })
   const handle = createPublicRequestHandler(app, {
     ...handlerParts,
+    publicUrl: undefined,
+    denialApp: undefined,
+    socketFastPath: undefined,
     requestFastPath: createRequestFastPath(responseCache),
     findRejection: ({ url = '' }: IncomingMessage) => findMaliciousRequestTargetError(url),
   })

@@ -27,16 +27,18 @@ import { getStatusAndErrorCode, ISSUER_HOST, startTwoTeamsOrigin, twoTeamsConfig
 const key = new TestJwtSigningKey('RS256')
 const jwk = { ...key.publicKey.export({ format: 'jwk' }), kid: key.id }
 const other = { ...new TestJwtSigningKey('RS256').publicKey.export({ format: 'jwk' }), kid: key.id }
+const VERIFIER_PARTS = { now: Date.now, isStrict: false, log: undefined }
+const FETCHED_KEYS = { isFile: false, findShared: undefined }
 const inSeconds = (seconds: number) => Math.floor(Date.now() / 1_000) + seconds
 
 /** Identities of one issuer, which publishes these key sets one after the other. */
 function identitiesWith(keySets: unknown[][], configs: Partial<OidcIdentityConfig>[] = [{}]): JwtVerifier {
   const next = () => JsonWebKeySet.parse({ keys: keySets.length > 1 ? keySets.shift() : keySets[0] })
   const parts = { issuer: TEST_ISSUER_URL, known: undefined, load: async () => next(), now: Date.now, log: silentLog() }
-  const keys = new IssuerKeyCache(parts)
+  const keys = new IssuerKeyCache({ ...FETCHED_KEYS, ...parts })
   const usual = { name: 'ci', issuer: TEST_ISSUER_URL, audience: TEST_JWT_AUDIENCE, claims: {}, leeway: 60_000 }
   const all = configs.map((each) => ({ config: { ...usual, allowPrivateAddresses: false, ...each }, keys }))
-  return new JwtVerifier(all, { now: Date.now })
+  return new JwtVerifier(all, VERIFIER_PARTS)
 }
 
 async function verify(identities: JwtVerifier, token: string) {
@@ -184,11 +186,18 @@ describe('stored issuer keys', () => {
         const load = () => Promise.reject(new Error('down'))
         return {
           config,
-          keys: new IssuerKeyCache({ issuer: TEST_ISSUER_URL, known, load, now: Date.now, log: silentLog() }),
+          keys: new IssuerKeyCache({
+            ...FETCHED_KEYS,
+            issuer: TEST_ISSUER_URL,
+            known,
+            load,
+            now: Date.now,
+            log: silentLog(),
+          }),
         }
       }
       const red = withKeys({ ...usual, name: 'red', claims: { sub: 'red' } }, stored)
-      const clusters = new JwtVerifier([red, withKeys({ ...usual, name: 'blue' }, { keys: [jwk] })], { now: Date.now })
+      const clusters = new JwtVerifier([red, withKeys({ ...usual, name: 'blue' }, { keys: [jwk] })], VERIFIER_PARTS)
       expect(await verify(clusters, key.jwt())).toMatchObject({ identity: { name: 'blue' } })
       const error = { code: stored ? 'TOKEN_REFUSED' : 'ISSUER_UNAVAILABLE' }
       expect(await clusters.verify(key.jwt({ sub: 'red' }))).toMatchObject({ result: 'undecided', error })
@@ -212,9 +221,9 @@ describe('stored issuer keys', () => {
     const parts = { issuer: TEST_ISSUER_URL, known: undefined, now: () => 1e12, log: silentLog() }
     const all = Object.entries({ red, blue }).map(([name, load]) => ({
       config: { ...usual, name },
-      keys: new IssuerKeyCache({ ...parts, load }),
+      keys: new IssuerKeyCache({ ...FETCHED_KEYS, ...parts, load }),
     }))
-    const clusters = new JwtVerifier(all, parts)
+    const clusters = new JwtVerifier(all, { ...VERIFIER_PARTS, ...parts })
     for (const each of [key, new TestJwtSigningKey(), key])
       expect((await clusters.verify(each.jwt()))?.result).toBe(each === key ? 'yes' : 'undecided')
     expect(red).toHaveBeenCalledTimes(2)

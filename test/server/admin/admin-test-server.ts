@@ -9,6 +9,7 @@ import type { AdminHonoEnv } from '../../../src/server/admin/admin-env.ts'
 import { ADMIN_API_BASE_PATH, createAdminRequestListener } from '../../../src/server/admin/admin-request-listener.ts'
 import type { AdminOperations } from '../../../src/server/admin/operations.ts'
 import { OperatorAuthenticator } from '../../../src/server/admin/operators.ts'
+import { TrustedProxies } from '../../../src/server/http/requests/trusted-proxies.ts'
 import { openHttpListener } from '../../../src/server/listener/listener.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
 import { AuditLog } from '../../../src/server/operations/audit/audit-log.ts'
@@ -62,6 +63,7 @@ export async function startAdminTestServer(
   const metrics = new Metrics({ origins: [], perProvider: false })
   const onFailure = () => metrics.admin.auditFailed()
   const audit = await AuditLog.open({
+    onLine: undefined,
     journal: given ?? journal,
     records: state.records,
     now: Date.now,
@@ -81,7 +83,13 @@ export async function startAdminTestServer(
     address: { host: '127.0.0.1', port: 0 },
     key: 'admin.listen',
     identity: undefined,
-    handle: createAdminRequestListener(app, { operators, audit, observer: metrics.admin, log }),
+    handle: createAdminRequestListener(app, {
+      operators,
+      audit,
+      observer: metrics.admin,
+      proxies: () => new TrustedProxies([]),
+      log,
+    }),
     onHandshakeFailure: () => undefined,
   })
   const request = (path: string, options: AdminTestRequest = {}): Promise<AdminTestResponse> =>

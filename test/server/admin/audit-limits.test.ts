@@ -45,12 +45,19 @@ async function openLog(count: number, bytesPerEntry: number, onRead: () => void)
       return keep(entry)
     })
   const records = new MemoryRecordStore()
-  const audit = await AuditLog.open({ journal, records, now: Date.now, log, onFailure: () => undefined })
+  const audit = await AuditLog.open({
+    onLine: undefined,
+    journal,
+    records,
+    now: Date.now,
+    log,
+    onFailure: () => undefined,
+  })
   return { audit, [Symbol.asyncDispose]: () => opened.disposeAsync() }
 }
 
 test.each<[string, number, (audit: AuditLog) => Promise<unknown>]>([
-  ['a search', 2_500, (audit) => searchAuditLog({ audit }, { limit: 10 })],
+  ['a search', 2_500, (audit) => searchAuditLog({ replica: undefined, audit }, { limit: 10 })],
   ['a trim', 25_000, (audit) => audit.record([{ ...EXPORT, requestId: 'trims' }])],
 ])('%s does not hold the audit log in memory', async (_, count, run) => {
   let reads = 0
@@ -72,7 +79,10 @@ test('paging through the audit log is linear, also for several searches at once'
     const ids: number[] = []
     let after: string | undefined
     do {
-      const { items, next } = await searchAuditLog(log, { ...filter, limit: 20, ...(after && { after }) })
+      const { items, next } = await searchAuditLog(
+        { replica: undefined, audit: log.audit },
+        { ...filter, limit: 20, ...(after && { after }) },
+      )
       ids.unshift(...items.map(({ requestId }) => Number(requestId)).reverse())
       after = next
     } while (after !== undefined)

@@ -134,14 +134,20 @@ test.each(['acme/net', 'acme/net.git', 'acme/net v1', 'acme/net.git v1', 'acme/n
     const names = { added: 'net v1', purged: 'net', other: 'dns v1' }
     for (const [requestId, name] of Object.entries(names))
       await audit.record([{ ...PIN, requestId, versions: [`git::https://a.example/acme/${name}`] }])
-    expect(idsOf(await searchAuditLog({ audit }, { limit: 9, target }))).toEqual(['purged', 'added'])
+    expect(idsOf(await searchAuditLog({ replica: undefined, audit }, { limit: 9, target }))).toEqual([
+      'purged',
+      'added',
+    ])
   },
 )
 
 test('a search by target warns of an import that a crash ended', async () => {
   const { open } = await createMemoryAuditLog()
   await new AuditedChange(await open(), 'import').begin('import')
-  const { coverage } = await searchAuditLog({ audit: await open() }, { limit: 1, target: 'acme/widget' })
+  const { coverage } = await searchAuditLog(
+    { replica: undefined, audit: await open() },
+    { limit: 1, target: 'acme/widget' },
+  )
   expect(coverage.hasUnsearchedVersions).toBe(true)
 })
 
@@ -173,11 +179,11 @@ test('audit paging skips and repeats nothing across new entries, clock changes a
   for (let id = 0; id < 24_999; id++) await journal.append({ ...PIN, at, requestId: `${id}` }, 'written')
   const audit = await open()
   await audit.record([{ ...PIN, requestId: 'earlier clock' }])
-  const first = await searchAuditLog({ audit }, { limit: 2 })
+  const first = await searchAuditLog({ replica: undefined, audit }, { limit: 2 })
   await audit.record([{ ...PIN, requestId: 'trims' }])
   // The second request, like a retry, has no bookmark.
   for (const _ of [1, 2]) {
-    const second = await searchAuditLog({ audit }, { limit: 2, after: first.next ?? '' })
+    const second = await searchAuditLog({ replica: undefined, audit }, { limit: 2, after: first.next ?? '' })
     expect([...idsOf(first), ...idsOf(second)]).toEqual(['earlier clock', '24998', '24997', '24996'])
     expect(second.coverage.mayHaveDropped).toBe(true)
   }
@@ -191,12 +197,15 @@ test('the pages of a search have every entry of a large operation', async () => 
   const found: string[] = []
   let after: string | undefined
   do {
-    const { items, next } = await searchAuditLog({ audit }, { limit: 1, ...(after && { after }) })
+    const { items, next } = await searchAuditLog({ replica: undefined, audit }, { limit: 1, ...(after && { after }) })
     found.unshift(...(items[0]?.versions ?? []))
     after = next
   } while (after !== undefined)
   expect(found).toEqual(names)
-  const { items, coverage } = await searchAuditLog({ audit }, { limit: 9, target: 'widget 1.0.1000' })
+  const { items, coverage } = await searchAuditLog(
+    { replica: undefined, audit },
+    { limit: 9, target: 'widget 1.0.1000' },
+  )
   expect(items).toMatchObject([{ action: 'import', target: 'a file', effect: 'added', part: 6 }])
   expect(coverage.hasUnsearchedVersions).toBeUndefined()
 })

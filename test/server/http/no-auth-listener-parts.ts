@@ -4,8 +4,13 @@ import { TrustedProxies } from '../../../src/server/http/requests/trusted-proxie
 import { unrestrictedView } from '../mirror/parts-fixture.ts'
 
 /** The parts of a listener that lets everybody see everything. */
-export const noAuthListenerParts: Pick<PublicRequestHandlerParts, 'authenticator' | 'proxies' | 'findRejection'> = {
+export const noAuthListenerParts: Omit<PublicRequestHandlerParts, 'recorder'> = {
   authenticator: () => ({ anonymous: { fields: {}, view: unrestrictedView } }),
   proxies: () => new TrustedProxies([]),
   findRejection: findBadMethodOrUrlError,
+  maxRequests: Number.POSITIVE_INFINITY,
+  publicUrl: undefined,
+  denialApp: undefined,
+  requestFastPath: () => false,
+  socketFastPath: undefined,
 }

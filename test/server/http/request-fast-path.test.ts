@@ -12,6 +12,7 @@ import { getResponseCacheKey, HotResponseCache } from '../../../src/server/http/
 import { sendMetadataResponse } from '../../../src/server/http/responses/metadata-response.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
 import { createRecordingLog, unrestrictedView } from '../mirror/parts-fixture.ts'
+import { STUB_REQUEST_RECORDER_PARTS } from '../stub-parts.ts'
 import { noAuthListenerParts } from './no-auth-listener-parts.ts'
 
 const PATH = '/documents/large.json'
@@ -54,7 +55,7 @@ beforeEach(async () => {
   current = true
   const recording = createRecordingLog()
   lines = recording.lines
-  const recorder = new RequestLogAndMetricsRecorder({ log: recording.log, metrics })
+  const recorder = new RequestLogAndMetricsRecorder({ ...STUB_REQUEST_RECORDER_PARTS, log: recording.log, metrics })
   responseCache = new HotResponseCache(recorder)
   const requestFastPath = createRequestFastPath(responseCache)
   const server = createServer(

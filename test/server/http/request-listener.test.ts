@@ -10,6 +10,8 @@ import { RequestLogAndMetricsRecorder } from '../../../src/server/http/requests/
 import { toErrorResponse } from '../../../src/server/http/responses/error-response.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
 import { createRecordingLog } from '../mirror/parts-fixture.ts'
+import { STUB_REQUEST_RECORDER_PARTS } from '../stub-parts.ts'
+import { noAuthListenerParts } from './no-auth-listener-parts.ts'
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/
 
@@ -58,7 +60,10 @@ beforeEach(async () => {
   const recording = createRecordingLog()
   lines = recording.lines
   const server = createServer(
-    createRequestListener(createApp(), { recorder: new RequestLogAndMetricsRecorder({ log: recording.log, metrics }) }),
+    createRequestListener(createApp(), {
+      ...noAuthListenerParts,
+      recorder: new RequestLogAndMetricsRecorder({ ...STUB_REQUEST_RECORDER_PARTS, log: recording.log, metrics }),
+    }),
   )
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')

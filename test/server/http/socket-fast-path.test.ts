@@ -13,6 +13,7 @@ import { SocketFastPath } from '../../../src/server/http/socket-fast-path.ts'
 import { type HttpListener, openHttpListener } from '../../../src/server/listener/listener.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
 import { createRecordingLog } from '../mirror/parts-fixture.ts'
+import { STUB_REQUEST_RECORDER_PARTS } from '../stub-parts.ts'
 import { noAuthListenerParts } from './no-auth-listener-parts.ts'
 
 const HEADERS = 'Host: localhost\r\nUser-Agent: Terraform/1.11.4\r\nAccept-Encoding: identity\r\n'
@@ -38,7 +39,7 @@ async function start(idleMs: number): Promise<void> {
   current = true
   parsed = 0
   sockets = []
-  const recorder = new RequestLogAndMetricsRecorder({ log: recording.log, metrics })
+  const recorder = new RequestLogAndMetricsRecorder({ ...STUB_REQUEST_RECORDER_PARTS, log: recording.log, metrics })
   const responseCache = new HotResponseCache(recorder)
   fastPath = new SocketFastPath({ ...noAuthListenerParts, responseCache, idleMs })
   const handle = createPublicRequestHandler(createApp(responseCache), {

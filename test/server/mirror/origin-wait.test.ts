@@ -2,6 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { originTimeoutError, retryWhileOriginBusy, toAwaitedItem } from '../../../src/server/mirror/origin-wait.ts'
 import type { Hostname } from '../../../src/terraform/protocol/hostname.ts'
+import { STUB_SOURCES } from '../stub-parts.ts'
 
 const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/' }
 const slow = () => new MirrorError('UPSTREAM_TIMEOUT', 'slow', fields)
@@ -54,7 +55,7 @@ test.each([
   [undefined, 'https://a.example/'],
   ['http://localhost:9000/', 'http://localhost:9000/'],
 ])('the timeout of an origin whose url is %s names %s', (url, upstreamUrl) => {
-  const sources = { isSealed: () => false, canFetch: () => true, urlOf: () => url }
+  const sources = { ...STUB_SOURCES, urlOf: () => url }
   const item = toAwaitedItem('versions', { hostname: 'a.example' as Hostname }, { sources })
   expect(originTimeoutError(item).fields).toEqual({ host: 'a.example', upstreamUrl })
 })

@@ -4,6 +4,7 @@ import { CacheInventory } from '../../../src/server/cache/inventory/inventory.ts
 import { ItemRemover } from '../../../src/server/cache/inventory/item-remover.ts'
 import type { ProviderReleaseId } from '../../../src/server/cache/item-name.ts'
 import type { DownloadAndVerificationObserver } from '../../../src/server/cache/observer.ts'
+import { ForegroundOriginFetchCounter } from '../../../src/server/mirror/client-fetch-tracker.ts'
 import type { FreshnessSettings } from '../../../src/server/mirror/freshness.ts'
 import { NO_OP_FLEET } from '../../../src/server/mirror/no-op-fleet.ts'
 import { ProviderArchiveCache } from '../../../src/server/mirror/providers/archive-cache.ts'
@@ -11,6 +12,7 @@ import type {
   ArchiveDeliveryMode,
   UnsafeZipEntryFinder,
 } from '../../../src/server/mirror/providers/archive-download.ts'
+import { ArchiveHitCounter } from '../../../src/server/mirror/providers/archive-hit-counter.ts'
 import { DownloadMetadataReader } from '../../../src/server/mirror/providers/download-metadata.ts'
 import { PackageHashCache, type ZipHasher } from '../../../src/server/mirror/providers/package-hash-cache.ts'
 import { ProviderItemRecordStore } from '../../../src/server/mirror/providers/provider-item-records.ts'
@@ -36,6 +38,13 @@ import { createBlobHolds, NO_PINS } from '../cache/inventory/inventory-fixture.t
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
+import {
+  STUB_CACHE_PARTS,
+  STUB_HASH_CACHE_PARTS,
+  STUB_INVENTORY_PARTS,
+  STUB_SOURCES,
+  STUB_VERSION_LIST_PARTS,
+} from '../stub-parts.ts'
 import { ScriptedProviderUpstream } from './scripted-upstream.ts'
 
 export const widgetProviderAddress = parseProviderAddressText('registry.example.test/acme/widget')
@@ -85,6 +94,7 @@ export interface ProviderTestOptions {
   readonly freshness?: Partial<FreshnessSettings>
   readonly uncachedWait?: UncachedListWait
   readonly hasher?: ZipHasher
+  readonly isPublicOnly?: boolean
   /** By default, every archive is safe, although the test archives are not zips. */
   readonly findUnsafeEntry?: UnsafeZipEntryFinder
   /** Default: verified. */
@@ -127,7 +137,7 @@ export function createFakeHasher(): ZipHasher {
 }
 
 export function createUpstreamAvailability(upstreamFor: (host: string) => unknown): AllowedUpstreamSources {
-  return { isSealed: (host) => !upstreamFor(host), canFetch: (host) => Boolean(upstreamFor(host)) }
+  return { ...STUB_SOURCES, isSealed: (host) => !upstreamFor(host), canFetch: (host) => Boolean(upstreamFor(host)) }
 }
 
 export function createProviderTestParts(options: ProviderTestOptions = {}): ProviderTestParts {
@@ -146,13 +156,16 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     releaseChanged: () => observed.push('changed'),
     downloading: (change) => observed.push(`downloading ${change}`),
   }
-  const inventory = new CacheInventory({ log })
+  const inventory = new CacheInventory({ ...STUB_INVENTORY_PARTS, log })
   const holds: BlobHoldTracker = createBlobHolds(inventory, blobs, (digest) =>
     hashes.forget(parseSha256OrThrow(digest)),
   )
   const providerStore = new ProviderStore(records, inventory, log)
-  const sources = createUpstreamAvailability(upstreamFor)
+  const sources = { ...createUpstreamAvailability(upstreamFor), isPublicOnly: () => options.isPublicOnly === true }
+  const hits = new ArchiveHitCounter(() => undefined)
   const common = {
+    ...STUB_VERSION_LIST_PARTS,
+    ...STUB_CACHE_PARTS,
     providerStore,
     sources,
     upstreamFor,
@@ -170,7 +183,12 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     cache,
     ...(options.uncachedWait && { uncachedWait: options.uncachedWait }),
   })
-  const removal = new ItemRemover({ itemRecords: [new ProviderItemRecordStore(providerStore)], holds, pins: NO_PINS })
+  const removal = new ItemRemover({
+    purges: undefined,
+    itemRecords: [new ProviderItemRecordStore(providerStore)],
+    holds,
+    pins: NO_PINS,
+  })
   const replacement = new ReleaseReplacer({ providerStore, records, removal, log })
   const rulesFor = () => ({ signatures, expiredKeys: 'accept' as const })
   const releases = new ProviderReleaseCache({
@@ -181,16 +199,30 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     replacement,
     fleet: NO_OP_FLEET.releases,
   })
-  const hashes = new PackageHashCache({ records, blobs, hasher: options.hasher ?? createFakeHasher(), log })
+  const hashes = new PackageHashCache({
+    ...STUB_HASH_CACHE_PARTS,
+    records,
+    blobs,
+    hasher: options.hasher ?? createFakeHasher(),
+    log,
+  })
   const archives = new ProviderArchiveCache({
     ...common,
     fleet: NO_OP_FLEET.archives,
+    clientWork: new ForegroundOriginFetchCounter(),
+    hits,
     releases,
     hashes,
     delivery,
     findUnsafeEntry,
   })
-  const downloads = new DownloadMetadataReader({ ...common, releases, hashes, fleet: NO_OP_FLEET.releases })
+  const downloads = new DownloadMetadataReader({
+    ...common,
+    releases,
+    hashes,
+    signer: undefined,
+    fleet: NO_OP_FLEET.releases,
+  })
   const details = new ProviderVersionDescriptionCache({
     ...common,
     cache,
@@ -208,7 +240,13 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     usage,
     sources,
   }
-  const providers = new ProviderService(entry)
+  const providers = new ProviderService({
+    ...entry,
+    hits,
+    lostItems: undefined,
+    parentUse: undefined,
+    isReplica: false,
+  })
   return {
     upstream,
     clock,

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { CacheInventory } from '../../../src/server/cache/inventory/inventory.ts'
 import type { ModuleVersionId } from '../../../src/server/cache/item-name.ts'
+import { ForegroundOriginFetchCounter } from '../../../src/server/mirror/client-fetch-tracker.ts'
 import { ModuleArchiveCache } from '../../../src/server/mirror/modules/module-archive-cache.ts'
 import { ModuleFetcher } from '../../../src/server/mirror/modules/module-fetcher.ts'
 import { ModuleRecorder } from '../../../src/server/mirror/modules/module-recorder.ts'
@@ -23,6 +24,7 @@ import { createBlobHolds } from '../cache/inventory/inventory-fixture.ts'
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
+import { STUB_CACHE_PARTS, STUB_INVENTORY_PARTS, STUB_VERSION_LIST_PARTS } from '../stub-parts.ts'
 import { createRecordingLog, createUpstreamAvailability, ManualClock, testFreshness } from './parts-fixture.ts'
 
 /** A fake upstream for a module with a single file, which the test controls. */
@@ -131,12 +133,16 @@ export function createModuleTestParts(
   const { now } = clock
   const { records = new MemoryRecordStore(), blobs = new MemoryBlobStore() } = options
   const shutdown = new AbortController().signal
-  const { inventory = new CacheInventory({ log }), holds = createBlobHolds(inventory, blobs) } = options
+  const {
+    inventory = new CacheInventory({ ...STUB_INVENTORY_PARTS, log }),
+    holds = createBlobHolds(inventory, blobs),
+  } = options
   const moduleStore = new ModuleStore({ records, inventory, holds, log })
   const cache = new MemoryMetadataCache()
   const upstreamFor = () => (isSealed ? undefined : upstream)
-  const single = { sources: createUpstreamAvailability(upstreamFor), fleet: NO_OP_FLEET.modules }
+  const single = { ...STUB_CACHE_PARTS, sources: createUpstreamAvailability(upstreamFor), fleet: NO_OP_FLEET.modules }
   const lists = new ModuleVersionLister({
+    ...STUB_VERSION_LIST_PARTS,
     ...single,
     fleet: NO_OP_FLEET.moduleVersions,
     moduleStore,
@@ -174,6 +180,7 @@ export function createModuleTestParts(
     ...single,
     moduleStore,
     fetcher,
+    clientWork: new ForegroundOriginFetchCounter(),
     blobs,
     now,
     log,

@@ -80,7 +80,7 @@ const SUBJECTS: Record<string, Subject> = {
         ),
       )
       const parts = { hostname, client, overrides: {}, store: new MemoryMetadataCache(), log: silentLog() }
-      const discovery = new ServiceDiscoveryClient({ ...parts, ...testFreshness, now: clock.now })
+      const discovery = new ServiceDiscoveryClient({ url: undefined, ...parts, ...testFreshness, now: clock.now })
       const request = { signal: createContext().deadline.signal, hops: [] }
       return { clock, get: async () => (await discovery.serviceBase('providers.v1', request)).url.pathname }
     },

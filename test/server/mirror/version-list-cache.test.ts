@@ -4,6 +4,7 @@ import type { ValueWithCacheOutcome } from '../../../src/server/mirror/request-c
 import { type OriginVersionList, VersionListCache } from '../../../src/server/mirror/version-list-cache.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
+import { STUB_SOURCES, STUB_VERSION_LIST_PARTS } from '../stub-parts.ts'
 import {
   captureRejection,
   createRecordingLog,
@@ -47,6 +48,8 @@ function listOf(copy: string): TestList {
 function createLists(times: Partial<typeof testFreshness> = {}): TestLists {
   return new VersionListCache<ProviderAddress, TestList>(
     {
+      ...STUB_VERSION_LIST_PARTS,
+      sources: STUB_SOURCES,
       cache,
       onBackOff: (hostname, untilMs) => void backedOff.push([hostname, untilMs]),
       freshness: () => ({ ...testFreshness, ...times }),

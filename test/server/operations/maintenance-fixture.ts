@@ -17,6 +17,7 @@ import {
 } from '../mirror/parts-fixture.ts'
 import { createModuleTestParts } from '../mirror/scripted-module-upstream.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
+import { STUB_SOURCES } from '../stub-parts.ts'
 
 export const TEST_DEFAULT_HOST = parseHostname('registry.example.test')
 
@@ -29,8 +30,8 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
   const itemRecords = [new ProviderItemRecordStore(providerStore), new ModuleItemRecordStore(moduleStore)]
   await inventory.start(itemRecords, shutdown.signal)
   const pins = await PinSetStore.open({ records: new MemoryRecordStore(), now: clock.now, log })
-  const removal = new ItemRemover({ itemRecords, holds, pins })
-  const sources = { isSealed: () => isSealed, canFetch: () => !isSealed }
+  const removal = new ItemRemover({ purges: undefined, itemRecords, holds, pins })
+  const sources = { ...STUB_SOURCES, isSealed: () => isSealed, canFetch: () => !isSealed }
   const checked = { checkedAt: () => clock.nowMs - 60_000 }
   const common = { sources, blobs, checked, removal, upstreamFor: () => undefined, now: clock.now }
   const notUsed = () => Promise.reject(new Error('these tests import nothing'))
@@ -49,6 +50,7 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
       moduleArchives,
       moduleRecorder: module.recorder,
       calls: { read: async () => null },
+      sharedModules: undefined,
       openPackedModule: notUsed,
     }),
   }
@@ -59,7 +61,7 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
     view: unrestrictedView,
     defaultHost: TEST_DEFAULT_HOST,
   })
-  const purge = new CachePurger({ kinds, removal })
+  const purge = new CachePurger({ kinds, removal, lostItems: undefined })
   return { ...parts, module, moduleStore, itemRecords, removal, refresh, pins, purge, kinds, sources }
 }
 

@@ -15,6 +15,7 @@ import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { captureRejection } from '../mirror/parts-fixture.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { createTempDirectory } from '../store/temp-directory.ts'
+import { STUB_ORIGIN_HEALTH_PARTS } from '../stub-parts.ts'
 
 let stack: AsyncDisposableStack
 let directory: string
@@ -40,6 +41,7 @@ const observer: UpstreamMetricsObserver = {
 
 function statesOf({ origins }: Config): OriginHealthTracker {
   return new OriginHealthTracker({
+    ...STUB_ORIGIN_HEALTH_PARTS,
     origins,
     findOriginKey: (name) => matchConfiguredOrigin(Object.keys(origins), name),
     now: Date.now,

@@ -3,6 +3,7 @@ import { silentLog } from '../../../src/base/log.ts'
 import { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
 import { sha256Hex } from '../../../src/server/store/digest.ts'
 import { flushEventLoop } from '../mirror/parts-fixture.ts'
+import { STUB_BLOB_HOLD_PARTS } from '../stub-parts.ts'
 import { MemoryBlobStore } from './memory/memory-blob-store.ts'
 
 const bytes = Buffer.from('an archive')
@@ -17,7 +18,13 @@ beforeEach(async () => {
   onReleased.mockClear()
   blobs = new MemoryBlobStore()
   isReferenced = false
-  holds = new BlobHoldTracker({ blobs, isReferenced: () => isReferenced, onReleased, log: silentLog() })
+  holds = new BlobHoldTracker({
+    ...STUB_BLOB_HOLD_PARTS,
+    blobs,
+    isReferenced: () => isReferenced,
+    onReleased,
+    log: silentLog(),
+  })
 })
 
 const exists = async () => (await blobs.stat(digest)) !== undefined

@@ -13,6 +13,7 @@ import { describeBlobStoreContract } from '../conformance/blob-store.suite.ts'
 import { describeMetadataCacheContract } from '../conformance/metadata-cache.suite.ts'
 import { describeRecordStoreContract } from '../conformance/record-store.suite.ts'
 import { describeStateStoreContract } from '../conformance/state-store.suite.ts'
+import { STUB_BLOB_HOLD_PARTS } from '../stub-parts.ts'
 import { MemoryBlobStore } from './memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from './memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from './memory/memory-record-store.ts'
@@ -78,5 +79,8 @@ describeMetadataCacheContract('KeyvMetadataCache without memory', async () => {
 })
 
 function withHolds(blobs: MemoryBlobStore): EvictionSafeBlobStore {
-  return new EvictionSafeBlobStore(blobs, new BlobHoldTracker({ blobs, isReferenced: () => false, log: silentLog() }))
+  return new EvictionSafeBlobStore(
+    blobs,
+    new BlobHoldTracker({ ...STUB_BLOB_HOLD_PARTS, blobs, isReferenced: () => false, log: silentLog() }),
+  )
 }

@@ -4,6 +4,7 @@ import { silentLog } from '../../../src/base/log.ts'
 import { BlobHoldTracker } from '../../../src/server/store/blob-holds.ts'
 import { sha256Hex } from '../../../src/server/store/digest.ts'
 import { EvictionSafeBlobStore } from '../../../src/server/store/eviction-safe-blob-store.ts'
+import { STUB_BLOB_HOLD_PARTS } from '../stub-parts.ts'
 import { MemoryBlobStore } from './memory/memory-blob-store.ts'
 
 let holds: BlobHoldTracker
@@ -13,7 +14,7 @@ const digest = sha256Hex(bytes)
 
 beforeEach(() => {
   const blobs = new MemoryBlobStore()
-  holds = new BlobHoldTracker({ blobs, isReferenced: () => false, log: silentLog() })
+  holds = new BlobHoldTracker({ ...STUB_BLOB_HOLD_PARTS, blobs, isReferenced: () => false, log: silentLog() })
   store = new EvictionSafeBlobStore(blobs, holds)
 })
 

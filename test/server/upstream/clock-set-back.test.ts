@@ -32,7 +32,7 @@ test('a clock that is set back does not keep an old discovery document in use', 
   const store = { get: async () => undefined, set: async () => undefined }
   const hostname = parseHostname('registry.acme.example')
   const options = { hostname, client, store, overrides: {}, freshForMs: 1_000, graceMs: 1_000, log: silentLog() }
-  const discovery = new ServiceDiscoveryClient({ ...options, now: () => nowMs })
+  const discovery = new ServiceDiscoveryClient({ url: undefined, ...options, now: () => nowMs })
   const discover = () => discovery.serviceBase('providers.v1', { signal: AbortSignal.timeout(20_000), hops: [] })
   expect((await discover()).url.pathname).toBe('/old/')
   nowMs += 2_000

@@ -19,7 +19,7 @@ export async function fetchModuleLocation(
   const client = opened.adopt(createOriginClient(options), (each) => each.close())
   const workspaces = new DiskTempWorkspaceFactory(opened.use(await createTempDirectory()).path)
   const git = createOriginGitFetcher(options, { workspaces, limits: LIMITS })
-  const fetcher = new ModuleSourceFetcher({ client, git, workspaces, limits: LIMITS })
+  const fetcher = new ModuleSourceFetcher({ client, git, workspaces, limits: LIMITS, isFromMirror: false })
   const request = { signal: AbortSignal.timeout(60_000), hops: [] }
   const source = parseRemoteModuleSource(location)
   const found = await fetcher.follow({ source, withOriginToken, isArchive: location.includes('.zip') }, request)

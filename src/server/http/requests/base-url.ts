@@ -36,7 +36,7 @@ export interface LinkParts {
   readonly isSidecar: boolean
   readonly behindTlsProxy: boolean
   /** Every request has come to one of `transparent.hosts`. */
-  readonly isTransparent?: boolean
+  readonly isTransparent: boolean
 }
 
 /**

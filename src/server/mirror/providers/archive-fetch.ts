@@ -177,7 +177,7 @@ async function mayReuseStoredBlob(
   signal: AbortSignal,
   { sources, fleet }: ProviderArchiveFetchParts,
 ): Promise<boolean> {
-  return !sources.isPublicOnly?.(id.address.hostname) || (await fleet.wasFetched(id, digest, signal))
+  return !sources.isPublicOnly(id.address.hostname) || (await fleet.wasFetched(id, digest, signal))
 }
 
 function addRepublishAdvice(error: unknown, id: PackageId, { releases }: ProviderArchiveFetchParts): void {

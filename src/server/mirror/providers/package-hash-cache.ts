@@ -28,7 +28,7 @@ export class PackageHashCache {
   readonly #running = new Map<string, Promise<void>>()
   readonly #isOnDemand: boolean
   readonly #hasParent: boolean
-  readonly #isInUse: ((digest: Sha256) => boolean) | undefined
+  readonly #isInUse: (digest: Sha256) => boolean
   /** Computations that no one waits for, each with the function that ends its delay. */
   readonly #delayed = new Map<Sha256, () => void>()
   #closed = false
@@ -38,13 +38,13 @@ export class PackageHashCache {
     blobs: BlobStore
     hasher: ZipHasher
     /** Makes `ensure` skip an archive unless there is a declared `h1:` to check. */
-    isOnDemand?: boolean
-    hasParent?: boolean
-    isInUse?: (digest: Sha256) => boolean
+    isOnDemand: boolean
+    hasParent: boolean
+    isInUse: (digest: Sha256) => boolean
     log: Log
   }) {
-    this.#isOnDemand = parts.isOnDemand ?? false
-    this.#hasParent = parts.hasParent ?? false
+    this.#isOnDemand = parts.isOnDemand
+    this.#hasParent = parts.hasParent
     this.#isInUse = parts.isInUse
     this.#records = parts.records
     this.#blobs = parts.blobs
@@ -109,7 +109,7 @@ export class PackageHashCache {
 
   /** Starts the computations whose archives are no longer in use. */
   resume(): void {
-    for (const [digest, start] of this.#delayed) if (!this.#isInUse?.(digest)) start()
+    for (const [digest, start] of this.#delayed) if (!this.#isInUse(digest)) start()
   }
 
   /** Stops computing and closes the hasher. Missing hashes are computed when they are next needed. */
@@ -129,7 +129,7 @@ export class PackageHashCache {
   }
 
   async #compute(digest: Sha256, claimed: readonly PackageHash[], name: string): Promise<void> {
-    if (this.#isInUse?.(digest)) await this.#delay(digest)
+    if (this.#isInUse(digest)) await this.#delay(digest)
     if (this.#closed || (await this.#find(digest)) !== undefined) return
     await using file = await this.#blobs.localFile(digest)
     if (file === undefined) return

@@ -37,7 +37,7 @@ const MAX_WANTED = 64
 
 export interface RepositoryUpdaterParts extends RepositorySyncStrategyParts {
   readonly source: RepositorySyncStrategy
-  readonly movedTags?: MovedTagCache
+  readonly movedTags: MovedTagCache
   /** Whether the configuration includes a repository. */
   readonly isAllowed: (address: RepositoryAddress) => boolean
   readonly health: RepositoryHealthRecorder
@@ -205,7 +205,7 @@ export class RepositoryUpdater {
   async #forget(address: RepositoryAddress): Promise<void> {
     const name = formatRepositoryAddress(address)
     this.#last.delete(name)
-    await this.#parts.movedTags?.write(name, [])
+    await this.#parts.movedTags.write(name, [])
   }
 
   async #runExclusive<T>(address: RepositoryAddress, change: () => Promise<T>): Promise<T> {
@@ -231,13 +231,13 @@ export class RepositoryUpdater {
           overruled: updated.overruled,
           isStale: updated.isStale,
         })
-        await movedTags?.write(name, updated.moved)
+        await movedTags.write(name, updated.moved)
         this.#report(name, updated, before)
         this.#repack(address)
         return updated
       } catch (error) {
         const failure = isMirrorError(error) ? error : undefined
-        const moved = this.last(address)?.moved ?? (await movedTags?.read(name)) ?? []
+        const moved = this.last(address)?.moved ?? (await movedTags.read(name))
         this.#last.set(name, { ...before, moved, at: now(), failure, isStale: true })
         if (!this.#stop.aborted && !failure?.is('NOT_CACHED'))
           log.warn({ repository: name, err: error }, 'could not update a git repository')

@@ -20,8 +20,6 @@ export interface CommitFetchParts {
   readonly gitDir: string
   readonly env: GitEnvironment
   readonly signal: AbortSignal
-  /** Fetches the whole history, whatever the server supports. */
-  readonly isFull?: boolean
 }
 
 const FETCHED_REF = 'refs/terramirror/wanted'
@@ -35,7 +33,9 @@ const ALL_REFS = ['+refs/heads/*:refs/heads/*', '+refs/tags/*:refs/tags/*']
  */
 export async function fetchCommitIntoNewRepository(
   source: GitModuleSource,
-  { gitDir, env, signal, isFull }: CommitFetchParts,
+  { gitDir, env, signal }: CommitFetchParts,
+  /** `isFull`: fetches the whole history, whatever the server supports. */
+  { isFull = false } = {},
 ): Promise<FetchedCommit> {
   const git = async (...args: string[]): Promise<string> =>
     (await runGit(args, { ...getBareRepositoryCwdAndEnv(gitDir, env), signal })).toString('utf8').trim()

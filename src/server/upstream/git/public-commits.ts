@@ -52,7 +52,9 @@ export class PublicCommitFetcher {
       return await fetchCommitIntoNewRepository(source, parts)
     } catch (error) {
       if (listed.size === 0 || !(isGitAccessDenied(error) || findGitRateLimitStatus(error))) throw error
-      const fetched = await withToken((env) => fetchCommitIntoNewRepository(source, { ...parts, env, isFull: true }))
+      const fetched = await withToken((env) =>
+        fetchCommitIntoNewRepository(source, { ...parts, env }, { isFull: true }),
+      )
       if (await isAncestor(fetched.commit, listed, parts)) return fetched
       throw error
     }

@@ -23,7 +23,7 @@ export interface ModuleUnpackParts {
   /** All files are in one top directory, which is left out of their paths. */
   readonly stripTopDirectory: boolean
   /** The archive is from a parent or a seed. If it is as mirrors pack it, it is unpacked only when a file is read. */
-  readonly isFromMirror?: boolean | undefined
+  readonly isFromMirror: boolean
 }
 
 export interface ReceivedModuleArchive {

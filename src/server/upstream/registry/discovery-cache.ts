@@ -37,7 +37,7 @@ export class DiscoveryDocumentCache {
   #loading: Promise<void> | undefined
   #cached: CachedDiscoveryDocument | undefined
 
-  constructor(parts: { hostname: Hostname; url?: string | undefined; store: UpstreamKeyValueStore; log: Log }) {
+  constructor(parts: { hostname: Hostname; url: string | undefined; store: UpstreamKeyValueStore; log: Log }) {
     this.#hostname = parts.hostname
     // The document of an earlier `url` would send requests, and the token, to the old server.
     this.#key = `discovery/${parts.hostname}${parts.url === undefined ? '' : `/${hash('sha256', parts.url)}`}`

@@ -21,7 +21,7 @@ import { getDenialAdvice } from './origin-response.ts'
 export interface ServiceDiscoveryOptions {
   readonly hostname: Hostname
   /** Where the registry is, if not at `hostname`. */
-  readonly url?: string | undefined
+  readonly url: string | undefined
   readonly client: OriginClient
   /** Service URLs from the configuration. Services that are named here are never discovered. */
   readonly overrides: { readonly [service in RegistryServiceName]?: string }

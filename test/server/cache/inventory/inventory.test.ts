@@ -12,6 +12,7 @@ import type { ItemVersion } from '../../../../src/terraform/protocol/item-addres
 import { createLockingWriter } from '../../mirror/locked-writes.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
+import { STUB_INVENTORY_PARTS } from '../../stub-parts.ts'
 import {
   createCachedItem,
   createInventoryFixture,
@@ -318,7 +319,7 @@ it('write errors in the inventory journal are logged once, and do not fail chang
     async *read() {},
     [Symbol.asyncDispose]: async () => undefined,
   }
-  const inventory = new CacheInventory({ log, journal })
+  const inventory = new CacheInventory({ ...STUB_INVENTORY_PARTS, log, journal })
   for (const text of [A, B, C]) await inventory.change(withHost(text), async () => createCachedItem(withHost(text)))
   await inventory.start([], neverAbortedSignal)
   expect(lines).toHaveLength(1)
@@ -327,6 +328,7 @@ it('write errors in the inventory journal are logged once, and do not fail chang
 it('the inventory stays incomplete if the records cannot be read', async () => {
   const stop = new AbortController()
   const inventory = new CacheInventory({
+    ...STUB_INVENTORY_PARTS,
     log: createLog({ level: 'silent', format: 'json' }, { write: () => undefined }),
   })
   const source = createRecordStub({
@@ -357,6 +359,7 @@ it('a long inventory journal is compacted, even while a record is being written'
     [Symbol.asyncDispose]: () => journal[Symbol.asyncDispose](),
   }
   const inventory = new CacheInventory({
+    ...STUB_INVENTORY_PARTS,
     log: createLog({ level: 'silent', format: 'json' }, { write: () => undefined }),
     journal: counting,
   })

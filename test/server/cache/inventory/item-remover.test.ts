@@ -24,7 +24,7 @@ let removal: ItemRemover
 beforeEach(async () => {
   cache = createInventoryFixture()
   blobs = cache.blobs
-  removal = new ItemRemover({ ...cache, pins: NO_PINS })
+  removal = new ItemRemover({ purges: undefined, ...cache, pins: NO_PINS })
   await cache.inventory.start(cache.itemRecords, neverAbortedSignal)
 })
 

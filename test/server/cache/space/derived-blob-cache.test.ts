@@ -9,6 +9,7 @@ import type { RecordKey } from '../../../../src/server/store/record-store.ts'
 import { stubOf } from '../../../fixtures/stub.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
+import { STUB_BLOB_HOLD_PARTS } from '../../stub-parts.ts'
 
 const COPY = Buffer.from('the uncompressed copy')
 
@@ -17,7 +18,12 @@ async function openCache() {
   const cache: DerivedBlobCache = new DerivedBlobCache({
     records,
     blobs: stubOf({ stat: (digest: string) => blobs.stat(digest), createSpare: () => blobs.create() }),
-    holds: new BlobHoldTracker({ blobs, isReferenced: (digest) => cache.includes(digest), log }),
+    holds: new BlobHoldTracker({
+      ...STUB_BLOB_HOLD_PARTS,
+      blobs,
+      isReferenced: (digest) => cache.includes(digest),
+      log,
+    }),
     mayDelete: () => true,
     deleteQuarantined: async () => undefined,
     now: Date.now,

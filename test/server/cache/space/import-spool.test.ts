@@ -7,6 +7,7 @@ import { afterAll, expect, test } from 'vitest'
 import { spoolImportToDisk } from '../../../../src/server/cache/space/import-spool.ts'
 import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
 import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
+import { STUB_LEDGER_PARTS } from '../../stub-parts.ts'
 
 const directory = await mkdtempDisposable(join(tmpdir(), 'spool-'))
 afterAll(() => directory.remove())
@@ -16,6 +17,7 @@ const content = Buffer.alloc(600_000, 'abcdefg')
 
 function createParts(mayEvict: boolean, limits: { maxSize?: number; minFree?: number }, free = 1e12) {
   const ledger = new DiskSpaceLedger({
+    ...STUB_LEDGER_PARTS,
     limits: { maxSize: undefined, minFree: undefined, ...limits },
     diskFree: async () => free,
     shutdown: signal,

@@ -4,6 +4,7 @@ import { type PinnedCopy, PinnedCopyEvictor } from '../../../../src/server/cache
 import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
 import type { DiskSpaceLimits } from '../../../../src/server/cache/space/space-limits.ts'
 import { createRecordingLog } from '../../mirror/parts-fixture.ts'
+import { STUB_LEDGER_PARTS } from '../../stub-parts.ts'
 
 const MB = 1_048_576
 const ITEM_BYTES = 10 * MB
@@ -30,6 +31,7 @@ class FakeReplica {
     const shutdown = new AbortController()
     onTestFinished(() => shutdown.abort())
     this.ledger = new DiskSpaceLedger({
+      ...STUB_LEDGER_PARTS,
       limits: { maxSize: undefined, minFree: undefined, ...limits },
       diskFree: async () => this.free,
       damagedPinSets: () => this.damagedPinSets,

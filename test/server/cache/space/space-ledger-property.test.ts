@@ -2,6 +2,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
 import type { DiskSpaceReservation } from '../../../../src/server/cache/space/space-reservation.ts'
+import { STUB_LEDGER_PARTS } from '../../stub-parts.ts'
 
 const BLOCK = 4_096
 const LIMIT = 1_000 * BLOCK
@@ -38,6 +39,7 @@ class World {
 
   constructor() {
     this.ledger = new DiskSpaceLedger({
+      ...STUB_LEDGER_PARTS,
       limits: { maxSize: LIMIT, minFree: undefined },
       diskFree: async () => Number.POSITIVE_INFINITY,
       shutdown: this.shutdown.signal,

@@ -5,6 +5,7 @@ import { DiskSpaceLedger } from '../../../../src/server/cache/space/space-ledger
 import { getArchiveSpaceLimits } from '../../../../src/server/cache/space/space-limits.ts'
 import type { DiskSpaceReservation } from '../../../../src/server/cache/space/space-reservation.ts'
 import { captureRejection, flushEventLoop } from '../../mirror/parts-fixture.ts'
+import { STUB_LEDGER_PARTS } from '../../stub-parts.ts'
 
 const MB = 1_048_576
 const NOTHING: EvictionResult = { freed: 0, mayFreeMore: false, pinned: 0 }
@@ -22,6 +23,7 @@ class FakeDisk {
 
   constructor(limits: { maxSize?: number; minFree?: number }, options: { measured?: boolean } = {}) {
     this.ledger = new DiskSpaceLedger({
+      ...STUB_LEDGER_PARTS,
       limits: { maxSize: limits.maxSize, minFree: limits.minFree },
       diskFree: async () => this.free,
       shutdown: this.shutdown.signal,
@@ -396,6 +398,7 @@ describe('minFree', () => {
   it('a reservation fails instead of hanging if the free disk space cannot be read', async () => {
     const disk = new FakeDisk({ minFree: 100 * MB })
     const broken = new DiskSpaceLedger({
+      ...STUB_LEDGER_PARTS,
       limits: disk.ledger.limits,
       diskFree: async () => {
         throw new MirrorError('STORAGE_FAILED', 'cannot look', { operation: 'look at' })

@@ -6,11 +6,13 @@ import { DiskSpaceTrackingTempWorkspaces } from '../../../../src/server/cache/sp
 import { DiskTempWorkspaceFactory } from '../../../../src/server/store/disk/workspaces.ts'
 import { captureRejection } from '../../mirror/parts-fixture.ts'
 import { createTempDirectory } from '../../store/temp-directory.ts'
+import { STUB_LEDGER_PARTS } from '../../stub-parts.ts'
 
 const MB = 1_048_576
 
 function openLedger(maxSize: number): DiskSpaceLedger {
   const ledger = new DiskSpaceLedger({
+    ...STUB_LEDGER_PARTS,
     limits: { maxSize, minFree: undefined },
     diskFree: async () => 0,
     shutdown: new AbortController().signal,

@@ -8,6 +8,7 @@ import { SpaceTrackingBlobStore } from '../../../../src/server/cache/space/space
 import { DiskBlobStore } from '../../../../src/server/store/disk/disk-blob-store.ts'
 import { DurableDirectoryTree } from '../../../../src/server/store/disk/durable-directories.ts'
 import { createTempDirectory } from '../../store/temp-directory.ts'
+import { STUB_LEDGER_PARTS } from '../../stub-parts.ts'
 
 let directory: Awaited<ReturnType<typeof createTempDirectory>>
 let disk: DiskBlobStore
@@ -22,6 +23,7 @@ afterEach(() => directory[Symbol.asyncDispose]())
 function createStore(blobs = disk): SpaceTrackingBlobStore {
   const limits = { maxSize: undefined, minFree: undefined }
   const ledger = new DiskSpaceLedger({
+    ...STUB_LEDGER_PARTS,
     limits,
     diskFree: async () => 1e12,
     shutdown: signal,

@@ -7,6 +7,8 @@ import { createRequestListener } from '../../../../src/server/http/request-liste
 import { RequestLogAndMetricsRecorder } from '../../../../src/server/http/requests/request-recorder.ts'
 import { createHealthRoutes, type ReadinessState } from '../../../../src/server/http/routes/health-routes.ts'
 import { Metrics } from '../../../../src/server/metrics/metrics.ts'
+import { STUB_REQUEST_RECORDER_PARTS } from '../../stub-parts.ts'
+import { noAuthListenerParts } from '../no-auth-listener-parts.ts'
 
 const STAGES = ['starting', 'ready', 'draining'] as const
 
@@ -20,7 +22,10 @@ beforeEach(async () => {
   const metrics = new Metrics({ origins: [], perProvider: false })
   const routes = createHealthRoutes({ lifecycle: () => lifecycle, metrics })
   const server = createServer(
-    createRequestListener(routes, { recorder: new RequestLogAndMetricsRecorder({ log: silentLog(), metrics }) }),
+    createRequestListener(routes, {
+      ...noAuthListenerParts,
+      recorder: new RequestLogAndMetricsRecorder({ ...STUB_REQUEST_RECORDER_PARTS, log: silentLog(), metrics }),
+    }),
   )
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { formatReleaseId, type PackageId } from '../../../../src/server/cache/item-name.ts'
 import type { ProviderArchiveRecord } from '../../../../src/server/mirror/providers/release-record.ts'
@@ -142,6 +142,22 @@ describe('archive deduplication', () => {
     expect(
       (await parts.providerStore.find({ address: gadgetProviderAddress, version: VERSION_1_0_0 })).frozen,
     ).toBeDefined()
+  })
+
+  it('a public-only origin cannot obtain a stored archive by claiming its digest', async () => {
+    const claimant = new ScriptedProviderUpstream()
+    const upstream = new ScriptedProviderUpstream()
+    const parts = createProviderTestParts({
+      upstreamFor: (host) => (host === gadgetProviderAddress.hostname ? claimant : upstream),
+      isPublicOnly: true,
+    })
+    await upstream.publish('1.0.0')
+    await claimant.publish('1.0.0')
+    vi.spyOn(claimant, 'openArchive').mockRejectedValue(upstreamStatusError('https://files.example.test/a.zip', 403))
+    await open(parts)
+    const claimed = { ...linux, address: gadgetProviderAddress }
+    await expect(open(parts, claimed)).rejects.toMatchObject({ code: 'UPSTREAM_STATUS' })
+    expect(await recordOf(parts, claimed)).toBeUndefined()
   })
 
   it('archives with the same file name but different digests are not deduplicated', async () => {

@@ -4,6 +4,7 @@ import { type PackageHash, parsePackageHash, type Sha256 } from '../../../../src
 import { hashPackageZip } from '../../../../src/terraform/verify/package-h1.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
+import { STUB_HASH_CACHE_PARTS } from '../../stub-parts.ts'
 import { createRecordingLog, flushEventLoop } from '../parts-fixture.ts'
 import { sha256OfBytes } from '../scripted-upstream.ts'
 
@@ -41,7 +42,14 @@ function createHashes(
     [Symbol.asyncDispose]: async () => disposed.reject(new Error('the hasher is closed')),
   }
   const fixture: Fixture = {
-    hashes: new PackageHashCache({ records, blobs, hasher, isInUse: () => fixture.isInUse === true, log }),
+    hashes: new PackageHashCache({
+      ...STUB_HASH_CACHE_PARTS,
+      records,
+      blobs,
+      hasher,
+      isInUse: () => fixture.isInUse === true,
+      log,
+    }),
     records,
     lines,
     hashed: 0,
@@ -189,7 +197,13 @@ describe('PackageHashCache.close', () => {
       },
       [Symbol.asyncDispose]: async () => result.resolve({ hashes: [correctHash] }),
     }
-    const hashes = new PackageHashCache({ records, blobs, hasher, log: createRecordingLog().log })
+    const hashes = new PackageHashCache({
+      ...STUB_HASH_CACHE_PARTS,
+      records,
+      blobs,
+      hasher,
+      log: createRecordingLog().log,
+    })
     hashes.ensure(digest, [], 'acme/widget')
     await expect.poll(() => hashed).toBe(1)
     await hashes.close()

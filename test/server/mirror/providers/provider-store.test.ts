@@ -17,6 +17,7 @@ import { parseVersionOrThrow, type Version } from '../../../../src/terraform/pro
 import { createInventoryFixture } from '../../cache/inventory/inventory-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { createTempDirectory } from '../../store/temp-directory.ts'
+import { STUB_INVENTORY_PARTS } from '../../stub-parts.ts'
 import { createLockingWriter } from '../locked-writes.ts'
 import {
   captureRejection,
@@ -123,7 +124,12 @@ describe.each(stores)('ProviderStore with $name storage', ({ open }) => {
   function openStore({ hasParent = false } = {}): ProviderStore {
     const recording = createRecordingLog()
     lines = recording.lines
-    return new ProviderStore(records, new CacheInventory(recording), recording.log, { hasParent })
+    return new ProviderStore(
+      records,
+      new CacheInventory({ ...STUB_INVENTORY_PARTS, log: recording.log }),
+      recording.log,
+      { hasParent },
+    )
   }
 
   it.each([
@@ -401,7 +407,11 @@ class FailingRecordStore extends MemoryRecordStore {
 describe('storage errors', () => {
   it('a failed read of provider records is not cached', async () => {
     const records = new FailingRecordStore()
-    const providerStore = new ProviderStore(records, new CacheInventory(createRecordingLog()), createRecordingLog().log)
+    const providerStore = new ProviderStore(
+      records,
+      new CacheInventory({ ...STUB_INVENTORY_PARTS, log: createRecordingLog().log }),
+      createRecordingLog().log,
+    )
     records.failures = 1
     expect(await captureRejection(providerStore.find(widgetV1ReleaseId))).toMatchObject({ code: 'STORAGE_FAILED' })
     expect((await providerStore.find(widgetV1ReleaseId)).release).toBeUndefined()
@@ -414,7 +424,11 @@ describe('storage errors', () => {
 
   it('a provider record that could not be written does not count as cached', async () => {
     const records = new FailingRecordStore()
-    const providerStore = new ProviderStore(records, new CacheInventory(createRecordingLog()), createRecordingLog().log)
+    const providerStore = new ProviderStore(
+      records,
+      new CacheInventory({ ...STUB_INVENTORY_PARTS, log: createRecordingLog().log }),
+      createRecordingLog().log,
+    )
     for (const save of [
       () => createLockingWriter(providerStore).saveArchive({ ...widgetV1ReleaseId, platform: linux }, archive()),
       () => createLockingWriter(providerStore).saveFreeze(widgetV1ReleaseId, frozen),

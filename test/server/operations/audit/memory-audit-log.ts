@@ -10,7 +10,8 @@ export async function createMemoryAuditLog() {
   const { records } = state
   const journal = await state.journal('audit')
   const log = createLog({ level: 'error', format: 'json' }, { write: () => undefined })
-  const open = () => AuditLog.open({ journal, records, now: () => clock.now, log, onFailure: () => undefined })
+  const open = () =>
+    AuditLog.open({ onLine: undefined, journal, records, now: () => clock.now, log, onFailure: () => undefined })
   const read = async () => (await Array.fromAsync(journal.read())) as AuditLogLine[]
   return { clock, journal, records, open, read }
 }

@@ -41,11 +41,11 @@ const getAuditPath = (stateDir: string) => join(stateDir, 'journals/audit.ndjson
 async function openAuditLog(stateDir: string) {
   const state = await openServerStateDirectory({ stateDir, log: silentLog() })
   const parts = { journal: await state.journal('audit'), records: state.records, now: Date.now, log: silentLog() }
-  const audit = await AuditLog.open({ ...parts, onFailure: () => undefined })
+  const audit = await AuditLog.open({ onLine: undefined, ...parts, onFailure: () => undefined })
   return {
     record: (target: string) => audit.record([toEntry(target)]),
     async search() {
-      const { items, coverage } = await searchAuditLog({ audit }, { limit: 9 })
+      const { items, coverage } = await searchAuditLog({ replica: undefined, audit }, { limit: 9 })
       return { targets: items.map(({ target }) => target), ...coverage }
     },
     [Symbol.asyncDispose]: () => state[Symbol.asyncDispose](),

@@ -31,6 +31,8 @@ async function createExplainer(options: ProviderTestOptions = {}, { isSealed = f
     ...maintenance,
     defaultHost: TEST_DEFAULT_HOST,
     now: maintenance.clock.now,
+    settingsOf: () => undefined,
+    lostItems: undefined,
     freshForMs: () => testFreshness.freshForMs,
   })
   return {

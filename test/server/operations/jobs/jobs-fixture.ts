@@ -9,6 +9,7 @@ import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent } from '../../
 import type { JobContext, JobHandler } from '../../../../src/server/operations/jobs/job-handler.ts'
 import { createRecordingLog, ManualClock } from '../../mirror/parts-fixture.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
+import { STUB_JOB_OBSERVER } from '../../stub-parts.ts'
 
 export const TestJobRequest = z.object({ items: z.array(z.string()) })
 export type TestJobRequest = z.infer<typeof TestJobRequest>
@@ -44,7 +45,14 @@ export function createTestJobScheduler(
   const clock = new ManualClock()
   const store = parts.store ?? new MemoryStateStore()
   const clientWork = parts.clientWork ?? new ForegroundOriginFetchCounter()
-  const jobs = new BackgroundJobService({ now: clock.now, log, ...parts, store, clientWork })
+  const jobs = new BackgroundJobService({
+    observer: STUB_JOB_OBSERVER,
+    now: clock.now,
+    log,
+    ...parts,
+    store,
+    clientWork,
+  })
   for (const kind of kinds) jobs.register(kind)
   return { jobs, store, clock, clientWork, log, lines }
 }

@@ -5,6 +5,7 @@ import { PinSetOperations } from '../../../../src/server/operations/pin/pins.ts'
 import type { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
+import { STUB_PIN_SET_PARTS } from '../../stub-parts.ts'
 import { buildWarmJobRequest, createWarmFixture, runWarmJob, type WarmFixture } from '../warm/warm-fixture.ts'
 
 const HOST = 'registry.example.test'
@@ -31,6 +32,7 @@ beforeEach(async () => {
   })
   sets = await PinSetStore.open({ records: new MemoryRecordStore(), now: fixture.clock.now, log: silentLog() })
   pins = new PinSetOperations({
+    ...STUB_PIN_SET_PARTS,
     sets,
     inventory: { all: () => [], whenComplete: async () => undefined },
     jobs: fixture.jobs,

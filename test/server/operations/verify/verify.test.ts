@@ -22,6 +22,7 @@ import {
 import { createAcmeModuleId } from '../../mirror/scripted-module-upstream.ts'
 import { originUnreachableError } from '../../mirror/scripted-upstream.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
+import { STUB_JOB_OBSERVER } from '../../stub-parts.ts'
 import { createMaintenanceFixture } from '../maintenance-fixture.ts'
 
 const linux = parsePlatform('linux_amd64')
@@ -81,12 +82,15 @@ async function createFilledCache({ isSealed = false } = {}) {
     checked,
     holds,
     restorer,
+    repositories: undefined,
+    fleet: undefined,
     log,
     rate: () => 1e12,
     observer,
     now: Date.now,
   })
   const jobs = new BackgroundJobService({
+    observer: STUB_JOB_OBSERVER,
     store: new MemoryStateStore(),
     clientWork: new ForegroundOriginFetchCounter(),
     now: Date.now,

@@ -4,6 +4,7 @@ import { loadConfig } from '../../../../src/config/load.ts'
 import { BackgroundJobService } from '../../../../src/server/operations/jobs/background-job-service.ts'
 import { CacheWarmer } from '../../../../src/server/operations/warm/warm.ts'
 import { assembleMirror } from '../../../../src/server/startup/assemble-mirror.ts'
+import { STUB_JOB_OBSERVER, STUB_WARMER_PARTS } from '../../stub-parts.ts'
 
 /** A mirror's use cases with real directories and a real origin, but no listener. Disposing stops them cleanly. */
 export interface DiskWarmFixture extends AsyncDisposable {
@@ -16,8 +17,14 @@ export async function openDiskWarmFixture(directory: string, log: Log): Promise<
   const config = await loadConfig({ file: join(directory, 'config.yaml'), set: [], cwd: directory, env: {} })
   await using opened = new AsyncDisposableStack()
   const mirror = opened.use(await assembleMirror({ config, version: 'test', log }))
-  const warm = new CacheWarmer({ ...mirror, defaultOrigin: config.defaultOrigin })
-  const jobs = new BackgroundJobService({ store: mirror.state, clientWork: mirror.clientWork, now: Date.now, log })
+  const warm = new CacheWarmer({ ...STUB_WARMER_PARTS, ...mirror, defaultOrigin: config.defaultOrigin })
+  const jobs = new BackgroundJobService({
+    observer: STUB_JOB_OBSERVER,
+    store: mirror.state,
+    clientWork: mirror.clientWork,
+    now: Date.now,
+    log,
+  })
   opened.defer(() => jobs.close())
   jobs.register(warm.jobHandler)
   void mirror.loadInventory()

@@ -39,6 +39,7 @@ import {
 } from '../../mirror/scripted-upstream.ts'
 import { MemoryMetadataCache } from '../../store/memory/memory-metadata-cache.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
+import { STUB_CACHE_PARTS, STUB_JOB_OBSERVER, STUB_VERSION_LIST_PARTS, STUB_WARMER_PARTS } from '../../stub-parts.ts'
 import { waitForJobEnd } from '../jobs/jobs-fixture.ts'
 
 const HOST = 'registry.example.test'
@@ -174,8 +175,9 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
   const moduleStore = new ModuleStore(parts)
   const upstreamFor = () => (sealed ? undefined : modulesUpstream)
   const cache = new MemoryMetadataCache()
-  const single = { sources: createUpstreamAvailability(upstreamFor), fleet: NO_OP_FLEET.modules }
+  const single = { ...STUB_CACHE_PARTS, sources: createUpstreamAvailability(upstreamFor), fleet: NO_OP_FLEET.modules }
   const lists = new ModuleVersionLister({
+    ...STUB_VERSION_LIST_PARTS,
     ...single,
     fleet: NO_OP_FLEET.moduleVersions,
     moduleStore,
@@ -190,11 +192,18 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
   const common = { moduleStore, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
   const recorder = new ModuleRecorder({ ...single, ...common, holds: parts.holds })
   const fetcher = new ModuleFetcher({ ...single, ...common, recorder, freshness: () => testFreshness })
-  const archives = new ModuleArchiveCache({ ...single, ...common, fetcher, freshness: () => testFreshness })
+  const archives = new ModuleArchiveCache({
+    ...single,
+    ...common,
+    fetcher,
+    clientWork: new ForegroundOriginFetchCounter(),
+    freshness: () => testFreshness,
+  })
   const modules = new ModuleService({ ...single, lists, archives, usage: { touch: () => undefined } })
   const calls = new ModuleCallsReader({ records, blobs, shutdown: shutdown.signal, log })
   const warm = new CacheWarmer({
-    sources: { isSealed: () => sealed, canFetch: () => !sealed },
+    ...STUB_WARMER_PARTS,
+    sources: single.sources,
     providers,
     releases: parts.releases,
     modules,
@@ -217,7 +226,13 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
     defaultOrigin: parseHostname(HOST),
   })
   const store = options.store ?? new MemoryStateStore()
-  const jobs = new BackgroundJobService({ store, clientWork: new ForegroundOriginFetchCounter(), now, log })
+  const jobs = new BackgroundJobService({
+    observer: STUB_JOB_OBSERVER,
+    store,
+    clientWork: new ForegroundOriginFetchCounter(),
+    now,
+    log,
+  })
   jobs.register(warm.jobHandler)
   return {
     providersUpstream,

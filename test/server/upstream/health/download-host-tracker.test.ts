@@ -16,6 +16,7 @@ import {
   SIGNING_KEY_CREATED_AT,
   upstreamStatusError,
 } from '../../mirror/scripted-upstream.ts'
+import { STUB_ORIGIN_HEALTH_PARTS } from '../../stub-parts.ts'
 
 const HOST = 'files.example.test'
 const fields = { host: HOST, upstreamUrl: `https://${HOST}/file` }
@@ -129,7 +130,13 @@ describe.each(['checksums', 'signature', 'archive', 'archive body', 'git module'
 
     function createTracker(parts: { parentOf?: () => { host: string; probe: () => Promise<boolean> } } = {}) {
       const origins = { [address.hostname]: { verification: { signatures: 'required' as const } } }
-      return new OriginHealthTracker({ origins, findOriginKey: (host) => host, now: Date.now, ...parts })
+      return new OriginHealthTracker({
+        ...STUB_ORIGIN_HEALTH_PARTS,
+        origins,
+        findOriginKey: (host) => host,
+        now: Date.now,
+        ...parts,
+      })
     }
 
     async function download(

@@ -4,6 +4,7 @@ import { OriginStateList } from '../../../../src/admin-api/inventory.ts'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { OriginHealthTracker } from '../../../../src/server/upstream/health/origin-health-tracker.ts'
 import { matchConfiguredOrigin } from '../../../../src/terraform/protocol/origin-key.ts'
+import { STUB_ORIGIN_HEALTH_PARTS } from '../../stub-parts.ts'
 
 const origins = {
   'registry.example.test': { verification: { signatures: 'required' as const } },
@@ -24,6 +25,7 @@ beforeEach(() => {
   now = Date.parse('2026-12-01T10:00:00Z')
   const keys = Object.keys(origins)
   states = new OriginHealthTracker({
+    ...STUB_ORIGIN_HEALTH_PARTS,
     origins,
     findOriginKey: (hostname) => matchConfiguredOrigin(keys, hostname),
     now: () => now,

@@ -9,6 +9,7 @@ import type { UpstreamRequestContext } from '../../../../src/server/upstream/pro
 import { widgetProviderAddress as address } from '../../mirror/parts-fixture.ts'
 import { createAcmeModuleId, ScriptedModuleUpstream } from '../../mirror/scripted-module-upstream.ts'
 import { hangUntilAborted, ScriptedProviderUpstream } from '../../mirror/scripted-upstream.ts'
+import { STUB_ORIGIN_HEALTH_PARTS } from '../../stub-parts.ts'
 import {
   catchMirrorError,
   createTestOriginClient,
@@ -29,7 +30,12 @@ describe.each([
     `leaves its origin ${health}: %s`,
     async (kind) => {
       const origins = { [address.hostname]: { verification: { signatures: 'required' as const } } }
-      const tracker = new OriginHealthTracker({ origins, findOriginKey: (host) => host, now: Date.now })
+      const tracker = new OriginHealthTracker({
+        ...STUB_ORIGIN_HEALTH_PARTS,
+        origins,
+        findOriginKey: (host) => host,
+        now: Date.now,
+      })
       const requests = await createRequests(tracker, { signal: AbortSignal.abort(reason), hops: [] })
       await Promise.allSettled([requests[kind]()])
       expect(tracker.list([])).toMatchObject([{ health, lastAnswerAt: null }])

@@ -51,7 +51,7 @@ function open(location: string, client: OriginClient, trusted = false): Promise<
   if (source.kind !== 'http-archive') throw new Error('not an archive')
   const workspaces = new DiskTempWorkspaceFactory(join(work.path, 'tmp'))
   const request = { signal: AbortSignal.timeout(30_000), hops: [], trusted }
-  return fetchUpstreamHttpModuleArchive(source, { client, workspaces, limits: LIMITS }, request)
+  return fetchUpstreamHttpModuleArchive(source, { client, workspaces, limits: LIMITS, isFromMirror: false }, request)
 }
 
 async function contents(tree: ModuleFileTree): Promise<Record<string, string>> {

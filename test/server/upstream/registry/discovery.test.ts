@@ -47,7 +47,7 @@ function setUp(overrides: Partial<ServiceDiscoveryOptions> = {}) {
   const log = pino({ level: 'warn' }, { write: (line: string) => logged.push(JSON.parse(line)) })
   const options = { hostname: HOST, client, overrides: {}, store, freshForMs: FRESH_FOR_MS, graceMs: 30, log }
   const create = (more: Partial<ServiceDiscoveryOptions> = {}) =>
-    new ServiceDiscoveryClient({ ...options, now: clock.now, ...overrides, ...more })
+    new ServiceDiscoveryClient({ url: undefined, ...options, now: clock.now, ...overrides, ...more })
   return { client, memory: store, clock, logged, create, discovery: create() }
 }
 

@@ -12,6 +12,7 @@ const MODULES = 'https://registry.acme.example/v1/modules/'
 test('a module version list with 10 MB of input descriptions is accepted', async () => {
   const client = new MemoryOriginClient()
   const discovery = new ServiceDiscoveryClient({
+    url: undefined,
     hostname: parseHostname('registry.acme.example'),
     client,
     overrides: { 'modules.v1': MODULES },

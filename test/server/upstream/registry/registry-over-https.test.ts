@@ -53,7 +53,7 @@ function connect(hostname: Hostname = HOST) {
   clients.push(client)
   const store = { get: async () => undefined, set: async () => {} }
   const options = { hostname, client, overrides: {}, store, freshForMs: 60_000, graceMs: 1500 }
-  const discovery = new ServiceDiscoveryClient({ ...options, now: Date.now, log: silentLog() })
+  const discovery = new ServiceDiscoveryClient({ url: undefined, ...options, now: Date.now, log: silentLog() })
   return { discovery, upstream: new RegistryProviderUpstream({ hostname, client, discovery, maxArchiveBytes: 1e9 }) }
 }
 

@@ -27,6 +27,7 @@ const COMMON_PLATFORMS = [
 function setUp() {
   const client = new MemoryOriginClient()
   const discovery = new ServiceDiscoveryClient({
+    url: undefined,
     hostname: HOST,
     client,
     overrides: { 'providers.v1': 'https://registry.acme.example/v1/providers/' },
@@ -350,7 +351,7 @@ describe('fetching release metadata', () => {
     const client = new MemoryOriginClient()
     const store = { get: async () => undefined, set: async () => {} }
     const options = { hostname: HOST, client, overrides: {}, store, freshForMs: 1, graceMs: 1 }
-    const discovery = new ServiceDiscoveryClient({ ...options, now: Date.now, log: silentLog() })
+    const discovery = new ServiceDiscoveryClient({ url: undefined, ...options, now: Date.now, log: silentLog() })
     const upstream = new RegistryProviderUpstream({ hostname: HOST, client, discovery, maxArchiveBytes: 1 })
     await expect(upstream.release(query([]), request())).rejects.toMatchObject({ code: 'NO_PROVIDER_SERVICE' })
     await expect(upstream.versions(ADDRESS, request())).rejects.toMatchObject({ code: 'NO_PROVIDER_SERVICE' })
