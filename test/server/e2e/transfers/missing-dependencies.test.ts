@@ -150,6 +150,25 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
     return (await airGap.run('export', airGap.testbed.newPath(), `acme/${name}/aws`)).match(/gap: .*/g) ?? []
   }
 
+  test("a call by the mirror's own host name is checked at the default origin, as warm and clients resolve it", async () => {
+    const config = { defaultOrigin: REGISTRY_HOST, publicUrl: 'https://mirror.example.test' }
+    await using online = await airGap.testbed.start(config)
+    await using sealed = await airGap.testbed.start({ ...config, mode: 'sealed' })
+    const text = call('mirror.example.test/acme/inner/aws', '1.0.0')
+    const inner = await publishModule('inner', '1.0.0', { 'main.tf': '' })
+    const transfer = async (...warmed: string[]) => {
+      const file = airGap.testbed.newPath()
+      expect(await runAdminCommand(online, 'warm', '--no-follow-modules', ...warmed)).toMatchObject({ code: 0 })
+      const exported = await runAdminCommand(online, 'export', file)
+      const imported = await runAdminCommand(sealed, 'import', file)
+      return [exported, imported].map(({ stdout, stderr }) => (stdout + stderr).match(/gap: .*/g) ?? [])
+    }
+    await transfer(await publishModule('outer', '1.0.0', { 'main.tf': '' }))
+    const gap = expect.stringContaining(`${REGISTRY_HOST}/acme/inner/aws`)
+    expect(await transfer(await publishModule('outer', '1.1.0', { 'main.tf': text }))).toEqual([[gap], [gap]])
+    expect(await transfer(inner)).toEqual([[], []])
+  })
+
   test('a later export reports the same gaps without parsing the modules again, also after a restart', async () => {
     await cacheUpgrade(
       'again',
