@@ -61,7 +61,7 @@ describe('the client configuration', () => {
     const baseUrl = 'https://localhost:8443/'
     const block = formatClientConfiguration({
       client: 'terraform',
-      door: 'mirror',
+      protocol: 'mirror',
       direct: false,
       baseUrl,
       origins: [],

@@ -27,7 +27,7 @@ export async function populateClientConfigDir(config: Config): Promise<void> {
 
 function formatFiles({ listen, origins, git, transparent, clientConfigDir = '' }: Config): Record<string, string> {
   const baseUrl = `http://${listen.host}:${listen.port}/`
-  const cli = { client: 'terraform', baseUrl, door: 'host', direct: false, origins: Object.keys(origins) } as const
+  const cli = { client: 'terraform', baseUrl, protocol: 'host', direct: false, origins: Object.keys(origins) } as const
   // Git does not read SSL_CERT_DIR.
   const realNames = transparent?.listen.tls === 'auto' ? transparent.hosts.filter((host) => host in git) : []
   const caFile = JSON.stringify(join(clientConfigDir, CA_CERTIFICATE_FILE))

@@ -68,7 +68,7 @@ ${takesJwts && jobBlocks(options, { kind: 'jwt', audience })}`
 function jobBlocks(options: CiSetupOptions, credentials: CiJobAuthMethod): HtmlMarkup[] {
   return SYSTEMS.map(({ value: system, label }) => {
     const job = renderClientCode(label, (client) =>
-      formatCiJobYaml({ ...options, client, door: 'mirror', direct: false, system, credentials, gitHosts: {} }),
+      formatCiJobYaml({ ...options, client, protocol: 'mirror', direct: false, system, credentials, gitHosts: {} }),
     )
     return html`<div data-job="${system}" data-credentials="${credentials.kind}">${job}</div>`
   })
@@ -76,7 +76,7 @@ function jobBlocks(options: CiSetupOptions, credentials: CiJobAuthMethod): HtmlM
 
 /** Saves the configuration beside the job's own, which `TF_CLI_CONFIG_FILE` would hide. */
 function jobScript(client: TerraformOrTofu, { baseUrl, hasPrivateCa }: CiSetupOptions): string {
-  const configuration = formatClientConfiguration({ client, door: 'mirror', direct: false, baseUrl, origins: [] })
+  const configuration = formatClientConfiguration({ client, protocol: 'mirror', direct: false, baseUrl, origins: [] })
   const lines = [
     ...(hasPrivateCa ? ['# ca.pem is the file from step 1.', ...formatTrustShellSetup('ca.pem')] : []),
     ...formatCliConfigShellSetup(configuration),

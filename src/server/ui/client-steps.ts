@@ -81,11 +81,11 @@ function loginStep({ href, hostname, host }: URL): HtmlMarkup {
 }
 
 /** A token is always a placeholder. */
-function configurationBlock({ baseUrl, withToken, origins }: ClientSetup, door: 'mirror' | 'host'): HtmlContent {
+function configurationBlock({ baseUrl, withToken, origins }: ClientSetup, protocol: 'mirror' | 'host'): HtmlContent {
   const token = withToken ? TOKEN_PLACEHOLDER : undefined
   return [
     renderClientCode(withToken ? 'CLI configuration with a token' : 'CLI configuration', (client) =>
-      formatClientConfiguration({ client, door, direct: false, baseUrl: baseUrl.href, origins, token }),
+      formatClientConfiguration({ client, protocol, direct: false, baseUrl: baseUrl.href, origins, token }),
     ),
     withToken &&
       html`<p>Replace each <code>${token}</code> with your token, and make the file readable only by you.</p>`,

@@ -12,7 +12,7 @@ export type ClientMirrorProtocol = 'mirror' | 'host' | 'both'
 
 export interface ClientConfigurationOptions {
   readonly client: TerraformOrTofu
-  readonly door: ClientMirrorProtocol
+  readonly protocol: ClientMirrorProtocol
   /** Providers that the mirror does not serve come straight from their origins. */
   readonly direct: boolean
   /** The mirror's URL for clients, ending with `/`. It must be https, unless only `host` blocks are used. */
@@ -80,10 +80,10 @@ export function formatClientConfiguration(options: ClientConfigurationOptions): 
   const { baseUrl, token } = options
   const origins = groupOrigins(options.origins)
   const blocks = [
-    ...(options.door === 'both' ? [BOTH_PROTOCOLS_NOTICE] : []),
-    ...(options.door === 'host' ? [] : [formatProviderInstallation(options, origins)]),
+    ...(options.protocol === 'both' ? [BOTH_PROTOCOLS_NOTICE] : []),
+    ...(options.protocol === 'host' ? [] : [formatProviderInstallation(options, origins)]),
     ...(token === undefined ? [] : [formatMirrorCredentials(new URL(baseUrl), token)]),
-    ...(options.door === 'mirror' ? [] : formatHostBlocks(options, origins)),
+    ...(options.protocol === 'mirror' ? [] : formatHostBlocks(options, origins)),
   ]
   return blocks.map((lines) => `${lines.join('\n')}\n`).join('\n')
 }
@@ -128,10 +128,10 @@ function groupOrigins(origins: readonly string[]): Origins {
 }
 
 function formatProviderInstallation(options: ClientConfigurationOptions, origins: Origins): string[] {
-  const { client, door, direct, baseUrl } = options
+  const { client, protocol, direct, baseUrl } = options
   const { plain, withPort, patterns } = origins
   // With a host block, "direct" requests go to the mirror. Without one, they go to the origin.
-  const bypassesNetworkMirror = withPort.length > 0 && (direct || door === 'both')
+  const bypassesNetworkMirror = withPort.length > 0 && (direct || protocol === 'both')
   const lines = ['provider_installation {', '  network_mirror {', `    url = ${quote(networkMirrorUrl(baseUrl))}`]
   if (bypassesNetworkMirror) lines.push(`    exclude = ${formatList(withPort)}`)
   if (client === 'tofu' && plain.includes(TERRAFORM_CLIS.tofu.registry)) {
@@ -150,7 +150,7 @@ function formatProviderInstallation(options: ClientConfigurationOptions, origins
     lines.push('  direct { exclude = ["*/*/*"] }')
   }
   lines.push('}')
-  return [...(withPort.length > 0 ? explainPorts(withPort, door) : []), ...lines]
+  return [...(withPort.length > 0 ? explainPorts(withPort, protocol) : []), ...lines]
 }
 
 /** Without `exclude`, clients query the origin of every provider, also of one that the mirror has cached. */

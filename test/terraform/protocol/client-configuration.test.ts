@@ -7,7 +7,7 @@ import {
 function format(options: Partial<ClientConfigurationOptions>): string {
   return formatClientConfiguration({
     client: 'terraform',
-    door: 'mirror',
+    protocol: 'mirror',
     direct: false,
     baseUrl: 'https://mirror.example/',
     origins: ['registry.terraform.io', 'registry.opentofu.org'],
@@ -39,7 +39,7 @@ describe('the generated CLI configuration', () => {
   })
 
   test('lists both providers.v1 and modules.v1 in every host block', () => {
-    const text = format({ door: 'host', baseUrl: 'https://mirror.example/behind/' })
+    const text = format({ protocol: 'host', baseUrl: 'https://mirror.example/behind/' })
     expect(withoutComments(text)).not.toContain('provider_installation')
     for (const host of ['registry.terraform.io', 'registry.opentofu.org']) {
       expect(text).toContain(
@@ -48,7 +48,7 @@ describe('the generated CLI configuration', () => {
       )
     }
     expect(text).toMatch(/# .*undocumented/)
-    expect(format({ door: 'host', client: 'tofu' })).toContain('"tofu providers lock"')
+    expect(format({ protocol: 'host', client: 'tofu' })).toContain('"tofu providers lock"')
   })
 
   test("has credentials for the mirror's host with and without its port, for Terragrunt", () => {
@@ -58,9 +58,9 @@ describe('the generated CLI configuration', () => {
   })
 
   test('has both the network_mirror block and host blocks when both protocols are chosen', () => {
-    const text = format({ door: 'both' })
+    const text = format({ protocol: 'both' })
     expect(text).toMatch(/^# With both protocols.*\n#.*unsigned providers/)
-    expect(text).toContain(`${format({ door: 'mirror' })}\n${format({ door: 'host' })}`)
+    expect(text).toContain(`${format({ protocol: 'mirror' })}\n${format({ protocol: 'host' })}`)
   })
 
   describe('an origin with a port, which a network mirror cannot serve', () => {
@@ -74,7 +74,7 @@ describe('the generated CLI configuration', () => {
     })
 
     test('with both protocols, an origin with a port goes through its host block', () => {
-      const text = format({ origins, door: 'both' })
+      const text = format({ origins, protocol: 'both' })
       expect(text).toContain('direct {\n    include = ["registry.acme.example:8443/*/*"]\n')
       expect(text).toContain('host "registry.acme.example:8443" {')
     })
@@ -82,7 +82,7 @@ describe('the generated CLI configuration', () => {
 
   test('mentions wildcard origins only in comments, because clients reject them', () => {
     const origins = ['registry.terraform.io', '*.corp.example']
-    for (const options of [{ direct: true }, { door: 'host' }, { door: 'both', direct: true }] as const) {
+    for (const options of [{ direct: true }, { protocol: 'host' }, { protocol: 'both', direct: true }] as const) {
       const text = format({ ...options, origins })
       expect(text).toMatch(/# .*\*\.corp\.example/)
       expect(withoutComments(text)).not.toContain('corp.example')
@@ -92,7 +92,7 @@ describe('the generated CLI configuration', () => {
   })
 
   test('writes internationalized hosts as Unicode in labels and as punycode in URLs', () => {
-    const text = format({ door: 'both', direct: true, origins: ['xn--bcher-kva.example'] })
+    const text = format({ protocol: 'both', direct: true, origins: ['xn--bcher-kva.example'] })
     expect(text).toContain('exclude = ["bücher.example/*/*"]')
     expect(text).toContain('host "bücher.example" {')
     expect(text).toContain('https://mirror.example/v1/providers/xn--bcher-kva.example/')

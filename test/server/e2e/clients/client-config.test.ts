@@ -37,7 +37,7 @@ afterAll(() => stack.disposeAsync())
 
 function print(
   client: TerraformOrTofu,
-  form: Pick<ClientConfigurationOptions, 'door' | 'direct'>,
+  form: Pick<ClientConfigurationOptions, 'protocol' | 'direct'>,
   served: string[],
 ): string {
   // Includes registry.opentofu.org, so that the configuration for that host is tested too.
@@ -51,7 +51,7 @@ const ported = `${HOST_WITH_PORT}/acme/ported/1.0.0/${CURRENT_PLATFORM}`
 
 describe.skipIf(terraformAvailable() === undefined)('the output of client-config, with the real client', () => {
   test.each(CLIENTS)('the %s configuration with only a network mirror installs a provider', async (client) => {
-    const cliConfig = print(client, { door: 'mirror', direct: false }, [REGISTRY_HOST])
+    const cliConfig = print(client, { protocol: 'mirror', direct: false }, [REGISTRY_HOST])
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig })
     const run = await terraform.run(['init'])
     expect(run.code, run.output).toBe(0)
@@ -66,7 +66,7 @@ describe.skipIf(terraformAvailable() === undefined)('the output of client-config
       // The CLI cannot override a host's address, so a host block replaces discovery for the outside host.
       // The mirrored host's block points to a closed port, so init would fail if it queried that host directly.
       const cliConfig =
-        print(client, { door: 'mirror', direct: true }, [REGISTRY_HOST, HOST_WITH_PORT]) +
+        print(client, { protocol: 'mirror', direct: true }, [REGISTRY_HOST, HOST_WITH_PORT]) +
         formatHostBlock(OUTSIDE, outside.services()) +
         formatHostBlock(REGISTRY_HOST, { 'providers.v1': 'https://127.0.0.1:1/' })
       const providers = { ...requireWidgetProvider(), secret: { source: `${OUTSIDE}/corp/secret` } }
@@ -80,7 +80,7 @@ describe.skipIf(terraformAvailable() === undefined)('the output of client-config
 
   test('a host with a port, which network mirrors do not support, falls back to `direct`', async () => {
     const cliConfig =
-      print('terraform', { door: 'mirror', direct: true }, [REGISTRY_HOST, HOST_WITH_PORT]) +
+      print('terraform', { protocol: 'mirror', direct: true }, [REGISTRY_HOST, HOST_WITH_PORT]) +
       formatHostBlock(HOST_WITH_PORT, origin.services(HOST_WITH_PORT))
     const providers = { ...requireWidgetProvider(), ported: { source: `${HOST_WITH_PORT}/acme/ported` } }
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig, providers, caPem: origin.caPem })
@@ -91,12 +91,12 @@ describe.skipIf(terraformAvailable() === undefined)('the output of client-config
 
   test.for(
     CLIENTS.flatMap((client) => [
-      { client, door: 'host', direct: false } as const,
-      { client, door: 'both', direct: false } as const,
-      { client, door: 'both', direct: true } as const,
+      { client, protocol: 'host', direct: false } as const,
+      { client, protocol: 'both', direct: false } as const,
+      { client, protocol: 'both', direct: true } as const,
     ]),
   )(
-    'the $client configuration (setup $door, direct $direct) also installs from a host with a port',
+    'the $client configuration (setup $protocol, direct $direct) also installs from a host with a port',
     async ({ client, ...form }) => {
       const cliConfig = print(client, form, [REGISTRY_HOST, HOST_WITH_PORT])
       const providers = { ...requireWidgetProvider(), ported: { source: `${HOST_WITH_PORT}/acme/ported` } }
@@ -104,7 +104,7 @@ describe.skipIf(terraformAvailable() === undefined)('the output of client-config
       const run = await terraform.run(['init'])
       expect(run.code, run.output).toBe(0)
       expect(await terraform.installed()).toEqual([ported, widget])
-      if (form.door === 'host') expect(run.output).toContain(`${SELF_SIGNED_LABEL}, key ID ${origin.key.keyId}`)
+      if (form.protocol === 'host') expect(run.output).toContain(`${SELF_SIGNED_LABEL}, key ID ${origin.key.keyId}`)
     },
   )
 })
