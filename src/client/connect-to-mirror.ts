@@ -146,7 +146,7 @@ async function warnOfNewScopes(
   { scopes }: StoredLogin,
   warn: WarningCallback,
 ): Promise<void> {
-  if (!profile.identityRank || scopes === undefined) return
+  if (!profile.identityRank) return
   const { data } = OidcLoginSettings.safeParse(
     parseJsonObject(await connection.fetch(OIDC_LOGIN_SETTINGS_PATH).catch(() => '')),
   )

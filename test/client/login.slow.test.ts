@@ -218,7 +218,6 @@ describe('login', () => {
     await using laptop = await createLaptopForLogin(provider, mirror)
     await logIn(laptop)
     await rm(join(laptop.home, '.config/terramirror/logins/default'))
-    await rm(join(listLoginFiles(laptop)[0] ?? '', '../details.json'))
     await expire(laptop, { kind: undefined, scopes: undefined, parameters: undefined })
     expect(await use(laptop)).toMatchObject({ code: 0 })
     expect((await laptop.terramirror(['logout'])).stderr).toContain("name the mirror's URL")

@@ -79,7 +79,7 @@ async function revokeLogin(site: RedirectingSite): Promise<unknown> {
 function discoverProvider({ origin: issuer, documents }: RedirectingSite): Promise<OidcLoginClient> {
   const endpoints = { token_endpoint: `${issuer}/token`, revocation_endpoint: `${issuer}/revoke` }
   documents.set('/.well-known/openid-configuration', { issuer, ...endpoints })
-  return OidcLoginClient.discover({ issuer, clientId: 'terramirror', audience: 'mirror' })
+  return OidcLoginClient.discover({ issuer, clientId: 'terramirror', audience: 'mirror', scopes: [], parameters: {} })
 }
 
 async function requestGitHubToken({ origin }: RedirectingSite): Promise<unknown> {

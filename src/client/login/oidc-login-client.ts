@@ -140,13 +140,13 @@ export class OidcLoginClient {
   get #scope(): Record<string, string> {
     // Some providers issue refresh tokens without this scope, and reject scopes that they do not know.
     const isUnknown = this.#config.serverMetadata().scopes_supported?.includes(OFFLINE_ACCESS_SCOPE) === false
-    const scope = this.#client.scopes?.filter((each) => !(isUnknown && each === OFFLINE_ACCESS_SCOPE)).join(' ')
+    const scope = this.#client.scopes.filter((each) => !(isUnknown && each === OFFLINE_ACCESS_SCOPE)).join(' ')
     return scope ? { scope } : {}
   }
 
   /** RFC 8707: each token request names the API again. */
   get #resource(): Record<string, string> {
-    const resource = this.#client.parameters?.resource
+    const { resource } = this.#client.parameters
     return resource ? { resource } : {}
   }
 

@@ -54,11 +54,9 @@ export class SharedVersionDateStore implements FleetVersionDateSync {
 }
 
 function mergeHistories(shared: VersionDatesRecord, own: VersionDatesRecord): VersionDatesRecord {
-  const published = { ...shared.published }
-  for (const [version, at] of Object.entries(own.published)) published[version] ??= at
   return {
     ...shared,
-    published,
+    published: { ...own.published, ...shared.published },
     ...(own.undated && { undated: { ...shared.undated, ...own.undated } }),
     ...(own.appeared && { appeared: mergeDates(shared.appeared, own.appeared) }),
     ...(own.seen && { seen: mergeDates(shared.seen, own.seen) }),

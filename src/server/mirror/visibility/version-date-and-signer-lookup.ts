@@ -247,7 +247,7 @@ export class VersionDateAndSignerLookup {
     const isBackfilled = (version: Version) => listedDates.get(version) === BACKFILLED_AT
     const publishedAt = (version: Version) => {
       if (isBackfilled(version)) return null
-      const dates = [listedDates.get(version), published[version]].filter((date) => typeof date === 'number')
+      const dates = [listedDates.get(version), published[version]].filter((date) => date !== undefined)
       if (dates.length > 0) return Math.min(...dates)
       return undated?.[version] ? null : undefined
     }

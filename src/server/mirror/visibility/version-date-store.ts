@@ -17,8 +17,8 @@ export const VersionDatesRecord = z.object({
   appeared: z.record(z.string(), z.number()).optional(),
   /** Like `appeared`, but with the real time for the first list too. Missing in records of 1.0. */
   seen: z.record(z.string(), z.number()).optional(),
-  /** When the registry says that a version was published. Null means nothing: 1.0 stored it for blocked requests. */
-  published: z.record(z.string(), z.number().nullable()),
+  /** When the registry says that a version was published. Records up to 1.6 also have nulls, which mean nothing. */
+  published: z.record(z.string(), z.number().nullable()).transform((dates) => onlyDated(Object.entries(dates))),
   /** The versions for which the registry has said that it has no date. */
   undated: z.record(z.string(), z.literal(true)).optional(),
 })
@@ -99,7 +99,7 @@ export class VersionDateStore {
    * @throws MirrorError `STORAGE_FAILED`
    */
   keepFirstDates(address: string, { versions }: OriginVersionList): Promise<void> {
-    const dates = Object.fromEntries(versions.map(({ version, publishedAt }) => [version, publishedAt ?? null]))
+    const dates = onlyDated(versions.map(({ version, publishedAt }) => [version, publishedAt]))
     return this.#change(address, (history) => ({ ...history, published: { ...dates, ...history.published } }))
   }
 
@@ -149,6 +149,10 @@ function normalizeAddress(address: string): string {
 
 function toRecordKey(name: string): RecordKey {
   return ['history', `${detectItemKind(name)}s`, ...name.split('/')]
+}
+
+function onlyDated(dates: readonly (readonly [string, number | null | undefined])[]): Record<string, number> {
+  return Object.fromEntries(dates.flatMap(([version, at]) => (typeof at === 'number' ? [[version, at]] : [])))
 }
 
 function datedAt(at: number, { versions }: OriginVersionList): Record<string, number> {
