@@ -69,8 +69,7 @@ export const CIRCULAR_MODULE_CALL_PROBLEM = {
 } as const
 
 const NO_CALLER: ModuleCallContext = { inputs: () => undefined }
-const MISSING_LIBRARY_REMEDY =
-  'Correct the path, or check out its git submodule. If the directory has .sym.hcl files, upgrade the terramirror command.'
+const MISSING_LIBRARY_REMEDY = 'Correct the path, or check out its git submodule.'
 const TEST_DIRECTORY = 'tests'
 const VARIABLES = { variables: { labels: 0 } }
 const TEST_SCHEMA: HclJsonBlockSchema = {
@@ -298,13 +297,11 @@ async function scanSymbolsBlock(
   // OpenTofu gives the call this name in `modules.json`.
   const call = { name: `symbols:${labels[0] ?? ''}`, attributes: body.attributes, file, line }
   await scanModuleCall(call, { directory, scope: EMPTY_EVALUATION_SCOPE, chain }, inner, scanSymbolLibrary)
-  // Older commands send no library files, so only the command can tell that a library is missing from a checkout.
-  const isCheckout = directory.tree.files.exists !== undefined
   for (const problem of problems) {
     scan.requirements.problems.push({
       ...problem,
       ...(problem.kind === 'unknown' && { optional: true }),
-      ...(problem.kind === 'missing' && { isLibrary: true, isWarning: isCheckout, remedy: MISSING_LIBRARY_REMEDY }),
+      ...(problem.kind === 'missing' && { isLibrary: true, optional: true, remedy: MISSING_LIBRARY_REMEDY }),
     })
   }
 }

@@ -56,7 +56,7 @@ async function read(path = '', options: Partial<Parameters<typeof scanDirectoryF
   }
 }
 
-test('warm sends the files of local symbol libraries, and lists a missing library as not covered', async () => {
+test('warm sends the files of local symbol libraries, and leaves it to the mirror to report a missing one', async () => {
   const symbols = (source: string) => moduleBlock(source).replace('module', 'symbols')
   await write({
     'app/main.tf': symbols('../lib'),
@@ -67,7 +67,7 @@ test('warm sends the files of local symbol libraries, and lists a missing librar
   const { roots, calls, skipped } = await read()
   expect(roots).toEqual(['app', 'lib'])
   expect(calls).toEqual(['a/b/library', 'a/b/module'])
-  expect(new Set(skipped)).toEqual(new Set(['app/other.tf']))
+  expect(skipped).toEqual([])
 })
 
 test.each(['', 'live', 'live/app'])(

@@ -64,10 +64,11 @@ describe('the coverage report', () => {
     expect(job.coverage?.notCovered).toEqual([])
   })
 
-  it('a local library whose files an older command did not send is only a warning', async () => {
+  it('a missing local library is not covered, and fails no item', async () => {
     const { job, outcomes } = await runWarmJob(createWarmFixture(), { configuration: { 'a.tf': callLibrary('./lib') } })
     expect(outcomes).toEqual({})
-    expect(job.coverage).toMatchObject({ notCovered: [], warnings: [{ remedy: expect.stringContaining('upgrade') }] })
+    expect(job.coverage?.notCovered).toMatchObject([{ file: 'a.tf', remedy: expect.stringContaining('submodule') }])
+    expect(job.coverage?.warnings).toBeUndefined()
   })
 
   it('the remedy for a missing platform is about the platform, and for a missing provider about the address', async () => {
