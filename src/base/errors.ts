@@ -30,7 +30,14 @@ export interface ErrorFieldsByCode {
   TOKEN_EXPIRED: { caller?: string; holder?: OidcTokenHolder }
   TOKEN_REVOKED: { caller: string }
   /** A JWT that matches no identity, or a token in a URL that may not be used there. */
-  TOKEN_REFUSED: { caller?: string; reason?: string; holder?: OidcTokenHolder }
+  TOKEN_REFUSED: {
+    caller?: string
+    reason?: string
+    holder?: OidcTokenHolder
+    /** The JWT certainly has no identity, or it would have the one at `identityRank` but for a typo. */
+    subcode?: 'NO_IDENTITY' | 'IDENTITY_MISSPELLED'
+    identityRank?: number
+  }
   /** A JWT cannot be checked, because no key of its issuer is known. */
   ISSUER_UNAVAILABLE: { issuer: string }
   /** The OIDC provider did not sign in a browser, or its response does not belong to that browser. */
@@ -42,7 +49,14 @@ export interface ErrorFieldsByCode {
   /** The origin responded with a true 404, or the item is not in its fresh list. */
   PROVIDER_NOT_FOUND: { address: string; upstreamUrl?: string; upstreamStatus?: number }
   MODULE_NOT_FOUND: { address: string; upstreamUrl?: string; upstreamStatus?: number }
-  VERSION_NOT_FOUND: { address: string; version: string; upstreamUrl?: string; upstreamStatus?: number }
+  VERSION_NOT_FOUND: {
+    address: string
+    version: string
+    upstreamUrl?: string
+    upstreamStatus?: number
+    /** Only in the explanation of a failed `init`. Elsewhere, a hidden version looks like a missing one. */
+    subcode?: 'BANNED_BY_POLICY'
+  }
   PLATFORM_NOT_FOUND: {
     address: string
     version: string
@@ -69,8 +83,10 @@ export interface ErrorFieldsByCode {
     isFromMirror?: true
     /** That mirror, or one above it, rejected the origin's files with this code. */
     subcode?: VerificationErrorCode
-    /** The `base_url` of a mirror's error. */
+    /** The `base_url`, `subcode` and `identity_rank` of a mirror's error, as a command received them. */
     upstreamBaseUrl?: string
+    upstreamSubcode?: string
+    upstreamIdentityRank?: number
   }
   /** 429, or 403 with an exhausted rate limit, or the mirror is still backing off after either. */
   UPSTREAM_RATE_LIMITED: { host: string; upstreamUrl: string; upstreamStatus: number; retryAfterMs: number }

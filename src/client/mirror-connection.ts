@@ -95,7 +95,8 @@ export class MirrorConnection implements Disposable {
   async readRejection(response: MirrorResponseStream): Promise<MirrorError<'UPSTREAM_STATUS'>> {
     const { url } = this.#endpoint
     const { statusCode: upstreamStatus = 0 } = response
-    const { error, code, request_id: id, base_url: base } = parseJsonObject(await readSmallBody(response, url)) ?? {}
+    const body = parseJsonObject(await readSmallBody(response, url)) ?? {}
+    const { error, code, subcode, request_id: id, base_url: base, identity_rank: rank } = body
     // The other errors are also in the summary of `exec`, with the ID.
     const reference = upstreamStatus === 401 && typeof id === 'string' ? `, request ${id}` : ''
     const fields = {
@@ -103,6 +104,8 @@ export class MirrorConnection implements Disposable {
       upstreamUrl: url.origin,
       upstreamStatus,
       ...(typeof base === 'string' && { upstreamBaseUrl: base }),
+      ...(typeof subcode === 'string' && { upstreamSubcode: subcode }),
+      ...(typeof rank === 'number' && { upstreamIdentityRank: rank }),
     }
     return typeof error === 'string' && typeof code === 'string'
       ? new MirrorError('UPSTREAM_STATUS', `${error} (${code}${reference})`, { ...fields, detail: code })

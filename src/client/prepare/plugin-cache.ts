@@ -55,7 +55,8 @@ async function fetchVerdict(
   const query = `${encodeURI(formatProviderAddress(entry.address))}?version=${encodeURIComponent(entry.version)}`
   const headers = { [DIAGNOSTIC_REQUEST_HEADER]: '1' }
   const response = await connection.request(EXPLAIN_MISSING_VERSION_PATH + query, { headers, signal })
-  const { message } = await connection.readRejection(response)
+  const { message, fields } = await connection.readRejection(response)
   if (response.statusCode === 200) return entry
-  return message.includes(BANNED_BY_POLICY) ? { ...entry, ban: message } : undefined
+  const isBanned = fields.upstreamSubcode === 'BANNED_BY_POLICY' || message.includes(BANNED_BY_POLICY)
+  return isBanned ? { ...entry, ban: message } : undefined
 }

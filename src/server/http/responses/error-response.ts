@@ -117,6 +117,7 @@ export interface ErrorResponseBody {
   readonly upstream_url?: string
   readonly upstream_status?: number
   readonly expired_at?: string
+  readonly identity_rank?: number
   readonly request_id: string
 }
 
@@ -127,7 +128,7 @@ export function toErrorResponseBody(error: unknown, requestId: string): ErrorRes
     return { error: message, code: 'UNEXPECTED', request_id: requestId }
   }
   const fields: Record<string, unknown> = { ...error.fields }
-  const { subcode, problems, unknown, hint, baseUrl, upstreamUrl, upstreamStatus, expiredAt } = fields
+  const { subcode, problems, unknown, hint, baseUrl, upstreamUrl, upstreamStatus, expiredAt, identityRank } = fields
   return {
     error: error.message,
     code: error.code,
@@ -139,6 +140,7 @@ export function toErrorResponseBody(error: unknown, requestId: string): ErrorRes
     ...(typeof upstreamUrl === 'string' && upstreamUrl !== '' ? { upstream_url: upstreamUrl } : {}),
     ...(typeof upstreamStatus === 'number' ? { upstream_status: upstreamStatus } : {}),
     ...(typeof expiredAt === 'string' ? { expired_at: expiredAt } : {}),
+    ...(typeof identityRank === 'number' ? { identity_rank: identityRank } : {}),
     request_id: requestId,
   }
 }

@@ -9,7 +9,7 @@ import {
 } from '../../../base/errors.ts'
 import { CLIENT_PROFILE_PATH } from '../../../terraform/protocol/client-profile.ts'
 import { METADATA_SERVING_DEADLINE_MS } from '../../../terraform/protocol/metadata-timeout.ts'
-import { parseMirrorErrorBody } from '../../../terraform/protocol/mirror-error.ts'
+import { type MirrorErrorBody, parseMirrorErrorBody } from '../../../terraform/protocol/mirror-error.ts'
 import { toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import type {
   OriginClient,
@@ -151,7 +151,7 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
 
   #toError(response: UpstreamMetadataResponse): MirrorError {
     const { status, url } = response
-    const { code, text } = readError(response) ?? {}
+    const { code, subcode, text } = readError(response) ?? {}
     const detail = text === undefined ? '' : ` (${text})`
     const upstreamFields = { ...toUpstreamErrorFields(url), upstreamStatus: status }
     const fields = { ...upstreamFields, isFromParent: true }
@@ -166,7 +166,8 @@ export class ParentMirrorClient implements OriginClient, ParentMirror {
     const notFoundCode = PARENT_404_CODES.find((each) => each === code)
     if (notFoundCode !== undefined) {
       const names = { item: fields.upstreamUrl, address: fields.upstreamUrl, hostname: url.host }
-      return new MirrorError(notFoundCode, `the parent ${url.host} says: ${text}`, { ...fields, ...names })
+      const ban = subcode === 'BANNED_BY_POLICY' && ({ subcode } as const)
+      return new MirrorError(notFoundCode, `the parent ${url.host} says: ${text}`, { ...fields, ...names, ...ban })
     }
     const message = `${upstreamFields.upstreamUrl} returned status ${status}${detail}; check that the parent is running at parent.url, and that no proxy replaces its error bodies`
     return new MirrorError('UPSTREAM_STATUS', message, upstreamFields)
@@ -182,9 +183,9 @@ function isWaitCutOff(error: unknown): boolean {
 }
 
 /** Undefined unless a mirror has sent the error. */
-function readError({ body, errorCode }: UpstreamMetadataResponse): { code: string; text: string } | undefined {
+function readError({ body, errorCode }: UpstreamMetadataResponse): MirrorErrorBody | undefined {
   const error = parseMirrorErrorBody(body)
-  return error && { code: error.code ?? errorCode ?? 'MODULE_NOT_FOUND', text: toLine(error.text) }
+  return error && { ...error, code: error.code ?? errorCode ?? 'MODULE_NOT_FOUND', text: toLine(error.text) }
 }
 
 function toLine(text: string): string {
