@@ -116,8 +116,7 @@ describe('references in the documentation', () => {
 
   it('every page named in a message, comment or deployment file exists', () => {
     const files = globSync(['{src,deploy,packaging}/**/*.{ts,yaml,md}', 'config.example.yaml'], { cwd: ROOT })
-    // That file lists the former pages.
-    for (const file of files.filter((name) => name !== 'src/server/http/routes/manual.ts')) {
+    for (const file of files) {
       const text = readFileSync(join(ROOT, file), 'utf8')
       for (const [link, page = '', anchor] of text.matchAll(/(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)) {
         expect(pages, `${file} names ${link}`).toContain(page)

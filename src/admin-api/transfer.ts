@@ -7,7 +7,6 @@ const layout = z.enum(['export', 'mirror']).prefault('export')
 /** `POST /import` */
 export const ImportQuery = z.strictObject({
   layout,
-  // Not a header, because older mirrors would ignore that, and import the file unverified.
   signature: z
     .string()
     .optional()

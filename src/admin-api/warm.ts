@@ -21,10 +21,7 @@ const Checkout = z.strictObject({
   links: z.record(path, path).optional(),
   /** Environment variables for `init`: `TF_VAR_…`, `TF_CLI_ARGS`, and those that Terragrunt's `get_env` reads. */
   environment: z.record(z.string().max(256), z.string().max(4_096)).optional(),
-  /**
-   * Set if `TF_CLI_ARGS` in `environment` has `-var`. Older mirrors would ignore those arguments, and this field only
-   * makes them reject the request.
-   */
+  /** Has no effect. The command of version 1.6 sends it if `TF_CLI_ARGS` in `environment` has `-var`. */
   hasArguments: z.literal(true).optional(),
   /** Best-effort roots and files. Failed items that only they require count in `coverage.optionalFailures`. */
   optional: z

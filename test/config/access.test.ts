@@ -73,14 +73,12 @@ test.each([
   expect((await load(settings)).auth?.anonymous).toBe('refuse')
 })
 
-test.each([GOOGLE, 'accounts.google.com'])(
-  'an identity for %s without claims causes only a warning, for backward compatibility',
-  async (issuer) => {
-    const warnings: string[] = []
-    await load({ auth: { identities: [{ name: 'a', issuer, audience: 'a', keysUrl: GOOGLE }] } }, warnings)
-    expect(warnings).toEqual([expect.stringContaining('auth.identities[0].claims: anyone can get a token')])
-  },
-)
+test.each([GOOGLE, 'accounts.google.com'])('an identity that any account at %s matches is rejected', async (issuer) => {
+  for (const claims of [{}, { email_verified: true }, { hd: '*' }]) {
+    const loading = load({ auth: { identities: [{ name: 'a', issuer, audience: 'a', keysUrl: GOOGLE, claims }] } })
+    await expect(loading).rejects.toThrow(/auth\.identities\[0\]\.claims: anyone can get a token.*hd: example\.com/)
+  }
+})
 
 test('a reload cannot enable auth while the running listener still has TLS off', async () => {
   const [running, loaded] = [await load({ listen: PLAIN }), await load({ auth: {} })]

@@ -12,7 +12,7 @@ import { CERTIFICATE_RENEWAL_WINDOW_MS } from './server-certificate.ts'
 
 /** A copy of the current certificate. */
 export const CA_CERTIFICATE_FILE = 'ca.pem'
-/** The key, then its certificates. The newest comes first, because older releases read only one. */
+/** The key, then its certificates. The newest comes first. */
 export const CA_KEY_FILE = 'ca-key.pem'
 /** For a configuration that has another name or address at every start. */
 const MAX_EDITIONS = 50

@@ -23,7 +23,7 @@ const ABANDONED_MS = 60 * 60_000
 /**
  * Merges the items of all other instances into this one, and removes the extra instances that no longer run. The caller
  * holds the instance's lock.
- * @returns false if the data directory is in use by an older version or a server, which do not take that lock
+ * @returns false if the data directory is in use by a server, which does not take that lock
  * @throws plain system errors
  */
 export async function mergeBuiltInMirrorCaches(instance: BuiltInMirrorInstancePaths): Promise<boolean> {

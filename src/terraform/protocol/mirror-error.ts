@@ -1,8 +1,8 @@
 import { parseJsonObject } from '../../base/json.ts'
 
 /**
- * Starts the plain text of an error response for git. Git passes on nothing but that text, so sidecars and commands of
- * every release recognize a mirror's error by it.
+ * Starts the plain text of an error response for git. Git passes on nothing but that text, so sidecars and commands
+ * recognize a mirror's error by it.
  */
 export const GIT_ERROR_PREFIX = 'terramirror: '
 

@@ -203,12 +203,6 @@ test('a crash at any point while the CA is reissued locks no client out', async 
   }
 })
 
-test('an older release reads the newest certificate from the key file, and so does not replace the CA', async () => {
-  await startAndStop([])
-  const second = await startAndStop(['a.test'])
-  expect(new X509Certificate(await readFile(pathOf('ca-key.pem'))).toString()).toBe(second)
-})
-
 test('clients keep working after a reissue even if ca-key.pem lacked the CA certificate', async () => {
   const first = await startAndStop([])
   await writeFile(pathOf('ca-key.pem'), (await readFile(pathOf('ca-key.pem'), 'utf8')).replace(first, ''))

@@ -216,7 +216,7 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     ['--data-urlencode', '@'],
   ])('says how to send a lock file after curl %s %sFILE', async (as, prefix) => {
     const error = expect.stringContaining('curl --data-binary @FILE')
-    const code = 'CONFIGURATION_FILE_INVALID'
+    const code = 'REQUEST_INVALID'
     expect(await warm('strict=true', lockOf('alpha'), { as, prefix })).toMatchObject({ code, error })
   })
 

@@ -154,11 +154,6 @@ describe('the manual', () => {
     expect(status).toBe(200)
     expect(html).not.toMatch(/<img|<script>alert/)
   })
-
-  test('redirects a browser from a moved manual page to its new location', async () => {
-    const { location } = (await fetchHtmlPage(mirror, '/docs/git-sandbox.md')).headers
-    expect(location).toBe(`${mirror.url}docs/security.md#git-sandbox`)
-  })
 })
 
 describe('catalog visibility', () => {

@@ -21,7 +21,7 @@ export type ModuleDependencySummary = z.infer<typeof ModuleDependencySummary>
 
 /**
  * Marks a `calls` or `walks` record as current. Raise `reader` if a change in `terraform/hcl` changes their contents.
- * `format` must stay, because `verify` in earlier releases rejects any other.
+ * `format` must stay, because `verify` rejects any other, also after a rollback.
  */
 export const MODULE_READER_STAMP = { format: 2, reader: 2 } as const
 const stampShape = { format: z.literal(MODULE_READER_STAMP.format), reader: z.literal(MODULE_READER_STAMP.reader) }

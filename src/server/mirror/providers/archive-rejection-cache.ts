@@ -37,7 +37,7 @@ export class ArchiveRejectionCache {
     const { code, message, fields, cause } = rejection.error
     const refresh = `"terramirror refresh ${formatReleaseId(id)}"`
     const notice = `this rejection (${code}) is remembered for ${REJECTION_TTL_MINUTES} minutes, or until ${refresh} runs at the mirror that made it`
-    // The notice comes first, because OpenTofu and older sidecars show only the start of a message.
+    // The notice comes first, because OpenTofu shows only the start of a message.
     throw new MirrorError(code, `${notice}: ${message}`, fields, cause)
   }
 

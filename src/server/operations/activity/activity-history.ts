@@ -73,7 +73,7 @@ export interface ActivityHistory {
   readonly coverage: StoredUsageHistoryCoverage
 }
 
-/** The stored form of an `ActivityHistory`. Older releases can read it, but drop the optional fields on rewrite. */
+/** The stored form of an `ActivityHistory`. Older releases did not store the optional fields. */
 export const storedActivitySchema = z.object({
   hours: z.array(HourlyTraffic.partial({ savedBytes: true }).extend({ hitBytes: z.number().optional() })),
   rejections: z.array(RejectedRequestSummary),

@@ -69,7 +69,7 @@ const OmittedItem = PreviousExportItem.extend({
   refDates: z.record(z.string(), z.number()).optional(),
 })
 export type OmittedItem = z.infer<typeof OmittedItem>
-/** Another extra key, because older releases reject a new kind of record. */
+/** Another extra key, because a new kind of record would need a new format. */
 const Omitting = z.object({ omitted: z.array(OmittedItem).default([]) })
 
 /**

@@ -204,7 +204,6 @@ describe('/docs/', () => {
   })
 
   test.each([
-    ['/docs/provider-registry-door.md', 'internals/protocols.md'],
     ['/docs/README.md', 'README.md'],
     ['/docs/', 'README.md'],
   ])('links to %s lead to %s', async (path, current) => {
