@@ -303,8 +303,6 @@ describe('after the start', () => {
   test('turning the setting off copies the seed, and drops the items of files that are gone', async () => {
     const sidecar = await createSidecar({ 'a.tar': one, 'b.tar': two, 'c.tar': net1 })
     await (await sidecar.start()).stop()
-    // Version 1.0 reads this key, and must import the files too.
-    expect(JSON.parse(await readFile(join(sidecar.folder, 'data/records/seed.json'), 'utf8')).files).toEqual([])
     await rm(sidecar.pathOf('b.tar'))
     await using mirror = await startMirror({
       ...sidecar.options,

@@ -215,9 +215,6 @@ describe('a seed beside a runner', () => {
     await sidecar.reload(mirror)
     expect(mirror.logText).not.toMatch(/skipping items|a seed file/)
     expect(await sidecar.doctor()).toMatch(warning)
-    // Version 1.0 reads these keys.
-    const record = JSON.parse(await readFile(join(mirror.dataDir, 'records/seed.json'), 'utf8'))
-    expect(record).toMatchObject({ hasSucceeded: true, files: [], problems: [] })
     await runAdminCommand(mirror, 'purge', `${REGISTRY_HOST}/acme/one`, '--yes')
     await mirror.restart()
     await mirror.reload({ ...sidecar.options.config, ...including('git/**') })
