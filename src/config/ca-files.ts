@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
-import { readSettingFile } from '../base/files/text-file.ts'
+import { decodeText, readSettingFile } from '../base/files/text-file.ts'
 import type { Config, OriginConfig } from './schema.ts'
 import { formatSettingPath, type SettingPath } from './schema-path.ts'
 
@@ -41,7 +41,7 @@ export function listCaFiles({
  * @throws MirrorError `CONFIGURATION`
  */
 export async function readPemCertificateFile(file: string, key: string): Promise<string> {
-  const text = String(await readSettingFile(file, key))
+  const text = decodeText(await readSettingFile(file, key))
   if (text.includes('-----BEGIN CERTIFICATE-----')) return text
   throw new MirrorError('CONFIGURATION', `${key}: ${file} contains no PEM certificate`, { key })
 }

@@ -1,5 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { decodeText } from '../base/files/text-file.ts'
 import { parseConfigDocument } from './config-document.ts'
 import { findNearestWord } from './nearest-word.ts'
 import { createConfigSectionsSchema } from './schema.ts'
@@ -34,10 +35,10 @@ export function hasMirrorSettings(directory: string, name: string, isForServer =
 function readKeys(file: string): string[] {
   let text = ''
   try {
-    text = readFileSync(file, 'utf8')
+    text = decodeText(readFileSync(file))
     return Object.keys(Object(parseConfigDocument(text, file).settings))
   } catch {
-    // A syntax error or UTF-16 must not make a file pass for that of another program.
-    return Array.from(text.replace(/[\0\ufeff\ufffd]/g, '').matchAll(/^["']?([\w.-]+)["']?:/gm), ([, key = '']) => key)
+    // A syntax error or a wrong encoding must not make a file pass for that of another program.
+    return Array.from(text.replace(/[\0\ufffd]/g, '').matchAll(/^["']?([\w.-]+)["']?:/gm), ([, key = '']) => key)
   }
 }

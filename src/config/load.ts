@@ -4,7 +4,7 @@ import { dirname, relative, resolve } from 'node:path'
 import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
 import { getErrnoCode, getErrnoCodeOrUnknown } from '../base/files/storage-error.ts'
-import { decodeTextFileOrProblem } from '../base/files/text-file.ts'
+import { checkText, decodeText } from '../base/files/text-file.ts'
 import { isProxyUrl } from './address-schemas.ts'
 import { reportAuthWarnings } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
@@ -24,9 +24,6 @@ const HOST_SECTIONS = ['origins', 'hosts']
 
 /** The one variable that is read without being named in the configuration. */
 export const ADMIN_TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
-
-const CR = 13
-const LF = 10
 
 export interface LoadConfigOptions {
   /** `--config FILE`, relative to `cwd`; without it the file of `findMirrorConfigFile` is read if it exists. */
@@ -168,9 +165,7 @@ async function openDocument({
     const bytes = await (read?.(path, true) ?? readFile(path))
     if (onFile !== undefined && (await stat(path)).isFile()) onFile({ path })
     // In YAML a lone CR ends a line, but the parser would read a whole such file as its first comment.
-    const decoded = decodeTextFileOrProblem(
-      bytes.map((byte, index) => (byte === CR && bytes[index + 1] !== LF ? LF : byte)),
-    )
+    const decoded = checkText(decodeText(bytes).replaceAll(/\r(?!\n)/g, '\n'))
     if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${name} ${decoded.problem}`, {})
     return { document: parseConfigDocument(decoded.text, name), directory: dirname(path) }
   } catch (error) {

@@ -1,7 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { isUnfinishedFile } from '../base/files/text-file.ts'
+import { decodeText, isUnfinishedFile } from '../base/files/text-file.ts'
 import type { LoadConfigOptions } from './load.ts'
 import type { Config } from './schema.ts'
 
@@ -65,11 +65,12 @@ export class ConfigWatcher {
       for (const [path, loaded] of this.#loaded) {
         const [old, bytes] = await Promise.all([loaded.catch(() => undefined), peek(path)])
         if (old?.equals(bytes)) continue
-        if (path === this.#configPath ? String(bytes).trim() !== '' : !isUnfinishedFile(bytes)) changed.set(path, bytes)
+        if (path === this.#configPath ? decodeText(bytes).trim() !== '' : !isUnfinishedFile(bytes))
+          changed.set(path, bytes)
       }
       const config = changed.get(this.#configPath)
       if (config && seen.get(this.#configPath)?.equals(config))
-        await onChange(hasYamlEndMarker(String(config)) ? 'completeFile' : 'file')
+        await onChange(hasYamlEndMarker(decodeText(config)) ? 'completeFile' : 'file')
       else if (changed.size > 0 && isDeepStrictEqual(changed, seen)) await onChange('mount', changed)
       seen = changed
     }

@@ -1,9 +1,9 @@
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { getErrnoCode } from '../base/files/storage-error.ts'
-import { decodeTextFileOrProblem } from '../base/files/text-file.ts'
 import { findTerraformUserDirectory, listCliConfigFiles } from '../client/exec/user-cli-configuration.ts'
 import { parseCliConfig } from '../terraform/hcl/cli-config/cli-config.ts'
+import { decodeTerraformFileOrProblem } from '../terraform/hcl/file-encoding.ts'
 import { HclFileError } from '../terraform/hcl/hcl-file-error.ts'
 import { TERRAFORM_CLIS } from '../terraform/protocol/client-configuration.ts'
 import { diagnoseCliConfigCredentials, findMirrorRoutesInCliConfig } from './access/client-credentials.ts'
@@ -65,12 +65,8 @@ export async function loadCliConfigForDoctor(
   if (user !== undefined) return report.inaccessible(path, user)
   const ignored = 'Clients report an error, ignore the whole file and contact the registries directly.'
   try {
-    const decoded = decodeTextFileOrProblem(await readFile(file))
-    if ('problem' in decoded) return report.problem(`${path} ${decoded.problem}`, ignored)
-    if (decoded.hasByteOrderMark) {
-      const text = `${formatLocation(1)}: the file begins with a byte order mark (BOM), which clients reject`
-      return report.problem(text, `Save it as UTF-8 without BOM. ${ignored}`)
-    }
+    const decoded = decodeTerraformFileOrProblem(await readFile(file), 'cliConfig')
+    if ('problem' in decoded) return report.problem(`${formatLocation(1)}: the file ${decoded.problem}`, ignored)
     const client = /tofu[^/\\]*$|opentofu[/\\][^/\\]+\.tfrc$/i.test(file) ? 'tofu' : 'terraform'
     const settings = parseCliConfig(decoded.text, client)
     return { path, absolutePath: file, settings, formatLocation, registry: TERRAFORM_CLIS[client].registry, context }

@@ -1,6 +1,7 @@
-import { readFile, realpath, stat } from 'node:fs/promises'
+import { realpath, stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { isOnReadOnlyMount } from '../base/files/mounts.ts'
+import { readTextFile } from '../base/files/text-file.ts'
 import { findMirrorConfigFile } from '../config/config-file.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
@@ -22,7 +23,7 @@ export async function diagnoseSecretFilePermissions(
 ): Promise<readonly DoctorFinding[]> {
   const report = createDoctorFindingFactory('secret files')
   const source = resolve(cwd, file ?? findMirrorConfigFile(cwd))
-  const text = await readFile(source, 'utf8').catch(() => '')
+  const text = await readTextFile(source).catch(() => '')
   const directory = dirname(source)
   const { tls } = config.listen
   const named = [...text.matchAll(FILE_PLACEHOLDER)].map(([, path = '']) => resolve(directory, path))

@@ -3,6 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
+import { encodeLikePowerShell } from '../fixtures/powershell-text.ts'
 import { startForwardProxy } from '../fixtures/proxy-fixture.ts'
 import { type CommandResult, runCommand } from '../fixtures/run-command.ts'
 import { getTestToken, startTwoTeamsOrigin, twoTeamsConfig } from '../server/access/two-teams.ts'
@@ -99,7 +100,7 @@ describe.each(FAMILIES)('the mirror connection of $name', ({ name, listener, run
     expect(proxy.requests).toEqual([])
   })
 
-  test('reports that a token file is saved as UTF-16', async () => {
-    expect((await connect({ token: Buffer.from(`\ufeff${TOKEN}`, 'utf16le') })).output).toContain('save it as UTF-8')
+  test('accepts a token file from Windows PowerShell', async () => {
+    expect((await connect({ token: encodeLikePowerShell(`${TOKEN}\n`) })).output).toContain(success)
   })
 })

@@ -36,6 +36,16 @@ test('install accepts the version as a separate argument, as "terramirror wanted
   await expect(choose({}, ['terraform', '1.9.7', 'plan9_386'])).rejects.toThrow('"plan9_386": expected')
 })
 
+test.each(['mise.toml', '.miserc.toml'])('an invalid %s fails install, and is not quoted', async (name) => {
+  const failure = choose({ [name]: 'TOKEN = "secret', '.terraform-version': '1.9.7' })
+  await expect(failure).rejects.toThrow(`${name} is not valid TOML`)
+  await expect(failure).rejects.not.toThrow('secret')
+})
+
+test('an invalid mise.lock does not fail install', async () => {
+  expect(await choose({ 'mise.toml': 'tools.terraform = "1.9.7"', 'mise.lock': '<<<<<<< HEAD' })).toEqual(['1.9.7'])
+})
+
 test('install warns about every version source that conflicts with the chosen version', async () => {
   vi.stubEnv('TFENV_TERRAFORM_VERSION', '1.9')
   vi.stubEnv('ASDF_TERRAFORM_VERSION', '1.9.0')

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../src/base/errors.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { redactConfig } from '../../src/config/redact-config.ts'
+import { encodeLikePowerShell } from '../fixtures/powershell-text.ts'
 import { RUNS_REPETITIONS } from '../repetitions.ts'
 
 let directory: string
@@ -185,11 +186,12 @@ describe('paths', () => {
     expect(config.upstream.caFile).toBe(join(directory, '..', 'ca.pem'))
   })
 
-  test('the error says so if the configuration file is UTF-16 or a web page', async () => {
-    await writeFile(join(directory, 'utf16.yaml'), Buffer.from('\ufeffmode: sealed\n', 'utf16le'))
-    expect(await problem({ file: 'utf16.yaml' })).toBe('utf16.yaml is saved as UTF-16; save it as UTF-8')
-    await writeFile(join(directory, 'page.yaml'), '<!DOCTYPE html><html>')
-    expect(await problem({ file: 'page.yaml' })).toContain('page.yaml is a web page')
+  test('the configuration file and the files that it inserts may come from Windows PowerShell', async () => {
+    const token = 'a'.repeat(40)
+    await writeFile(join(directory, 'utf16-token'), encodeLikePowerShell(`${token}\n`))
+    const yaml = `# Mirror\nmode: sealed\nadmin:\n  token: \${file:utf16-token}\n`
+    await writeFile(join(directory, 'utf16.yaml'), encodeLikePowerShell(yaml))
+    expect(await load({ file: 'utf16.yaml' })).toMatchObject({ mode: 'sealed', admin: { token } })
     expect(await load({ yaml: '\ufeffmode: sealed\n' })).toMatchObject({ mode: 'sealed' })
   })
 

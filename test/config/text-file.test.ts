@@ -1,31 +1,65 @@
-import { describe, expect, it } from 'vitest'
-import { decodeTextFileOrProblem } from '../../src/base/files/text-file.ts'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { rootCertificates } from 'node:tls'
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { decodeTextFileOrProblem, isUnfinishedFile, readSettingText } from '../../src/base/files/text-file.ts'
+import { readCaFile, readCertificates } from '../../src/base/net/ca-certificates.ts'
+import { readTextFileOrStdin } from '../../src/command-line/text-files.ts'
+import { readPemCertificateFile } from '../../src/config/ca-files.ts'
+import { readParentToken } from '../../src/server/upstream/parent/token-file.ts'
+import { decodeTerraformFileOrProblem } from '../../src/terraform/hcl/file-encoding.ts'
+import { encodeLikePowerShell } from '../fixtures/powershell-text.ts'
+import { createTempDirectory } from '../server/store/temp-directory.ts'
 
-const utf8 = (text: string) => new TextEncoder().encode(text)
+const [CERTIFICATE = ''] = rootCertificates
+const NOT_TEXT = { problem: expect.stringContaining('save it as UTF-8') }
 
-describe('a text file', () => {
-  it('a text file is decoded as UTF-8, without its byte order mark', () => {
-    expect(decodeTextFileOrProblem(utf8('listen: { port: 1 } # Größe\n'))).toEqual({
-      text: 'listen: { port: 1 } # Größe\n',
-      hasByteOrderMark: false,
-    })
-    expect(decodeTextFileOrProblem(utf8('\ufeffmode: sealed'))).toEqual({
-      text: 'mode: sealed',
-      hasByteOrderMark: true,
-    })
-    expect(decodeTextFileOrProblem(utf8(''))).toEqual({ text: '', hasByteOrderMark: false })
-  })
+test('a text file gives the same text in UTF-8, and in every encoding that a byte order mark names', () => {
+  fc.assert(
+    fc.property(fc.string({ unit: 'grapheme' }), (text) => {
+      const utf16 = Buffer.from(`\ufeff${text}`, 'utf16le')
+      for (const bytes of [Buffer.from(text), Buffer.from(`\ufeff${text}`), utf16, Buffer.from(utf16).swap16()])
+        expect(decodeTextFileOrProblem(bytes)).toEqual({ text })
+    }),
+  )
+})
 
-  const utf16 = Buffer.from('mode: sealed\n', 'utf16le')
-  it.each([
-    ['UTF-16 with a byte order mark', Buffer.from('\ufeffmode: sealed\n', 'utf16le'), /UTF-16; save it as UTF-8/],
-    ['UTF-16 without a byte order mark', utf16, /UTF-16/],
-    ['big-endian UTF-16', Buffer.from(utf16).swap16(), /UTF-16/],
-    ['a web page', utf8('\n<!DOCTYPE html>\n<html lang="en">'), /web page/],
-    ['a gzip archive', Uint8Array.of(0x1f, 0x8b, 8, 0), /gzip archive/],
-    ['a zip archive', Buffer.from('PK\u0003\u0004\u0014'), /zip archive/],
-    ['a binary file', Uint8Array.of(0x7f, 0x45, 0x4c, 0x46, 0, 1), /binary file/],
-  ])('a file that is %s is rejected, and the problem names its format', (_kind, bytes, problem) => {
-    expect(decodeTextFileOrProblem(bytes)).toMatchObject({ problem: expect.stringMatching(problem) })
-  })
+test.each([
+  ['UTF-16 without a byte order mark', Buffer.from('mode: sealed\n', 'utf16le')],
+  ['an archive', Buffer.of(0x1f, 0x8b, 8, 0)],
+])('%s is rejected as a text file', (_, bytes) => {
+  expect(decodeTextFileOrProblem(bytes)).toEqual(NOT_TEXT)
+})
+
+test.each<[string, string, (file: string) => Promise<unknown>]>([
+  ['the token of a parent', 'token\n', readParentToken],
+  ['the file of a setting', 'token\n', (file) => readSettingText(file, 'key')],
+  ['the file of an option', 'acme/widget\n', readTextFileOrStdin],
+  ['the CA file of a setting', CERTIFICATE, (file) => readPemCertificateFile(file, 'key')],
+  ['the CA file of an option', CERTIFICATE, readCaFile],
+  ['a certificate chain', CERTIFICATE, readCertificates],
+])('%s may come from Windows PowerShell', async (_, text, read) => {
+  await using directory = await createTempDirectory()
+  const file = join(directory.path, 'file')
+  await writeFile(file, encodeLikePowerShell(text))
+  expect(
+    String(await read(file))
+      .replaceAll('\r', '')
+      .trim(),
+  ).toBe(text.trim())
+})
+
+test('a certificate in UTF-16 that is still being written counts as unfinished', () => {
+  expect(isUnfinishedFile(encodeLikePowerShell(CERTIFICATE))).toBe(false)
+  expect(isUnfinishedFile(encodeLikePowerShell(CERTIFICATE.slice(0, 100)))).toBe(true)
+})
+
+test('a file of Terraform may have a byte order mark only in HCL, and is never UTF-16', () => {
+  const marked = Buffer.from('\ufeff{}')
+  expect(decodeTerraformFileOrProblem(marked, 'hcl')).toEqual({ text: '{}' })
+  expect(decodeTerraformFileOrProblem(Buffer.from('# \xe9', 'latin1'), 'hcl')).toEqual({ text: '# \ufffd' })
+  expect(decodeTerraformFileOrProblem(encodeLikePowerShell('{}'), 'hcl')).toEqual(NOT_TEXT)
+  for (const syntax of ['json', 'cliConfig'] as const)
+    expect(decodeTerraformFileOrProblem(marked, syntax)).toEqual({ problem: expect.stringContaining('without BOM') })
 })

@@ -27,6 +27,7 @@ The configuration file is optional. The mirror reads the file that you pass with
 - YAML anchors and \`<<\` share settings. An anchor can be used 1,000 times.
 - For secrets, use \`\${env:NAME}\` to insert an environment variable, or \`\${file:PATH}\` to insert a file without its final line break. Write
   \`$\${\` for a literal \`\${\`.
+- This file and the text files that it names may be UTF-8, or UTF-16 with a byte order mark, as Windows PowerShell writes it.
 - Relative paths are relative to the directory of the configuration file. If there is no file, they are relative to the current directory.
 - The mirror does not start if a setting is unknown. The error gives its location and suggests the closest valid name.
 - For completion and validation in an editor, use the JSON Schema [deploy/config.schema.json](../deploy/config.schema.json). With the YAML

@@ -248,8 +248,8 @@ describe("doctor's check of the directories in a CLI configuration", () => {
 describe("doctor's check of the file type", () => {
   test.each([
     ['UTF-16', Buffer.from('\ufeffprovider_installation {}', 'utf16le'), /UTF-16; save it as UTF-8/],
-    ['a web page', Buffer.from('<!DOCTYPE html><html></html>'), /web page \(HTML\)/],
-    ['an archive', Buffer.from([0x50, 0x4b, 3, 4, 0, 0]), /zip archive/],
+    ['a web page', Buffer.from('<!DOCTYPE html><html></html>'), /terraformrc:1: /],
+    ['an archive', Buffer.from([0x50, 0x4b, 3, 4, 0, 0]), /is not text/],
   ])('reports a CLI configuration that is actually %s', async (_, content, expected) => {
     const { problems } = await examine(await write('terraformrc', content))
     expect(problems.join('\n')).toMatch(expected)

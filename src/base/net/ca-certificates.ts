@@ -4,6 +4,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError, tryOrUndefined } from '../errors.ts'
 import { getErrnoCode } from '../files/storage-error.ts'
+import { decodeText, readTextFile } from '../files/text-file.ts'
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 
@@ -89,11 +90,12 @@ export async function readCaFile(file: string): Promise<X509Certificate[]> {
 
 /** All valid certificates in PEM format. Bytes may also be one certificate in DER format. */
 export function parseCertificates(content: Buffer | string): X509Certificate[] {
-  const encoded = content.toString().match(PEM_CERTIFICATE) ?? (typeof content === 'string' ? [] : [content])
+  const text = typeof content === 'string' ? content : decodeText(content)
+  const encoded = text.match(PEM_CERTIFICATE) ?? (typeof content === 'string' ? [] : [content])
   return encoded.flatMap((each) => tryOrUndefined(() => new X509Certificate(each)) ?? [])
 }
 
 /** The certificates in a PEM file. None if it cannot be read. */
 export async function readCertificates(file: string): Promise<X509Certificate[]> {
-  return parseCertificates(await readFile(file, 'utf8').catch(() => ''))
+  return parseCertificates(await readTextFile(file).catch(() => ''))
 }

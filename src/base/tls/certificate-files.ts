@@ -1,8 +1,8 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
 import tls from 'node:tls'
 import { MirrorError, tryOrUndefined } from '../errors.ts'
 import { getErrnoCodeOrUnknown } from '../files/storage-error.ts'
+import { readTextFile } from '../files/text-file.ts'
 import type { Log } from '../log.ts'
 
 /** The operator's own certificate, as PEM files. */
@@ -151,7 +151,7 @@ type ReadResult = { readonly text: string | undefined } | { readonly text?: neve
 
 async function readText(file: string): Promise<ReadResult> {
   try {
-    return { text: await readFile(file, 'utf8') }
+    return { text: await readTextFile(file) }
   } catch (error) {
     return { problem: `${file} cannot be read (${getErrnoCodeOrUnknown(error)})` }
   }

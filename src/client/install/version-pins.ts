@@ -3,10 +3,13 @@ import { basename, dirname, join } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { readTextFileOrProblem } from '../../base/files/text-file.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
+import { printNotice } from '../../command-line/terminal/output.ts'
 import type { MirroredProgram, ProgramName } from '../../terraform/protocol/programs.ts'
 import {
   getVersionPinFileName,
+  INVALID_TOML_PROBLEM,
   listVersionPinFilePaths,
+  MISE_SETTINGS_FILE,
   parseVersionPinFile,
   readDefaultMiseEnv,
 } from '../../terraform/protocol/version-files.ts'
@@ -54,7 +57,7 @@ export async function readProgramVersionPinsFromFile(
   const name = /\.toml$/i.test(source) ? 'mise.toml' : basename(source)
   const isKnown = listVersionPinFilePaths({}, () => undefined).includes(name)
   for (const format of isKnown ? [name] : ['.tool-versions', ...(only ? [getVersionPinFileName(only)] : [])]) {
-    const pins = parseVersionPinFile(format, content)
+    const pins = parseVersionPinFile(format, content) ?? throwInvalidToml(source)
     if (pins.length > 0) return pins.map((pin) => ({ ...pin, source }))
   }
   const remedy = isKnown || only ? 'add a version to it' : 'if it has only a version, name one program as an argument'
@@ -74,15 +77,28 @@ export async function findProgramVersionPins(start: string): Promise<ProgramVers
       tryOrUndefined(() => readdirSync(join(directory, path))),
     )) {
       const file = join(directory, name)
-      for (const pin of parseVersionPinFile(name, await readIfPresent(file))) pins.push({ ...pin, source: file })
-      // The lock file of mise never decides, but a range that selects another version gets a warning.
-      const lock = file.replace(/\.toml$/, '.lock')
-      const loaded = lock !== file && existsSync(lock) ? await readTextFileOrProblem(lock) : { text: '' }
-      for (const pin of parseVersionPinFile('mise.toml', 'text' in loaded ? loaded.text : ''))
-        if (pins.some(({ program }) => program === pin.program)) pins.push({ ...pin, source: lock })
+      const own = parseVersionPinFile(name, await readIfPresent(file)) ?? throwInvalidToml(file)
+      pins.push(...own.map((pin) => ({ ...pin, source: file })))
+      if (!file.endsWith('.toml')) continue
+      const locked = await readMiseLockFile(file.replace(/\.toml$/, '.lock'))
+      pins.push(...locked.filter((pin) => pins.some(({ program }) => program === pin.program)))
     }
   }
   return pins
+}
+
+/** The lock file of mise never decides, but a range that selects another version gets a warning. */
+async function readMiseLockFile(source: string): Promise<ProgramVersionPin[]> {
+  if (!existsSync(source)) return []
+  const loaded = await readTextFileOrProblem(source)
+  const pins = 'text' in loaded ? parseVersionPinFile('mise.toml', loaded.text) : undefined
+  if (pins !== undefined) return pins.map((pin) => ({ ...pin, source }))
+  printNotice(`ignoring ${source}, which ${'problem' in loaded ? loaded.problem : 'is not valid TOML'}`)
+  return []
+}
+
+function throwInvalidToml(file: string): never {
+  throw new CommandError(`${file} ${INVALID_TOML_PROBLEM}`)
 }
 
 /** Stops at the checkout. Files above it, such as a runner's own `.tool-versions`, belong to the machine. */
@@ -104,7 +120,8 @@ async function findMiseSettings(directories: readonly string[]): Promise<NodeJS.
   }
   if (env.MISE_ENV || env.MISE_PROFILE) return env
   for (const directory of directories) {
-    const MISE_ENV = readDefaultMiseEnv(await readIfPresent(join(directory, '.miserc.toml')))
+    const file = join(directory, MISE_SETTINGS_FILE)
+    const MISE_ENV = readDefaultMiseEnv(await readIfPresent(file)) ?? throwInvalidToml(file)
     if (MISE_ENV !== '') return { MISE_ENV }
   }
   return env

@@ -2,7 +2,7 @@ import { readFile, realpath } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
 import { getErrnoCode } from '../../base/files/storage-error.ts'
-import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
+import { decodeTerraformFileOrProblem } from '../../terraform/hcl/file-encoding.ts'
 import { LOCK_FILE_NAME, parseLockFile } from '../../terraform/hcl/lock-file.ts'
 import { detectLockFileClient, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -48,7 +48,7 @@ export async function addMissingLockFileHashes(
   })
   try {
     const bytes = await readFile(file)
-    const decoded = decodeTextFileOrProblem(bytes)
+    const decoded = decodeTerraformFileOrProblem(bytes, 'hcl')
     if ('problem' in decoded) return fail(`${file} ${decoded.problem}`)
     if (basename(file) !== LOCK_FILE_NAME && !LOCK_CONTENT.test(decoded.text))
       return fail(

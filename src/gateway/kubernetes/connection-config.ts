@@ -1,9 +1,9 @@
-import { readFile } from 'node:fs/promises'
 import { isIPv6 } from 'node:net'
 import { dirname, join, resolve } from 'node:path'
 import { parse } from 'yaml'
 import { z } from 'zod'
 import { MirrorError } from '../../base/errors.ts'
+import { readTextFile } from '../../base/files/text-file.ts'
 
 const SERVICE_ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount'
 
@@ -58,7 +58,7 @@ const KubeconfigSchema = z.object({
 
 async function readKubeconfig(file: string): Promise<KubeConnectionConfig> {
   const { data: config } = KubeconfigSchema.safeParse(
-    parse(await readFile(file, 'utf8'), { merge: true, logLevel: 'error' }),
+    parse(await readTextFile(file), { merge: true, logLevel: 'error' }),
   )
   const context = config?.contexts.find(({ name }) => name === config['current-context'])?.context
   const cluster = config?.clusters.find(({ name }) => name === context?.cluster)?.cluster
@@ -86,5 +86,5 @@ async function readKubeconfig(file: string): Promise<KubeConnectionConfig> {
 }
 
 async function readTrimmed(file: string): Promise<string> {
-  return (await readFile(file, 'utf8')).trim()
+  return (await readTextFile(file)).trim()
 }

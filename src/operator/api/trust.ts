@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type ConnectionOptions, checkServerIdentity, type PeerCertificate } from 'node:tls'
+import { readTextFile } from '../../base/files/text-file.ts'
 import { listDefaultRootCas, readCaFile } from '../../base/net/ca-certificates.ts'
 import { readInstallSourceMirrorCa } from '../../base/runtime/install-source-mirror.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
@@ -46,7 +46,7 @@ export async function loadAdminTlsTrust(
         )
   const certFile = address.isConfigured && typeof tls === 'object' && 'certFile' in tls ? tls.certFile : undefined
   const ownFile = certFile ?? join(stateDir, 'tls', 'ca.pem')
-  const own = await (certFile ? readFile(certFile, 'utf8') : readMirrorPrivateCa({ stateDir, dataDir })).catch(
+  const own = await (certFile ? readTextFile(certFile) : readMirrorPrivateCa({ stateDir, dataDir })).catch(
     () => undefined,
   )
   const isKnown = caFile !== undefined || (address.isConfigured && own !== undefined)

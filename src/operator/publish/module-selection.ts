@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { join, posix, relative, sep } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer, text } from 'node:stream/consumers'
+import { readTextFile } from '../../base/files/text-file.ts'
 import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
 import { isUntrustedCheckoutError } from '../../command-line/local-git.ts'
 import { decodeTextFile } from '../../command-line/text-files.ts'
@@ -287,7 +288,7 @@ async function readGitignores(
   if (local?.workTree === undefined) return createGitignoreMatcher(below(''))
   const { workTree, top } = local
   const prefix = top === workTree ? '' : `${relative(workTree, top).replaceAll(sep, '/')}/`
-  const read = (path: string) => readFile(join(workTree, path), 'utf8').catch(() => '')
+  const read = (path: string) => readTextFile(join(workTree, path)).catch(() => '')
   const outer: [string, string][] = [['', await read('.git/info/exclude')]]
   for (const directory of ['', ...listPathPrefixes(prefix)].filter((each) => each !== prefix)) {
     outer.push([directory, await read(`${directory}.gitignore`)])

@@ -1,6 +1,7 @@
 import { createReadStream, existsSync } from 'node:fs'
-import { readdir, readFile, stat } from 'node:fs/promises'
+import { readdir, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
+import { readTextFile } from '../../base/files/text-file.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import {
   listFilesInChecksums,
@@ -37,7 +38,7 @@ export async function prepareProviderUpload(paths: readonly string[]): Promise<R
   const find = (role: ParsedReleaseFileName['role']) =>
     [...sources].find(([name]) => parseReleaseFileName(name)?.role === role)
   const [, sumsPath] = find('sums') ?? []
-  const sums = sumsPath === undefined ? '' : await wrapFileReadError(sumsPath, readFile(sumsPath, 'utf8'))
+  const sums = sumsPath === undefined ? '' : await wrapFileReadError(sumsPath, readTextFile(sumsPath))
   const others = [...found.files, ...found.deeper].filter((path) => sources.get(basename(path)) !== path)
   const onlyListed = listFilesInChecksums(sums).filter(
     // The mirror reports a package that is listed but missing.

@@ -4,17 +4,26 @@ import type { UncoveredDependency } from '../../admin-api/jobs.ts'
 import { decodeTextFileOrProblem } from '../../base/files/text-file.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import type { ConfinedLocalDirectory, ConfinedLocalDirectoryEntry } from '../../command-line/local-directory.ts'
+import { decodeTerraformFileOrProblem } from '../../terraform/hcl/file-encoding.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceFileSystem } from '../../terraform/hcl/source-tree.ts'
 import { TerragruntVariableFile } from '../../terraform/hcl/terragrunt/variable-file.ts'
 import type { HclObjectValue } from '../../terraform/hcl/value.ts'
-import { readDefaultMiseEnv, redactVersionPinFile } from '../../terraform/protocol/version-files.ts'
+import {
+  INVALID_TOML_PROBLEM,
+  MISE_SETTINGS_FILE,
+  readDefaultMiseEnv,
+  redactVersionPinFile,
+} from '../../terraform/protocol/version-files.ts'
 
 /** The API's limits. */
 const MAX_FILE_BYTES = 1_000_000
 const MAX_PATH_LENGTH = 1_000
 
 const PULL_THROUGH = 'or run init through the mirror before you export.'
+
+/** Variable files and version files may hold secrets, so they are not recorded as they are. */
+type FileUse = 'configuration' | 'variables' | 'versions'
 
 /** Reads the files of a local directory, and records what the mirror needs in order to come to the same results. */
 export class WarmInputCollector {
@@ -84,7 +93,7 @@ export class WarmInputCollector {
   }
 
   /** @throws CommandError (usage) for a configuration file in the named directory itself that is not text */
-  #read(path: string, isSecret = false): string | undefined {
+  #read(path: string, use: FileUse = 'configuration'): string | undefined {
     const known = this.texts.get(path)
     if (known) return known
     const entry = this.#local.find(path)
@@ -110,7 +119,8 @@ export class WarmInputCollector {
         'Correct its permissions.',
       )
     }
-    const decoded = decodeTextFileOrProblem(bytes)
+    const syntax = kind !== undefined && path.endsWith('.json') ? 'json' : 'hcl'
+    const decoded = use === 'versions' ? decodeTextFileOrProblem(bytes) : decodeTerraformFileOrProblem(bytes, syntax)
     if ('problem' in decoded) {
       const isOwn = getSourceTreeParentPath(path) === '' && !entry.isLink && (kind === 'module' || kind === 'lock')
       if (isOwn) throw cliUsageError(`${file} ${decoded.problem}`)
@@ -118,13 +128,13 @@ export class WarmInputCollector {
     }
     if (entry.isLink) this.linkedFiles.add(path)
     // Variable files are only sent in redacted form.
-    if (kind !== 'variables' && !isSecret) this.record(path, decoded.text)
+    if (kind !== 'variables' && use === 'configuration') this.record(path, decoded.text)
     return decoded.text
   }
 
   #variables(path: string): HclObjectValue | undefined {
     if (!this.#variableFiles.has(path)) {
-      const text = this.#read(path, true)
+      const text = this.#read(path, 'variables')
       if (text !== undefined) this.#variableFiles.set(path, new TerragruntVariableFile(path, text))
     }
     return this.#variableFiles.get(path)?.values()
@@ -140,14 +150,20 @@ export class WarmInputCollector {
 
   /** A file that the configuration itself reads stays whole. */
   recordVersionFile(path: string): void {
-    const text = this.texts.get(path) ? undefined : this.#read(path, true)
-    if (text !== undefined) this.record(path, redactVersionPinFile(path, text))
+    const text = this.texts.get(path) ? undefined : this.#read(path, 'versions')
+    if (text === undefined) return
+    const redacted = redactVersionPinFile(path, text) ?? this.#skipInvalidToml(path)
+    if (redacted !== undefined) this.record(path, redacted)
   }
 
   /** Does not send the file. */
   readDefaultMiseEnv(directory: string): string {
-    const path = joinSourceTreePath(directory, '.miserc.toml')
-    return this.#local.find(path)?.kind === 'file' ? readDefaultMiseEnv(this.#read(path, true) ?? '') : ''
+    const path = joinSourceTreePath(directory, MISE_SETTINGS_FILE)
+    return readDefaultMiseEnv(this.#read(path, 'versions') ?? '') ?? this.#skipInvalidToml(path) ?? ''
+  }
+
+  #skipInvalidToml(path: string): undefined {
+    return this.#skip(path, `it ${INVALID_TOML_PROBLEM}`, 'Correct the file.')
   }
 
   /** Without a work tree, a Terragrunt project reaches up to a directory that has `.hcl` files itself. */

@@ -5,6 +5,7 @@ import { crc32 } from 'node:zlib'
 import { z } from 'zod'
 import { hasErrorCode } from '../../base/errors.ts'
 import { readFirstChunk } from '../../base/files/first-chunk.ts'
+import { decodeText } from '../../base/files/text-file.ts'
 import { ZipReader } from '../../base/files/zip.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
@@ -172,7 +173,7 @@ function readProtocols(
   { report }: InHouseDirectory,
 ): string[] | undefined {
   try {
-    return ManifestSchema.parse(JSON.parse(new TextDecoder().decode(manifest))).metadata.protocol_versions
+    return ManifestSchema.parse(JSON.parse(decodeText(manifest ?? Buffer.alloc(0)))).metadata.protocol_versions
   } catch {
     const remedy = 'Write { "version": 1, "metadata": { "protocol_versions": ["6.0"] } }, or delete the file.'
     report({ path, level: 'advice', text: 'names no protocol versions, so 5.0 is assumed', remedy })

@@ -8,6 +8,7 @@ import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { hasErrorCode, MirrorError } from '../../base/errors.ts'
 import { toStorageError } from '../../base/files/storage-error.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../../base/files/tar.ts'
+import { decodeText } from '../../base/files/text-file.ts'
 import { validateModuleCode } from '../../terraform/hcl/module-check.ts'
 import { formatItemAddress, type ItemSelector, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
@@ -115,7 +116,7 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
   }
   const misnamed = findReleasePlatformProblems(
     files.map(({ name }) => name),
-    listFilesInChecksums(release.sums?.toString() ?? ''),
+    listFilesInChecksums(release.sums ? decodeText(release.sums) : ''),
   )
   assertUsableUnlessForced(
     [...misnamed, ...problems.filter(({ level }) => level === 'unusable').map(formatInHouseFileProblem)],

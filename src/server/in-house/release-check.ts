@@ -36,7 +36,7 @@ export async function findInHouseReleaseProblems(
   for (const { filename: path, digest, read } of packages) {
     if (rules.keys !== undefined && !plain.has(path)) {
       const text = 'is listed in SHA256SUMS in a form that clients cannot read'
-      const remedy = 'Write each line as "DIGEST  NAME", without "./", "*" or a byte order mark, and sign it again.'
+      const remedy = 'Write each line as "DIGEST  NAME", without "./" or "*", in UTF-8 without BOM, and sign it again.'
       problems.push({ path, level: 'unusable', text, remedy })
     }
     if ((await computeStreamSha256(read())) === (await digest())) continue

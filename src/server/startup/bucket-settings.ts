@@ -3,7 +3,7 @@ import { isIPv6, type Socket } from 'node:net'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { nextPoll } from '../../base/concurrency/next-poll.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
-import { isUnfinishedFile, readSettingFile } from '../../base/files/text-file.ts'
+import { decodeText, isUnfinishedFile, readSettingFile } from '../../base/files/text-file.ts'
 import { createProxySelector } from '../../base/net/proxy.ts'
 import type { Config } from '../../config/schema.ts'
 import type { SharedBucketConfig } from '../../config/shared-schema.ts'
@@ -82,5 +82,5 @@ export async function dialWithProxyFallback(
 }
 
 async function readCa(key: string, file: string | undefined): Promise<string[]> {
-  return file ? [String(await readSettingFile(file, key))] : []
+  return file ? [decodeText(await readSettingFile(file, key))] : []
 }

@@ -1,5 +1,5 @@
-import { readFile } from 'node:fs/promises'
 import type { RequestOptions } from 'node:https'
+import { readTextFile } from '../../base/files/text-file.ts'
 import { sendHttpRequest } from '../../base/net/http-transport.ts'
 import { toLocalConnectAddress } from '../../config/address-schemas.ts'
 import type { AdminListenAddress } from '../../config/admin-schema.ts'
@@ -51,7 +51,7 @@ export async function getLocalListenerRequestOptions(
   const { tls } = config.listen
   const target = { host: toLocalConnectAddress(address.host), port: address.port }
   if (tls === 'off') return target
-  const ca = await ('certFile' in tls ? readFile(tls.certFile) : readMirrorPrivateCa(config))
+  const ca = await ('certFile' in tls ? readTextFile(tls.certFile) : readMirrorPrivateCa(config))
   const isOurs = { ca, allowPartialTrustChain: true, checkServerIdentity: () => undefined }
   return { ...target, ...isOurs, protocol: 'https:', servername: 'localhost', minVersion: 'TLSv1.3' }
 }

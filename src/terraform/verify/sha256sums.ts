@@ -1,4 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
+import { decodeText } from '../../base/files/text-file.ts'
 import { parseSha256, type Sha256 } from '../protocol/package-hash.ts'
 
 /** A parsed SHA256SUMS: each file name with its one digest. Says nothing about who signed it. */
@@ -22,7 +23,7 @@ const LINE = /^([0-9a-fA-F]{64})[ \t]+\*?(?:\.\/)*(\S.*)$/
  */
 export function parseSha256Sums(bytes: Uint8Array, upstreamUrl?: string): Sha256Sums {
   const entries = new Map<string, Sha256>()
-  for (const line of new TextDecoder().decode(bytes).split(/[\r\n]+/)) {
+  for (const line of decodeText(bytes).split(/[\r\n]+/)) {
     const [, hex = '', filename = ''] = LINE.exec(line.trim()) ?? []
     const digest = parseSha256(hex)
     if (digest === undefined) continue

@@ -2,6 +2,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { buildWarmRequest, type WarmCommandArguments } from '../../../src/operator/warm/warm-request.ts'
+import { encodeLikePowerShell } from '../../fixtures/powershell-text.ts'
 import { createTempDirectory } from '../../server/store/temp-directory.ts'
 
 const defaults: WarmCommandArguments = {
@@ -132,17 +133,29 @@ describe('the arguments of warm', () => {
 })
 
 describe('input files that are not plain text', () => {
-  test.each([
-    ['UTF-16', Buffer.from('\ufeffmodule "a" {}', 'utf16le'), 'main.tf is saved as UTF-16; save it as UTF-8'],
-    ['a web page', Buffer.from('<!DOCTYPE html>\n<html></html>'), 'main.tf is a web page (HTML)'],
-    ['an archive', Buffer.from([0x1f, 0x8b, 8, 0]), 'main.tf is a gzip archive'],
-  ])('warm identifies and rejects %s as a configuration, a lock file or a list', async (_, content, reason) => {
+  test('warm reads a list in UTF-16, but rejects such a configuration or lock file, as clients do', async () => {
     await using tempDir = await createTempDirectory()
     const file = join(tempDir.path, 'main.tf')
-    await writeFile(file, content)
-    await expect(buildWarmRequest({ ...defaults, args: [tempDir.path] })).rejects.toThrow(usageError(reason))
-    await expect(buildWarmRequest({ ...defaults, lockFile: [file] })).rejects.toThrow(usageError(reason))
-    await expect(buildWarmRequest({ ...defaults, fromFile: [file] })).rejects.toThrow(usageError(reason))
+    await writeFile(file, encodeLikePowerShell('# nightly\nacme/widget\n'))
+    const error = usageError('main.tf is not text, or is saved as UTF-16; save it as UTF-8')
+    await expect(buildWarmRequest({ ...defaults, args: [tempDir.path] })).rejects.toThrow(error)
+    await expect(buildWarmRequest({ ...defaults, lockFile: [file] })).rejects.toThrow(error)
+    const { providers } = await buildWarmRequest({ ...defaults, fromFile: [file] })
+    expect(providers).toMatchObject([{ source: 'acme/widget' }])
+  })
+
+  test('warm rejects a .tf.json file with a byte order mark, as clients do', async () => {
+    await using tempDir = await createTempDirectory()
+    await writeFile(join(tempDir.path, 'main.tf.json'), '\ufeff{}')
+    await expect(buildWarmRequest({ ...defaults, args: [tempDir.path] })).rejects.toThrow(usageError('without BOM'))
+  })
+
+  test('warm sends the text of a version file in UTF-16', async () => {
+    await using tempDir = await createTempDirectory()
+    await writeFile(join(tempDir.path, 'main.tf'), '# empty')
+    await writeFile(join(tempDir.path, '.terraform-version'), encodeLikePowerShell('1.9.8\n'))
+    const { configuration } = await buildWarmRequest({ ...defaults, args: [tempDir.path] })
+    expect(configuration['.terraform-version']).toBe('1.9.8\r\n')
   })
 })
 

@@ -7,6 +7,7 @@ import { loadConfig } from '../../../src/config/load.ts'
 import { parseReleaseFileName } from '../../../src/terraform/protocol/release-files.ts'
 import { readPublisherKeys } from '../../../src/terraform/verify/key-files.ts'
 import { createOriginSigningKey } from '../../fixtures/origin/origin-key.ts'
+import { encodeLikePowerShell } from '../../fixtures/powershell-text.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { IN_HOUSE_HOST, tempDirectoryWithFiles } from './in-house-fixture.ts'
 
@@ -59,19 +60,19 @@ test('`token --role publish` requires --address, and prints a valid configuratio
   expect(admin).toMatchObject({ tokens: { ci: { role: 'publish', addresses: [`${IN_HOUSE_HOST}/team/*`] } } })
 })
 
-test('publisher key files may be armored, binary or CRLF, but not empty or UTF-16', async () => {
+test('publisher key files may be armored, binary, CRLF or UTF-16, but not empty', async () => {
   const [first, second] = await Promise.all([createOriginSigningKey(), createOriginSigningKey()])
   const text = first.asciiArmor + second.asciiArmor
   const binary = await Promise.all([first, second].map(({ asciiArmor }) => openpgp.readKey({ armoredKey: asciiArmor })))
   const files = {
     plain: text,
+    utf16: encodeLikePowerShell(text),
     windows: `\ufeff${text.replaceAll('\n', '\r\n')}`,
     binary: Buffer.concat(binary.map((key) => key.write())),
   }
   const directory = await tempDirectoryWithFiles({
     ...files,
     empty: '',
-    utf16: Buffer.from(`\ufeff${text}`, 'utf16le'),
   })
   for (const name of Object.keys(files)) {
     const keys = await readPublisherKeys(join(directory, name), 'keys')
@@ -81,7 +82,6 @@ test('publisher key files may be armored, binary or CRLF, but not empty or UTF-1
     ).toEqual([first.keyId, second.keyId])
   }
   await expect(readPublisherKeys(join(directory, 'empty'), 'keys')).rejects.toThrow('gpg --armor --export')
-  await expect(readPublisherKeys(join(directory, 'utf16'), 'keys')).rejects.toThrow('save it as UTF-8')
 })
 
 test("parses the type, version and platform from any provider package's file name", () => {

@@ -83,33 +83,26 @@ describe.each([
   })
 })
 
-describe.runIf(hasPrograms('zstd', 'pzstd', 'xz', 'bzip2', 'gpg'))(
-  'exports processed by real compression and encoding tools',
-  () => {
-    test.each(['gzip', 'zstd', 'zstd --long', 'pzstd -q'])(
-      'an export piped through %s is decompressed',
-      async (command) => {
-        expect(large.equals(await buffer(decompressExport(inChunks(through(command)))))).toBe(true)
-      },
-    )
+describe.runIf(hasPrograms('zstd', 'pzstd'))('exports processed by real compression and encoding tools', () => {
+  test.each(['gzip', 'zstd', 'zstd --long', 'pzstd -q'])(
+    'an export piped through %s is decompressed',
+    async (command) => {
+      expect(large.equals(await buffer(decompressExport(inChunks(through(command)))))).toBe(true)
+    },
+  )
 
-    test.each([
-      ['zstd --long=28', 'zstd -d --long=31'],
-      ['xz -0', 'xz -d'],
-      ['bzip2', 'bzip2 -d'],
-      ['gzip | zstd', 'still compressed'],
-      ['gpg -q --no-autostart --store', 'OpenPGP'],
-      ['base64', 'base64 -d'],
-      [`printf '\\377\\376'; iconv -f latin1 -t utf-16le`, 'PowerShell'],
-    ])('an export piped through %s is rejected with a remedy', async (command, advice) => {
-      await expect(unpack(through(command))).rejects.toMatchObject({
-        // The commands of 1.0 and 1.1 recognize the start of the message.
-        message: expect.stringMatching(new RegExp(`^cannot import this file: .*${advice}`)),
-        fields: { subcode: 'FILE_UNSUPPORTED' },
-      })
+  test.each([
+    ['zstd --long=28', 'zstd -d --long=31'],
+    ['gzip | zstd', 'after decompression, it is not a tar file'],
+    ['base64', 'Only gzip and zstd'],
+    [`printf '\\377\\376'; iconv -f latin1 -t utf-16le`, 'PowerShell'],
+  ])('an export piped through %s is rejected with a remedy', async (command, advice) => {
+    await expect(unpack(through(command))).rejects.toMatchObject({
+      message: expect.stringMatching(new RegExp(`^cannot import this file: .*${advice}`)),
+      fields: { subcode: 'FILE_UNSUPPORTED' },
     })
-  },
-)
+  })
+})
 
 test('an export nested in another tar is rejected with advice to extract it', async () => {
   const file = await tarOf({ 'usb/mirror.tar': small })

@@ -10,7 +10,11 @@ import {
   programArchiveName,
   programReleaseDirectory,
 } from '../../../src/terraform/protocol/programs.ts'
-import { listVersionPinFilePaths, parseVersionPinFile } from '../../../src/terraform/protocol/version-files.ts'
+import {
+  listVersionPinFilePaths,
+  parseVersionPinFile,
+  redactVersionPinFile,
+} from '../../../src/terraform/protocol/version-files.ts'
 import { formatVersionConstraint } from '../../../src/terraform/protocol/versions/version-constraint.ts'
 import { parseWarmArguments } from '../../../src/terraform/protocol/warm-source.ts'
 
@@ -61,9 +65,9 @@ test('versions are read only from the links of a release page, not from its text
 
 describe('version files', () => {
   const read = (name: string, text: string) =>
-    parseVersionPinFile(name, text).map(
+    parseVersionPinFile(name, text)?.map(
       ({ program, line, text }) =>
-        `${program.name} ${tryOrUndefined(() => formatVersionConstraint(parseProgramConstraint(text)) || text)} in line ${line}`,
+        `${program.name} ${tryOrUndefined(() => formatVersionConstraint(parseProgramConstraint(text)) || text)}${line > 0 ? ` in line ${line}` : ''}`,
     )
 
   test('a version file may have comments, blank lines, CRLF and a leading v', () => {
@@ -83,19 +87,38 @@ describe('version files', () => {
   })
 
   test.each([
-    ['tools.opentofu = "1.9.0"', 1],
-    ['tools = { node = [{ version = "24" }], opentofu = "1.9.0" }', 1],
-    ["[tools] # it's pinned\r\nopentofu.version = '1.9.0'", 2],
-    ['[tools]\n"ubi:opentofu/opentofu[exe=tofu]" = { os = ["linux"], version = "1.9.0" }', 2],
-    ['[tools]\nopentofu = [\n  "1.9.0",\n  "1.8.0",\n]', 3],
-    ['[tasks.a]\nrun = """\n[tools]\nopentofu = "1.8.0"\n"""\n[[tools.opentofu]]\nversion = "1.9.0"', 7],
-  ])('mise.toml may pin a version as in %j', (text, line) => {
-    expect(read('mise.toml', text)).toEqual([`tofu 1.9.0 in line ${line}`])
+    'tools.opentofu = "1.9.0"',
+    'tools = { node = [{ version = "24" }], opentofu = "1.9.0" }',
+    "[tools] # it's pinned\r\nopentofu.version = '1.9.0'",
+    '[tools]\n"ubi:opentofu/opentofu[exe=tofu]" = { os = ["linux"], version = "1.9.0" }',
+    '[tools]\nopentofu = [\n  "1.9.0",\n  "1.8.0",\n]',
+    '[tasks.a]\nrun = """\n[tools]\nopentofu = "1.8.0"\n"""\n[[tools.opentofu]]\nversion = "1.9.0"',
+    // As `warm` of 1.6.1 sends it.
+    'tools = {\n\nopentofu = "1.9.0",}',
+  ])('mise.toml may pin a version as in %j', (text) => {
+    expect(read('mise.toml', text)).toEqual(['tofu 1.9.0'])
+  })
+
+  test.each(['1.10', '1', '{ prefix = 1.10 }'])('the unquoted %s in mise.toml is no version', (value) => {
+    expect(read('mise.toml', `tools.opentofu = ${value}`)).toEqual(['tofu undefined'])
+  })
+
+  test('other values in mise.toml do not affect the pinned version, and are not sent to the mirror', () => {
+    const unit = fc.constantFrom('\n', '#', '"', "'", '\\', '[tools]', 'terraform = "0.1.0"', 'secret')
+    const value = fc.string({ unit }).map((text) => JSON.stringify(text))
+    fc.assert(
+      fc.property(value, (other) => {
+        const tools = `node = ${other}\nterraform = { postinstall = ${other}, version = "1.9.8" }`
+        const redacted = redactVersionPinFile('mise.toml', `[env]\nterraform = ${other}\n[tools]\n${tools}\n`)
+        expect(redacted).toBe('tools.terraform = "1.9.8"\n')
+        expect(redactVersionPinFile('mise.toml', `secret ${other}`)).toBeUndefined()
+      }),
+    )
   })
 
   test('mise.toml has no exact version if that depends on the operating system', () => {
     const text = '[tools]\nopentofu = [{ version = "1.8.0", os = ["macos"] }, { version = "1.9.0", os = ["linux"] }]'
-    expect(read('mise.toml', text)).toEqual(['tofu undefined in line 2'])
+    expect(read('mise.toml', text)).toEqual(['tofu undefined'])
   })
 
   test('the list of version files and their priority do not change', () => {
@@ -118,7 +141,8 @@ describe('version files', () => {
       '.tool-versions': `terraform ${text}`,
       'mise.toml': `tools.terraform = "${text}"`,
     }
-    for (const file of Object.entries(files)) expect(read(...file)).toEqual([`terraform ${range} in line 1`])
+    for (const file of Object.entries(files))
+      expect(read(...file)).toEqual([expect.stringContaining(`terraform ${range}`)])
   })
 
   test.each(['latest:^1.3', 'min-required', '^1.9'])('"%s" is rejected in .terraform-version', (text) => {

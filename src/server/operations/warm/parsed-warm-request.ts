@@ -57,6 +57,8 @@ export interface ParsedWarmRequest {
   readonly namesClients: boolean
   /** What the sender could not read, and what was sent but not read. */
   readonly notCovered: readonly WarmCoverageGap[]
+  /** Version files that the sender could not read. They matter only to a mirror that serves programs. */
+  readonly unreadVersionFiles: readonly WarmCoverageGap[]
   /** Applies to everything except `providers`, which have their own. */
   readonly platforms: PlatformSelection
   readonly followModules: boolean

@@ -1,6 +1,10 @@
 import { tryOrUndefined } from '../../../base/errors.ts'
 import { parseProgramConstraint } from '../../../terraform/protocol/programs.ts'
-import { describeInvalidVersionPin, parseVersionPinFile } from '../../../terraform/protocol/version-files.ts'
+import {
+  describeInvalidVersionPin,
+  INVALID_TOML_PROBLEM,
+  parseVersionPinFile,
+} from '../../../terraform/protocol/version-files.ts'
 import type { ParsedWarmRequest, ProviderToWarm } from './parsed-warm-request.ts'
 import { intersectVersionConstraintsToWarm } from './requested-version.ts'
 
@@ -12,12 +16,17 @@ export function addProgramsFromVersionFiles(
 ): ParsedWarmRequest {
   const providers: ProviderToWarm[] = [...request.providers]
   const notCovered = [...request.notCovered]
+  const unread = [...request.unreadVersionFiles]
   for (const [file, content] of Object.entries(files)) {
-    for (const { program, line, text } of parseVersionPinFile(file, content)) {
+    const pins = parseVersionPinFile(file, content)
+    if (pins === undefined)
+      unread.push({ file, reason: `not read: it ${INVALID_TOML_PROBLEM}`, remedy: 'Correct the file.' })
+    for (const { program, line, text } of pins ?? []) {
       const constraint = tryOrUndefined(() => parseProgramConstraint(text))
       if (constraint === undefined) {
         const remedy = `Pin one version, or name it: terramirror warm ${program.name}@VERSION.`
-        notCovered.push({ file, line, reason: `${program.name}: ${describeInvalidVersionPin(text)}`, remedy, isExtra })
+        const reason = `${program.name}: ${describeInvalidVersionPin(text)}`
+        notCovered.push({ file, ...(line > 0 && { line }), reason, remedy, isExtra })
         continue
       }
       providers.push({
@@ -28,5 +37,7 @@ export function addProgramsFromVersionFiles(
       })
     }
   }
+  // A file of mise is only a warning, because it often pins none of these programs.
+  for (const gap of unread) notCovered.push({ ...gap, isExtra: isExtra || gap.file.endsWith('.toml') })
   return { ...request, providers, notCovered }
 }

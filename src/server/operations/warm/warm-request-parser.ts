@@ -12,6 +12,7 @@ import { formatModuleAddress } from '../../../terraform/protocol/module-address.
 import { parsePlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
+import { isVersionPinFile } from '../../../terraform/protocol/version-files.ts'
 import type { ReadonlyUncoveredDependency } from '../jobs/job.ts'
 import { parseRepositoryToWarm } from './call-target.ts'
 import { scanRootModulesToWarm } from './configuration-tree.ts'
@@ -78,6 +79,7 @@ export async function parseWarmRequest(
     await yieldToEventLoop({ signal })
   }
   const locked = byFile.flat()
+  const unread = request.checkout?.notCovered ?? []
   const lacksConstraints = clients.includes('tofu') && Object.keys(request.configuration).length === 0
   const roots = await scanRootModulesToWarm(request, { locked, defaultOrigin }, signal)
   return {
@@ -86,11 +88,12 @@ export async function parseWarmRequest(
     namesClients: clients.length > 0,
     trees: [...roots.trees, ...named.flatMap(({ trees }) => trees)],
     notCovered: [
-      ...(request.checkout?.notCovered ?? []),
+      ...unread.filter(({ file }) => !isVersionPinFile(file)),
       ...flattened,
       ...roots.warnings,
       ...(lacksConstraints ? byFile.flatMap(reportDroppedLocks) : []),
     ],
+    unreadVersionFiles: unread.filter(({ file }) => isVersionPinFile(file)),
     platforms: all,
     followModules: request.followModules,
     needsLfs: !isGitLfsSkipSmudgeSet(request.checkout?.environment ?? {}),

@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import type { PackageVerificationMethod } from '../../../admin-api/common.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { isPrerelease, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
@@ -12,7 +13,6 @@ import {
 import { type CodeBlock, type HtmlMarkup, renderCodeBlock } from '../code-block.ts'
 import { type HtmlContent, paginateRows, renderBreakableName, renderPager, updateQueryString } from '../elements.ts'
 import { formatCountWithNoun, formatDate, formatRelativeTime, formatTimeOfDay } from '../format.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import { buildCatalogUrl, CATALOG_SECTIONS, type CatalogPageContext } from './catalog-page-context.ts'
 
 /** The top of the page of an address: its name and facts beside the snippet to paste. */
@@ -76,7 +76,7 @@ export function renderCachedVersionCount(
 ): HtmlMarkup {
   const cached = versions.filter(({ items }) => items.some(isCatalogItemCached)).length
   const size = all.filter(isCatalogItemCached).reduce((sum, item) => sum + item.size, 0)
-  return html`${cached < versions.length && `${cached} of `}${formatCountWithNoun(versions.length, 'version')} ${size > 0 && html`<small>${formatSizeForPage(size)}</small>`}`
+  return html`${cached < versions.length && `${cached} of `}${formatCountWithNoun(versions.length, 'version')} ${size > 0 && html`<small>${prettyBytes(size)}</small>`}`
 }
 
 /** Lists the cached, in-house and waiting versions, or all versions with `?all=1`. `footer` links to the rest. */

@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import type { PackageVerificationMethod } from '../../../admin-api/common.ts'
 import type { CatalogQuery, CatalogSearchResults } from '../../operations/catalog/catalog.ts'
 import {
@@ -17,7 +18,7 @@ import {
   renderPager,
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { describeWhatSealedMirrorServes, formatSizeForPage } from '../status-line.ts'
+import { describeWhatSealedMirrorServes } from '../status-line.ts'
 import { getNewestCatalogVersion, renderSigner } from './address-facts.ts'
 import {
   buildCatalogUrl,
@@ -77,7 +78,7 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
       style: 'signer',
       cell: (row) => renderSigner(signers.get(row), { withKey: false }),
     },
-    { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },
+    { title: 'Size', style: 'number', cell: ({ size }) => prettyBytes(size) },
     { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
   ])
   const summary =

@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import type { CachedModuleDependencies } from '../../../admin-api/inventory.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
@@ -12,7 +13,6 @@ import {
   renderSection,
   renderStatusBadge,
 } from '../elements.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import {
   formatFirstCachedDate,
   formatMinimumAgeNotice,
@@ -64,7 +64,7 @@ export async function renderCatalogModulePage(context: CatalogPageContext, cache
           ? formatMinimumAgeNotice(row.availableAt)
           : formatFirstCachedDate(row) || renderStatusBadge('open', 'Available'),
     },
-    { title: 'Size', style: 'number', cell: ({ items: [item] }) => item && formatSizeForPage(item.size) },
+    { title: 'Size', style: 'number', cell: ({ items: [item] }) => item && prettyBytes(item.size) },
   ])
   return html`${renderCatalogEntryHeader(context, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
 ${renderSection('README', `Version ${version}`, failure ?? readme)}

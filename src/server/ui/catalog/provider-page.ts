@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import type { CatalogVersion } from '../../operations/catalog/catalog-details.ts'
 import {
@@ -9,7 +10,6 @@ import {
 import type { HtmlMarkup } from '../code-block.ts'
 import { renderErrorNotice, renderHtmlTable, renderSection, renderStatusBadge } from '../elements.ts'
 import { formatDate } from '../format.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import {
   formatFirstCachedDate,
   formatMinimumAgeNotice,
@@ -64,7 +64,7 @@ export async function renderCatalogProviderPage(
   const packageTable = renderHtmlTable(`Packages of version ${version}`, packages, [
     { title: 'Platform', style: 'line', cell: ({ platform }) => platform },
     { title: 'SHA-256', cell: ({ digest }) => html`<code>${digest}</code>` },
-    { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },
+    { title: 'Size', style: 'number', cell: ({ size }) => prettyBytes(size) },
   ])
   return html`${renderCatalogEntryHeader(context, cached, { kind: program ? 'program' : 'provider', facts, snippet, note: '' })}
 ${renderSection('Packages', `Version ${version}`, failure ?? packageTable)}
@@ -90,7 +90,7 @@ function matrix(context: CatalogPageContext, cached: CatalogEntry, versions: rea
     if (row.availableAt !== undefined)
       return html`<td colspan="${platforms.length + 2}">${formatMinimumAgeNotice(row.availableAt)}</td>`
     const size = row.items.reduce((sum, item) => sum + item.size, 0)
-    return html`<td data-label="Cached">${formatFirstCachedDate(row) || '–'}</td><td class="number" data-label="Size">${size === 0 ? '–' : formatSizeForPage(size)}</td>
+    return html`<td data-label="Cached">${formatFirstCachedDate(row) || '–'}</td><td class="number" data-label="Size">${size === 0 ? '–' : prettyBytes(size)}</td>
 ${platforms.map((platform) => html`<td class="cell" data-label="${platform}">${cell(row, platform)}</td>`)}`
   }
   return html`<table class="list matrix"><caption class="unseen">Versions and their platforms, newest first</caption>

@@ -1,9 +1,9 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import { type CatalogEntry, isCatalogItemCached } from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { paginateRows, renderHtmlTable, renderPager, renderSection, updateQueryString } from '../elements.ts'
 import { formatCountWithNoun, formatDate } from '../format.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import { renderCatalogEntryHeader, toTerraformIdentifier } from './address-facts.ts'
 import type { CatalogPageContext } from './catalog-page-context.ts'
 
@@ -22,7 +22,7 @@ export async function renderCatalogRepositoryPage(
   const source = `${cached.address}${cached.path.includes('/_git/') ? '' : '.git'}${chosen ? `?ref=${encodeURIComponent(chosen.tag)}` : ''}`
   const code = `module "${toTerraformIdentifier(cached.path.split('/').at(-1) ?? '')}" {\n  source = "${source}"\n}\n`
   const facts = {
-    Size: formatSizeForPage(cached.size),
+    Size: prettyBytes(cached.size),
     'Last changed': formatDate(cached.items.find(isCatalogItemCached)?.cachedAt ?? 0),
   }
   const page = paginateRows(tags, url, ({ tag }) => tag)

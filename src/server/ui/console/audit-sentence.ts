@@ -1,10 +1,10 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import type { AuditLogLine } from '../../../admin-api/audit.ts'
 import { pluralize } from '../../../base/plural.ts'
 import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import type { HtmlContent } from '../elements.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import { buildConsoleUrl, type ConsolePageContext, renderItemLink } from './console-page.ts'
 
 /** How a sentence starts if the operation is done, and after "Tried to". The first prefix of an action counts. */
@@ -93,10 +93,7 @@ function renderObject(context: ConsolePageContext, { action, result }: AuditLogL
   if (name === target && /^\S+\/\S+\/\S+(?: \S+){0,2}$/.test(name)) return renderItemLink(context, name)
   return name
     .replace(/\b1 (provider|module|item|(?:lock )?file)s\b/g, '1 $1')
-    .replace(
-      PURGE_TOTALS,
-      (_, items, bytes) => ` (${pluralize(Number(items), 'item')}, ${formatSizeForPage(Number(bytes))})`,
-    )
+    .replace(PURGE_TOTALS, (_, items, bytes) => ` (${pluralize(Number(items), 'item')}, ${prettyBytes(Number(bytes))})`)
 }
 
 function renderJob(id: string): HtmlMarkup {

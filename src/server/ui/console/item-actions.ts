@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import { type PinSet, PinSetName } from '../../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
@@ -6,7 +7,6 @@ import { parseRepositoryFromGitSource } from '../../../terraform/protocol/reposi
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
 import type { AuditedChange } from '../../operations/audit/audited-change.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import {
   type ConfirmationPageOptions,
   type ConsoleAction,
@@ -40,7 +40,7 @@ interface ItemAction {
 const verify: ItemAction = {
   describe: async ({ operations }, { cached }) => ({
     effects: [
-      `Reads ${formatArchiveCount(cached.items.length)} (${formatSizeForPage(cached.size)}) again, and compares each with its checksum.`,
+      `Reads ${formatArchiveCount(cached.items.length)} (${prettyBytes(cached.size)}) again, and compares each with its checksum.`,
       'Fetches damaged files again.',
       operations.replica !== undefined && 'Checks only the copies at the replica that runs the job.',
     ],
@@ -100,7 +100,7 @@ const refresh: ItemAction = {
 const pin: ItemAction = {
   describe: async (_, { cached, version, kind }) => ({
     effects: [
-      `Protects ${formatArchiveCount(cached.items.length)} (${formatSizeForPage(cached.size)}) from eviction and purge.`,
+      `Protects ${formatArchiveCount(cached.items.length)} (${prettyBytes(cached.size)}) from eviction and purge.`,
       kind !== 'repository' && version === undefined && 'Also protects versions that are cached later.',
     ],
     options: html`<p class="field"><label for="set">Add it to this pin set</label><input type="text" id="set" name="set" value="console" required maxlength="100"></p>`,
@@ -162,7 +162,7 @@ const purge: ItemAction = {
     const pinned = cached.items.length - items.length
     return {
       effects: [
-        `Deletes ${formatArchiveCount(items.length)} (${formatSizeForPage(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
+        `Deletes ${formatArchiveCount(items.length)} (${prettyBytes(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
         pinned > 0 && `Keeps ${formatCountWithNoun(pinned, 'pinned archive')}.`,
         hits > 0 &&
           `Clients downloaded them ${formatCountWithNoun(hits, 'time')}. They were last used ${formatRelativeTime(lastUsedAt, now).toLowerCase()}.`,
@@ -186,7 +186,7 @@ const purge: ItemAction = {
       ? repositories.purge(parseRepositoryFromGitSource(address), options)
       : purge.purge({ ...parseFullItemAddress(address), version }, options))
     const effects = [
-      `Deleted ${formatArchiveCount(removed.length)} and freed ${formatSizeForPage(bytes)}.`,
+      `Deleted ${formatArchiveCount(removed.length)} and freed ${prettyBytes(bytes)}.`,
       pinned.length > 0 && `Kept ${formatCountWithNoun(pinned.length, 'pinned archive')}.`,
     ]
     return renderActionResultPage(

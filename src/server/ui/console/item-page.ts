@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import type { ExplainResult } from '../../../admin-api/explain.ts'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
@@ -21,7 +22,6 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import { type ConsoleItem, readConsoleItemFromForm } from './console-item.ts'
 import {
   buildConsoleUrl,
@@ -58,7 +58,7 @@ export async function renderItemPage(context: ConsolePageContext): Promise<Rende
   const main = html`<div class="head"><div><p class="up">${up}</p><h1>${renderBreakableName(title)}</h1>
 <p>${renderStatusBadge(cached.items.length === 0 && state === 'good' ? 'open' : state, renderLogMessageAsHtml(summary.replace(name, 'It')))}</p></div></div>
 ${renderSection('Why', `In the order that the mirror checks them${where}`, renderExplanationSteps(findings))}
-${cached.items.length > 0 && renderSection('Cached', `${formatCountWithNoun(cached.items.length, 'archive')}, ${formatSizeForPage(cached.size)}`, archives(context, subject))}
+${cached.items.length > 0 && renderSection('Cached', `${formatCountWithNoun(cached.items.length, 'archive')}, ${prettyBytes(cached.size)}`, archives(context, subject))}
 ${failure ?? callers(context, subject, history)}
 ${await renderOrErrorNotice(context, () => renderPolicyEditSection(context, subject))}
 ${hasWriteRole(context) && renderSection('Actions', 'Each action shows a preview first.', actions(context, subject))}`
@@ -139,7 +139,7 @@ function archives(
     { title: 'Pinned', cell: ({ items }) => items.some((item) => catalog.isPinned(item)) && 'Pinned' },
     { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
     { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
-    { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },
+    { title: 'Size', style: 'number', cell: ({ size }) => prettyBytes(size) },
   ])
   return html`${list}${labels.length > rows.length && renderPager(url, '', page)}`
 }

@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import { type CatalogQuery, OPERATOR_CATALOG_PERMISSIONS } from '../../operations/catalog/catalog.ts'
 import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-page-context.ts'
 import {
@@ -17,7 +18,6 @@ import {
   updateQueryString,
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage } from './console-page.ts'
 
 const ORDERS: Record<CatalogQuery['order'], string> = {
@@ -43,7 +43,7 @@ export async function renderItemListPage({ catalog, url, now }: ConsolePageConte
     kind !== 'repository' && CATALOG_NEWEST_VERSION_COLUMN,
     { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
     { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
-    { title: 'Size', style: 'number', cell: ({ size }) => formatSizeForPage(size) },
+    { title: 'Size', style: 'number', cell: ({ size }) => prettyBytes(size) },
   ])
   const empty = renderEmptyState(
     `No cached ${kind} matches`,

@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { type Job, type JobItem, JobItemOutcome, type UncoveredDependency } from '../../../admin-api/jobs.ts'
 import { CATALOG_PAGE_SIZE } from '../../operations/catalog/catalog.ts'
@@ -15,7 +16,6 @@ import {
   updateQueryString,
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDayAndTime, formatDuration } from '../format.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import type { ConsoleAction } from './action.ts'
 import {
   buildConsoleUrl,
@@ -113,7 +113,7 @@ export async function renderJobPage(context: ConsolePageContext): Promise<Render
     {
       title: 'Size',
       style: 'number',
-      cell: ({ totalBytes }) => totalBytes !== undefined && formatSizeForPage(totalBytes),
+      cell: ({ totalBytes }) => totalBytes !== undefined && prettyBytes(totalBytes),
     },
   ])
   const title = nameJob(context, job)
@@ -172,9 +172,9 @@ function progress(job: DeepReadonly<Job>, now: number): HtmlMarkup {
   const seconds = elapsedMs(job, now) / 1_000
   // Sizes become known only when downloads start, so they cannot be the measure of a large job.
   const share = Math.min(totalBytes ? bytes / totalBytes : 1, (done + 1) / (total + 1))
-  const speed = seconds >= 1 && html`<span>${formatSizeForPage(bytes / seconds)}/s</span>`
+  const speed = seconds >= 1 && html`<span>${prettyBytes(bytes / seconds)}/s</span>`
   return html`<div class="live" data-running><progress max="1" value="${total === 0 ? 0 : share.toFixed(3)}" aria-label="Progress"></progress>
-<p class="row soft"><span>${done} of ${formatCountWithNoun(total, 'item')}</span> <span>${formatSizeForPage(bytes)}</span> ${speed}</p>
+<p class="row soft"><span>${done} of ${formatCountWithNoun(total, 'item')}</span> <span>${prettyBytes(bytes)}</span> ${speed}</p>
 <noscript><p><a href="">Reload</a> to see the progress.</p></noscript></div>`
 }
 

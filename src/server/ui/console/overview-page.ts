@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { HOUR_MS } from '../../../base/time-units.ts'
@@ -7,7 +8,6 @@ import type { HtmlMarkup } from '../code-block.ts'
 import { renderErrorNotice, renderHtmlTable, renderSection, renderStatusBadge } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime, formatRelativeTime } from '../format.ts'
 import { renderRadioGroup } from '../radio-group.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import { findConsoleAlerts, formatOriginName, type OverviewPageData } from './alerts.ts'
 import type { ConsoleAlert } from './console-alert.ts'
 import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage } from './console-page.ts'
@@ -103,9 +103,7 @@ function bucket({
   maxSize,
 }: NonNullable<OverviewPageData['statistics']['fleet']>): HtmlMarkup {
   const used = packages.bytes + modules.bytes + repositories.bytes
-  return maxSize === null
-    ? html`<p>${formatSizeForPage(used)} used. The bucket has no size limit.</p>`
-    : meter(used, maxSize)
+  return maxSize === null ? html`<p>${prettyBytes(used)} used. The bucket has no size limit.</p>` : meter(used, maxSize)
 }
 
 function diskSection(
@@ -121,7 +119,7 @@ function diskSection(
   const eviction =
     evicted('evictedItems') === 0
       ? `Nothing was evicted${where} in the last 7 days.`
-      : `Evicted${where} in the last 7 days: ${formatCountWithNoun(evicted('evictedItems'), 'item')}, ${formatSizeForPage(evicted('evictedBytes'))}.`
+      : `Evicted${where} in the last 7 days: ${formatCountWithNoun(evicted('evictedItems'), 'item')}, ${prettyBytes(evicted('evictedBytes'))}.`
   const usage = used === null ? 'Counting…' : formatUsage(used, capacity)
   const scope = operations.replica === undefined ? '' : ' at this replica'
   const damage =
@@ -131,7 +129,7 @@ function diskSection(
 }
 
 function formatUsage(used: number, capacity: number): string {
-  return `${formatSizeForPage(used)} of ${formatSizeForPage(capacity)} used`
+  return `${prettyBytes(used)} of ${prettyBytes(capacity)} used`
 }
 
 function meter(used: number, capacity: number): HtmlMarkup {
@@ -139,7 +137,7 @@ function meter(used: number, capacity: number): HtmlMarkup {
   const bars = html`<rect class="free" width="100%" height="16"/><rect width="${usedWidth}" height="16"/>`
   const free = Math.max(0, capacity - used)
   return html`<svg class="disk" width="100%" height="16" role="img" aria-label="${formatUsage(used, capacity)}">${bars}</svg>
-<ul class="legend"><li><span class="swatch">Used</span> ${formatSizeForPage(used)}</li><li><span class="swatch free">Free</span> ${formatSizeForPage(free)}</li></ul>`
+<ul class="legend"><li><span class="swatch">Used</span> ${prettyBytes(used)}</li><li><span class="swatch free">Free</span> ${prettyBytes(free)}</li></ul>`
 }
 
 function originSection({ operations, now }: ConsolePageContext, origins: OverviewPageData['origins']): HtmlMarkup {

@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import { CATALOG_PAGE_SIZE } from '../../operations/catalog/catalog.ts'
 import {
   paginateRows,
@@ -13,7 +14,6 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDayAndTime } from '../format.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage, renderItemLink } from './console-page.ts'
 
 /** All pin sets, by name. */
@@ -28,7 +28,7 @@ export async function renderPinSetListPage({ operations, url, now }: ConsolePage
     { title: 'Changed', style: 'short', cell: ({ updatedAt }) => formatDayAndTime(updatedAt, now) },
     { title: 'Entries', style: 'number', cell: ({ items }) => items.length.toLocaleString('en') },
     { title: 'Cached archives', style: 'number', cell: ({ held }) => held.toLocaleString('en') },
-    { title: 'Size', style: 'number', cell: ({ bytes }) => formatSizeForPage(bytes) },
+    { title: 'Size', style: 'number', cell: ({ bytes }) => prettyBytes(bytes) },
   ])
   const empty = renderEmptyState(
     'No pin sets',
@@ -56,7 +56,7 @@ export async function renderPinSetPage(context: ConsolePageContext): Promise<Ren
     { title: 'Commit', cell: ({ commit }) => html`<code>${commit}</code>` },
   ])
   const main = html`<div class="head"><div><p class="up"><a href="pins">Pin sets</a></p><h1>${name}</h1>
-<p class="soft">Protects ${formatCountWithNoun(held, 'cached archive')} (${formatSizeForPage(bytes)}). Changed: ${formatDayAndTime(updatedAt, now)}.</p></div></div>
+<p class="soft">Protects ${formatCountWithNoun(held, 'cached archive')} (${prettyBytes(bytes)}). Changed: ${formatDayAndTime(updatedAt, now)}.</p></div></div>
 ${incomplete && html`<div class="notice"><p><strong>This set is incomplete.</strong> ${formatAsSentence(incomplete)}</p></div>`}
 ${renderSection('Entries', formatCountWithNoun(items.length, 'entry'), html`${entries}${items.length > page.rows.length && renderPager(url, '', page)}`)}
 ${refs.length > 0 && renderSection('Git refs', 'The commits that an export delivers', commits)}`

@@ -1,10 +1,10 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import { HOUR_MS } from '../../../base/time-units.ts'
 import type { HourlyTraffic } from '../../operations/activity/activity-history.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { formatMonthAndDay, formatTimeOfDay } from '../format.ts'
 import type { RadioGroup } from '../radio-group.ts'
-import { formatSizeForPage } from '../status-line.ts'
 
 /** Positions are in percent and heights in pixels, so that text keeps its size at every width. */
 const TOP = 8
@@ -44,7 +44,7 @@ export function renderTrafficPlots(hours: readonly HourlyTraffic[], now: number)
     )
     return html`<div class="plots" data-range="${value}">
 ${hitRate === undefined ? html`<p class="soft">No provider downloads were counted in the last ${label}.</p>` : hitFigure(hitRate, points, labels)}
-<figure class="plot"><figcaption><strong>${formatSizeForPage(savedBytes)}</strong> not downloaded again in ${label}</figcaption>${savedPlot(points, labels)}</figure>
+<figure class="plot"><figcaption><strong>${prettyBytes(savedBytes)}</strong> not downloaded again in ${label}</figcaption>${savedPlot(points, labels)}</figure>
 </div>`
   })
 }
@@ -90,12 +90,12 @@ function savedPlot(points: readonly Point[], labels: unknown): HtmlMarkup {
     const x = formatSvgPercent(step + 0.15, points.length)
     const y = TOP + HEIGHT - height
     const isRunning = step === points.length - 1
-    const tooltip = html`<title>${label}: ${formatSizeForPage(savedBytes)}${isRunning && ' so far'}</title>`
+    const tooltip = html`<title>${label}: ${prettyBytes(savedBytes)}${isRunning && ' so far'}</title>`
     return html`<rect x="${x}" y="${y}" width="${width}" height="${height}" class="${isRunning && 'now'}">${tooltip}</rect>`
   })
   return plot(
-    `Bytes saved since ${points[0]?.label}: up to ${formatSizeForPage(most)} per bar.`,
-    ['0', formatSizeForPage(top / 2), formatSizeForPage(top)],
+    `Bytes saved since ${points[0]?.label}: up to ${prettyBytes(most)} per bar.`,
+    ['0', prettyBytes(top / 2), prettyBytes(top)],
     html`${bars}${labels}`,
   )
 }

@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import prettyBytes from 'pretty-bytes'
 import { WarmRequest } from '../../../admin-api/warm.ts'
 import { parseWarmList } from '../../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from '../../admin/request-problems.ts'
@@ -9,7 +10,6 @@ import type { HtmlMarkup } from '../code-block.ts'
 import { formatCountWithNoun } from '../format.ts'
 import { type RadioGroup, renderRadioGroup } from '../radio-group.ts'
 import { TERRAFORM_CLI_RADIO_GROUP } from '../setup-steps.ts'
-import { formatSizeForPage } from '../status-line.ts'
 import { type ConsoleAction, renderConfirmationPage } from './action.ts'
 import { buildConsoleUrl, type ConsolePageContext, renderPostForm, stripDefaultOrigin } from './console-page.ts'
 
@@ -63,7 +63,7 @@ export const warmCacheConsoleAction: ConsoleAction = {
     const size =
       unknownSizes === fetch.length
         ? 'The sizes are not known yet.'
-        : `Downloads ${unknownSizes > 0 ? 'at least ' : ''}${formatSizeForPage(bytes)}.`
+        : `Downloads ${unknownSizes > 0 ? 'at least ' : ''}${prettyBytes(bytes)}.`
     const count = formatCountWithNoun(fetch.length, 'item')
     return renderConfirmationPage(context, {
       title: fetch.length === 0 ? 'There is nothing to fetch' : `Fetch ${count}?`,

@@ -1,7 +1,8 @@
-import { chmod, copyFile, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { MirrorError } from '../../../base/errors.ts'
+import { readTextFile } from '../../../base/files/text-file.ts'
 import { dropExpiredCas, listDefaultRootCas } from '../../../base/net/ca-certificates.ts'
 import { NO_DEBUGGER_FLAG } from '../../../base/runtime/service-signals.ts'
 import { shellQuote } from '../../../base/runtime/shell-quote.ts'
@@ -164,11 +165,15 @@ async function sshConfig({ directory, credentials }: GitEnvironmentParts): Promi
   for (const [host, { sshKeyFile, knownHostsFile }] of credentials) {
     if (sshKeyFile === undefined || knownHostsFile === undefined) continue
     // ssh rejects keys that other users can read, which mounted secrets often are.
-    const key = join(directory, `key-${count++}`)
+    const key = join(directory, `key-${count}`)
     await copyKey(host, sshKeyFile, key)
+    // Without this file only its host fails, and that error names the setting.
+    const knownHosts = join(directory, `known-hosts-${count}`)
+    await writeForSsh(knownHosts, await readTextFile(knownHostsFile).catch(() => ''))
+    count += 1
     const [, name = host, port = '22'] = /^(.*?)(?::(\d+))?$/.exec(host) ?? []
     lines.push(`Match originalhost ${name.replace(/^\[|\]$/g, '')} exec "test %p = ${port}"`)
-    lines.push(`  IdentityFile "${escapePercent(key)}"`, `  UserKnownHostsFile "${escapePercent(knownHostsFile)}"`)
+    lines.push(`  IdentityFile "${escapePercent(key)}"`, `  UserKnownHostsFile "${escapePercent(knownHosts)}"`)
   }
   return [
     ...lines,
@@ -195,13 +200,17 @@ async function sshConfig({ directory, credentials }: GitEnvironmentParts): Promi
 
 async function copyKey(host: string, from: string, to: string): Promise<void> {
   try {
-    await copyFile(from, to)
-    await chmod(to, 0o600)
+    await writeForSsh(to, await readTextFile(from))
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? ` (${String(error.code)})` : ''
     const key = `hosts.${host}.sshKeyFile`
     throw new MirrorError('CONFIGURATION', `${key}: ${from} cannot be read${code}`, { key }, error)
   }
+}
+
+/** ssh reads only UTF-8, and rejects a key with CRLF line endings. */
+function writeForSsh(file: string, text: string): Promise<void> {
+  return writeFile(file, text.replaceAll('\r\n', '\n'), { mode: 0o600 })
 }
 
 /** Escapes percent signs for ssh. */

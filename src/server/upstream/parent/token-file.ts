@@ -1,5 +1,5 @@
 import { MirrorError } from '../../../base/errors.ts'
-import { readSettingFile } from '../../../base/files/text-file.ts'
+import { decodeText, readSettingFile } from '../../../base/files/text-file.ts'
 import type { Log } from '../../../base/log.ts'
 
 const KEY = 'parent.tokenFile'
@@ -40,7 +40,7 @@ export class RotatingTokenFile {
 
 /** @throws MirrorError `CONFIGURATION` */
 export async function readParentToken(path: string): Promise<string> {
-  const token = String(await readSettingFile(path, KEY)).trim()
+  const token = decodeText(await readSettingFile(path, KEY)).trim()
   if (/^[\x21-\x7e]+$/.test(token)) return token
   const message = `${KEY}: ${path} must contain only the token, as one line of ASCII text`
   throw new MirrorError('CONFIGURATION', message, { key: KEY })

@@ -8,6 +8,7 @@ import { fetchModuleFiles, parseServedLocation, requestModuleDownload } from '..
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { findSshd, TestSshServer } from '../../../fixtures/origin/ssh-host.ts'
+import { encodeLikePowerShell } from '../../../fixtures/powershell-text.ts'
 import { startForwardProxy } from '../../../fixtures/proxy-fixture.ts'
 import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 import { createTestCa } from '../../../fixtures/tls-fixture.ts'
@@ -255,6 +256,15 @@ describe.skipIf(!ready)('the configured git hosts, keys and certificates', () =>
     expect([response.status, response.json().code], response.json().error).toEqual([502, 'UPSTREAM_REFUSED'])
     expect(response.json().error).toContain('other.example.test is not among the allowedHosts')
     expect([away.hitCount, proxy.requests]).toEqual([1, [`CONNECT ${CDN}:443`]])
+  })
+
+  test('the ssh key and the known hosts may come from Windows PowerShell', async () => {
+    await using files = await TempSourceDirectory.create()
+    const copies = { sshKeyFile: join(files.path, 'key'), knownHostsFile: join(files.path, 'known_hosts') }
+    await writeFile(copies.sshKeyFile, encodeLikePowerShell(await readFile(sshHost.keyFile, 'utf8')))
+    await writeFile(copies.knownHostsFile, encodeLikePowerShell(await readFile(sshHost.knownHostsFile, 'utf8')))
+    await using mirror = await start({ rules: allowPrivate, ...ssh(copies) })
+    expect(await fetchModuleFiles(mirror, publish(sshHost.source(net.path)), '1.0.0')).toEqual({ 'main.tf': '# net\n' })
   })
 
   test('an unknown ssh host key is rejected before the login', async () => {

@@ -485,13 +485,13 @@ describe('verification on import', () => {
     expect(new Set(outcomes)).toEqual(new Set(['held', 'done']))
   })
 
-  test('import accepts a gzipped export, and tells the user to unzip a zip instead of reporting damage', async () => {
+  test('import accepts a gzipped export, and tells the user to unpack a zip instead of reporting damage', async () => {
     const path = join(directory, 'wrapped')
     await writeFile(path, gzipSync(await readFile(file)))
     expect(await importInto(online, path)).toMatchObject({ [ITEM]: 'held' })
     await writeFile(path, (await online.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).body)
     const { code, stderr } = await run(online, 'import', path)
-    expect([code, stderr]).toEqual([1, expect.stringContaining('unzip FILE')])
+    expect([code, stderr]).toEqual([1, expect.stringContaining('unpack, decrypt or join it first')])
     expect(stderr).not.toMatch(/damage|SHA-256/)
   })
 

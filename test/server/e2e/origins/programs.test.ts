@@ -286,7 +286,7 @@ describe('operator commands for programs', () => {
       'terragrunt 1.0.6',
       '"latest:^1.8" is not an exact',
       'app/.tool-versions:3',
-      '.config/mise.toml:6',
+      '.config/mise.toml: terragrunt',
       `${TERRAFORM} 1.9.8 ${CURRENT_PLATFORM}`,
       `tofu 1.8.0 ${CURRENT_PLATFORM}`,
     ])

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
+import prettyBytes from 'pretty-bytes'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { formatSizeForPage } from '../../../../src/server/ui/status-line.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../../src/terraform/protocol/diagnostic-request.ts'
 import { readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
 import { GitTestbed } from '../../../fixtures/git-testbed.ts'
@@ -118,7 +118,7 @@ describe('saved traffic', () => {
     await expect.poll(() => equivalent(mirror)).toBe(sent)
     const { savedBytes, receivedBytes } = (await requestAdmin(mirror, '/stats')).json
     expect([savedBytes, Math.round(savedBytes / 500_000)]).toEqual([sent - receivedBytes, 2])
-    expect((await browser.open('')).text).toContain(`${formatSizeForPage(savedBytes)} not downloaded again`)
+    expect((await browser.open('')).text).toContain(`${prettyBytes(savedBytes)} not downloaded again`)
     expect((await browser.open('')).text).toContain('100% of provider downloads')
   })
 
