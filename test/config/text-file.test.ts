@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { rootCertificates } from 'node:tls'
@@ -12,7 +13,7 @@ import { decodeTerraformFileOrProblem } from '../../src/terraform/hcl/file-encod
 import { encodeLikePowerShell } from '../fixtures/powershell-text.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
 
-const [CERTIFICATE = ''] = rootCertificates
+const CERTIFICATE = String(new X509Certificate(rootCertificates[0] ?? ''))
 const NOT_TEXT = { problem: expect.stringContaining('save it as UTF-8') }
 
 test('a text file gives the same text in UTF-8, and in every encoding that a byte order mark names', () => {
