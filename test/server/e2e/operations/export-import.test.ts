@@ -513,15 +513,15 @@ describe('verification on import', () => {
   })
 
   test.each([
-    ['a JSON file', Buffer.from('{}')],
-    ['an empty file', Buffer.alloc(0)],
-    ['a file of zeros', Buffer.alloc(100_000)],
-  ])('import reports that %s is not an export', async (_, bytes) => {
+    ['a JSON file', Buffer.from('{}'), 'it is not a tar file'],
+    ['an empty file', Buffer.alloc(0), 'not a complete export'],
+    ['a file of zeros', Buffer.alloc(100_000), 'it is not a tar file'],
+  ])('import reports that %s is not an export', async (_, bytes, reason) => {
     const path = join(directory, 'foreign.tar')
     await writeFile(path, bytes)
     expect(await run(online, 'import', path)).toMatchObject({
       code: 1,
-      stderr: expect.stringContaining('not a complete export'),
+      stderr: expect.stringContaining(reason),
     })
   })
 })
