@@ -64,6 +64,8 @@ export interface ErrorFieldsByCode {
     upstreamUrl?: string
     upstreamStatus?: number
   }
+  /** The origin lists no key for a release, and links to a signature file that it does not have. */
+  SIGNATURE_NOT_FOUND: Record<string, never>
   /** Sealed mode, and the item is not cached. */
   NOT_CACHED: { item: string }
 

@@ -1,5 +1,5 @@
 import { decodeJwt, type JWTPayload } from 'jose'
-import { MirrorError, tryOrUndefined } from '../../base/errors.ts'
+import { type ErrorFieldsByCode, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { describeUnknownIssuer } from '../../base/unknown-issuer.ts'
 import type { OidcIdentityConfig } from '../../config/auth-schema.ts'
@@ -40,6 +40,8 @@ export interface OidcIdentityWithIssuerKeys {
 type Candidate = OidcIdentityWithIssuerKeys &
   OidcClaimsMatchResult & { rank: number; failure?: JwtSignatureFailure | undefined }
 
+type RejectionFields = ErrorFieldsByCode['TOKEN_REFUSED']
+
 /** Verifies the JWTs of jobs, pods and people, and matches them to the configured identities. */
 export class JwtVerifier {
   readonly #identities: readonly OidcIdentityWithIssuerKeys[]
@@ -67,7 +69,8 @@ export class JwtVerifier {
     // Kubernetes clusters share an issuer name, so a token may belong to another source.
     const isPossible = ({ failure }: Candidate) => !(signer && failure?.isCertain)
     const found = candidates.find((each) => each.result !== 'no' && isPossible(each))
-    const reject = (reason: string) => jwtRejectedError(reason, candidates, claims, signer !== undefined)
+    const reject = (reason: string, fields?: RejectionFields) =>
+      jwtRejectedError(reason, candidates, claims, { ...fields, ...(signer && { holder: getOidcTokenHolder(claims) }) })
     const addressed = [found, signer, ...candidates].find(
       (each) => each && matchesIssuerAndAudience(each.config, claims),
     )
@@ -81,14 +84,17 @@ export class JwtVerifier {
       return {
         result: 'undecided',
         identity: missed.config,
-        error: reject(`${AUDIENCE_OR_ISSUER_TYPO_MESSAGE}[${missed.rank}]`),
+        error: reject(`${AUDIENCE_OR_ISSUER_TYPO_MESSAGE}[${missed.rank}]`, {
+          subcode: 'IDENTITY_MISSPELLED',
+          identityRank: missed.rank,
+        }),
       }
     const hasIssuer = candidates.some(({ config }) => config.issuer === claims.iss)
     const isOurs = misspelled.length > 0 || (this.#parts.isStrict && (hasIssuer || isForUs))
     const reason = addressed
       ? OIDC_NO_IDENTITY_MESSAGES.claims
       : OIDC_NO_IDENTITY_MESSAGES[hasIssuer ? 'audience' : 'issuer']
-    return { result: isOurs ? 'undecided' : 'no', error: reject(reason) }
+    return { result: isOurs ? 'undecided' : 'no', error: reject(reason, { subcode: 'NO_IDENTITY' }) }
   }
 
   /**
@@ -142,14 +148,9 @@ function explainMismatch({ config, failure, mismatch }: Candidate): string | [] 
   return failure ? `${config.name}, for the audience ${config.audience}: ${failure.reason}` : (mismatch ?? [])
 }
 
-function jwtRejectedError(reason: string, candidates: Candidate[], claims: JWTPayload, isVerified: boolean) {
+function jwtRejectedError(reason: string, candidates: Candidate[], claims: JWTPayload, fields: RejectionFields) {
   const unknown = claims.iss ? describeUnknownIssuer(claims.iss) : 'the JWT has no issuer'
   const cause = new Error(candidates.length === 0 ? unknown : candidates.flatMap(explainMismatch).join('; ') || reason)
   const message = `the JWT was rejected: ${reason}; the operator can find the details in the mirror's log`
-  return new MirrorError(
-    'TOKEN_REFUSED',
-    message,
-    { reason, ...(isVerified && { holder: getOidcTokenHolder(claims) }) },
-    cause,
-  )
+  return new MirrorError('TOKEN_REFUSED', message, { reason, ...fields }, cause)
 }

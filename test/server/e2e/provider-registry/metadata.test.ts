@@ -131,6 +131,7 @@ describe('download metadata', () => {
     })
     const files = await fetchVerificationFiles(mirror, lacking, '1.0.0', 'linux_amd64')
     expect([files.sums.status, files.signature.status]).toEqual([200, 404])
+    expect(files.signature.json().code).toBe('SIGNATURE_NOT_FOUND')
   })
 
   test("a release without listed keys still serves the origin's signature file", async () => {

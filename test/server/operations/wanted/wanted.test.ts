@@ -45,6 +45,17 @@ async function listLines(mirror: TestMirror): Promise<string[]> {
   return (await listWanted(mirror)).map(({ line }) => line)
 }
 
+test('only the explanation of a ban has its subcode, also at a sidecar', async () => {
+  await using parent = await start({ policy: POLICY })
+  const caFile = join(parent.directory, 'own-ca.pem')
+  await writeFile(caFile, parent.caPem)
+  await using sidecar = await start({ parent: { url: parent.url, caFile }, origins: { [SHARED_REGISTRY_HOST]: {} } })
+  for (const mirror of [parent, sidecar]) {
+    const responses = await Promise.all(['1.1.0', '2.0.0-rc1', '1.2.0'].map((each) => report(mirror, WIDGET, each)))
+    expect(responses.map((each) => each.json().subcode)).toEqual(['BANNED_BY_POLICY', undefined, undefined])
+  }
+})
+
 test.each(['online', 'sealed'])(
   'in %s mode, explaining a hidden provider gives the same response as a nonexistent one',
   async (mode) => {
