@@ -149,8 +149,12 @@ export class WarmInputCollector {
   }
 
   /** A file that the configuration itself reads stays whole. */
-  recordVersionFile(path: string): void {
-    const text = this.texts.get(path) ? undefined : this.#read(path, 'versions')
+  recordVersionFile(path: string, maxFiles: number): void {
+    if (this.texts.get(path)) return
+    const text =
+      this.texts.size < maxFiles
+        ? this.#read(path, 'versions')
+        : this.#skip(path, `one request is limited to ${maxFiles} files`, 'Warm its directory separately.')
     if (text === undefined) return
     const redacted = redactVersionPinFile(path, text) ?? this.#skipInvalidToml(path)
     if (redacted !== undefined) this.record(path, redacted)

@@ -61,7 +61,7 @@ describe('the catalog', () => {
     const { text } = await fetchHtmlPage(mirror, WIDGET)
     expect(text).toContain('2 of 3 versions')
     expect(text).toContain('version = &quot;~&gt; 1.1&quot;')
-    expect(text).toMatch(/1\.1\.0 \w+ \d+, \d+ \d+ bytes Cached Not available Available Not available/)
+    expect(text).toMatch(/1\.1\.0 \w+ \d+, \d+ \d+ B Cached Not available Available Not available/)
     expect(text).not.toContain('2.0.0')
     expect((await fetchHtmlPage(mirror, `${WIDGET}?all=1`)).text).toContain('2.0.0')
     expect((await fetchHtmlPage(mirror, `${WIDGET}?version=1.0.0`)).text).toContain('version = &quot;1.0.0&quot;')

@@ -297,6 +297,22 @@ describe('operator commands for programs', () => {
     expect(await operate(without, ...args, '--strict')).toMatchObject({ code: 0 })
   })
 
+  test('warm names each version file that it cannot read, but only if the mirror serves programs', async () => {
+    const files = { '.git/HEAD': '', 'main.tf': '# empty' }
+    const invalid = await laptop.project({ ...files, 'mise.toml': 'TOKEN = "a-secret', '.miserc.toml': 'env = [' })
+    const warned = await operate(mirror, 'warm', invalid, '--strict')
+    const output = warned.stdout + warned.stderr
+    expect(warned.code).toBe(0)
+    for (const name of ['mise.toml', '.miserc.toml'])
+      expect(output).toContain(`${name}: not read: it is not valid TOML`)
+    expect(output).not.toContain('a-secret')
+    const binary = await laptop.project({ ...files, '.terraform-version': '1\0' })
+    const failed = await operate(mirror, 'warm', binary, '--strict')
+    expect([failed.code, failed.stdout]).toEqual([1, expect.stringContaining('.terraform-version: not read')])
+    await using without = await startMirror({ origin })
+    expect(await operate(without, 'warm', binary, '--strict')).toMatchObject({ code: 0 })
+  })
+
   test('a sealed mirror imports a program only if its own trusted keys verify the signature', async () => {
     await Promise.all([mirror.request(terraform.archive), mirror.request(terragrunt.archive)])
     const file = join(laptop.root, 'programs.tar')
