@@ -73,6 +73,7 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
   it.each([
     [{ service: { port: 443 } }, 'https://terramirror.ci.svc/'],
     [{ gateway }, 'https://mirror.example.com/'],
+    [{ gateway: { ...gateway, publicUrl: null } }, 'https://mirror.example.com/'],
     [{ gateway: { ...gateway, publicUrl: false } }, 'https://terramirror.ci.svc:8443/'],
     [{ httpRoute }, 'https://mirror.example.com/'],
     [{ ingress: { enabled: true, hosts: [{ host: 'mirror.example.com' }] } }, 'https://mirror.example.com/'],

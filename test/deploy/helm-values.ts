@@ -1,7 +1,7 @@
 /* Values of the Helm chart that several tests render. */
 
 export const serviceMonitor = { enabled: true }
-export const gateway = { enabled: true, hostname: 'mirror.example.com', publicUrl: true }
+export const gateway = { enabled: true, hostname: 'mirror.example.com' }
 export const ingress = { enabled: true, hosts: ['mirror.example.com'] }
 export const httpRoute = {
   enabled: true,

@@ -125,20 +125,17 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     ['TF_CLI_CONFIG_FILE', parentJobValues],
     ['GIT_CONFIG_SYSTEM', parentJobValues],
   ])(
-    "leaves out its own %s in favor of the user's only with deduplicateEnv: %j",
+    "leaves out its own %s in favor of the user's, unless deduplicateEnv is false: %j",
     (name, values: KubernetesResource) => {
       const own = { name, value: 'own' }
       const runner = { ...values.sidecar?.runner, env: [own] }
       const withOwn = values.sidecar ? { sidecar: { ...values.sidecar, runner } } : { extraEnv: [own] }
       const renderEnv = (more: object): KubernetesResource[] =>
         getPodTemplate(renderChart({ ...values, ...more })).spec.containers[0].env
-      const usual = renderEnv({ deduplicateEnv: true })
+      const usual = renderEnv({})
       expect(usual).toContainEqual(expect.objectContaining({ name }))
-      expect(renderEnv(withOwn)).toEqual([...usual, own])
-      expect(renderEnv({ ...withOwn, deduplicateEnv: true })).toEqual([
-        ...usual.filter((each) => each.name !== name),
-        own,
-      ])
+      expect(renderEnv(withOwn)).toEqual([...usual.filter((each) => each.name !== name), own])
+      expect(renderEnv({ ...withOwn, deduplicateEnv: false })).toEqual([...usual, own])
     },
   )
 
@@ -177,7 +174,7 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     expect(securityContext.readOnlyRootFilesystem).toBe(true)
   })
 
-  it.each([{ gateway, serviceMonitor }, fleetValues, sidecarValues])(
+  it.each([{ gateway, serviceMonitor, extraEnv: [{ name: 'TERRAMIRROR_ADMIN_TOKEN' }] }, fleetValues, sidecarValues])(
     'renders the same objects without the defaults that --reuse-values omits: %j',
     (values) => {
       const sections = [
@@ -190,6 +187,7 @@ describe.runIf(hasHelm)('the Helm chart', () => {
         'commonLabels',
         'podLabels',
         'volumes',
+        'deduplicateEnv',
       ]
       const removed = {
         ...Object.fromEntries(sections.map((name) => [name, null])),

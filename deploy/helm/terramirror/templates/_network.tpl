@@ -15,7 +15,7 @@
 {{/* The name under which an Ingress or a Gateway publishes the mirror. Empty if there is none, or only wildcards. */}}
 {{- define "terramirror.publicHost" -}}
 {{- $hosts := list }}
-{{- if and .Values.gateway.enabled .Values.gateway.publicUrl }}{{ $hosts = list .Values.gateway.hostname }}{{ end }}
+{{- if and .Values.gateway.enabled (ne (toString .Values.gateway.publicUrl) "false") }}{{ $hosts = list .Values.gateway.hostname }}{{ end }}
 {{- if (.Values.httpRoute).enabled }}{{ $hosts = concat $hosts (.Values.httpRoute.hostnames | default list) }}{{ end }}
 {{- if (.Values.ingress).enabled }}
   {{- range .Values.ingress.hosts }}

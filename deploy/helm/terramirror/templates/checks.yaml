@@ -131,7 +131,7 @@
 {{- end }}
 {{- if $isPlain }}
   {{- if not (or (include "terramirror.publicHost" .) $values.config.publicUrl) }}
-    {{- fail "clients need TLS: with `tls: off` in config.listen, enable ingress or httpRoute with a host name, enable gateway with gateway.publicUrl, or set config.publicUrl to your proxy" }}
+    {{- fail "clients need TLS: with `tls: off` in config.listen, set config.publicUrl to your proxy, or let the chart derive it from a host name in ingress, httpRoute or gateway" }}
   {{- end }}
   {{- if and (hasKey $config "auth") (not $config.listen.trustedProxies) }}
     {{- fail "with config.auth and `tls: off`, set config.listen.trustedProxies to the network of the proxy that terminates TLS" }}
