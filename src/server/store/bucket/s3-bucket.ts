@@ -28,8 +28,9 @@ import {
 } from './bucket-requester.ts'
 import { readBucketObjectText } from './read-object.ts'
 import { createS3Client, type S3ConnectionSettings } from './s3-client.ts'
+import { S3CredentialRenewal } from './s3-credentials.ts'
 import { S3Dialect } from './s3-dialect.ts'
-import { type AwsSdkError, explainS3Error, ignoreBucketWriteConflict, ignoreMissingBucketObject } from './s3-error.ts'
+import { type AwsSdkError, ignoreBucketWriteConflict, ignoreMissingBucketObject } from './s3-error.ts'
 
 /** A page has 1,000 objects. */
 const MAX_PAGES = 1_000
@@ -50,7 +51,8 @@ class S3Bucket implements Bucket {
 
   constructor(connection: S3ConnectionSettings, options: BucketOptions) {
     const { bucket, endpoint, kmsKeyId, encryption = kmsKeyId === undefined ? undefined : 'aws:kms' } = connection
-    const client = createS3Client(connection)
+    const renewal = new S3CredentialRenewal(options.log)
+    const client = createS3Client(connection, renewal)
     const path = parseBucketPath(bucket)
     this.name = endpoint === undefined ? bucket : `${bucket} at ${redactSecrets(endpoint)}`
     this.#client = client
@@ -61,7 +63,7 @@ class S3Bucket implements Bucket {
       {
         name: this.name,
         signIn: () => client.config.credentials(),
-        explain: (error, request) => explainS3Error(error as AwsSdkError, request),
+        explain: (error, request) => renewal.explain(error as AwsSdkError, request),
       },
       options,
     )

@@ -30,7 +30,12 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^(InvalidAccessKeyId|SignatureDoesNotMatch|ExpiredToken|InvalidToken)/, 'check the credentials'],
 ]
 
-const SECRET_VARIABLES = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_SESSION_TOKEN']
+const SECRET_VARIABLES = [
+  'AWS_ACCESS_KEY_ID',
+  'AWS_SECRET_ACCESS_KEY',
+  'AWS_SESSION_TOKEN',
+  'AWS_CONTAINER_AUTHORIZATION_TOKEN',
+]
 
 export interface AwsSdkError {
   readonly name?: string
@@ -67,13 +72,17 @@ export function explainS3Error(error: AwsSdkError, request: FailedBucketRequest)
   return { cause: describe(error), remedy: findRemedy(error, request) }
 }
 
+/** The secrets in the environment, which a server's text may quote. */
+export function readS3Secrets(): (string | undefined)[] {
+  return SECRET_VARIABLES.map((variable) => process.env[variable])
+}
+
 function describe({ name = 'Error', code, message = '', $metadata }: AwsSdkError): string {
   const status = $metadata?.httpStatusCode ?? 0
   // The SDK makes this message up for a response without a body.
   const detail = message === 'UnknownError' ? '' : `: ${message}`
   const text = status < 300 ? (code ?? (message || name)) : `${status} ${name}${detail}`
-  const secrets = SECRET_VARIABLES.map((variable) => process.env[variable])
-  return redactBucketErrorText(text, secrets)
+  return redactBucketErrorText(text, readS3Secrets())
 }
 
 /** Undefined if waiting may help. */
