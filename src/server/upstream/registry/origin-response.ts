@@ -2,7 +2,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import type { JsonValue } from '../../../base/json.ts'
 import { measureJsonComplexity } from '../../../base/json-complexity.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
+import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { extractOriginErrorMessage } from '../http/origin-error-message.ts'
 import type { UpstreamMetadataResponse } from '../http-client.ts'
@@ -43,6 +43,16 @@ export function invalidRegistryResponseError(
   const reason = `expected JSON, found ${found} (${response.mediaType === '' ? 'no media type' : response.mediaType})`
   const message = `${upstreamUrl} is not a valid registry response: ${reason}`
   return new MirrorError('UPSTREAM_INVALID', message, { host: response.url.host, upstreamUrl, reason }, cause)
+}
+
+/**
+ * Terraform's registry sends its own 404 for a version's details as JSON, so a web page is a proxy's.
+ * @throws MirrorError `UPSTREAM_INVALID`
+ */
+export function assertNoBlockPageForDetails(response: UpstreamMetadataResponse): void {
+  const isPage = response.status === 404 && response.mediaType === 'text/html'
+  if (isPage && response.url.host === DEFAULT_REGISTRIES.terraform)
+    throw invalidRegistryResponseError(response, 'a web page')
 }
 
 /** What to do about a 401 or 403 for an item of the registry at this URL. The public registries have no tokens. */

@@ -10,7 +10,12 @@ import type { ModuleSourceFetcher } from '../module-source/module-source-fetcher
 import type { ModuleFileTree, ModuleUpstream } from '../module-upstream.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
 import type { ServiceDiscoveryClient } from './discovery.ts'
-import { invalidRegistryResponseError, parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
+import {
+  assertNoBlockPageForDetails,
+  invalidRegistryResponseError,
+  parseRegistryJsonResponse,
+  unexpectedStatusError,
+} from './origin-response.ts'
 
 /** Some registries list the inputs and outputs of every version. The fields of a version are at the fifth level. */
 const VERSIONS_LIMITS = { maxBytes: 64_000_000, outlineDepth: 5 }
@@ -51,6 +56,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
       outlineDepth: 1,
     })
     const name = formatModuleAddress(address)
+    assertNoBlockPageForDetails(response)
     if (response.status === 404) throw versionNotFound(name, spelling, response)
     if (response.status !== 200)
       throw unexpectedStatusError(response, `the details of ${name} ${spelling} returned status`)

@@ -15,7 +15,12 @@ import type {
 import { ChecksumsUrlPredictor } from './checksums-url-predictor.ts'
 import type { ServiceDiscoveryClient } from './discovery.ts'
 import { withProviderServiceUrl } from './early-request.ts'
-import { invalidRegistryResponseError, parseRegistryJsonResponse, unexpectedStatusError } from './origin-response.ts'
+import {
+  assertNoBlockPageForDetails,
+  invalidRegistryResponseError,
+  parseRegistryJsonResponse,
+  unexpectedStatusError,
+} from './origin-response.ts'
 import { fetchRegistryReleaseMetadata } from './release-metadata-fetch.ts'
 
 export interface RegistryProviderUpstreamOptions {
@@ -51,6 +56,7 @@ export class RegistryProviderUpstream implements ProviderUpstream {
 
   async details(address: ProviderAddress, spelling: string, request: UpstreamRequestContext): Promise<JsonObject> {
     const response = await this.#fetch(encodeURIComponent(spelling), address, request)
+    assertNoBlockPageForDetails(response)
     const name = formatProviderAddress(address)
     if (response.status === 404) {
       const upstreamUrl = redactUrl(response.url)
