@@ -18,7 +18,8 @@ node_platform='@NODE_PLATFORM@'
 node_sha256='@NODE_SHA256@'
 glibc_sha256='@GLIBC_SHA256@'
 
-say() { printf 'terramirror: %s\n' "$*" >&2; }
+hide_logins() { LC_ALL=C sed 's|://.*@|://***@|'; }
+say() { printf 'terramirror: %s\n' "$*" | hide_logins >&2; }
 fail() { say "$*"; exit 1; }
 has() { command -v "$1" >/dev/null 2>&1; }
 lower_case() { sed y/ABCDEFGHIJKLMNOPQRSTUVWXYZ/abcdefghijklmnopqrstuvwxyz/; }
@@ -26,18 +27,34 @@ is_curl_confined() { case $(command -v curl) in */snap/bin/*) true ;; *) false ;
 uses_curl() { has curl && ! { is_curl_confined && has wget; }; }
 has_gnu_wget() { wget --help 2>&1 | grep -q ca-certificate; }
 is_on_path() { case :$PATH: in *:"$1":* | *:"$1"/:*) true ;; *) false ;; esac; }
-show_log() { { grep '^curl: ' "$work/log" || cat "$work/log"; } | sed 's/^/  /' >&2; }
+show_log() { { grep '^curl: ' "$work/log" || cat "$work/log"; } | hide_logins | sed 's/^/  /' >&2; }
+
+# Keeps the escapes that are already there.
+percent_encode() { LC_ALL=C sed 's/%/%25/g; s/%25\([0-9A-Fa-f]\{2\}\)/%\1/g; s/@/%40/g; s/ /%20/g; s/#/%23/g; s/?/%3F/g; s/\\/%5C/g'; }
+
+# read_mirror URL. Escapes the login, so that curl, wget and the command all agree on where it ends.
+# No message repeats the URL, because the password of a malformed URL could be anywhere.
+read_mirror() {
+  expected='--mirror: expected a URL such as https://mirror.example.com/'
+  case $1 in *[[:cntrl:]]*) fail "$expected, without a line break" ;; https://?* | http://?*) ;; *) fail "$expected" ;; esac
+  address=${1#*://} login=''
+  case $address in
+    *:*/*@*) fail '--mirror: cannot tell where the password ends; write "/" in a password as %2F, and "@" in a path as %40' ;;
+    */*@*) ;;
+    *@*) login=$(printf '%s\n' "${address%@*}" | percent_encode)@ address=${address##*@} ;;
+  esac
+  printf '%s\n' "${address%%/*}" | grep -Eq '^(\[.*\]|[^:]+)(:[0-9]*)?$' || fail "$expected; if it has a password, put it in quotes"
+  mirror=${1%%://*}://$login${address%/}/
+}
 
 read_arguments() {
   directory='' mirror='' ca_file=${TERRAMIRROR_CA_FILE-}
   while [ $# -gt 0 ]; do
     case $1:$#:$directory in
-      --mirror:[!1]*)
-        case $2 in https://?* | http://?*) mirror=${2%/}/ ;; *) fail '--mirror: expected a URL such as https://mirror.example.com/' ;; esac
-        shift ;;
+      --mirror:[!1]*) read_mirror "$2"; shift ;;
       --ca-file:[!1]*) ca_file=$2; shift ;;
       [!-]*:) directory=$1 ;;
-      *) say "cannot use \"$1\"; the arguments are [DIRECTORY] [--mirror URL] [--ca-file FILE]"; exit 2 ;;
+      *) say "cannot use \"${1##*@}\"; the arguments are [DIRECTORY] [--mirror URL] [--ca-file FILE]"; exit 2 ;;
     esac
     shift
   done
@@ -142,13 +159,6 @@ is_in_no_proxy() (
   exit 1
 )
 
-# BusyBox's wget has no option that stops it from following a redirect.
-warn_of_exposed_password() {
-  if uses_curl || has_gnu_wget; then return; fi
-  authority=${mirror#*//}
-  case ${authority%%/*} in *@*) say "if the mirror redirects to another host, this wget sends the URL's password there. Install curl to prevent that" ;; esac
-}
-
 # download URL FILE [CA_FILE]
 download() {
   if uses_curl; then
@@ -158,8 +168,9 @@ download() {
   elif has_gnu_wget; then
     wget --no-verbose --tries 1 --timeout 60 ${3:+--ca-certificate "$3"} -O "$2" "$1"
   else
+    # BusyBox follows every redirect, and would send the login along. The mirror itself needs none for these files.
     # Some builds of BusyBox crash on wget's own option for a time limit.
-    env ${3:+"SSL_CERT_FILE=$3"} timeout 600 wget -q -O "$2" "$1"
+    env ${3:+"SSL_CERT_FILE=$3"} timeout 600 wget -q -O "$2" "$(printf '%s\n' "$1" | LC_ALL=C sed 's|://[^/]*@|://|')"
   fi
 }
 
@@ -186,6 +197,7 @@ unpack() {
   say "cannot download $url, so nothing was installed"; show_log
   [ -z "${http_proxy-}${https_proxy-}${HTTPS_PROXY-}" ] || say "a proxy is set. If it cannot reach the mirror, add the mirror's host to no_proxy"
   ! grep -Eq ' 404($|[: ])' "$work/log" || advice="Ask the mirror's operator whether installer.enabled is off, or a reverse proxy does not forward this path."
+  ! grep -Eq 'server returned error: .* 40[13]' "$work/log" || advice="BusyBox's wget cannot keep a password from other hosts, so it got none. If the URL needs one, install curl (apk add curl), or let the reverse proxy serve /install/ without it."
   ! grep -q 'TLS error from peer' "$work/log" || advice='This wget cannot connect on its own. Install curl or openssl.'
   ! is_curl_confined || has wget || advice='The curl of Snap cannot write to most directories. Install wget, or curl with apt.'
   [ -s "$work/log" ] || advice="Check that $releases has 200 MB of free space."
@@ -285,7 +297,6 @@ read_arguments "$@"
 check_machine
 open_work_directory
 recall_arguments
-warn_of_exposed_password
 ! is_in_no_proxy || unset http_proxy https_proxy HTTPS_PROXY all_proxy ALL_PROXY
 is_up_to_date "$releases/$release" || add_release
 activate_release

@@ -1,5 +1,6 @@
 import { MirrorError } from '../base/errors.ts'
 import { readTextFileOrProblem } from '../base/files/text-file.ts'
+import { stripUrlLogin } from '../base/net/basic-auth.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import { isBearerToken, TOKEN_ENV_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import { fetchJsonForCli } from './http-request.ts'
@@ -55,7 +56,7 @@ export function findMirrorCredentials(
   warn: WarningCallback = printNotice,
 ): MirrorCredentials | undefined {
   const { env } = process
-  const { token: given, tokenFile, audience = mirror.href } = options
+  const { token: given, tokenFile, audience = stripUrlLogin(mirror).href } = options
   if (given !== undefined) return { source: '--token', getToken: async () => checkToken(given, '--token') }
   if (tokenFile !== undefined) return { source: tokenFile, getToken: () => readTokenFile(tokenFile) }
   const token = env[TOKEN_ENV_VARIABLE]?.trim()
@@ -64,7 +65,7 @@ export function findMirrorCredentials(
   if (login === undefined) return job
   if (job !== undefined) {
     warn(
-      `A login on this runner takes precedence over the job's OIDC token. To remove it: terramirror logout ${mirror}`,
+      `A login on this runner takes precedence over the job's OIDC token. To remove it: terramirror logout ${stripUrlLogin(mirror)}`,
     )
   }
   return { source: LOGIN_CREDENTIALS_SOURCE, identity: login.identity, getToken: createLoginTokenGetter(mirror, login) }

@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { redactUrl } from '../../base/redaction.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { withWaitNotice } from '../../command-line/terminal/output.ts'
 import { TOKEN_ENV_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
@@ -26,9 +27,10 @@ export function addMirrorConnectionFlags(
   const add = (flags: string, description: string, variable: string): void => {
     addOptionWithEnvFallback(command, flags, description, variable)
   }
+  const defaultUrl = findDefaultMirrorUrl()
   add(
     '--mirror <url>',
-    `a team's mirror; default: ${findDefaultMirrorUrl() ?? 'that of "login", else the built-in one'}`,
+    `a team's mirror; default: ${defaultUrl ? redactUrl(defaultUrl) : 'that of "login", else the built-in one'}`,
     'TERRAMIRROR_URL',
   )
   command.option('--local', "use the built-in mirror instead of a team's")

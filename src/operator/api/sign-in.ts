@@ -1,3 +1,4 @@
+import { stripUrlLogin } from '../../base/net/basic-auth.ts'
 import { findGitHubOidcCredentials, findMirrorCredentials, type MirrorCredentials } from '../../client/credentials.ts'
 import { findDefaultMirrorUrl } from '../../client/login/default-mirror.ts'
 import { LoginFile } from '../../client/login/stored-login.ts'
@@ -39,7 +40,9 @@ export async function findAdminCliSignInCredentials(
   const login = await file.read()
   // Only a warning, because another token may still be found.
   if (login === undefined && file.exists())
-    printNotice(`warning: your login in ${file.path} is damaged or cannot be read; run "terramirror login ${mirror}"`)
+    printNotice(
+      `warning: your login in ${file.path} is damaged or cannot be read; run "terramirror login ${stripUrlLogin(mirror)}"`,
+    )
   const tokenFile = env.TERRAMIRROR_TOKEN_FILE || undefined
   return { credentials: findMirrorCredentials(mirror, { audience, tokenFile }, login), ca: login?.ca ?? [] }
 }

@@ -8,7 +8,6 @@ import { dirname, join } from 'node:path'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { waitForProcessResult } from '../../client/laptop.ts'
 import { readAdminToken } from '../../fixtures/admin-client.ts'
-import { freePort } from '../../fixtures/free-port.ts'
 import { type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { startReverseProxy } from '../../fixtures/reverse-proxy.ts'
@@ -166,24 +165,60 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect(stderr).toMatch(/redirects.*by another URL/s)
   })
 
-  test.runIf(hasPrograms('busybox'))(
-    "warns that BusyBox's wget would send a URL's password to a redirect's target",
-    async () => {
+  describe.runIf(hasPrograms('busybox', 'wget')).each(['curl', 'GNU wget', 'BusyBox'])('with %s', (downloader) => {
+    const PASSWORD = 'hunter@ #?%zz%2Fhunter'
+
+    /** Installs through a reverse proxy that responds with `status` unless it gets the password. */
+    async function installWithPassword(status: number, password = PASSWORD) {
+      const { body } = await mirror.request('/install/terramirror.tgz', byIpAddress())
+      const logins = new Set<string>()
+      await using proxy = createServer(({ headers: { authorization } }, outgoing) => {
+        if (authorization) logins.add(atob(authorization.slice('Basic '.length)))
+        const challenge = { 'WWW-Authenticate': 'Basic realm="mirror"', Connection: 'close' }
+        outgoing.writeHead(authorization && status === 401 ? 200 : status, challenge).end(body)
+      })
+      await once(proxy.listen(0, '127.0.0.1'), 'listening')
       await mkdir(join(home, 'snap/bin'), { recursive: true })
-      await symlink('/bin/false', join(home, 'snap/bin/curl'))
-      await addTool('wget', 'exec busybox wget "$@"')
-      const installFrom = async (login: string): Promise<string> => {
-        const child = start('sh', [
-          '-c',
-          `PATH=$HOME/snap/bin:$PATH; sh -s bin --mirror http://${login}127.0.0.1:${await freePort()}`,
-        ])
-        child.stdin.end(script)
-        return (await waitForProcessResult(child)).stderr
-      }
-      expect(await installFrom('me:secret@')).toContain('Install curl to prevent that')
-      expect(await installFrom('')).not.toContain('Install curl to prevent that')
-    },
-  )
+      if (downloader !== 'curl') await symlink('/bin/false', join(home, 'snap/bin/curl'))
+      if (downloader === 'BusyBox') await addTool('wget', 'exec busybox wget "$@"')
+      const url = `http://ci:${password}@127.0.0.1:${(proxy.address() as AddressInfo).port}`
+      const child = start('sh', ['-c', 'PATH=$HOME/snap/bin:$PATH; sh -s bin --mirror "$0"', url])
+      child.stdin.end(nextScript)
+      const { code, stdout, stderr } = await waitForProcessResult(child)
+      expect(stdout + stderr).not.toContain('hunter')
+      return { code, stderr, logins: [...logins] }
+    }
+
+    test.runIf(downloader !== 'BusyBox')('sends a password with odd characters, and never prints it', async () => {
+      expect(await installWithPassword(401)).toMatchObject({ code: 0, logins: ['ci:hunter@ #?%zz/hunter'] })
+      expect((await terramirror(['exec', '--help'])).stdout).not.toContain('hunter')
+    })
+
+    test.runIf(downloader === 'BusyBox').each([
+      [200, 0, 'installed'],
+      [401, 1, 'install curl'],
+    ])('sends no password: after HTTP %i, it exits with %i and says "%s"', async (status, code, text) => {
+      expect(await installWithPassword(status)).toEqual({ code, stderr: expect.stringContaining(text), logins: [] })
+    })
+
+    test.each([PASSWORD, 'hunter/hunter', 'hunter\nhunter'])(
+      'fails without printing the password %j',
+      async (password) => {
+        expect(await installWithPassword(404, password)).toMatchObject({ code: 1 })
+      },
+    )
+  })
+
+  test.each([
+    [['--mirror=https://ci:hunter@localhost:1']],
+    [['https://ci:hunter@localhost:1']],
+    [['--mirror', 'https://ci:hunter', 'hunter@localhost:1']],
+    [['--ca-file', 'https://ci:hunter@localhost:1']],
+  ])('rejects the arguments %j without printing the password', async (args) => {
+    const { code, stderr } = await waitForProcessResult(startInstall(script, ...args))
+    expect(code).toBeGreaterThan(0)
+    expect(stderr).not.toContain('hunter')
+  })
 
   test('works with a .curlrc that adds the headers to the output', async () => {
     await writeFile(join(home, '.curlrc'), 'include\n')
