@@ -4,10 +4,11 @@ import { UNBUNDLED_PACKAGE_FILES, UNBUNDLED_PACKAGES } from '../src/base/runtime
 import { PROJECT_ROOT, writeProgramBundle } from './bundle.ts'
 import { collectLicenseTexts } from './licences.ts'
 import { createSbom, type SbomSubject } from './sbom.ts'
+import { copyShippedFiles } from './shipped-files.ts'
 
 /** The project's `package.json`. */
 interface Manifest extends SbomSubject {
-  /** The files and directories that npm packs. */
+  /** The files that we ship. */
   readonly files: readonly string[]
 }
 
@@ -24,7 +25,7 @@ export interface PackagedApplication {
  *     dist/          the bundle; dist/terramirror.js is the entry point
  *     node_modules/  the packages that are not bundled
  *     docs/          the manual that the mirror serves, and the files that it links to
- *     package.json   name and version
+ *     package.json   name, version and the list of our files
  *     LICENSE, THIRD-PARTY-LICENSES.txt
  *     sbom.cdx.json  the packages in it (CycloneDX)
  */
@@ -33,27 +34,19 @@ export async function writeApplicationDirectory(directory: string): Promise<Pack
   await rm(target, { recursive: true, force: true })
   await mkdir(target, { recursive: true })
   const manifest = JSON.parse(await readFile(join(PROJECT_ROOT, 'package.json'), 'utf8')) as Manifest
-  const { name, version, license } = manifest
+  const { name, version, license, files } = manifest
   await writeFile(
     join(target, 'package.json'),
-    `${JSON.stringify({ name, version, license, type: 'module' }, null, 2)}\n`,
+    `${JSON.stringify({ name, version, license, type: 'module', files }, null, 2)}\n`,
   )
   const bundle = await writeProgramBundle(join(target, 'dist'))
   for (const unbundled of UNBUNDLED_PACKAGES) await copyPackage(unbundled, join(target, 'node_modules', unbundled))
   const packages = [...bundle.packages, ...UNBUNDLED_PACKAGES.map((each) => `node_modules/${each}`)].sort()
   const gpl = await readFile(join(PROJECT_ROOT, 'packaging/files/GPL-3.0.txt'), 'utf8')
-  await cp(join(PROJECT_ROOT, 'LICENSE'), join(target, 'LICENSE'))
-  await copyDocumentation(target, manifest.files)
+  await copyShippedFiles(PROJECT_ROOT, target)
   await writeFile(join(target, 'THIRD-PARTY-LICENSES.txt'), `${collectLicenseTexts(packages)}${gpl}`)
   await writeFile(join(target, 'sbom.cdx.json'), createSbom(manifest, packages))
   return { manifest, packages }
-}
-
-/** Copies everything that npm packs besides the program: the documentation, and the files that it links to. */
-async function copyDocumentation(target: string, packed: readonly string[]): Promise<void> {
-  for (const path of ['README.md', ...packed.filter((name) => name !== 'dist')]) {
-    await cp(join(PROJECT_ROOT, path), join(target, path), { recursive: true })
-  }
 }
 
 async function copyPackage(name: string, target: string): Promise<void> {

@@ -1,13 +1,15 @@
 import { execFileSync } from 'node:child_process'
-import { readFileSync, renameSync, rmdirSync } from 'node:fs'
+import { readFileSync, renameSync } from 'node:fs'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { findBuildTime } from './archive.ts'
 import { PROJECT_ROOT } from './bundle.ts'
 import { computeDirectoryChecksums, PACKAGE_ARCHITECTURES, writeOfflinePackage } from './package.ts'
+import { copyShippedFiles } from './shipped-files.ts'
 
 const USAGE = 'usage: npm run release:build -- TAG [--no-image]'
+const CHART = 'deploy/helm/terramirror/'
 export const RELEASE_OUTPUT_DIRECTORY = join(PROJECT_ROOT, 'build/release')
 
 /**
@@ -43,7 +45,7 @@ async function writeRelease(tag: string, { hasImage }: { hasImage: boolean }): P
     await writeFile(file.replace(/\.tar\.gz$/, '.cdx.json'), `${sbom}\n`)
   }
   run('npm', ['pack', '--silent', '--pack-destination', RELEASE_OUTPUT_DIRECTORY])
-  writeChart(version)
+  await writeChart(version)
   if (hasImage) writeImage(version)
   const sums = await computeDirectoryChecksums(RELEASE_OUTPUT_DIRECTORY)
   await writeFile(join(RELEASE_OUTPUT_DIRECTORY, 'SHA256SUMS'), sums)
@@ -51,14 +53,16 @@ async function writeRelease(tag: string, { hasImage }: { hasImage: boolean }): P
 }
 
 /** Renames the packaged chart, because Helm gives it the same name as the npm tarball. */
-function writeChart(version: string): void {
+async function writeChart(version: string): Promise<void> {
   const destination = join(RELEASE_OUTPUT_DIRECTORY, 'chart')
-  run('helm', ['package', 'deploy/helm/terramirror', '--destination', destination])
+  // Helm packs a whole directory, including the files that git ignores.
+  await copyShippedFiles(PROJECT_ROOT, destination, CHART)
+  run('helm', ['package', join(destination, CHART), '--destination', destination])
   renameSync(
     join(destination, `terramirror-${version}.tgz`),
     join(RELEASE_OUTPUT_DIRECTORY, `terramirror-${version}-chart.tgz`),
   )
-  rmdirSync(destination)
+  await rm(destination, { recursive: true })
 }
 
 /**

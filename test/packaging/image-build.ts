@@ -53,6 +53,7 @@ export async function buildImage(command: string, directory: string): Promise<Bu
     git clone --quiet "$1" clone
     cd clone
     git -C "$1" diff --binary HEAD | git apply --allow-empty
+    echo secret | tee deploy/config.yaml deploy/.env docs/runbook.md >>deploy/compose.yaml
     ${command.replace(/ \.$/, ` --pull-never --build-arg BASE=${BASE} .`)}`,
     PROJECT_ROOT,
   )

@@ -112,6 +112,10 @@ describe.runIf(canBuild)('the container image, built from a clone with umask 077
       'package.json',
       'sbom.cdx.json',
     ])
+    expect(await readdir(join(root, 'app/deploy'))).toEqual(['config.schema.json'])
+    const docs = await readdir(join(root, 'app/docs'), { recursive: true })
+    expect(docs).toContain('internals/adr/README.md')
+    expect(docs).not.toContain('runbook.md')
     expect((await readdir(join(root, 'app/node_modules'))).sort()).toEqual(['eckey-utils', 'openpgp'])
     expect((await run('chroot', ['--userspec=65532:0', root, 'terramirror', '--help'])).stdout).toContain('serve')
     expect(await readFile(join(root, 'etc/ssl/certs/ca-certificates.crt'), 'utf8')).toContain('BEGIN CERTIFICATE')

@@ -96,7 +96,9 @@ describe('the Dockerfile', () => {
     const [first, ...kept] = ignored
     expect(first).toBe('*')
     const copied = dockerfile.match(/^COPY (?!--from).*/gm)?.flatMap((line) => line.split(' ').slice(1, -1)) ?? []
-    expect(new Set(kept)).toEqual(new Set(copied.map((path) => `!${path.split('/')[0]}`)))
+    expect(new Set(kept.map((path) => path.split('/')[0]))).toEqual(
+      new Set(copied.map((path) => `!${path.split('/')[0]}`)),
+    )
   })
 
   test('includes a configuration that listens on all interfaces and stores data in the volume', async () => {

@@ -4,6 +4,7 @@ import { fileURLToPath } from 'node:url'
 import type { TarInputFile } from '../../base/files/tar.ts'
 import { INSTALL_SOURCE_MIRROR_FILES } from '../../base/runtime/install-source-mirror.ts'
 import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
+import { readShippedPaths } from '../../base/runtime/shipped-paths.ts'
 import {
   findUnbundledNpmPackageDirectory,
   UNBUNDLED_PACKAGE_FILES,
@@ -11,14 +12,8 @@ import {
 } from '../../base/runtime/unbundled.ts'
 import { tarEntryFromFile, tarEntryFromText } from './tar-files.ts'
 
-/**
- * An allowlist, because anyone can download these files. The project directory may be a clone that also contains an
- * operator's settings and secrets.
- */
-const OWN_FILES = [
-  ...['dist/*.{js,js.map,sh}', 'dist/commit.txt', 'docs/**/*.{md,png,svg}'],
-  ...['LICENSE', 'THIRD-PARTY-LICENSES.txt', 'dist/THIRD-PARTY-LICENSES.txt'],
-]
+/** The part of the shipped files that a client needs. */
+const CLIENT_FILES = /^(?:dist\/|docs\/|LICENSE$)/
 
 /**
  * The files of an npm package with the running program and all its dependencies except Node.js.
@@ -30,6 +25,7 @@ export async function listCliPackageFiles(): Promise<TarInputFile[]> {
   const dependencies: Record<string, unknown> = {}
   for (const each of UNBUNDLED_PACKAGES)
     dependencies[each] = (await readManifest(findUnbundledNpmPackageDirectory(each))).version
+  const shipped = readShippedPaths(PROJECT_ROOT_URL).filter((path) => CLIENT_FILES.test(path))
   const manifest = {
     name,
     version,
@@ -37,6 +33,7 @@ export async function listCliPackageFiles(): Promise<TarInputFile[]> {
     type: 'module',
     engines: { node: '>=24' },
     bin: { terramirror: 'dist/terramirror.js' },
+    files: shipped,
     dependencies,
     bundleDependencies: UNBUNDLED_PACKAGES,
   }
@@ -46,7 +43,7 @@ export async function listCliPackageFiles(): Promise<TarInputFile[]> {
     // Sorted, so that all replicas of a release serve the same bytes.
     for (const file of found.sort()) files.push(await tarEntryFromFile(`${prefix}/${file}`, join(directory, file)))
   }
-  await add('package', project, OWN_FILES)
+  await add('package', project, [...shipped, 'THIRD-PARTY-LICENSES.txt'])
   for (const each of UNBUNDLED_PACKAGES)
     await add(`package/node_modules/${each}`, findUnbundledNpmPackageDirectory(each), UNBUNDLED_PACKAGE_FILES)
   return files

@@ -12,7 +12,16 @@ import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 
 const PATHS = ['/install.sh', '/install/terramirror.tgz', '/install/node.tgz', '/install/glibc.tgz']
-const SECRETS = ['config.yaml', '.env', 'config.example.yaml', 'deploy/values.yaml', 'dist/key.pem', 'docs/notes.txt']
+const SECRETS = [
+  'config.yaml',
+  '.env',
+  'config.example.yaml',
+  'deploy/values.yaml',
+  'dist/key.pem',
+  'docs/notes.txt',
+  'docs/runbook.md',
+  'dist/secrets.sh',
+]
 const auth = { tokens: { ci: { sha256: hash('sha256', 'token') } } }
 const config = { auth, admin: 'off', publicUrl: "https://mirror.example.test/it's/", listen: { port: 0, tls: 'off' } }
 
