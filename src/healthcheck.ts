@@ -37,14 +37,15 @@ export async function runHealthcheck(options: ConfigCliOptions): Promise<void> {
 /** Checks the listener that the options name, or else the one that the running `serve` was given. */
 async function findProblem(options: ConfigCliOptions): Promise<string | undefined> {
   const files: string[] = []
-  const config = await loadConfigFromOptions(options, { onFile: ({ path }) => files.push(path) })
+  const load = (set: readonly string[]) =>
+    loadConfigFromOptions({ ...options, set }, { allowsOpenAccess: true, onFile: ({ path }) => files.push(path) })
+  const config = await load(options.set)
   // A pipe cannot be read a second time.
   const isPipe = options.config !== undefined && files.length === 0
   if (isPipe || listListenOverrides(options).length > 0) return findLocalHealthzProblem(config)
   const overrides = await readListenOverrides(config.dataDir, files[0])
-  const set = [...options.set, ...overrides]
   // An override can name an environment variable that only the server has.
-  const running = overrides.length === 0 ? config : await loadConfigFromOptions({ ...options, set }).catch(() => config)
+  const running = overrides.length === 0 ? config : await load([...options.set, ...overrides]).catch(() => config)
   const problem = await findLocalHealthzProblem(running)
   return problem && `${problem}. If the mirror is running, pass the same --config and --set as to "serve"`
 }

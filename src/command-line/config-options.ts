@@ -31,7 +31,7 @@ function suggestListenSetting(command: Command, message: string): string {
  */
 export function loadConfigFromOptions(
   { config: file, set }: ConfigCliOptions,
-  loadOptions: Pick<LoadConfigOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile' | 'read'> = {},
+  loadOptions: Omit<LoadConfigOptions, 'file' | 'set' | 'cwd' | 'env'> = {},
 ): Promise<Config> {
   return loadConfig({ file, ...loadOptions, set, cwd: process.cwd(), env: process.env })
 }

@@ -7,6 +7,7 @@ import {
   booleanSettingSchema,
   durationSettingSchema,
   type FilePathSchema,
+  falseAsOffSchema,
   integerSettingSchema,
   nonNullSchema,
   nullAsEmptySchema,
@@ -21,8 +22,13 @@ export type OidcIdentityConfig = AuthConfig['identities'][number]
 /** How people sign in. */
 export type LoginConfig = NonNullable<AuthConfig['login']>
 
-/** The schema of the section `auth`. `auth-rules.ts` checks what depends on other keys. */
-export function authSectionSchema(path: FilePathSchema) {
+/** The section `auth`, or `off`. `auth-rules.ts` checks what depends on other keys. */
+export function authSettingSchema(path: FilePathSchema) {
+  const error = 'expected off, or a section with tokens or identities'
+  return nullAsEmptySchema(falseAsOffSchema(z.union([z.literal('off'), authSectionSchema(path)], { error })))
+}
+
+function authSectionSchema(path: FilePathSchema) {
   const key = z.string().min(32, { error: 'expected at least 32 characters; `terramirror token --key` prints a key' })
   return z.strictObject({
     anonymous: tokenNameSchema()

@@ -7,7 +7,7 @@ import { formatExactByteSize, formatExactDuration } from './units.ts'
 /** The configuration as it would be written in a file, with every default. Secrets are masked. */
 export function listEffectiveSettings(config: Config): unknown {
   const sections = createConfigSectionsSchema('/')
-  const described = Object(redactConfig(config))
+  const described = { ...Object(redactConfig(config)), ...(config.isAuthOff && { auth: 'off' }) }
   const ordered = Object.keys(sections.shape).flatMap((key) => (key in described ? [[key, described[key]]] : []))
   return toSetting(Object.fromEntries(ordered), sections)
 }

@@ -11,6 +11,7 @@ import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findMirrorConfigFile, listDefaultMirrorConfigFiles } from './config-file.ts'
 import { isInContainerImage, readImageDefaults } from './image-defaults.ts'
 import { interpolatePlaceholders, listUnexpandedShellVariables } from './interpolation.ts'
+import { validateOpenAccess } from './open-access.ts'
 import { applySettingOverride, parseSettingOverride, type SettingOverride } from './overrides.ts'
 import { listSettingsOverriddenByParent, withParentFreshness } from './parent-settings.ts'
 import { reportIneffectivePolicyRules } from './policy-warnings.ts'
@@ -38,6 +39,8 @@ export interface LoadConfigOptions {
   readonly env: NodeJS.ProcessEnv
   /** Reads only these settings. The others keep their defaults, and their placeholders and errors are ignored. */
   readonly only?: readonly (keyof Config)[]
+  /** For a command that only needs to find a mirror, which may have been given its `auth` with `--set`. */
+  readonly allowsOpenAccess?: boolean
   /** Changes the settings of the file before anything else looks at them. */
   readonly adjust?: (settings: Readonly<Record<string, unknown>>) => unknown
   /** Gets the file that was read, unless it is a pipe or a device, which cannot be read again. */
@@ -84,6 +87,8 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
     assertNoProblems(zodIssuesToConfigProblems(sections, parsed.error.issues), locate)
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
+  if (!options.allowsOpenAccess) validateOpenAccess(parsed.data, report)
+  assertNoProblems(problems, locate)
   for (const path of listSettingsOverriddenByParent(parsed.data))
     warn(path, 'has no effect, because everything comes from the parent; set it there')
   reportIneffectivePolicyRules(parsed.data, written, report)

@@ -1,8 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
 import { MirrorError } from '../base/errors.ts'
 import { validateAuthConfig } from './auth-rules.ts'
+import { validateOpenAccess } from './open-access.ts'
 import type { Config } from './schema.ts'
-import { formatSettingPath } from './schema-path.ts'
+import { formatSettingPath, type SettingPath } from './schema-path.ts'
 
 /**
  * The configuration after a reload: the reloadable settings from `loaded`, and all others as at startup. Code receives
@@ -15,6 +16,7 @@ export function applyReloadableSettings(running: Config, loaded: Config): Config
   const config: Config = {
     ...running,
     auth,
+    isAuthOff: loaded.isAuthOff,
     policy,
     policies,
     origins,
@@ -42,21 +44,24 @@ export function applyReloadableSettings(running: Config, loaded: Config): Config
     const message = 'auth: cannot be added while transparent.hosts is served; restart the mirror'
     throw new MirrorError('CONFIGURATION', message, { key: 'auth' })
   }
-  validateAuthConfig(config, (path, message) => {
+  const rejectWith = (remedy: string) => (path: SettingPath, message: string) => {
     const key = formatSettingPath(path)
-    throw new MirrorError('CONFIGURATION', `${key}: ${message}, and restart the mirror`, { key })
-  })
+    throw new MirrorError('CONFIGURATION', `${key}: ${message}${remedy}`, { key })
+  }
+  validateAuthConfig(config, rejectWith(', and restart the mirror'))
+  validateOpenAccess(config, rejectWith('. Or restart the mirror, because only that applies the rest of the file'))
   return config
 }
 
 /** The keys in which two configurations differ, down to the second level: `mode`, `listen.port`. */
 export function listChangedSettings(before: object, after: object): string[] {
   const settings = differences(before, after).filter(({ key }) => key !== 'accessWarnings' && key !== 'baseFreshness')
-  return settings.flatMap(({ key, a, b }) =>
+  const keys = settings.flatMap(({ key, a, b }) =>
     a instanceof Object && b instanceof Object
       ? differences(a, b).map((inner) => formatSettingPath([key, inner.key]))
       : [key],
   )
+  return [...new Set(keys.map((key) => (key === 'isAuthOff' ? 'auth' : key)))]
 }
 
 function differences(before: object, after: object): { key: string; a: unknown; b: unknown }[] {

@@ -77,8 +77,9 @@ async function apply(loaded: Config, mirror: AssembledMirror, admin: AdminServer
 
 /** A file that was cut off while it was copied may be valid YAML. */
 function assertKeepsSecuritySections(running: Config, loaded: Config): void {
+  const written = { ...loaded, auth: loaded.isAuthOff ?? loaded.auth }
   const key = (['auth', 'policy', 'trustedExportKeys'] as const).find(
-    (each) => running[each] !== undefined && loaded[each] === undefined,
+    (each) => running[each] !== undefined && written[each] === undefined,
   )
   if (key === undefined) return
   const message = `the file no longer has the section "${key}"; if that is intended, send SIGHUP or restart the mirror`

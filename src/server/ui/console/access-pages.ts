@@ -98,7 +98,7 @@ ${renderSection('Operators', '', operatorList)}`,
 }
 
 function describeAnonymousAccess(auth: RedactedAccessRules['auth']): HtmlContent {
-  if (auth === undefined) return html`Anyone can use this mirror, because it has no <code>auth</code> section.`
+  if (auth === undefined) return html`Anyone can use this mirror, because <code>auth</code> is off.`
   if (auth.anonymous === undefined) return 'Clients without credentials are denied.'
   return html`Clients without credentials get the policy ${policyLink(auth.anonymous)}.`
 }
