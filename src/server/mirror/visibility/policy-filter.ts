@@ -295,10 +295,10 @@ function getRequiredFacts(
   policies: readonly AddressPolicy[],
   version?: Version,
 ): VersionFactsNeededByPolicy | undefined {
-  const age = policies.some((policy) => getMinimumVersionAge(policy, version) > 0)
+  const age = Math.max(0, ...policies.map((policy) => getMinimumVersionAge(policy, version)))
   const signers = policies.some((policy) => policy.signers.length > 0)
-  const firstSeen = age && policies.some(({ ageFromFirstSeen }) => ageFromFirstSeen)
-  return age || signers ? { age, firstSeen, signers } : undefined
+  const firstSeen = age > 0 && policies.some(({ ageFromFirstSeen }) => ageFromFirstSeen)
+  return age > 0 || signers ? { age, firstSeen, signers } : undefined
 }
 
 /** The effect of the other rules is obvious from the configuration, and can cover hundreds of versions. */

@@ -1,7 +1,9 @@
-import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
+import { formatAddressAndVersion } from './not-found-errors.ts'
 
 /** A server says with these that it lacks an endpoint. */
 const NOT_IMPLEMENTED_STATUSES = [405, 501]
@@ -15,7 +17,7 @@ export function isDatedRegistry(hostname: Hostname, sources: AllowedUpstreamSour
 
 /** Terraform's registry has details with a date for each version, so its "no date" is never final. */
 export function datesEveryVersion(hostname: Hostname, sources: AllowedUpstreamSources): boolean {
-  const isDirect = sources.urlOf?.(hostname) === undefined && sources.parentOf?.(hostname) === undefined
+  const isDirect = sources.urlOf(hostname) === undefined && sources.parentOf?.(hostname) === undefined
   return hostname === DEFAULT_REGISTRIES.terraform && isDirect
 }
 
@@ -24,8 +26,26 @@ export function mayLackDetails(error: unknown, hostname: Hostname, sources: Allo
   if (!isMirrorError(error)) return false
   const status = getStatus(error)
   const isPrivate = findClientByDefaultRegistry(hostname) === undefined
-  if (NOT_IMPLEMENTED_STATUSES.includes(status)) return isPrivate || sources.urlOf?.(hostname) !== undefined
+  if (NOT_IMPLEMENTED_STATUSES.includes(status)) return isPrivate || sources.urlOf(hostname) !== undefined
   return isPrivate && (AMBIGUOUS_STATUSES.includes(status) || error.code === 'UPSTREAM_INVALID')
+}
+
+/** Says why the mirror made this request. Clients never make it, so a firewall that works for them may block it. */
+export function explainBlockedDate(error: unknown): unknown {
+  if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS', 'UPSTREAM_INVALID')) return error
+  return new MirrorError(
+    error.code,
+    `minimumAge needs the release date, but ${error.message}`,
+    error.fields,
+    error.cause,
+  )
+}
+
+export function unrelatedDetailsError(item: ItemVersion): MirrorError<'UPSTREAM_INVALID'> {
+  const host = item.address.hostname
+  const reason = 'the details are not about this version'
+  const message = `minimumAge needs the release date of ${formatAddressAndVersion(item)}, but ${reason}; check for a proxy or firewall in front of ${host}`
+  return new MirrorError('UPSTREAM_INVALID', message, { host, upstreamUrl: `https://${host}/`, reason })
 }
 
 function getStatus(error: MirrorError): number {

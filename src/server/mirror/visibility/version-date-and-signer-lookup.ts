@@ -23,6 +23,13 @@ import type { RequestContext } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
 import type { CachedVersionListState, OriginVersionList } from '../version-list-cache.ts'
 import { formatAddressAndVersion } from './not-found-errors.ts'
+import {
+  datesEveryVersion,
+  explainBlockedDate,
+  isDatedRegistry,
+  mayLackDetails,
+  unrelatedDetailsError,
+} from './public-registry-dates.ts'
 import type { VersionDateStore } from './version-date-store.ts'
 
 /** How long a request for something cached waits for its date. */
@@ -66,7 +73,8 @@ export interface VersionDateAndSignerLookupParts {
 
 /** Which facts the policies look at. */
 export interface VersionFactsNeededByPolicy {
-  readonly age: boolean
+  /** The longest minimum age, in milliseconds. 0 for none. */
+  readonly age: number
   readonly firstSeen: boolean
   readonly signers: boolean
   /** A recorded release that may still change is checked with its origin. */
@@ -125,8 +133,8 @@ export class VersionDateAndSignerLookup {
 
   /**
    * The facts of one version. The origin is queried for those that are needed and not known yet.
-   * @throws the same errors as `ProviderReleaseCache.get` and `VersionListCache.getVersion`; only `STORAGE_FAILED` if
-   *   the version is cached
+   * @throws the same errors as `ProviderReleaseCache.get` and `VersionListCache.getVersion`; for a cached version,
+   *   only if its age is in doubt
    */
   async get(
     item: ItemVersion,
@@ -137,7 +145,7 @@ export class VersionDateAndSignerLookup {
     const isCached = await source.isCached(item.version)
     let release = (await source.findReleases?.([item.version]))?.get(item.version)
     const isSealed = this.#parts.sources.isSealed(item.address.hostname)
-    const dateFetch = required.age && !isSealed ? await this.#startDateFetch(item, context, isCached) : undefined
+    const dateFetch = required.age > 0 && !isSealed ? await this.#startDateFetch(item, context, isCached) : undefined
     const graceMs = this.#parts.sources.parentOf?.(item.address.hostname)?.isHanging ? 0 : GRACE_MS
     const waitMs = (isCached ? graceMs : MAX_WAIT_MS) - (dateFetch?.ageMs ?? 0)
     if (dateFetch !== undefined) await settledWithin(dateFetch.done, Math.min(waitMs, context.deadline.remainingMs()))
@@ -147,8 +155,8 @@ export class VersionDateAndSignerLookup {
       release = await source.getRelease?.(item.version, context)
     }
     const facts = await this.#toFacts(item, dates, release, required.firstSeen)
-    if (dateFetch === undefined || isCached || facts.releasedAt !== UNKNOWN_DATE) return facts
-    // A version without any date counts as old, and an outage must not cause that.
+    if (dateFetch === undefined) return facts
+    if (!(await this.#needsDate(item, required.age, { facts, dates, release, isCached }))) return facts
     const failure = await awaitOriginOrTimeout(
       dateFetch.done,
       context.deadline.signal,
@@ -171,12 +179,31 @@ export class VersionDateAndSignerLookup {
     return this.#flights.idle()
   }
 
+  /**
+   * A version without any date counts as old, and an outage must not cause that. At a registry that has dates, a
+   * signature cannot stand in for one either, because its publisher can backdate it.
+   */
+  async #needsDate(item: ItemVersion, age: number, { facts, dates, release, isCached }: KnownAge): Promise<boolean> {
+    const { kinds, sources, now } = this.#parts
+    if (!isDatedRegistry(item.address.hostname, sources)) return !isCached && facts.releasedAt === UNKNOWN_DATE
+    const isOldEnough = (at: number) => at + age <= now()
+    if (typeof dates.publishedAt(item.version) === 'number') return false
+    const listedAt = dates.seen[item.version] ?? now()
+    if (isOldEnough(listedAt) || !isOldEnough(facts.releasedAt ?? UNKNOWN_DATE)) return false
+    if (!isCached) return true
+    // Lists are dated only while a policy has a minimum age. What clients had before that must survive an outage.
+    const cachedAt = release?.firstSeenAt ?? (await dispatchByItemKind(kinds, item).findFirstCachedAt?.(item.version))
+    return cachedAt !== undefined && Date.parse(cachedAt) >= listedAt
+  }
+
   /** Undefined if the registry has responded before. `done` gives the reason if it fails to respond. */
   async #startDateFetch(item: ItemVersion, context: RequestContext, isCached: boolean) {
-    const { kinds, now } = this.#parts
+    const { kinds, sources, now } = this.#parts
     // A version that the last list did not have gets the time of its appearance here.
     if (!isCached) await dispatchByItemKind(kinds, item).getListed(item.version, context)
-    if ((await this.#findDates(item)).publishedAt(item.version) !== undefined) return undefined
+    const known = (await this.#findDates(item)).publishedAt(item.version)
+    const isDateExpected = known === null && !isCached && datesEveryVersion(item.address.hostname, sources)
+    if (known !== undefined && !isDateExpected) return undefined
     const name = formatAddressAndVersion(item)
     return this.#flights.run(name, async () => {
       const failure = this.#failures.get(name)
@@ -194,23 +221,27 @@ export class VersionDateAndSignerLookup {
     })
   }
 
-  /** Stores the date, or that there is none. False if the response could be a proxy's. */
+  /** Stores the date, or that there is none. False if "no date" is not final. */
   async #fetchDate(item: ItemVersion, { hops }: RequestContext): Promise<boolean> {
-    const { history, kinds, shutdown } = this.#parts
+    const { history, kinds, sources, shutdown } = this.#parts
+    const { hostname } = item.address
     const source = dispatchByItemKind(kinds, item)
     const deadline = createDeadline(FETCH_TIMEOUT_MS)
     const { spelling } = await source.getListed(item.version, { deadline, hops })
     const request = { signal: AbortSignal.any([deadline.signal, shutdown]), hops }
     const details = await source.fetchDetails(spelling, request)?.catch((error: unknown): JsonObject | undefined => {
       if (isNotFoundAtOriginError(error)) return { version: spelling }
-      if (mayLackDetails(error)) return undefined
-      throw error
+      if (mayLackDetails(error, hostname, sources)) return undefined
+      throw explainBlockedDate(error)
     })
     const at = readPublishedAt(details ?? {}) ?? null
     const isAboutVersion = details?.version === spelling || details?.version === item.version
-    if (at === null && !isAboutVersion && !findMirroredProgramByHost(item.address.hostname)) return false
+    if (at === null && !isAboutVersion && !findMirroredProgramByHost(hostname)) {
+      if (details !== undefined && isDatedRegistry(hostname, sources)) throw unrelatedDetailsError(item)
+      return false
+    }
     await history.setPublished(formatItemAddress(item), item.version, at)
-    return true
+    return at !== null || !datesEveryVersion(hostname, sources)
   }
 
   /**
@@ -255,11 +286,11 @@ export class VersionDateAndSignerLookup {
   }
 }
 
-/** Details are optional in the protocols. Many registries without them respond like a proxy that blocks the request. */
-function mayLackDetails(error: unknown): boolean {
-  if (!isMirrorError(error)) return false
-  if (!error.is('UPSTREAM_STATUS')) return error.code === 'UPSTREAM_INVALID'
-  return [400, 401, 403, 405, 410, 501].includes(error.fields.upstreamStatus)
+interface KnownAge {
+  readonly facts: VersionDateAndSigners
+  readonly dates: Dates
+  readonly release: ProviderReleaseRecord | undefined
+  readonly isCached: boolean
 }
 
 interface Dates {
