@@ -1,6 +1,7 @@
 import { mkdtempDisposable, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { parseArgs } from 'node:util'
 import { describe, expect, it } from 'vitest'
 import { parse, parseAllDocuments, stringify } from 'yaml'
 import { getMirrorConfigText, getPodTemplate, hasHelm, renderChart, runHelm, scaffoldChart } from './helm.ts'
@@ -138,6 +139,20 @@ describe.runIf(hasHelm)('the Helm chart', () => {
       expect(renderEnv({ ...withOwn, deduplicateEnv: false })).toEqual([...usual, own])
     },
   )
+
+  it.each([
+    [null, ['tools']],
+    [
+      ['--watch-namespace=a', '--watch-namespace', 'b'],
+      ['tools', 'a', 'b'],
+    ],
+  ])('with the extraArgs %j, the gateway watches only the namespaces %j', (extraArgs, namespaces) => {
+    const resources = renderChart({ gateway: { ...gateway, controller: { extraArgs } } }, { namespace: 'tools' })
+    const { spec } = resources.find(({ spec, metadata }) => spec?.template && metadata.name === 'terramirror-gateway')
+    const [{ args }] = spec.template.spec.containers
+    const options = { 'watch-namespace': { type: 'string', multiple: true } } as const
+    expect(parseArgs({ args, options, strict: false }).values['watch-namespace']).toEqual(namespaces)
+  })
 
   it('passes helm lint', () => {
     expect(runHelm(['lint', '--strict'], { ...fleetValues, gateway, serviceMonitor })).toContain('0 chart(s) failed')

@@ -12,6 +12,7 @@ import {
   getResource,
   kubeObject,
   listResources,
+  patchResource,
   readManifests,
   waitForGatewayAddress,
 } from './api.ts'
@@ -49,6 +50,19 @@ export async function installCrds(): Promise<void> {
   for (const kind of kinds)
     await expect.poll(() => getResource(kubeObject(GATEWAY_API_VERSION, kind, '/'))).toHaveProperty('items')
   await createResources(getShippedManifest('GatewayClass'))
+}
+
+/** Lets the gateway watch all namespaces, as its guide describes, and waits until both replicas are replaced. */
+export async function watchAllNamespaces(): Promise<void> {
+  const deployment = structuredClone(getShippedManifest('Deployment'))
+  const [container] = deployment.spec.template.spec.containers
+  container.args = container.args.filter((argument: string) => !argument.startsWith('--watch-namespace'))
+  const oldReplicas = [...gatewayReplicas.values()]
+  await patchResource(deployment, { spec: deployment.spec })
+  // The fake kubelet does not stop the process of a deleted pod.
+  await expect.poll(() => gatewayReplicas.size).toBe(4)
+  for (const replica of oldReplicas) await replica.stop()
+  await expect.poll(() => gatewayReplicas.size).toBe(2)
 }
 
 /** Starts a mirror behind the Service of `deploy/kubernetes/base`, and publishes it with the shipped route. */

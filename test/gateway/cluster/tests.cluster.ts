@@ -1,12 +1,19 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { expectResourceStatus } from './api.ts'
+import {
+  createResources,
+  expectResourceStatus,
+  GATEWAY_NAMESPACE,
+  getResource,
+  listResources,
+  waitForGatewayAddress,
+} from './api.ts'
 import { applyConformanceBaseManifests } from './conformance.ts'
 import { defineExtendedConformanceTests } from './conformance-extended.ts'
 import { defineCoreRequestConformanceTests } from './conformance-requests.ts'
 import { defineCoreStatusConformanceTests } from './conformance-statuses.ts'
 import { defineApiOutageTests, defineControllerTests } from './controller.ts'
 import { defineHelmChartTests } from './helm-chart.ts'
-import { getShippedManifest, installCrds, installGateway } from './installation.ts'
+import { getShippedManifest, installCrds, installGateway, watchAllNamespaces } from './installation.ts'
 import { gatewayReplicas } from './kubelet.ts'
 import { defineMirrorRouteTests } from './mirror-route.ts'
 
@@ -30,6 +37,22 @@ describe('setup', () => {
     await installCrds()
     await expectResourceStatus(getShippedManifest('GatewayClass'), { Accepted: true, SupportedVersion: true })
   })
+
+  test('as shipped, the gateway serves a Gateway in its namespace, and ignores one in another namespace', async () => {
+    const own = getShippedManifest('Gateway')
+    const listeners = [{ name: 'http', port: 80, protocol: 'HTTP' }]
+    const [foreign, watched] = ['default', own.metadata.namespace].map((namespace) => ({
+      ...own,
+      metadata: { namespace, name: 'scoped' },
+      spec: { ...own.spec, listeners },
+    }))
+    await using _ = await createResources(foreign, watched)
+    await waitForGatewayAddress(watched)
+    expect(await listResources('Service', GATEWAY_NAMESPACE)).toHaveLength(1)
+    expect((await getResource(foreign)).status.addresses).toBeUndefined()
+  })
+
+  test('the gateway can be changed to watch all namespaces', watchAllNamespaces)
 
   test("the gateway programs the Gateways in the conformance suite's base manifests", applyConformanceBaseManifests)
 })

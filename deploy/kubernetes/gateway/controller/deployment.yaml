@@ -37,6 +37,8 @@ spec:
             - --pod-label=app.kubernetes.io/name=terramirror-gateway
             # Generated certificates can cover this domain and its subdomains.
             - --certificate-domain=mirror.example.com
+            # Anyone who can create a Gateway in a watched namespace gets such a certificate.
+            - --watch-namespace=ci
           ports:
             - { name: health, containerPort: 8081 }
           readinessProbe:

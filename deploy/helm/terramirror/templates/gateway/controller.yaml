@@ -60,6 +60,8 @@ spec:
             - --pod-label=app.kubernetes.io/name=terramirror-gateway
             # Generated certificates can cover this domain and its subdomains.
             - --certificate-domain={{ .Values.gateway.hostname }}
+            # Anyone who can create a Gateway in a watched namespace gets such a certificate.
+            - --watch-namespace={{ .Release.Namespace }}
             {{- range $controller.extraArgs }}
             - {{ quote . }}
             {{- end }}
