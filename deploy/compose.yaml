@@ -27,8 +27,6 @@ services:
       # User 65532 must be able to read it: chmod a+rx deploy
       # To mount another file into it, first create an empty file of that name beside this one.
       - ./:/etc/terramirror:ro
-      # Keep tokens and keys outside deploy/, which is copied into the image.
-      # - /srv/terramirror-secrets:/etc/terramirror-secrets:ro
 volumes:
   data:
     name: terramirror

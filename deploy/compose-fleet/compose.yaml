@@ -1,5 +1,4 @@
 # Three replicas behind https://localhost:8443/, and an S3 server. See docs/high-availability.md.
-# Keep the file with the secrets outside deploy/, which is copied into the image.
 x-bucket-credentials: &bucket-credentials
   AWS_ACCESS_KEY_ID: terramirror
   AWS_SECRET_ACCESS_KEY: ${BUCKET_SECRET:?set it in the file of --env-file; terramirror token --key prints one}

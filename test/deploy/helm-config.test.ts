@@ -26,6 +26,7 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
     const config = {
       log: { level: `\${env:LEVEL}` },
       admin: false,
+      auth: false,
       origins: ['a.example', { 'b.example': null }],
       mode: 'Sealed',
     }
@@ -140,10 +141,11 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
 
     it.each([
       [{}, reloadable, false],
-      [{}, { strictAccess: true }, false],
+      [{}, { strictAccess: false }, false],
+      [{}, { auth: false }, false],
       [git('a/*'), git('b/*'), false],
       [{}, git('a/*'), true],
-      [{}, { origins: ['a.example'] }, true],
+      [{}, { origins: ['a.example'], auth: false }, true],
       [{}, { archives: { maxSize: '1GB' } }, true],
       [{}, { admin: false }, true],
       [{}, { prefetch: {} }, true],

@@ -128,6 +128,7 @@ export const FULL_VALUES_BY_MODE = {
   sidecar: {
     ...COMMON_POD_VALUES,
     ...sidecarValues,
+    config: { listen: { host: '::' } },
     replicaCount: 2,
     persistence: { size: 5_000_000_000, annotations: { backup: 'never' } },
   },

@@ -107,6 +107,14 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     await expect(stringify(rendered)).toMatchFileSnapshot('released-sidecar.yaml')
   })
 
+  it('probes an online sidecar over the network if its values open it to other pods', async () => {
+    const resources = renderChart({ ...sidecarValues, config: { listen: { host: '0.0.0.0' } } })
+    expect((await loadConfigText(getMirrorConfigText(resources))).listen.host).toBe('::')
+    expect(getPodTemplate(resources).spec.initContainers).toMatchObject([
+      { ports: [{ name: 'https' }], readinessProbe: { httpGet: { port: 'https' } } },
+    ])
+  })
+
   it.each([
     seedJobValues,
     { ...parentJobValues, sidecar: { ...parentJobValues.sidecar, job: { activeDeadlineSeconds: 1_000_000 } } },
@@ -160,7 +168,7 @@ describe.runIf(hasHelm)('the Helm chart', () => {
 
   it("uses the release's name and namespace, with a third-party Gateway API controller", async () => {
     const other = { ...gateway, className: 'other', certificateSecretName: 'public', controller: { enabled: false } }
-    const values = { gateway: other, serviceMonitor, config: { origins: { 'registry.acme.example': {} } } }
+    const values = { gateway: other, serviceMonitor, config: { origins: { 'registry.acme.example': {} }, auth: false } }
     const resources = renderChart(values, { release: 'blue', namespace: 'tools' })
     for (const { metadata } of resources)
       expect(metadata).toMatchObject({ name: 'blue-terramirror', namespace: 'tools' })

@@ -34,17 +34,20 @@ function checkMirror(container: KubernetesResource, pod: KubernetesResource): vo
   expect(pod.enableServiceLinks).toBe(false)
   expect(pod.terminationGracePeriodSeconds).toBeGreaterThan(30)
   expect(container.image).toMatch(/^registry\.example\/terramirror:\d+\.\d+\.\d+$/)
-  expect(container.readinessProbe.httpGet).toEqual({ path: '/readyz', port: 'https', scheme: 'HTTPS' })
-  expect(container.startupProbe.httpGet).toEqual({ path: '/readyz', port: 'https', scheme: 'HTTPS' })
   const { periodSeconds, failureThreshold } = container.startupProbe
   expect(periodSeconds * failureThreshold * 1000).toBeGreaterThan(DATA_DIR_LOCK_HEARTBEAT_TIMEOUT_MS)
-  expect(container.livenessProbe.httpGet).toEqual({ path: '/healthz', port: 'https', scheme: 'HTTPS' })
   expect(container.resources.limits.memory).toBeDefined()
   expect(
     container.volumeMounts
       .map(({ mountPath }: KubernetesResource) => mountPath)
       .filter((path: string) => path !== '/etc/terramirror-tls'),
   ).toEqual(['/data', '/etc/terramirror', '/tmp'])
+}
+
+function checkHttpProbes({ readinessProbe, startupProbe, livenessProbe }: KubernetesResource): void {
+  expect(readinessProbe.httpGet).toEqual({ path: '/readyz', port: 'https', scheme: 'HTTPS' })
+  expect(startupProbe.httpGet).toEqual({ path: '/readyz', port: 'https', scheme: 'HTTPS' })
+  expect(livenessProbe.httpGet).toEqual({ path: '/healthz', port: 'https', scheme: 'HTTPS' })
 }
 
 /** Checks that every mounted volume, and every referenced ConfigMap and claim, exists. */
@@ -98,6 +101,7 @@ describe.runIf(hasKustomize)('the Kustomize base', () => {
     expect(deployment.spec).toMatchObject({ replicas: 1, strategy: { type: 'Recreate' } })
     const pod = deployment.spec.template.spec
     checkMirror(pod.containers[0], pod)
+    checkHttpProbes(pod.containers[0])
     checkVolumes(base, deployment)
     expect(pod.automountServiceAccountToken).toBe(false)
   })
@@ -168,9 +172,13 @@ describe.runIf(hasKustomize)('the sidecar of a CI runner', () => {
     expect(spec.template.spec.terminationGracePeriodSeconds).toBe(3600)
   })
 
-  it("has a valid config.yaml with the image's port and data directory", async () => {
+  it('listens only on loopback, and is probed from inside its container', async () => {
     const config = await loadConfigText(getResourceByKind(sidecar, 'ConfigMap').data['config.yaml'])
-    expect(config).toMatchObject({ listen: { host: '::', port: 8443 }, dataDir: '/data' })
+    expect(config).toMatchObject({ listen: { host: '127.0.0.1', port: 8443 }, dataDir: '/data' })
+    const [mirror] = set.spec.template.spec.initContainers
+    const probe = { exec: { command: ['terramirror', 'healthcheck'] } }
+    expect(mirror).toMatchObject({ startupProbe: probe, livenessProbe: probe })
+    expect(JSON.stringify(mirror)).not.toContain('httpGet')
   })
 
   it('gives the runner the CA bundle and the CLI configuration, but no private key', () => {
@@ -200,6 +208,7 @@ describe.runIf(hasKustomize)('the fleet overlay', () => {
     const deployment = getResourceByKind(fleet, 'Deployment')
     const pod = deployment.spec.template.spec
     checkMirror(pod.containers[0], pod)
+    checkHttpProbes(pod.containers[0])
     checkVolumes(fleet, deployment)
     expect(deployment.spec.replicas).toBe(3)
     expect(JSON.stringify(fleet)).not.toMatch(/persistentVolumeClaim/i)

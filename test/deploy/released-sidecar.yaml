@@ -7,8 +7,7 @@
     config.yaml: |
       dataDir: /data
       listen:
-        dualStack: true
-        host: 0.0.0.0
+        host: 127.0.0.1
       log:
         format: json
       ...
@@ -35,7 +34,7 @@
         labels:
           app.kubernetes.io/name: terraform-runner
         annotations:
-          checksum/config: cf9c79341fc60513f2650553ddd1ae397ac66fb70246aad4a9fee9acf7243787
+          checksum/config: dcfdadb430ad5d424b42d8fc447b221573b85bbeed293d877f4e9ad9e24e0a71
       spec:
         enableServiceLinks: false
         terminationGracePeriodSeconds: 45
@@ -52,29 +51,21 @@
               requests:
                 cpu: 100m
                 memory: 256Mi
-            ports:
-              - name: https
-                containerPort: 8443
             livenessProbe:
-              failureThreshold: 6
-              httpGet:
-                path: /healthz
-                port: https
-                scheme: HTTPS
-              timeoutSeconds: 5
-            readinessProbe:
-              httpGet:
-                path: /readyz
-                port: https
-                scheme: HTTPS
-              timeoutSeconds: 5
+              exec:
+                command:
+                  - terramirror
+                  - healthcheck
+              periodSeconds: 30
+              timeoutSeconds: 10
             startupProbe:
-              failureThreshold: 60
-              httpGet:
-                path: /readyz
-                port: https
-                scheme: HTTPS
-              periodSeconds: 1
+              exec:
+                command:
+                  - terramirror
+                  - healthcheck
+              failureThreshold: 900
+              periodSeconds: 2
+              timeoutSeconds: 10
             securityContext:
               allowPrivilegeEscalation: false
               capabilities:

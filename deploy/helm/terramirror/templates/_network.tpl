@@ -7,6 +7,16 @@
 {{ .Values.service.port | default 8443 | int }}
 {{- end }}
 
+{{/* Takes a host or a URL. Returns its name or address in lower case. `urlParse` would fail on a placeholder. */}}
+{{- define "terramirror.hostname" -}}
+{{ regexReplaceAll "^(?:[a-z]+://)?(?:[^/]*@)?([^/]*?)[.]?(?::[0-9]+)?(?:/.*)?$" (lower .) "${1}" }}
+{{- end }}
+
+{{/* Takes a name or an address. Not empty if only the pod itself can connect to it. */}}
+{{- define "terramirror.isLoopback" -}}
+{{- if regexMatch "^(127([.][0-9]+){3}|::1|(.*[.])?localhost)$" (toString . | trimAll "[]") }}true{{ end }}
+{{- end }}
+
 {{/* Not empty if the admin API listens on the pod's address. */}}
 {{- define "terramirror.opensAdminListener" -}}
 {{ if or .Values.serviceMonitor.tokenSecretName (.Values.service).adminPort }}true{{ end }}

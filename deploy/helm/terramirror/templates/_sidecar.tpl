@@ -3,6 +3,11 @@
 {{- if and (eq .Values.mode "sidecar") (or (include "terramirror.isJob" .) .Values.config.parent .Values.config.seed .Values.sidecar.seed) }}true{{ end }}
 {{- end }}
 
+{{/* Not empty if the mirror is a sidecar that only its own pod can reach, as every sidecar is by default. */}}
+{{- define "terramirror.isLoopbackSidecar" -}}
+{{- if eq .Values.mode "sidecar" }}{{ include "terramirror.isLoopback" ((.Values.config.listen).host | default "127.0.0.1") }}{{ end }}
+{{- end }}
+
 {{- define "terramirror.isJob" -}}
 {{- if and (eq .Values.mode "sidecar") (eq (toString .Values.sidecar.kind) "Job") }}true{{ end }}
 {{- end }}

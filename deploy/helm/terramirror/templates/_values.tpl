@@ -73,3 +73,19 @@ sections as `(.Values.section).key`, and supply the defaults that matter themsel
 - {{ toJson . }}
 {{- end }}{{ end }}
 {{- end }}
+
+{{/* Takes a setting of the mirror. Not empty if the mirror reads it as true. */}}
+{{- define "terramirror.isTrue" -}}
+{{- if has (toString . | lower) (list "true" "yes" "on") }}true{{ end }}
+{{- end }}
+
+{{/* Takes a host, a map by host, or a list of both. Returns a map from host to settings, as JSON. */}}
+{{- define "terramirror.hostMap" -}}
+{{- $map := dict }}
+{{- range compact (ternary . (list .) (kindIs "slice" .)) }}
+  {{- range $host, $settings := ternary . (dict (toString .) nil) (kindIs "map" .) }}
+    {{- $_ := set $map $host ($settings | default dict) }}
+  {{- end }}
+{{- end }}
+{{- toJson $map }}
+{{- end }}

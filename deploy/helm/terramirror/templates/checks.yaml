@@ -4,6 +4,8 @@
 {{- $gateway := $values.gateway }}
 {{- $tls := ($config.listen).tls }}
 {{- $hasFiles := and (kindIs "map" $tls) (or $tls.certFile $tls.keyFile $tls.clientCaFile) }}
+{{- $hasAuth := include "terramirror.hasAuth" $config }}
+{{- $requiresClientCertificate := and $hasFiles $tls.clientCaFile }}
 {{- $isPrivate := include "terramirror.isPrivate" . }}
 {{- $isPlain := and (not $isPrivate) (eq (include "terramirror.scheme" .) "http") }}
 {{- $isPublished := or $gateway.enabled ($values.ingress).enabled ($values.httpRoute).enabled }}
@@ -82,7 +84,7 @@
   {{- if not (or $config.parent $config.seed (regexMatch "^sealed$|[$]" (toString $config.mode | lower))) }}
     {{- fail "with config.transparent, the mirror's requests to the origins could reach itself: set config.parent.url, a seed, or config.mode=sealed" }}
   {{- end }}
-  {{- if or (hasKey $config "auth") (and $hasFiles $tls.clientCaFile) }}
+  {{- if or $hasAuth $requiresClientCertificate }}
     {{- fail "clients send no credentials for the mirror to the real names: remove config.auth and config.listen.tls.clientCaFile, or set config.transparent in a second release whose parent is this mirror" }}
   {{- end }}
   {{- if has (($config.parent).url | default "" | lower | urlParse).hostname $hosts }}
@@ -102,7 +104,7 @@
       {{- end }}
     {{- end }}
   {{- else }}
-    {{- if regexMatch "^(127[.]|::1$|localhost$)" $address }}
+    {{- if include "terramirror.isLoopback" $address }}
       {{- fail "the Service cannot reach a loopback address: remove host from config.transparent.listen" }}
     {{- end }}
     {{- if eq (include "terramirror.transparentServicePort" $) (include "terramirror.servicePort" $) }}
@@ -133,13 +135,23 @@
   {{- if not (or (include "terramirror.publicHost" .) $values.config.publicUrl) }}
     {{- fail "clients need TLS: with `tls: off` in config.listen, set config.publicUrl to your proxy, or let the chart derive it from a host name in ingress, httpRoute or gateway" }}
   {{- end }}
-  {{- if and (hasKey $config "auth") (not $config.listen.trustedProxies) }}
+  {{- if and $hasAuth (not $config.listen.trustedProxies) }}
     {{- fail "with config.auth and `tls: off`, set config.listen.trustedProxies to the network of the proxy that terminates TLS" }}
   {{- end }}
 {{- end }}
 
+{{- if and (include "terramirror.isReachable" $config) (not (hasKey $config "auth")) (not $requiresClientCertificate) }}
+  {{- with include "terramirror.privateSources" $config | fromJsonArray }}
+    {{- $risk := printf "anyone who can reach this mirror could download private items of %s without credentials" (join ", " .) }}
+    {{- if $config.transparent }}
+      {{- fail (printf "%s: clients of config.transparent have no credentials, so limit who can connect, and then add `--set config.auth=off`" $risk) }}
+    {{- end }}
+    {{- fail (printf "%s: run `terramirror token ci` and add `--set config.auth.tokens.ci.sha256=SHA256` with the SHA-256 that it prints, or add `--set config.auth=off` if everyone on the network may have them" $risk) }}
+  {{- end }}
+{{- end }}
+
 {{- with $values.serviceMonitor }}
-  {{- if and (or (and .enabled (hasKey $config "auth")) .tokenSha256) (not .tokenSecretName) }}
+  {{- if and (or (and .enabled $hasAuth) .tokenSha256) (not .tokenSecretName) }}
     {{- fail "with config.auth, Prometheus needs a token with the role metrics: set serviceMonitor.tokenSecretName" }}
   {{- end }}
   {{- if and .tokenSecretName (or $isPlain (and .enabled (not (kindIs "map" $config.admin)))) }}
@@ -158,7 +170,7 @@
     {{- fail "service.adminPort needs TLS, because requests carry the admin token: remove `tls: off` from config.listen, or use kubectl port-forward instead" }}
   {{- end }}
   {{- $listen := $config.admin.listen | default dict }}
-  {{- $isLoopback := regexMatch "^(127[.]|::1$|localhost$)" ($listen.host | default "127.0.0.1" | toString) }}
+  {{- $isLoopback := include "terramirror.isLoopback" ($listen.host | default "127.0.0.1") }}
   {{- if or $listen.socket $isLoopback (eq (toString $listen.port) "0") }}
     {{- fail "service.adminPort cannot reach a socket, a loopback address or port 0: remove that from config.admin.listen" }}
   {{- end }}

@@ -1,4 +1,4 @@
-# Listens on all addresses, because probes come from outside the pod. The runner uses https://localhost:8443/.
-listen: { host: 0.0.0.0, dualStack: true }
+# Only the runner can connect. It uses https://localhost:8443/.
+listen: { host: 127.0.0.1 }
 dataDir: /data
 log: { format: json }
