@@ -176,7 +176,8 @@ verification:
   #takeoverAfter: 10s # if a replica is silent for this long, another one takes over its downloads
   #outageTimeout: 60s # how long a request for an uncached archive waits while the bucket is down
 
-# Client authentication: see docs/access.md. Without this section, anyone can use the mirror.
+# Client authentication: see docs/access.md. A mirror with private items that other machines can reach needs this
+# section, or "auth: off" if the network is trusted.
 #auth:
   #anonymous: refuse # or the policy for clients without known credentials
   #tokens: # "terramirror token NAME" creates one

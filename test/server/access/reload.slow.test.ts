@@ -1,12 +1,16 @@
+import { execFile } from 'node:child_process'
 import { readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { Agent, get } from 'node:https'
 import { join, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { rootCertificates } from 'node:tls'
+import { promisify } from 'node:util'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { freePort } from '../../fixtures/free-port.ts'
 import { prepareMirrorDirectory, spawnMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { PROGRAM } from '../../programs.ts'
 import { createIdentityConfig } from './issuer.ts'
 import {
   createTokenConfig,
@@ -77,6 +81,20 @@ describe('the server process', () => {
     await writeFile(tokenFile, 'third')
     await expect.poll(rejections).toHaveLength(2)
     expect((await mirror.request(index)).status).toBe(401)
+  })
+
+  test('opens a reachable mirror with private items only for "auth: off", and stays healthy meanwhile', async () => {
+    const port = await freePort()
+    const open = { listen: { port }, publicUrl: `https://mirror.example.test:${port}/` }
+    await using mirror = await spawnMirror({ origin, config: { ...twoTeamsConfig(), ...open } })
+    const { directory } = mirror
+    await prepareMirrorDirectory({ origin, directory, config: open })
+    mirror.child.kill('SIGHUP')
+    await expect.poll(() => mirror.logText).toContain('other machines can reach this mirror')
+    expect((await mirror.request(index)).status).toBe(401)
+    await promisify(execFile)(PROGRAM[0], [...PROGRAM.slice(1), 'healthcheck'], { cwd: directory })
+    await prepareMirrorDirectory({ origin, directory, config: { ...open, auth: 'off' } })
+    await expect.poll(() => getStatusAndErrorCode(mirror.request(index))).toBe('200')
   })
 
   test('drops auth without SIGHUP if a YAML end marker shows that the configuration file is complete', async () => {
