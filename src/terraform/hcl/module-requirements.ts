@@ -94,12 +94,14 @@ export async function scanRootModule(
   const variables = AutoLoadedTfvars.of(directory, names)
   const { environment } = tree.files
   const inputs: TypedVariableLookup = (name, type) => {
+    // Read first, so that an environment that tracks its use learns of every variable, whichever value wins.
+    const inEnvironment = environment?.get(`TF_VAR_${name}`)
     const overriding = forced?.(name, type)
     if (overriding !== undefined) return overriding
     const argument = findVarInTfCliArgsEnv(name, environment)
     const inFile = argument === undefined ? variables.get(name) : undefined
     if (inFile !== undefined) return inFile
-    const value = argument ?? environment?.get(`TF_VAR_${name}`) ?? given?.(name)
+    const value = argument ?? inEnvironment ?? given?.(name)
     return value === undefined ? undefined : type.read(value)
   }
   const tests = await readTests(directory, scan)

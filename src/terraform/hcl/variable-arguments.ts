@@ -10,9 +10,7 @@ const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
  * @throws HclNotConstantError if a `-var-file` could override it
  */
 export function findVarInTfCliArgsEnv(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
-  const args = listInitArgsFromEnv(environment)
-  for (const [index, word] of [...args.entries()].reverse()) {
-    const [, option, value = args[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []
+  for (const { option, value } of listVariableOptions(listInitArgsFromEnv(environment)).reverse()) {
     if (option === 'var-file')
       throw new HclNotConstantError(
         `var.${name} may be set by -var-file, which is not read; add -var after that option`,
@@ -30,6 +28,33 @@ export function isUpgradeFlag(argument: unknown): boolean {
 /** The arguments that `init` gets from its environment. */
 export function listInitArgsFromEnv(environment?: ReadonlyMap<string, string>): string[] {
   return TF_CLI_ARGS_VARIABLES.flatMap((each) => splitWords(environment?.get(each) ?? ''))
+}
+
+/**
+ * Reduces the value of a `TF_CLI_ARGS` variable to the arguments that decide what `init` installs. Others, such as
+ * `-backend-config`, often hold secrets. `withheld` names the variables whose `-var` was left out.
+ */
+export function redactTfCliArgs(
+  text: string,
+  isNeeded: (variable: string) => boolean,
+): { text: string; withheld: string[] } {
+  const args = splitWords(text)
+  const kept = args.filter(isUpgradeFlag)
+  const withheld: string[] = []
+  for (const { option, value } of listVariableOptions(args)) {
+    const [variable = ''] = /^[^=]*(?==)/.exec(value) ?? []
+    if (option === 'var-file' || isNeeded(variable)) kept.push(`-${option}=${value}`)
+    else withheld.push(variable)
+  }
+  return { text: kept.map((word) => word.replace(/[\s'"\\]/g, '\\$&')).join(' '), withheld }
+}
+
+/** Each `-var` and `-var-file`, in order. */
+function listVariableOptions(args: readonly string[]): { option: string; value: string }[] {
+  return args.flatMap((word, index) => {
+    const [, option, value = args[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []
+    return option === undefined ? [] : { option, value }
+  })
 }
 
 /** As a shell does, without any expansion. */

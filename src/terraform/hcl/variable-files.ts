@@ -63,6 +63,7 @@ export class AutoLoadedTfvars {
     if (excluded?.includes(true))
       throw new HclNotConstantError(`var.${name} may come from a variable file that exclude_from_copy leaves out`)
     const withheld = (): never => {
+      for (const path of this.#paths) this.#directory.tree.files.onWithheldValue?.(path, name)
       throw new HclNotConstantError(`var.${name} is set in a .tfvars file, and its value was not sent to the mirror`)
     }
     const scope = { names: new Map([[WITHHELD, withheld]]) }
@@ -72,13 +73,14 @@ export class AutoLoadedTfvars {
 
   /**
    * One file that replaces all variable files, or undefined if there are none. They often hold secrets, so it has only
-   * the values and object members that were read through `get`, and the names of the others.
+   * the values and object members that were read through `get`, and the names of the others. `fileName` is the
+   * name that it will have.
    */
-  redacted(): string | undefined {
+  redacted(fileName = 'terraform.tfvars'): string | undefined {
     if (this.#paths.length === 0) return undefined
     const items = this.#parse()
-    const files = this.#paths.map((path) => posix.basename(path).replace(/\p{Cc}/gu, '?')).join('/')
-    const head = files === 'terraform.tfvars' ? '' : `${STANDS_FOR}${files}\n`
+    const files = this.#originalNames().join('/').replace(/\p{Cc}/gu, '?')
+    const head = files === fileName ? '' : `${STANDS_FOR}${files}\n`
     if (items instanceof HclNotConstantError) return `${head}invalid\n`
     const names = [...items.keys()].filter((name) => /^[\p{ID_Start}_][\p{ID_Continue}-]*$/u.test(name))
     return head + names.map((name) => `${name} = ${this.#format(this.#used.get(name))}\n`).join('')

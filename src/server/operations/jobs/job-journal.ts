@@ -119,6 +119,16 @@ export class JobJournalStore {
     await journal.append({ format: 1, job: created, request })
   }
 
+  /** Replaces the journal of a job that has ended, and so its request. If that fails, the next start tries again. */
+  async finish(ended: ReadonlyJob, items: Iterable<ReadonlyJobItem>): Promise<void> {
+    try {
+      await using journal = await this.open(ended.id)
+      await writeFinalJobState(journal, ended, items)
+    } catch (error) {
+      this.#log.warn({ job: ended.id, err: error }, 'could not delete the request of a job that has ended')
+    }
+  }
+
   /** The job, with its items unless it is final; undefined if the journal cannot be read. */
   async load(id: string): Promise<StoredJob | undefined> {
     try {

@@ -168,7 +168,8 @@ export class JobQueue {
       if (handler === undefined) throw new Error(`unknown kind of job: ${running.live.kind}`)
       if (running.stopReason?.is('JOB_CANCELLED')) await this.skip(request, run.snapshot())
       run.signal.throwIfAborted()
-      await handler.run(handler.request.parse(request), run)
+      const stored = handler.request.parse(request)
+      await handler.run(running.live.withheld?.restore(stored) ?? stored, run)
     } catch (error) {
       failure = error
     }

@@ -16,6 +16,7 @@ import { isVersionPinFile } from '../../../terraform/protocol/version-files.ts'
 import type { ReadonlyUncoveredDependency } from '../jobs/job.ts'
 import { parseRepositoryToWarm } from './call-target.ts'
 import { scanRootModulesToWarm } from './configuration-tree.ts'
+import type { WarmInputUsage } from './input-usage.ts'
 import { deriveOpenTofuLockEntries } from './opentofu-locks.ts'
 import type {
   LockFileEntryWithLocation,
@@ -42,6 +43,7 @@ export async function parseWarmRequest(
   request: WarmJobRequest,
   defaultOrigin: Hostname,
   signal: AbortSignal,
+  usage?: WarmInputUsage,
 ): Promise<ParsedWarmRequest> {
   const problems: string[] = []
   const attempt = <T>(field: string, parse: () => T): T[] => {
@@ -81,7 +83,7 @@ export async function parseWarmRequest(
   const locked = byFile.flat()
   const unread = request.checkout?.notCovered ?? []
   const lacksConstraints = clients.includes('tofu') && Object.keys(request.configuration).length === 0
-  const roots = await scanRootModulesToWarm(request, { locked, defaultOrigin }, signal)
+  const roots = await scanRootModulesToWarm(request, { locked, defaultOrigin }, signal, usage)
   return {
     providers: named.flatMap(({ providers }) => providers),
     locked: clients.includes('tofu') ? [...locked, ...byFile.flatMap(deriveOpenTofuLockEntries)] : locked,
