@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { withEventLoopYields } from '../../base/concurrency/event-loop.ts'
 import { evaluateExpression } from './evaluation.ts'
 import { getTerraformFileKind } from './file-names.ts'
 import type { HclExpressionWithLine } from './hcl-body.ts'
@@ -43,6 +44,16 @@ export class AutoLoadedTfvars {
     return [...items.keys()]
   }
 
+  /** Parses the files now, and lets other work run between them. On first use, they are parsed without a pause. */
+  async preload(): Promise<void> {
+    try {
+      for await (const path of withEventLoopYields(this.#paths)) this.#parseFile(path)
+    } catch (error) {
+      // The first use reports it.
+      if (!(error instanceof HclFileError)) throw error
+    }
+  }
+
   /** The variables that `get` was called for. */
   get requested(): string[] {
     return [...this.#requested]
@@ -79,7 +90,9 @@ export class AutoLoadedTfvars {
   redacted(fileName = 'terraform.tfvars'): string | undefined {
     if (this.#paths.length === 0) return undefined
     const items = this.#parse()
-    const files = this.#originalNames().join('/').replace(/\p{Cc}/gu, '?')
+    const files = this.#originalNames()
+      .join('/')
+      .replace(/\p{Cc}/gu, '?')
     const head = files === fileName ? '' : `${STANDS_FOR}${files}\n`
     if (items instanceof HclNotConstantError) return `${head}invalid\n`
     const names = [...items.keys()].filter((name) => /^[\p{ID_Start}_][\p{ID_Continue}-]*$/u.test(name))
@@ -123,12 +136,16 @@ export class AutoLoadedTfvars {
 
   #parse(): ReadonlyMap<string, HclExpressionWithLine> | HclNotConstantError {
     try {
-      const { tree } = this.#directory
-      this.#items ??= new Map(this.#paths.flatMap((path) => [...tree.retain(tree.parse(path, {}).attributes)]))
+      this.#items ??= new Map(this.#paths.flatMap((path) => [...this.#parseFile(path)]))
     } catch (error) {
       if (!(error instanceof HclFileError)) throw error
       this.#items = new HclNotConstantError('a .tfvars file of its root is invalid or cannot be read')
     }
     return this.#items
+  }
+
+  #parseFile(path: string): ReadonlyMap<string, HclExpressionWithLine> {
+    const { tree } = this.#directory
+    return tree.memoize(`variable file ${path}`, () => tree.retain(tree.parse(path, {}).attributes))
   }
 }

@@ -216,6 +216,23 @@ describe('jobs in a fleet', () => {
     return texts.some((text) => text.includes(PASSWORD))
   }
 
+  test('posted variables never reach the bucket, and another replica finishes the job without them', async () => {
+    await using fleet = await openFleet()
+    const owner = await fleet.start()
+    publishNetModule(fleet.origin, '1.0.0')
+    const stuck = fleet.origin.fault({ when: ({ url }) => url.endsWith('net-1.0.0.zip'), times: 1 }, { hang: true })
+    const { id } = await expectAdminSuccess(owner, 'POST /warm', {
+      configuration: {
+        'main.tf': `module "net" {\n  source = "${REGISTRY_HOST}/${NET_MODULE}"\n  version = var.release\n}\n`,
+        'terraform.tfvars': `release = "1.0.0"\npassword = "${PASSWORD}"\n`,
+      },
+    })
+    await expect.poll(() => stuck.hitCount).toBe(1)
+    await owner[Symbol.asyncDispose]()
+    expect(await hasPassword(fleet)).toBe(false)
+    expect(await waitForFinishedJob(await fleet.start(), id)).toMatchObject({ succeeded: true, outcomes: { done: 1 } })
+  })
+
   test('a replica that stops right after a job leaves no request in the bucket', async () => {
     await using fleet = await openFleet()
     const owner = await fleet.start({ shared: { syncEvery: '1h' } })

@@ -24,7 +24,12 @@ export class LiveJob {
   readonly #observer: JobObserver | undefined
   #head: JobWithoutTotals
 
-  constructor(head: JobWithoutTotals, request: unknown = {}, observer?: JobObserver, withheld?: WithheldValues<unknown>) {
+  constructor(
+    head: JobWithoutTotals,
+    request: unknown = {},
+    observer?: JobObserver,
+    withheld?: WithheldValues<unknown>,
+  ) {
     this.requestLength = JSON.stringify(request).length
     this.withheld = withheld
     this.#head = head

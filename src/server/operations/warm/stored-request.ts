@@ -27,7 +27,7 @@ import type { WarmJobRequest } from './warm-request.ts'
  * files, and only the part of the environment that is known to be needed.
  */
 
-/** Stands for the variable files of its directory. Under one of their names, `file()` would take it for the original. */
+/** Stands for the variable files of a directory. Under one of their names, `file()` would take it for that file. */
 const REDACTED_VARIABLES = 'terramirror-redacted.auto.tfvars'
 const INVALID_TOML = 'invalid'
 /** These hold no secrets, and may first be read for a unit of a remote stack, or outside of the scan. */
@@ -72,12 +72,14 @@ export function listWithheldInputsInUse(
   const describe = (file: string, item: string) => ({
     file,
     item,
-    reason: `the job resumed after a restart without ${item}, which was not stored because it may hold a secret`,
+    reason: `the job was interrupted, and resumed without ${item}, which was not stored because it may hold a secret`,
     remedy: 'Run warm again.',
   })
   const values = [...usage.withheldValues].flatMap(([path, names]) => {
     const directory = getSourceTreeParentPath(path) || '.'
-    return isStoredVariableFile(path) ? [...names].map((name) => describe(directory, `var.${name} of ${directory}`)) : []
+    return isStoredVariableFile(path)
+      ? [...names].map((name) => describe(directory, `var.${name} of ${directory}`))
+      : []
   })
   return [
     ...values,
@@ -123,13 +125,17 @@ async function redactFiles(
   }
   const byDirectory = Map.groupBy(variableFiles, ({ path }) => getSourceTreeParentPath(path))
   for await (const [directory, group] of withEventLoopYields(byDirectory))
-    stored.set(...redactVariableFiles(directory, group, usage))
+    stored.set(...(await redactVariableFiles(directory, group, usage)))
   const replaced = files.filter(({ key, text }) => stored.get(key) !== text || isStoredVariableFile(key))
   return { configuration: Object.fromEntries(stored), replaced }
 }
 
 /** Returns the key and text of the one file that stands for the variable files of a directory. */
-function redactVariableFiles(directory: string, files: readonly PostedFile[], { tree }: WarmInputUsage): [string, string] {
+async function redactVariableFiles(
+  directory: string,
+  files: readonly PostedFile[],
+  { tree }: WarmInputUsage,
+): Promise<[string, string]> {
   const texts = new Map(files.map(({ path, text }) => [path, text]))
   const names = [...texts.keys()].map((path) => posix.basename(path))
   const scanned = tree && AutoLoadedTfvars.of({ tree, path: directory }, names)
@@ -137,9 +143,10 @@ function redactVariableFiles(directory: string, files: readonly PostedFile[], { 
   const variables = scanned?.requested.length
     ? scanned
     : AutoLoadedTfvars.of({ tree: new SourceTree(createInMemorySourceFileSystem(texts)), path: directory }, names)
-  const [first] = files
-  const isRedactedAlready = files.length === 1 && names[0] === 'terraform.tfvars' && first?.text === variables.redacted()
-  if (first !== undefined && isRedactedAlready) return [first.key, first.text]
+  await variables.preload()
+  // A file from the command stays as it is: a resumed job must not fail for a value that was never posted.
+  const only = names.join() === 'terraform.tfvars' ? files.at(-1) : undefined
+  if (only !== undefined && only.text === variables.redacted()) return [only.key, only.text]
   return [joinSourceTreePath(directory, REDACTED_VARIABLES), variables.redacted(REDACTED_VARIABLES) ?? '']
 }
 

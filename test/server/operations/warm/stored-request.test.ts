@@ -107,7 +107,7 @@ describe.each(SETTINGS)('a value in %s', (_, post, expression) => {
     const { job } = await resume()
     expect(job.succeeded).toBe(false)
     expect(job.coverage?.notCovered).toContainEqual(
-      expect.objectContaining({ reason: expect.stringMatching(/after a restart without .*release|var\.app/) }),
+      expect.objectContaining({ reason: expect.stringMatching(/resumed without .*(release|var\.app)/) }),
     )
   })
 })
