@@ -220,7 +220,11 @@ export function createProviderTestParts(options: ProviderTestOptions = {}): Prov
     ...common,
     releases,
     hashes,
-    signer: undefined,
+    signer: {
+      sign: () => Promise.reject(new Error('this mirror has no signing key')),
+      isNetworkMirror: () => false,
+      getSignaturePolicy: () => undefined,
+    },
     fleet: NO_OP_FLEET.releases,
   })
   const details = new ProviderVersionDescriptionCache({

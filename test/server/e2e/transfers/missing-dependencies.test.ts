@@ -3,6 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
 import { getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
+import { prepareMirrorDirectory } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../../fixtures/module-client.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
@@ -151,7 +152,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
   }
 
   test("a call by the mirror's own host name is checked at the default origin, as warm and clients resolve it", async () => {
-    const config = { defaultOrigin: REGISTRY_HOST, publicUrl: 'https://mirror.example.test' }
+    const config = { defaultOrigin: REGISTRY_HOST, publicUrl: 'https://mirror.example.test', auth: 'off' }
     await using online = await airGap.testbed.start(config)
     await using sealed = await airGap.testbed.start({ ...config, mode: 'sealed' })
     const text = call('mirror.example.test/acme/inner/aws', '1.0.0')
@@ -167,6 +168,24 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
     const gap = expect.stringContaining(`${REGISTRY_HOST}/acme/inner/aws`)
     expect(await transfer(await publishModule('outer', '1.1.0', { 'main.tf': text }))).toEqual([[gap], [gap]])
     expect(await transfer(inner)).toEqual([[], []])
+  })
+
+  test("a recorded gap ends when its host becomes the mirror's own name", async () => {
+    const config = { defaultOrigin: REGISTRY_HOST }
+    await using online = await airGap.testbed.start(config)
+    const text = call('renamed.example.test/acme/called/aws', '1.0.0')
+    const warmed = [
+      await publishModule('called', '1.0.0', { 'main.tf': '' }),
+      await publishModule('caller', '1.0.0', { 'main.tf': '' }),
+      await publishModule('caller', '1.1.0', { 'main.tf': text }),
+    ]
+    await runAdminCommand(online, 'warm', '--no-follow-modules', ...warmed)
+    const exportAll = async () => (await runAdminCommand(online, 'export', airGap.testbed.newPath())).stderr
+    expect(await exportAll()).toContain('renamed.example.test')
+    const renamed = airGap.testbed.options({ ...config, publicUrl: 'https://renamed.example.test', auth: 'off' })
+    await prepareMirrorDirectory({ ...renamed, directory: online.directory })
+    await online.restart()
+    expect(await exportAll()).not.toContain('gap')
   })
 
   test('a later export reports the same gaps without parsing the modules again, also after a restart', async () => {
