@@ -1,5 +1,6 @@
 import { hasErrorCode, MirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
+import { stripUrlLogin } from '../base/net/basic-auth.ts'
 import { listDefaultRootCas } from '../base/net/ca-certificates.ts'
 import { isLoopbackUrl } from '../base/net/loopback.ts'
 import { redactUrl } from '../base/redaction.ts'
@@ -37,10 +38,12 @@ export interface ConnectToMirrorOptions extends MirrorCredentialOptions, MirrorC
  * @throws MirrorError with what to do about it
  */
 export async function connectToMirror(
-  { url, ...options }: ConnectToMirrorOptions,
+  { url: urlWithLogin, ...options }: ConnectToMirrorOptions,
   warn: WarningCallback = printNotice,
 ): Promise<ConnectedMirror> {
-  if (url === undefined) return await fetchProfileAndFinishConnecting(await connectToBuiltInMirror(), true)
+  if (urlWithLogin === undefined) return await fetchProfileAndFinishConnecting(await connectToBuiltInMirror(), true)
+  // Only requests get the password, so that no message can show it.
+  const url = stripUrlLogin(urlWithLogin)
   const file = new LoginFile(url)
   const login = await file.read()
   const credentials = findMirrorCredentials(url, options, login, warn)
@@ -49,7 +52,8 @@ export async function connectToMirror(
     throw new MirrorError('CONFIGURATION', message, {})
   }
   if (credentials !== undefined) assertSecureTokenTransport(url)
-  const ca = (await loadUserSpecifiedCa(url, options)) ?? login?.ca
+  const ca = (await loadUserSpecifiedCa(urlWithLogin, options)) ?? login?.ca
+  const endpoint = { url: urlWithLogin, ca }
   // A job may have the OIDC permission only for its cloud provider, and the mirror may not need a token.
   const missing = await credentials?.getToken().then(
     () => undefined,
@@ -57,7 +61,7 @@ export async function connectToMirror(
   )
   const terraformCredentials = credentials === undefined ? await findTerraformCredentials(url) : undefined
   const mirror = await openWithCredentials(
-    { url, ca },
+    endpoint,
     missing ? undefined : (credentials ?? terraformCredentials),
     warn,
   ).catch(async (error: unknown) => {
@@ -65,7 +69,7 @@ export async function connectToMirror(
     if (terraformCredentials === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
     // Nothing renews the token of `terraform login`, and the mirror may not need it.
     warn(`${error.message}. Trying without it.`)
-    const anonymous = await openWithCredentials({ url, ca }, undefined, warn)
+    const anonymous = await openWithCredentials(endpoint, undefined, warn)
     if (anonymous.profile.strictAccess)
       closeAndFail(
         anonymous,
@@ -192,7 +196,7 @@ async function openWithLogin(endpoint: MirrorEndpoint, original: string | undefi
   const second = await fetchProfileAndFinishConnecting(connection, false)
   if (second.profile.identity !== undefined) return second
   second[Symbol.dispose]()
-  const message = `${url.host} no longer accepts your login, and would treat you as an anonymous client\nRun: terramirror login ${url}`
+  const message = `${url.host} no longer accepts your login, and would treat you as an anonymous client\nRun: terramirror login ${stripUrlLogin(url)}`
   throw new MirrorError('TOKEN_REFUSED', message, { reason: 'it matches no identity' })
 }
 

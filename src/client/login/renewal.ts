@@ -1,4 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
+import { stripUrlLogin } from '../../base/net/basic-auth.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { createRenewingTokenGetter, type GetOrRenewToken, TOKEN_RENEWAL_RETRY_MS } from '../token-renewal.ts'
 import { deferExitSignals, waitIfExitPending } from './deferred-signals.ts'
@@ -12,7 +13,7 @@ export function createLoginTokenGetter(mirror: URL, stored: StoredLogin): GetOrR
   const getToken = createRenewingTokenGetter(stored, {
     renew: (rejected) => renew(new LoginFile(mirror), stored, rejected),
     giveUp(error) {
-      const message = `your login has expired, and cannot be renewed: ${error.message}\nRun: terramirror login ${mirror}`
+      const message = `your login has expired, and cannot be renewed: ${error.message}\nRun: terramirror login ${stripUrlLogin(mirror)}`
       throw new MirrorError('TOKEN_EXPIRED', message, {}, error)
     },
   })
