@@ -81,6 +81,8 @@ export interface ErrorFieldsByCode {
     upstreamUrl: string
     upstreamStatus: number
     detail?: string
+    /** The end of the message, if `useHostCredentials` kept the host's credentials from the request. */
+    withheldNote?: string
     /** The body was another mirror's own error, and not that of a proxy in front of it. */
     isFromMirror?: true
     /** That mirror, or one above it, rejected the origin's files with this code. */

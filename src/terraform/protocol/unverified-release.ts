@@ -53,7 +53,14 @@ export interface OriginPlatformMetadata {
 export type OriginPlatformMetadataResult =
   | OriginPlatformMetadata
   /** A true 404: this platform is not published. `detail` is the origin's own text, shortened. */
-  | { readonly kind: 'absent'; readonly platform: Platform; readonly upstreamUrl: string; readonly detail?: string }
+  | {
+      readonly kind: 'absent'
+      readonly platform: Platform
+      readonly upstreamUrl: string
+      readonly detail?: string
+      /** See the field of the same name in `UPSTREAM_STATUS` errors. */
+      readonly withheldNote?: string
+    }
   /**
    * No usable response (in time). Says nothing about whether the platform exists. `isDeferred`: this platform was not
    * requested yet. `isLeftOut`: the other platforms are served without it.

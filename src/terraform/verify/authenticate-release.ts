@@ -37,6 +37,7 @@ export interface PlatformMissingAtOrigin {
   readonly platform: Platform
   readonly upstreamUrl: string
   readonly detail?: string
+  readonly withheldNote?: string
 }
 
 /** A package known only from SHA256SUMS, without download metadata. */

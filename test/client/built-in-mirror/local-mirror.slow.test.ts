@@ -93,6 +93,19 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(origin.requests.filter(({ headers }) => headers.authorization)).toEqual([])
   })
 
+  test('does not use the credentials in hosts for a registry that only the client has a token for', async () => {
+    const { origin } = testbed
+    await using laptop = await TestLaptop.create(first)
+    await using proxy = await startForwardProxy(origin.port)
+    const hosts = { [REGISTRY_HOST]: { caFile: 'ca.pem', basic: 'ci:password' } }
+    await laptop.configureBuiltIn(origin, { origins: undefined, hosts })
+    const env = { TF_TOKEN_registry_example_test: 'secret', https_proxy: `http://127.0.0.1:${proxy.port}` }
+    const module = { source: `${REGISTRY_HOST}/acme/net/aws`, version: '1.0.0' }
+    const cwd = await laptop.project({ 'main.tf': formatModuleCalls({ module }) })
+    expect(await laptop.exec(init, { cwd, env, flags: ['--origin', REGISTRY_HOST] })).toMatchObject({ code: 0 })
+    expect(origin.requests.map(({ headers }) => headers.authorization)).not.toContain(`Basic ${btoa('ci:password')}`)
+  })
+
   test('is shared by 8 concurrent runs, which cause only one download', async () => {
     await using laptop = await configured()
     // Each git module costs a run several more processes.

@@ -93,9 +93,10 @@ export function getErrorsByPlatform({ rejected, unfetched, absent }: Authenticat
   const problems = new Map<string, MirrorError>()
   const failed = [...rejected, ...unfetched.filter(({ isDeferred }) => !isDeferred)]
   for (const { platform, error } of failed) problems.set(formatPlatform(platform), error)
-  for (const { platform, upstreamUrl, detail } of absent) {
+  for (const { platform, upstreamUrl, detail, withheldNote = '' } of absent) {
     const name = formatPlatform(platform)
-    const suffix = detail === undefined ? '' : `; the origin says: ${detail}`
+    const quote = detail === undefined ? '' : `; the origin says: ${detail}`
+    const suffix = quote + withheldNote
     problems.set(name, platformNotFoundError(id, name, { suffix, upstreamUrl, upstreamStatus: 404 }))
   }
   return problems

@@ -3,7 +3,7 @@ import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
 import { redactSecrets } from '../../../base/redaction.ts'
 import { GIT_ERROR_PREFIX } from '../../../terraform/protocol/mirror-error.ts'
 import { rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
-import { findWithheldNote, type WithheldCredentials } from '../http/credentials.ts'
+import type { WithheldCredentials } from '../http/credentials.ts'
 import { redactErrorBody } from '../http/error-body.ts'
 import { toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import { GitFailed } from './git-command.ts'
@@ -178,16 +178,27 @@ export function isRepositoryDenied(error: unknown): error is MirrorError {
 }
 
 /** Hosts hide a private repository behind a 401, a 404 or a sign-in page. Clients show only the start of a message. */
-export function explainWithheld(failure: MirrorError, url: URL, withheld: WithheldCredentials): void {
-  if (failure.is('UPSTREAM_STATUS') && failure.fields.upstreamStatus === 401) {
-    const denial = `${failure.fields.upstreamUrl} denies anonymous access, so it may be private or deleted`
-    // The source may have had an ssh URL.
-    const { token, basic, sshKeyFile } = withheld.hosts.get(getUrlHostAndPort(url)) ?? {}
-    const hasCredentials = (token ?? basic ?? sshKeyFile) !== undefined
-    failure.message = hasCredentials
-      ? `${withheld.setting} is false, and ${denial}; change that setting only if this origin's authors may read your repositories`
-      : `${denial}, unless a firewall blocks ${url.host}`
-  } else if (failure.is('UPSTREAM_STATUS', 'UPSTREAM_INVALID')) failure.message += findWithheldNote(withheld, url) ?? ''
+export function explainWithheld(
+  failure: MirrorError,
+  { url, isAnonymous }: { url: URL; isAnonymous: boolean },
+  { hosts, setting, remedy, note }: WithheldCredentials,
+): void {
+  const { token, basic, sshKeyFile } = hosts.get(getUrlHostAndPort(url)) ?? {}
+  const hasLogin = (token ?? basic) !== undefined
+  // The source may have had an ssh URL, and its host may not work over https at all.
+  const hasOnlyKey = !hasLogin && sshKeyFile !== undefined
+  const { upstreamStatus: status, upstreamUrl } = failure.is('UPSTREAM_STATUS') ? failure.fields : {}
+  if (status === 401 && isAnonymous) {
+    const denial = `${upstreamUrl} denies anonymous access, so it may be private or deleted`
+    const loginRemedy = remedy && `; a private repository needs hosts.${url.host}.token${remedy}`
+    failure.message =
+      hasLogin || hasOnlyKey
+        ? `${setting} is false, and ${denial}${remedy}`
+        : `${denial}, unless a firewall blocks ${url.host}${loginRemedy}`
+    return
+  }
+  const mayBeHidden = status === 401 || status === 404 || failure.is('UPSTREAM_INVALID')
+  if ((hasLogin && mayBeHidden) || (hasOnlyKey && failure.code.startsWith('UPSTREAM_'))) failure.message += note
 }
 
 export function loginRejectedError(url: URL): MirrorError {

@@ -170,7 +170,8 @@ export class GitFetcher {
     }
     if (host !== url.hostname) {
       const hasKey = withheld.hosts.get(parseHostPort(host))?.sshKeyFile !== undefined
-      const note = hasKey ? withheld.note : ", but this origin's modules must be public"
+      const keyRemedy = withheld.remedy && ` in hosts.${host}.sshKeyFile`
+      const note = hasKey ? withheld.note : `${keyRemedy}, but this origin's modules must be public${withheld.remedy}`
       throw rejectedModuleSourceError('git::ssh', `${host} requires a key${note}`)
     }
     return this.#admit({ ...source, url: new URL(`https://${host}${url.pathname}`), login: undefined })

@@ -84,7 +84,7 @@ export class GitFetchSession {
    */
   async run<T>(source: GitModuleSource, work: () => Promise<T>): Promise<T> {
     const { url } = source
-    const { workspace, proxy, rateLimits, withheld, publicCommits, signal } = this.#parts
+    const { workspace, proxy, rateLimits, publicCommits, signal } = this.#parts
     // A limit on anonymous requests does not apply to what the token may fetch.
     if (!publicCommits.isKnown(url)) rateLimits.assertNotPaused(url)
     try {
@@ -94,10 +94,9 @@ export class GitFetchSession {
       const limitStatus = findGitRateLimitStatus(error)
       if (limitStatus !== undefined) throw this.#pause(url, { status: limitStatus })
       const failure = translateGitError(error, url, proxy.failure, this.#listSecrets(source))
-      if (isTransient(failure)) throw new AttemptFailed(failure, 'connection')
-      if (withheld && failure !== error && isMirrorError(failure))
-        explainWithheld(failure, findHostRequiringLogin(error) ?? url, withheld)
-      throw failure
+      if (failure !== error && isMirrorError(failure))
+        this.#explainWithheld(failure, findHostRequiringLogin(error) ?? url)
+      throw isTransient(failure) ? new AttemptFailed(failure, 'connection') : failure
     }
   }
 
@@ -148,6 +147,14 @@ export class GitFetchSession {
     return withheld.length > 0
       ? this.#parts.publicCommits.fetch(source, parts, (work) => this.#withAccess(source, work, withheld))
       : this.#withAccess(source, (env) => fetchCommitIntoNewRepository(source, { ...parts, env }))
+  }
+
+  /** The origin's own token, and the credentials for its configured services, are never withheld. */
+  #explainWithheld(failure: MirrorError, url: URL): void {
+    const { credentials, withheld } = this.#parts
+    if (withheld === undefined || url.protocol === 'ssh:') return
+    const isAnonymous = findGitHostLogin(url.host, credentials.get(url.host)) === undefined
+    explainWithheld(failure, { url, isAnonymous }, withheld)
   }
 
   #listLogins({ url, login }: GitModuleSource): string[] {

@@ -1,3 +1,4 @@
+import { isMirrorError } from '../../../base/errors.ts'
 import { getUrlHostAndPort, type HostPort, parseHostPort } from '../../../base/net/host-port.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { GitCredentials } from '../git-credentials.ts'
@@ -17,7 +18,9 @@ export interface WithheldCredentials {
   readonly hosts: ReadonlyMap<HostPort, GitCredentials>
   /** The full name of that setting. */
   readonly setting: string
-  /** For the end of an error message. */
+  /** How to change the setting, for the end of an error message. Empty where anyone can publish. */
+  readonly remedy: string
+  /** The cause and the remedy, for the end of an error message. */
   readonly note: string
 }
 
@@ -25,6 +28,16 @@ export interface WithheldCredentials {
 export function findWithheldNote(withheld: WithheldCredentials | undefined, url: URL): string | undefined {
   const { token, basic } = withheld?.hosts.get(getUrlHostAndPort(url)) ?? {}
   return (token ?? basic) === undefined ? undefined : withheld?.note
+}
+
+/** Adds a response's note to the error of `parse`, because that response may be a sign-in page. */
+export function parseWithWithheldNote<T>(note: string | undefined, parse: () => T): T {
+  try {
+    return parse()
+  } catch (error) {
+    if (isMirrorError(error)) error.message += note ?? ''
+    throw error
+  }
 }
 
 /** The parts of a request, redirected or not, that determine its credentials. */

@@ -1,6 +1,7 @@
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
+import { parseHostPort } from '../../../base/net/host-port.ts'
 import { createProxySelector, type ProxySettings } from '../../../base/net/proxy.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
@@ -212,6 +213,7 @@ class GuardedOriginClient implements OriginClient {
 }
 
 function createRules(options: OriginClientOptions): OriginRequestRules {
+  const withheld = findWithheldOverHttp(options)
   return {
     assertUrlAllowed: createOutboundUrlGuard({
       ...options,
@@ -219,8 +221,16 @@ function createRules(options: OriginClientOptions): OriginRequestRules {
       allowedHosts: options.allowedHosts,
     }),
     credentials: createUpstreamAuthSelector(options.hostname, options.token, options.hosts),
-    withheld: options.withheld,
-    rateLimits: new HostRateLimitTracker(options.now ?? Date.now, options.withheld),
+    withheld,
+    rateLimits: new HostRateLimitTracker(options.now ?? Date.now, withheld),
     observer: options.observer,
   }
+}
+
+/** At the origin's own host, its token takes precedence over `hosts`, so no login is missing there. */
+function findWithheldOverHttp({ withheld, hostname, token }: OriginClientOptions): WithheldCredentials | undefined {
+  if (withheld === undefined || token === undefined) return withheld
+  const hosts = new Map(withheld.hosts)
+  hosts.delete(parseHostPort(hostname))
+  return { ...withheld, hosts }
 }

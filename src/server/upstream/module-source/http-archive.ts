@@ -103,7 +103,7 @@ async function findExpectedDigest(
   }
   const digest = findModuleDigestInChecksumFile(body.toString('utf8'), { listedIn, archive })
   if (digest === undefined)
-    throw invalidUpstreamResponseError(listedIn, `it has no checksum of ${basename(archive.pathname)}`)
+    throw invalidUpstreamResponseError(listedIn, `it has no checksum of ${basename(archive.pathname)}${note ?? ''}`)
   return digest
 }
 

@@ -8,6 +8,7 @@ import {
   parseServiceDiscoveryDocument,
   type RegistryServiceName,
 } from '../../../terraform/protocol/service-discovery.ts'
+import { parseWithWithheldNote } from '../http/credentials.ts'
 import type { OriginClient, UpstreamMetadataResponse } from '../http-client.ts'
 import type { UpstreamRequestContext } from '../provider-upstream.ts'
 import {
@@ -161,11 +162,9 @@ export class ServiceDiscoveryClient {
       maxRedirects: MAX_REDIRECTS,
     })
     if (response.status !== 200) throw this.#statusError(response)
-    const document = parseServiceDiscoveryDocument(response.body, {
-      hostname,
-      url: response.url,
-      mediaType: response.mediaType,
-    })
+    const document = parseWithWithheldNote(response.note, () =>
+      parseServiceDiscoveryDocument(response.body, { hostname, url: response.url, mediaType: response.mediaType }),
+    )
     // A document that no client can use must not replace a good one.
     findServiceUrl(document, 'providers.v1')
     if (this.#cache.findService('modules.v1') !== undefined) findServiceUrl(document, 'modules.v1')
@@ -178,11 +177,14 @@ export class ServiceDiscoveryClient {
   #statusError(response: UpstreamMetadataResponse): MirrorError | NoDocument {
     const { hostname } = this.#options
     const upstreamUrl = redactUrl(response.url)
-    const upstreamStatus = response.status
+    const { status: upstreamStatus, note } = response
     if (upstreamStatus === 404 && this.#cache.current === undefined) {
-      return new NoDocument(`${hostname} offers no Terraform services: ${upstreamUrl} returned 404`, upstreamUrl)
+      return new NoDocument(
+        `${hostname} offers no Terraform services: ${upstreamUrl} returned 404${note ?? ''}`,
+        upstreamUrl,
+      )
     }
-    const message = `service discovery of ${hostname} failed: ${upstreamUrl} returned ${upstreamStatus}${hint(new URL(this.#wellKnown), upstreamStatus)}`
+    const message = `service discovery of ${hostname} failed: ${upstreamUrl} returned ${upstreamStatus}${note ?? hint(new URL(this.#wellKnown), upstreamStatus)}`
     return new MirrorError('UPSTREAM_STATUS', message, { host: response.url.host, upstreamUrl, upstreamStatus })
   }
 }

@@ -41,7 +41,7 @@ export function invalidRegistryResponseError(
 ): MirrorError {
   const upstreamUrl = redactUrl(response.url)
   const reason = `expected JSON, found ${found} (${response.mediaType === '' ? 'no media type' : response.mediaType})`
-  const message = `${upstreamUrl} is not a valid registry response: ${reason}`
+  const message = `${upstreamUrl} is not a valid registry response: ${reason}${response.note ?? ''}`
   return new MirrorError('UPSTREAM_INVALID', message, { host: response.url.host, upstreamUrl, reason }, cause)
 }
 
@@ -83,5 +83,6 @@ export function unexpectedStatusError(
     upstreamUrl,
     upstreamStatus: response.status,
     ...(detail === undefined ? {} : { detail }),
+    ...(response.note !== undefined && { withheldNote: response.note }),
   })
 }

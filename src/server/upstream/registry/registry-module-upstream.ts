@@ -5,6 +5,7 @@ import { formatModuleAddress, type ModuleAddress } from '../../../terraform/prot
 import { type ModuleDownloadLocation, parseModuleLocation } from '../../../terraform/protocol/module-location.ts'
 import { type ModuleVersionList, parseModuleVersions } from '../../../terraform/protocol/module-versions.ts'
 import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
+import { parseWithWithheldNote } from '../http/credentials.ts'
 import type { OriginClient, UpstreamMetadataRequest, UpstreamMetadataResponse } from '../http-client.ts'
 import type { ModuleSourceFetcher } from '../module-source/module-source-fetcher.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../module-upstream.ts'
@@ -85,7 +86,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
       throw unexpectedStatusError(response, `the location of ${name} ${spelling} returned status`)
     // Clients resolve relative locations against the URL they requested, not the one it redirected to.
     const endpoint = new URL(path, await this.#moduleBase(address, request))
-    const location = parseModuleLocation({ status, header, body, endpoint })
+    const location = parseWithWithheldNote(response.note, () => parseModuleLocation({ status, header, body, endpoint }))
     return { ...(await this.#options.sources.follow(location, request)), ...(response.isStale && { isStale: true }) }
   }
 
@@ -121,7 +122,7 @@ function notFound(
 ): MirrorError<'MODULE_NOT_FOUND'> {
   const address = formatModuleAddress({ hostname, ...rest })
   const upstreamUrl = redactUrl(response.url)
-  const message = `${hostname} has no module ${address.slice(hostname.length + 1)}: ${upstreamUrl} returned 404`
+  const message = `${hostname} has no module ${address.slice(hostname.length + 1)}: ${upstreamUrl} returned 404${response.note ?? ''}`
   return new MirrorError('MODULE_NOT_FOUND', message, { address, upstreamUrl, upstreamStatus: 404 })
 }
 
@@ -131,6 +132,6 @@ function versionNotFound(
   response: UpstreamMetadataResponse,
 ): MirrorError<'VERSION_NOT_FOUND'> {
   const upstreamUrl = redactUrl(response.url)
-  const message = `${address} has no version ${version}: ${upstreamUrl} returned 404`
+  const message = `${address} has no version ${version}: ${upstreamUrl} returned 404${response.note ?? ''}`
   return new MirrorError('VERSION_NOT_FOUND', message, { address, version, upstreamUrl, upstreamStatus: 404 })
 }

@@ -47,7 +47,7 @@ export class RegistryProviderUpstream implements ProviderUpstream {
   async versions(address: ProviderAddress, request: UpstreamRequestContext): Promise<ProviderVersionList> {
     const response = await this.#fetch('versions', address, request)
     const upstreamUrl = redactUrl(response.url)
-    if (response.status === 404) throw this.#notFound(address, upstreamUrl)
+    if (response.status === 404) throw this.#notFound(address, upstreamUrl, response.note)
     if (response.status !== 200)
       throw unexpectedStatusError(response, `the list of versions of ${formatProviderAddress(address)} returned status`)
     const list = parseProviderVersions(parseRegistryJsonResponse(response), { host: response.url.host, upstreamUrl })
@@ -108,8 +108,8 @@ export class RegistryProviderUpstream implements ProviderUpstream {
     )
   }
 
-  #notFound({ namespace, type, hostname }: ProviderAddress, upstreamUrl: string): MirrorError {
-    const message = `${this.#options.hostname} has no provider ${namespace}/${type}: ${upstreamUrl} returned 404`
+  #notFound({ namespace, type, hostname }: ProviderAddress, upstreamUrl: string, note = ''): MirrorError {
+    const message = `${this.#options.hostname} has no provider ${namespace}/${type}: ${upstreamUrl} returned 404${note}`
     const address = formatProviderAddress({ hostname, namespace, type })
     return new MirrorError('PROVIDER_NOT_FOUND', message, { address, upstreamUrl, upstreamStatus: 404 })
   }

@@ -263,7 +263,13 @@ function absent(
   response: UpstreamMetadataResponse,
 ): OriginPlatformMetadataResult & { kind: 'absent' } {
   const detail = extractOriginErrorMessage(response.body, 'json')
-  return { kind: 'absent', platform, upstreamUrl: redactUrl(response.url), ...(detail === undefined ? {} : { detail }) }
+  return {
+    kind: 'absent',
+    platform,
+    upstreamUrl: redactUrl(response.url),
+    ...(detail === undefined ? {} : { detail }),
+    ...(response.note !== undefined && { withheldNote: response.note }),
+  }
 }
 
 /** `+` is sent unescaped, as Terraform does: static file hosts do not decode it. */

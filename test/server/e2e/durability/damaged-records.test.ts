@@ -53,7 +53,9 @@ describe('a damaged record after a restart', () => {
 
   // One restart for all tests, each of which has a provider of its own.
   beforeAll(async () => {
-    mirror = await startMirror({ origin, config: { upstream: { retries: 0 } } })
+    // Any other origin's archive is downloaded again once its record is gone.
+    const origins = { 'registry.example.test': { useHostCredentials: true } }
+    mirror = await startMirror({ origin, config: { upstream: { retries: 0 }, origins } })
     for (const each of [...online, ...offline]) {
       const provider = origin.unusedProvider()
       const archive = (await origin.publish({ provider, version: TEST_VERSION })).package(TEST_PLATFORM)

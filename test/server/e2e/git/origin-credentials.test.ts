@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { fetchModuleFiles } from '../../../fixtures/module-client.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
@@ -31,6 +32,7 @@ beforeAll(async () => {
       origin,
       config: {
         upstream: { retries: 0, proxy: `http://127.0.0.1:${proxy.port}` },
+        origins: { [REGISTRY_HOST]: { useHostCredentials: true } },
         hosts: { [FORGE]: { token: 'planted' } },
       },
     }),

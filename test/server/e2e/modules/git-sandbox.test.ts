@@ -53,7 +53,8 @@ function publish(location: string): string {
 
 function start(config: Record<string, unknown> & { rules?: Record<string, unknown> } = {}): Promise<TestMirror> {
   const { rules = {}, ...rest } = config
-  return startMirror({ origin, config: { upstream: { retries: 0 }, ...rest, origins: { [REGISTRY_HOST]: rules } } })
+  const origins = { [REGISTRY_HOST]: { useHostCredentials: true, ...rules } }
+  return startMirror({ origin, config: { upstream: { retries: 0 }, ...rest, origins } })
 }
 
 async function requestRejectedModule(mirror: TestMirror, location: string): Promise<TestMirrorResponse> {

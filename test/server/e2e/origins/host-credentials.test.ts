@@ -12,10 +12,13 @@ import { runOperatorCommand } from '../../access/two-teams.ts'
 
 const PUBLIC = 'registry.terraform.io'
 const TOFU = 'registry.opentofu.org'
+/** A registry on the Internet, with default settings. */
 const VENDOR = 'registry.vendor.test'
 const COMPANY = 'registry.company.test'
 /** Has public and private content, and the mirror has a token for it. */
 const FORGE = 'forge.example.test'
+/** Matches the pattern `*.tenants.test`. */
+const TENANT = 'acme.tenants.test'
 const STRANGER = 'stranger.example.test'
 const TOKEN = 'company-token'
 const REFS = '/info/refs?service=git-upload-pack'
@@ -32,6 +35,8 @@ let proxyUrl: string
 let count = 0
 
 const repository = (name: string, host = FORGE) => `https://${host}/git/${name}.git`
+const withheldAt = (key: string) => `origins.${key}.useHostCredentials is false`
+const LINE_TO_ADD = 'set useHostCredentials: true'
 const isAnonymous = ({ headers }: { headers: { authorization?: string | undefined } }) => !headers.authorization
 
 function config(origins: Record<string, Record<string, unknown>> = {}, hosts: object = {}) {
@@ -41,7 +46,6 @@ function config(origins: Record<string, Record<string, unknown>> = {}, hosts: ob
     upstream: { retries: 0, proxy: proxyUrl, caFile: './origin-ca.pem' },
     origins: {
       [PUBLIC]: { allowPrivateAddresses },
-      [VENDOR]: { allowPrivateAddresses, useHostCredentials: false },
       [COMPANY]: { allowPrivateAddresses },
       ...origins,
     },
@@ -171,16 +175,29 @@ const ROUTES: Record<string, Route> = {
     }
     for (const [name, json] of Object.entries(files))
       origin.page(STRANGER, `/m/${registry}/a/b/${name}`, fileReply(bufferBody(JSON.stringify(json)), name))
+    const defaults: Record<string, object> = config().origins
     const settings = { networkMirror: `https://${STRANGER}/m/`, verification: { signatures: 'whenListed' } }
-    await using fresh = await startMirror({ origin, config: config({ [registry]: settings }) })
+    await using fresh = await startMirror({
+      origin,
+      config: config({ [registry]: { ...defaults[registry], ...settings } }),
+    })
     const response = await fresh.archive(`${registry}/a/b`, '1.0.0', LINUX)
     return response.status === 200 ? 'served' : response.json().error
   },
 }
 
+/** How hosts hide private content from anonymous clients, other than with a 401. */
+const DENIALS = {
+  'a 403': () => ({ status: 403 }),
+  'a 404': () => ({ status: 404 }),
+  'a sign-in page': () => ({
+    redirect: page(STRANGER, { 'content-type': 'text/html' }, { body: '<html>Sign in</html>\n' }),
+  }),
+}
+
 describe.runIf(ready)('useHostCredentials', () => {
   beforeAll(async () => {
-    origin = opened.use(await startOrigin({ hosts: [STRANGER, PUBLIC, TOFU, VENDOR, COMPANY, FORGE] }))
+    origin = opened.use(await startOrigin({ hosts: [STRANGER, PUBLIC, TOFU, VENDOR, TENANT, COMPANY, FORGE] }))
     proxyUrl = `http://127.0.0.1:${opened.use(await startForwardProxy(origin.port)).port}`
     ssh = opened.use(await TestSshServer.start())
     secrets = opened.use(await TestGitRepository.create())
@@ -209,12 +226,89 @@ describe.runIf(ready)('useHostCredentials', () => {
 
   test.each(Object.entries(ROUTES))("only the company's registry gets private content through %s", async (_, route) => {
     expect(await route(COMPANY)).toBe('served')
-    expect(await route(PUBLIC)).toContain(`origins.${PUBLIC}.useHostCredentials is false`)
+    expect(await route(PUBLIC)).toContain(withheldAt(PUBLIC))
+    expect(await route(VENDOR)).toMatch(new RegExp(`${withheldAt(VENDOR)}.*${LINE_TO_ADD}`))
   })
 
-  test('is false by default for both public registries, and can be set for any origin', async () => {
-    for (const registry of [TOFU, VENDOR]) expect(await gitLocation(registry)).toContain('useHostCredentials')
+  test.each([
+    [VENDOR, 'a token', false, () => ({ token: 'vendor-token' })],
+    [VENDOR, 'a token and the setting', true, () => ({ token: 'vendor-token', useHostCredentials: true })],
+    [VENDOR, 'url', true, () => ({ url: `https://${VENDOR}/` })],
+    [
+      VENDOR,
+      'private addresses, but opted out',
+      false,
+      () => ({ allowPrivateAddresses: true, useHostCredentials: false }),
+    ],
+    [TOFU, 'url and private addresses', false, () => ({ url: `https://${TOFU}/`, allowPrivateAddresses: true })],
+  ])('%s with %s gets a private repository: %s', async (registry, _, isServed, settings) => {
+    await using fresh = await startMirror({ origin, config: config({ [registry]: settings() }) })
+    expect(await gitLocation(registry, fresh)).toContain(isServed ? 'served' : withheldAt(registry))
+  })
+
+  test('a pattern has the same default, and its errors name the pattern', async () => {
+    const withoutTenant = { hosts: [], address: origin.address, caPem: origin.caPem }
+    await using fresh = await startMirror({ origin: withoutTenant, config: config({ '*.tenants.test': {} }) })
+    expect(await gitLocation(TENANT, fresh)).toContain(withheldAt('*.tenants.test'))
     expect(listUrlsWithToken()).toEqual([])
+    await fresh.reload(config({ '*.tenants.test': { useHostCredentials: true } }))
+    expect(await gitLocation(TENANT, fresh)).toBe('served')
+  })
+
+  test('no error suggests the setting for a public registry, where anyone can publish', async () => {
+    for (const route of [gitLocation, archiveLocation]) expect(await route(PUBLIC)).not.toContain(LINE_TO_ADD)
+  })
+
+  test.each(Object.entries(DENIALS))(
+    'the error has the line to add if a host hides content behind %s',
+    async (_, deny) => {
+      origin.reset()
+      const isPrivate = (url: string) => /^\/(private|git\/acme)\//.test(url)
+      origin.fault({ when: (request) => isPrivate(request.url) && isAnonymous(request) }, deny())
+      const names = /^a git location$|^a submodule|^an archive$|checksum|private page|registry's response|^a provider's/
+      for (const [name, route] of Object.entries(ROUTES))
+        if (names.test(name)) expect.soft(await route(VENDOR), name).toContain(LINE_TO_ADD)
+    },
+  )
+
+  test.each(Object.entries({ 'a 401': () => ({ status: 401 }), ...DENIALS }))(
+    'the error has the line to add if a registry has its own login in hosts, and responds with %s',
+    async (_, deny) => {
+      await using fresh = await startMirror({ origin, config: config({}, { [VENDOR]: { basic: 'ci:password' } }) })
+      for (const kind of ['discovery', 'versions', 'download', 'module-versions', 'module-download'] as const) {
+        const fault = origin.fault({ kind, when: isAnonymous }, deny())
+        const route = kind.startsWith('module') ? archiveLocation : providerWith('download_url')
+        expect.soft(await route(VENDOR, fresh), kind).toContain(LINE_TO_ADD)
+        fault.clear()
+      }
+    },
+  )
+
+  test("if the origin's own token is rejected, only an error of git blames the setting", async () => {
+    await using fresh = await startMirror({ origin, config: config({ [FORGE]: { token: 'expired' } }) })
+    origin.fault({ kind: 'module-versions' }, { status: 401 })
+    expect(await archiveLocation(FORGE, fresh)).toMatch(/check the token of this origin$/)
+    origin.reset()
+    expect(await gitLocation(FORGE, fresh)).toContain(LINE_TO_ADD)
+  })
+
+  test('the error has the line to add, however https fails in place of an ssh key', async () => {
+    const hosts = { [FORGE]: { sshKeyFile: ssh.keyFile, knownHostsFile: ssh.knownHostsFile } }
+    await using fresh = await startMirror({ origin, config: config({}, hosts) })
+    const url = `git@${FORGE}:git/acme/secrets.git`
+    for (const status of [401, 404, 503]) {
+      const fault = origin.fault({ repository: 'acme/secrets' }, { status })
+      for (const route of [moduleAt(() => url), submodule(() => url)])
+        expect.soft(await route(VENDOR, fresh), String(status)).toContain(LINE_TO_ADD)
+      fault.clear()
+    }
+  })
+
+  test("without credentials for a private registry's git host, the error names both settings", async () => {
+    await using fresh = await startMirror({ origin, config: { ...config(), hosts: {} } })
+    expect(await gitLocation(VENDOR, fresh)).toMatch(new RegExp(`hosts.${FORGE}.token.*${LINE_TO_ADD}`))
+    const sshLocation = moduleAt(() => ssh.source(secrets.path))
+    expect(await sshLocation(VENDOR, fresh)).toMatch(new RegExp(`sshKeyFile.*${LINE_TO_ADD}`))
   })
 
   test('no error names the setting if it withheld nothing', async () => {
@@ -243,12 +337,10 @@ describe.runIf(ready)('useHostCredentials', () => {
   })
 
   test("on a host that it shares with private repositories, a registry has only the origin's own token", async () => {
-    await using fresh = await startMirror({ origin, config: config({ [FORGE]: { useHostCredentials: false } }) })
+    await using fresh = await startMirror({ origin, config: config() })
     for (const route of [gitLocation, archiveLocation])
       expect(await route(FORGE, fresh)).toContain('useHostCredentials')
-    await fresh.reload(
-      config({ [FORGE]: { useHostCredentials: false, token: TOKEN } }, { [FORGE]: { token: 'other' } }),
-    )
+    await fresh.reload(config({ [FORGE]: { token: TOKEN } }, { [FORGE]: { token: 'other' } }))
     for (const route of [gitLocation, archiveLocation]) expect(await route(FORGE, fresh)).toBe('served')
   })
 
