@@ -232,7 +232,7 @@ verification:
   #payments: { providers: { include: ["*/hashicorp/*"] } } # denies by default; add modules: {} or git: {} if needed
   #all: { providers: {}, modules: {}, git: {}, programs: {} } # everything that the global policy allows
 
-# Recommended with auth or a policy. Among other things, warnings about access rules become errors: see docs/access.md.
+# On by default. Turning it off admits access rules that can give more access than you meant: see docs/access.md.
 #strictAccess: true
 
 # How long a browser stays signed in to the catalog or the console.

@@ -35,7 +35,6 @@ export function buildCompanyConfig(
     admin: { role: 'write' },
   }
   return {
-    strictAccess: true,
     origins: { [IN_HOUSE_HOST]: { filesystem: './in-house' } },
     programs: site.programs,
     ...(hasGit && {

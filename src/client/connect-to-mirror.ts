@@ -73,7 +73,7 @@ export async function connectToMirror(
     if (anonymous.profile.strictAccess)
       closeAndFail(
         anonymous,
-        `${url.host} has strictAccess, so a rejected token ends the command\nCorrect or remove that token. If the mirror offers a login, run: terramirror login ${url}`,
+        `${url.host} rejected your token, and might apply the wrong policy without it\nCorrect or remove that token. If the mirror offers a login, run: terramirror login ${url}`,
       )
     return anonymous
   })
@@ -117,7 +117,7 @@ function checkMissingToken(
   if (process.env.GITHUB_ACTIONS !== 'true') return
   if (audience) {
     const problem = 'The job sets an audience, but gets no OIDC token without the permission "id-token: write"'
-    continueAnonymously(mirror, warn, problem, 'add the permission, or remove --audience and TERRAMIRROR_AUDIENCE')
+    continueAnonymously(mirror, warn, problem, 'Add the permission, or remove --audience and TERRAMIRROR_AUDIENCE')
   } else if (!hasOnlyLogins) {
     // The job may be anonymous on purpose, so not even `strictAccess` stops it.
     warn('The job gets no OIDC token without the permission "id-token: write". Continuing as an anonymous client.')
@@ -128,10 +128,9 @@ function continueAnonymously(
   mirror: ConnectedMirror,
   warn: WarningCallback,
   problem: string,
-  remedy = 'correct the token, or remove it',
+  remedy = 'Correct the token, or remove it',
 ): void {
-  if (mirror.profile.strictAccess)
-    closeAndFail(mirror, `${problem}. The mirror has strictAccess, so ${remedy} to continue as an anonymous client`)
+  if (mirror.profile.strictAccess) closeAndFail(mirror, `${problem}. ${remedy} to continue as an anonymous client`)
   warn(`${problem}. Continuing as an anonymous client.`)
 }
 

@@ -16,7 +16,7 @@ import { applySettingOverride, parseSettingOverride, type SettingOverride } from
 import { listSettingsOverriddenByParent, withParentFreshness } from './parent-settings.ts'
 import { reportIneffectivePolicyRules } from './policy-warnings.ts'
 import { type Config, createConfigSchema, createConfigSectionsSchema } from './schema.ts'
-import { findSchemaAtPath, formatSettingPath, type SettingPath, unwrapSchema } from './schema-path.ts'
+import { findSchemaAtPath, formatSettingPath, type ReportAccessMistake, type SettingPath, unwrapSchema } from './schema-path.ts'
 import { type ConfigProblem, zodIssuesToConfigProblems } from './schema-problems.ts'
 import { bearerTokenSchema } from './value-schemas.ts'
 
@@ -43,6 +43,8 @@ export interface LoadConfigOptions {
   readonly allowsOpenAccess?: boolean
   /** Changes the settings of the file before anything else looks at them. */
   readonly adjust?: (settings: Readonly<Record<string, unknown>>) => unknown
+  /** True if the caller adds origins to the result, so that a policy may name a registry that is not in `origins`. */
+  readonly addsOrigins?: boolean
   /** Gets the file that was read, unless it is a pipe or a device, which cannot be read again. */
   readonly onFile?: (file: { path: string }) => void
   /** Reads the configuration file, and those of placeholders. */
@@ -91,13 +93,13 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
   assertNoProblems(problems, locate)
   for (const path of listSettingsOverriddenByParent(parsed.data))
     warn(path, 'has no effect, because everything comes from the parent; set it there')
-  reportIneffectivePolicyRules(parsed.data, written, report)
-  reportAuthWarnings(parsed.data, report, warn)
-  if (parsed.data.strictAccess && problems.length > 0) {
-    report(['strictAccess'], 'these warnings are errors, so no change in this file takes effect until you fix them')
-    assertNoProblems(problems, locate)
-  }
-  const accessWarnings = formatProblems(problems, locate)
+  const tolerated: ConfigProblem[] = []
+  const reportMistake: ReportAccessMistake = (path, message, isUnsafe) =>
+    (isUnsafe && parsed.data.strictAccess ? problems : tolerated).push({ path, message, namesKey: false })
+  reportIneffectivePolicyRules(parsed.data, written, reportMistake, options.addsOrigins)
+  reportAuthWarnings(parsed.data, reportMistake, warn)
+  assertNoProblems(problems, locate)
+  const accessWarnings = formatProblems(tolerated, locate)
   for (const text of accessWarnings) options.onWarning?.(text)
   const config = withParentFreshness({ ...parsed.data, accessWarnings }, written)
   return withAdminTokenOfEnvironment(withProxyOfEnvironment(config, options.env), options.env)

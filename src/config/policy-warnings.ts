@@ -1,5 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
+import {
+  type AddressPattern,
+  intersectAddressPatterns,
+  parseAddressPattern,
+} from '../terraform/protocol/address-pattern.ts'
 import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
 import { isGlobSuperset } from '../terraform/protocol/glob.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
@@ -7,28 +11,50 @@ import { findMirroredProgramByAddress } from '../terraform/protocol/programs.ts'
 import { isDenyAllPolicy } from './policy-comparison.ts'
 import { type PolicyRules, parsePolicyAddressPattern } from './policy-schema.ts'
 import type { Config } from './schema.ts'
-import type { ReportConfigProblem, SettingPath } from './schema-path.ts'
+import type { ReportAccessMistake, SettingPath } from './schema-path.ts'
 
 const { terraform: TERRAFORM, tofu: OPENTOFU } = DEFAULT_REGISTRIES
 
+const PATTERN_SETTINGS = [
+  ['providers', 'include'],
+  ['providers', 'exclude'],
+  ['modules', 'include'],
+  ['modules', 'exclude'],
+  ['versions'],
+  ['minimumAgeFor'],
+  ['signers'],
+]
+
+/** One entry of a setting in `PATTERN_SETTINGS`. `value` is undefined in a list. */
+interface WrittenPattern {
+  readonly text: string
+  readonly value: unknown
+  readonly version: string | undefined
+  readonly pattern: AddressPattern
+  readonly isHostless: boolean
+}
+
 /**
  * Reports rules that are valid, but do less than they seem to. `written` is the unparsed settings, because only they
- * show which patterns have no host.
+ * show which patterns have no host. If the caller `addsOrigins` later, an unknown registry need not be a typo.
  */
-export function reportIneffectivePolicyRules(config: Config, written: unknown, report: ReportConfigProblem): void {
+export function reportIneffectivePolicyRules(
+  config: Config,
+  written: unknown,
+  report: ReportAccessMistake,
+  addsOrigins = false,
+): void {
   const review = (path: SettingPath, rules: PolicyRules): void => {
-    const reportBelow: ReportConfigProblem = (below, message) => report([...path, ...below], message)
-    reviewHosts(rules, config, reportBelow)
-    const hasAge = rules.minimumAge > 0 || rules.minimumAgeFor.some(({ age }) => age > 0)
-    if (rules.ageFromFirstSeen && !hasAge)
-      reportBelow(['ageFromFirstSeen'], 'has no effect; set it in the policy that has the minimum age')
-    if (config.parent && hasAge && !rules.ageFromFirstSeen)
-      report(
-        path,
-        "a minimum age misses new modules, because a parent does not pass on their dates; move it to the sidecar's policy at the parent",
-      )
-    if (isServed(config.origins, TERRAFORM) && isServed(config.origins, OPENTOFU))
-      reviewHostless(valueAt(written, path), reportBelow)
+    const reportBelow: ReportAccessMistake = (below, message, isUnsafe) =>
+      report([...path, ...below], message, isUnsafe && rules.enforce)
+    for (const setting of PATTERN_SETTINGS) {
+      const patterns = listWrittenPatterns(valueAt(written, path), setting)
+      reviewRegistryHosts(rules, setting, patterns, { origins: config.origins, addsOrigins }, reportBelow)
+      if (isServed(config.origins, TERRAFORM) && isServed(config.origins, OPENTOFU))
+        reviewHostless(rules, setting, patterns, reportBelow)
+    }
+    reviewGitHosts(rules, config, reportBelow)
+    reviewMinimumAge(rules, config, reportBelow)
   }
   if (config.policy) review(['policy'], config.policy)
   for (const [name, rules] of Object.entries(config.policies)) {
@@ -38,77 +64,122 @@ export function reportIneffectivePolicyRules(config: Config, written: unknown, r
     report(
       path,
       `its callers can use nothing, because a named policy denies by default; add "providers: {}", "modules: {}", "git: {}" or "programs: {}" to allow that type, or write "${name}: {}" to block them`,
+      false,
     )
   }
 }
 
-function reviewHosts(rules: PolicyRules, config: Config, report: ReportConfigProblem): void {
-  for (const key of ['providers', 'modules', 'git', 'versions', 'minimumAgeFor', 'signers'] as const) {
-    const rule = rules[key] ?? []
-    const patterns = 'exclude' in rule ? [...(rule.include ?? []), ...rule.exclude] : rule.map(({ pattern }) => pattern)
-    const section = key === 'git' ? 'git' : 'origins'
-    for (const pattern of patterns) {
-      const [host = ''] = pattern.split('/')
-      if (host === '*' || findMirroredProgramByAddress(pattern) || isServed(config[section], host)) continue
-      const hint = host === TERRAFORM ? '; a pattern without a host means that registry' : ''
-      const remedy = 'add the host there, correct it, or remove the pattern'
-      report([key], `${pattern} matches nothing, because ${host} is not in "${section}"${hint}; ${remedy}`)
-    }
+function listWrittenPatterns(policy: unknown, setting: SettingPath): WrittenPattern[] {
+  const written = valueAt(policy, setting) ?? {}
+  const isList = Array.isArray(written)
+  const entries = isList ? written.map((text): [string, unknown] => [`${text}`, undefined]) : Object.entries(written)
+  return entries.flatMap(([text, value]) => {
+    const [address = '', version] = text.split(/ +v?/)
+    const kind = setting[0] === 'modules' ? 'module' : 'provider'
+    const pattern = isList ? parseAddressPattern(address, kind) : parsePolicyAddressPattern(address)
+    if (pattern === undefined || findMirroredProgramByAddress(pattern)) return []
+    return { text, value, version, pattern, isHostless: address.split('/').length < pattern.split('/').length }
+  })
+}
+
+function reviewRegistryHosts(
+  rules: PolicyRules,
+  setting: SettingPath,
+  patterns: readonly WrittenPattern[],
+  { origins, addsOrigins }: { origins: Config['origins']; addsOrigins: boolean },
+  report: ReportAccessMistake,
+): void {
+  for (const { pattern, isHostless } of patterns) {
+    const [host = ''] = pattern.split('/')
+    if (isServed(origins, host)) continue
+    const isPublic = host === TERRAFORM || host === OPENTOFU
+    const mayMeanOtherHost = isHostless || !(isPublic || addsOrigins)
+    const hint = isHostless ? '; a pattern without a host means that registry' : ''
+    const isUnsafe = mayMeanOtherHost && wouldRestrictAt('*', rules, setting, pattern)
+    report(setting.slice(0, 1), explainUnknownHost(pattern, 'origins', hint), isUnsafe)
   }
+}
+
+function reviewGitHosts({ git }: PolicyRules, config: Config, report: ReportAccessMistake): void {
+  const { include = [], exclude = [] } = git ?? {}
+  const servesGit = Object.keys(config.git).length > 0
+  for (const pattern of [...include, ...exclude]) {
+    const [host = ''] = pattern.split('/')
+    if (isServed(config.git, host)) continue
+    report(['git'], explainUnknownHost(pattern, 'git'), servesGit && exclude.includes(pattern))
+  }
+}
+
+function explainUnknownHost(pattern: string, section: string, hint = ''): string {
+  const [host] = pattern.split('/')
+  return `${pattern} matches nothing, because ${host} is not in "${section}"${hint}; add the host there, correct it, or remove the pattern`
 }
 
 /** The remedy names OpenTofu's registry, because `*` would extend an allowlist or exception to private registries. */
-function reviewHostless(policy: unknown, report: ReportConfigProblem): void {
-  const check = (
-    path: SettingPath,
-    entries: [string, unknown][],
-    parse: (text: string) => string | undefined,
-  ): void => {
-    // The registries can have different builds of a provider, signed with different keys.
-    const isSigners = path[0] === 'signers'
-    const all = entries.map(([text, value]) => {
-      const [address = '', version] = text.split(/ +v?/)
-      return { text, value, address, version, pattern: parse(address) ?? '' }
-    })
-    const lacking = all
-      .filter(({ address, pattern }) => address.split('/').length === pattern.split('/').length - 1)
-      .filter(
-        ({ pattern, version, value }) =>
-          !all.some(
-            (other) =>
-              isGlobSuperset(other.pattern, pattern.replace(TERRAFORM, OPENTOFU)) &&
-              other.version === version &&
-              (isSigners || other.value === value || other.pattern === pattern.replace(TERRAFORM, OPENTOFU)),
-          ),
-      )
-    if (lacking[0] === undefined) return
-    const lines = lacking.map(({ text, value }) =>
-      value === undefined ? `"${OPENTOFU}/${text}"` : `"${OPENTOFU}/${text}": ${isSigners ? '[KEY]' : `"${value}"`}`,
+function reviewHostless(
+  rules: PolicyRules,
+  setting: SettingPath,
+  patterns: readonly WrittenPattern[],
+  report: ReportAccessMistake,
+): void {
+  // The registries can have different builds of a provider, signed with different keys.
+  const isSigners = setting[0] === 'signers'
+  const coversOpenTofu = ({ pattern, version, value }: WrittenPattern): boolean =>
+    patterns.some(
+      (other) =>
+        isGlobSuperset(other.pattern, withHost(pattern, OPENTOFU)) &&
+        other.version === version &&
+        (isSigners || other.value === value || other.pattern === withHost(pattern, OPENTOFU)),
     )
-    const effect =
-      path[1] === 'include' ? 'OpenTofu cannot get these items from the mirror' : 'this rule does not apply to OpenTofu'
-    const key = isSigners ? ' with the ID of the key that signs these providers in that registry' : ''
+  const lacking = patterns.filter((each) => each.isHostless && !coversOpenTofu(each))
+  if (lacking[0] === undefined) return
+  const lines = lacking.map(({ text, value }) =>
+    value === undefined ? `"${OPENTOFU}/${text}"` : `"${OPENTOFU}/${text}": ${isSigners ? '[KEY]' : `"${value}"`}`,
+  )
+  const effect =
+    setting[1] === 'include' ? 'OpenTofu cannot get these items from the mirror' : 'this rule does not apply to OpenTofu'
+  const key = isSigners ? ' with the ID of the key that signs these providers in that registry' : ''
+  report(
+    setting,
+    `a pattern without a host means ${TERRAFORM}, so ${effect}; add \`${lines.join(', ')}\`${key}, or name the host if you mean only that registry, as in "${TERRAFORM}/${lacking[0].text}"`,
+    lacking.some(({ pattern }) => wouldRestrictAt(OPENTOFU, rules, setting, pattern)),
+  )
+}
+
+/** True if the policy might allow less if the pattern in this setting had another host. */
+function wouldRestrictAt(host: string, rules: PolicyRules, setting: SettingPath, pattern: AddressPattern): boolean {
+  if (setting[1] === 'include') return false
+  const overlaps = (other: AddressPattern) => intersectAddressPatterns(other, withHost(pattern, host)) !== undefined
+  const { include } = (pattern.split('/').length === 3 ? rules.providers : rules.modules) ?? {}
+  if (include !== undefined && !include.some(overlaps)) return false
+  if (setting[0] !== 'minimumAgeFor') return true
+  const otherAges = rules.minimumAgeFor.filter((rule) => overlaps(rule.pattern)).map(({ age }) => age)
+  const shortestWait = Math.min(rules.minimumAge, ...otherAges)
+  return rules.minimumAgeFor.some((rule) => rule.pattern === pattern && rule.age > shortestWait)
+}
+
+function reviewMinimumAge(rules: PolicyRules, { policy, policies, parent }: Config, report: ReportAccessMistake): void {
+  const hasAge = ({ minimumAge, minimumAgeFor }: PolicyRules) =>
+    minimumAge > 0 || minimumAgeFor.some(({ age }) => age > 0)
+  const admitsUndated = (each: PolicyRules) => hasAge(each) && !each.ageFromFirstSeen
+  if (rules.ageFromFirstSeen && !hasAge(rules)) {
+    const isNeededElsewhere = [policy, ...Object.values(policies)].some((each) => each?.enforce && admitsUndated(each))
+    report(['ageFromFirstSeen'], 'has no effect; set it in the policy that has the minimum age', isNeededElsewhere)
+  }
+  if (parent && admitsUndated(rules))
     report(
-      path,
-      `a pattern without a host means ${TERRAFORM}, so ${effect}; add \`${lines.join(', ')}\`${key}, or name the host if you mean only that registry, as in "${TERRAFORM}/${lacking[0].text}"`,
+      [],
+      "a minimum age misses new modules, because a parent does not pass on their dates; move it to the sidecar's policy at the parent",
+      true,
     )
-  }
-  for (const kind of ['provider', 'module'] as const) {
-    for (const list of ['include', 'exclude']) {
-      const path = [`${kind}s`, list]
-      const entries = Object.values(valueAt(policy, path) ?? []).map((text): [string, unknown] => [
-        `${text}`,
-        undefined,
-      ])
-      check(path, entries, (text) => parseAddressPattern(text, kind))
-    }
-  }
-  for (const key of ['versions', 'minimumAgeFor', 'signers'])
-    check([key], Object.entries(valueAt(policy, [key]) ?? {}), parsePolicyAddressPattern)
+}
+
+function withHost(pattern: AddressPattern, host: string): AddressPattern {
+  return pattern.replace(/^[^/]+/, host) as AddressPattern
 }
 
 function isServed(section: object, host: string): boolean {
-  return matchConfiguredOrigin(Object.keys(section), host) !== undefined
+  return host === '*' || matchConfiguredOrigin(Object.keys(section), host) !== undefined
 }
 
 function valueAt(settings: unknown, path: SettingPath): unknown {

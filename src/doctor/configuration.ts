@@ -11,7 +11,7 @@ import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'
 import { diagnoseMountedFiles } from './mounts.ts'
 import { findOwnerIfUnreadable } from './other-user.ts'
 
-const FIX_ACCESS = 'Make that change, then set "strictAccess: true"; see docs/access.md.'
+const FIX_ACCESS = 'Make that change; see docs/access.md.'
 const LEAVE_IT = 'If this is intended, no action is needed.'
 
 /**
