@@ -16,7 +16,13 @@ import { applySettingOverride, parseSettingOverride, type SettingOverride } from
 import { listSettingsOverriddenByParent, withParentFreshness } from './parent-settings.ts'
 import { reportIneffectivePolicyRules } from './policy-warnings.ts'
 import { type Config, createConfigSchema, createConfigSectionsSchema } from './schema.ts'
-import { findSchemaAtPath, formatSettingPath, type ReportAccessMistake, type SettingPath, unwrapSchema } from './schema-path.ts'
+import {
+  findSchemaAtPath,
+  formatSettingPath,
+  type ReportAccessMistake,
+  type SettingPath,
+  unwrapSchema,
+} from './schema-path.ts'
 import { type ConfigProblem, zodIssuesToConfigProblems } from './schema-problems.ts'
 import { bearerTokenSchema } from './value-schemas.ts'
 
@@ -39,7 +45,10 @@ export interface LoadConfigOptions {
   readonly env: NodeJS.ProcessEnv
   /** Reads only these settings. The others keep their defaults, and their placeholders and errors are ignored. */
   readonly only?: readonly (keyof Config)[]
-  /** For a command that only needs to find a mirror, which may have been given its `auth` with `--set`. */
+  /**
+   * For a command that only needs to find a mirror. That mirror may have been given its `auth` with `--set`, or have
+   * rejected a reload with unsafe access rules.
+   */
   readonly allowsOpenAccess?: boolean
   /** Changes the settings of the file before anything else looks at them. */
   readonly adjust?: (settings: Readonly<Record<string, unknown>>) => unknown
@@ -93,9 +102,10 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
   assertNoProblems(problems, locate)
   for (const path of listSettingsOverriddenByParent(parsed.data))
     warn(path, 'has no effect, because everything comes from the parent; set it there')
+  const isStrict = parsed.data.strictAccess && !options.allowsOpenAccess
   const tolerated: ConfigProblem[] = []
   const reportMistake: ReportAccessMistake = (path, message, isUnsafe) =>
-    (isUnsafe && parsed.data.strictAccess ? problems : tolerated).push({ path, message, namesKey: false })
+    (isUnsafe && isStrict ? problems : tolerated).push({ path, message, namesKey: false })
   reportIneffectivePolicyRules(parsed.data, written, reportMistake, options.addsOrigins)
   reportAuthWarnings(parsed.data, reportMistake, warn)
   assertNoProblems(problems, locate)

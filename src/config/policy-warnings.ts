@@ -137,7 +137,9 @@ function reviewHostless(
     value === undefined ? `"${OPENTOFU}/${text}"` : `"${OPENTOFU}/${text}": ${isSigners ? '[KEY]' : `"${value}"`}`,
   )
   const effect =
-    setting[1] === 'include' ? 'OpenTofu cannot get these items from the mirror' : 'this rule does not apply to OpenTofu'
+    setting[1] === 'include'
+      ? 'OpenTofu cannot get these items from the mirror'
+      : 'this rule does not apply to OpenTofu'
   const key = isSigners ? ' with the ID of the key that signs these providers in that registry' : ''
   report(
     setting,

@@ -18,15 +18,22 @@ const ALL = { providers: {}, modules: {}, git: {}, programs: {} }
 const TEAM = { providers: { include: ['*/acme/*'] } }
 
 const load = (settings: object) => loadConfig({ skipsFile: true, adjust: () => settings, set: [], cwd: '/', env: {} })
-const loadStrictly = (settings: object) => load({ ...settings, strictAccess: true })
+const loadLeniently = (settings: object) => load({ ...settings, strictAccess: false })
 const identities = (...entries: object[]) =>
   entries.map((entry, index) => ({ name: `id${index}`, issuer: 'https://sso.example', audience: 'a', ...entry }))
 
-/** The line that the only warning suggests. With `strictAccess`, that warning must be an error. */
-async function suggestionFor(settings: object): Promise<string> {
-  const { accessWarnings = [] } = await load(settings)
+async function loadWithoutWarnings(settings: object) {
+  const config = await load(settings)
+  expect(config.accessWarnings).toEqual([])
+  return config
+}
+
+/** The line that is suggested for the only mistake. With default settings, that mistake must have this severity. */
+async function suggestionFor(settings: object, severity = 'error'): Promise<string> {
+  const { accessWarnings = [] } = await loadLeniently(settings)
   expect(accessWarnings).toHaveLength(1)
-  await expect(loadStrictly(settings)).rejects.toThrow(accessWarnings[0])
+  if (severity === 'error') await expect(load(settings)).rejects.toThrow(accessWarnings[0])
+  else expect((await load(settings)).accessWarnings).toEqual(accessWarnings)
   return accessWarnings[0]?.split('`')[1] ?? ''
 }
 
@@ -44,7 +51,8 @@ describe('a pattern without a host', () => {
     [`signers: { acme/*: [${KEY}], FIX }`, 'acme/a', false],
   ])('in %s, the suggested line extends the rule to OpenTofu, and to no other host', async (rules, item, isAllowed) => {
     const withLine = (line: string) => parse(`policy: { ${rules.replace('FIX', line.replace('KEY', KEY))} }`)
-    const policies = getApplicablePolicies(await loadStrictly(withLine(await suggestionFor(withLine('')))), undefined)
+    const line = await suggestionFor(withLine(''), isAllowed ? 'warning' : 'error')
+    const policies = getApplicablePolicies(await loadWithoutWarnings(withLine(line)), undefined)
     const facts = { version: '1.0.0' as Version, releasedAt: 0, signers: [undefined] }
     const allows = (address: string) =>
       policies.flatMap((each) => [
@@ -86,8 +94,60 @@ test.each([
     'a revoked token without a policy',
     { auth: { tokens: { a: { sha256: 'a'.repeat(64), revoked: true } }, identities: identities({ policy: 'TEAM' }) } },
   ],
-])('strictAccess accepts %s', async (_, settings) => {
-  await expect(loadStrictly({ policies: { TEAM, ALL }, ...settings })).resolves.toBeDefined()
+])('there is no error or warning for %s', async (_, settings) => {
+  await loadWithoutWarnings({ policies: { TEAM, ALL }, ...settings })
+})
+
+describe('a mistake is an error only if it can give more access', () => {
+  const GITHUB = 'https://token.actions.githubusercontent.com'
+  const TOFU_ONLY = 'origins: registry.opentofu.org'
+  const GIT = 'git: { github.com: { include: [acme/*] } }'
+  const TOKENS = `auth: { tokens: { a: { sha256: ${'a'.repeat(64)}, policy: p }, b: { sha256: ${'b'.repeat(64)} } } }`
+  const BY_SUB = { issuer: GITHUB, claims: { sub: 'repo:acme/**' } }
+  const BLOCK = { claims: { sub: 'kim' }, policy: 'p' }
+  const auth = (...entries: object[]) => `auth: ${JSON.stringify({ identities: identities(...entries) })}`
+  const withRole = (role: string) => auth({ claims: { sub: 'kim' }, admin: { role } }, { policy: 'p' })
+
+  test.each([
+    ['warning', 'policy: { providers: { include: typo.example/a/b } }'],
+    ['error', 'policy: { providers: { exclude: typo.example/a/b } }'],
+    ['error', 'policy: { modules: { exclude: typo.example/a/b/c } }'],
+    ['error', 'policy: { versions: { typo.example/a/b: "> 1" } }'],
+    ['error', `policy: { signers: { typo.example/a/b: [${KEY}] } }`],
+    ['error', 'policy: { minimumAge: 1d, minimumAgeFor: { typo.example/a/b: 2d } }'],
+    ['warning', 'policy: { minimumAge: 1d, minimumAgeFor: { typo.example/a/b: 0s } }'],
+    ['error', 'policy: { minimumAge: 3d, minimumAgeFor: { "*/a/*": 0s, a/b: 1d } }'],
+    ['warning', 'policy: { minimumAge: 3d, minimumAgeFor: { "*/c/*": 0s, a/b: 1d } }'],
+    ['error', 'policy: { providers: { include: "*/a/*", exclude: a/b } }'],
+    ['warning', 'policy: { providers: { include: registry.terraform.io/a/*, exclude: a/b } }'],
+    ['error', 'policy: { providers: { include: registry.terraform.io/a/* }, versions: { a/b/c: "> 1" } }'],
+    ['warning', `${TOFU_ONLY}, policy: { providers: { include: a/b } }`],
+    ['error', `${TOFU_ONLY}, policy: { providers: { exclude: a/b } }`],
+    ['warning', `${TOFU_ONLY}, policy: { providers: { exclude: registry.terraform.io/a/b } }`],
+    ['warning', 'origins: registry.terraform.io, policy: { versions: { registry.opentofu.org/a/b: "> 1" } }'],
+    ['warning', `${GIT}, policy: { git: { include: typo.example/a/b } }`],
+    ['error', `${GIT}, policy: { git: { exclude: typo.example/a/b } }`],
+    ['warning', 'policy: { git: { exclude: github.com/a/b } }'],
+    ['warning', 'policy: { enforce: false, providers: { exclude: a/b } }'],
+    ['warning', 'parent: { url: "https://a.example/" }, policy: { enforce: false, minimumAge: 1d }'],
+    ['warning', 'policy: { ageFromFirstSeen: true }'],
+    ['error', 'policy: { ageFromFirstSeen: true }, policies: { p: { providers: {}, minimumAge: 1d } }'],
+    ['warning', 'policies: { p: { preReleases: false } }'],
+    ['error', `${TOKENS}, policies: { p: { providers: {} } }`],
+    ['warning', `${TOKENS}, policies: { p: { providers: {}, enforce: false } }`],
+    ['warning', `${TOKENS}, policies: { p: ${JSON.stringify(ALL)} }`],
+    ['error', `${withRole('read')}, policies: { p: { providers: {} } }`],
+    ['warning', `${withRole('write')}, policies: { p: { providers: {} } }`],
+    ['warning', auth({ issuer: GITHUB, claims: { repository_id: 1 } }, BY_SUB, {})],
+    ['error', auth(BY_SUB, { issuer: GITHUB, claims: { repository_owner_id: 1 } })],
+  ])('%s: %s', async (severity, settings) => {
+    await suggestionFor(parse(`{ ${settings} }`), severity)
+  })
+
+  test('a misplaced block is only a warning if its policy is not enforced', async () => {
+    const { accessWarnings } = await load(parse(`{ ${auth({}, BLOCK)}, policies: { p: { enforce: false } } }`))
+    expect(accessWarnings).toContainEqual(expect.stringContaining('move it above id0'))
+  })
 })
 
 test('a token without a policy is reported if an identity has one', async () => {
@@ -113,28 +173,40 @@ describe('a missing claim', () => {
     [{ ...ALL, minimumAge: '1d' }, ALL],
     [{ ...ALL, minimumAgeFor: { '*/acme/a': '1d' } }, ALL],
     [{ ...ALL, preReleases: false }, ALL],
-  ])(
-    'a missing claim causes a warning if it widens the policy from %j to %j, but not the reverse',
-    async (less, more) => {
-      expect(await suggestionFor(pair({ policy: 'less' }, { policy: 'more' }, { less, more }))).toBe('"groups": "**"')
-      await loadStrictly(pair({ policy: 'more' }, { policy: 'less' }, { less, more }))
-    },
-  )
+  ])('a missing claim is an error if it widens the policy from %j to %j, but not the reverse', async (less, more) => {
+    expect(await suggestionFor(pair({ policy: 'less' }, { policy: 'more' }, { less, more }))).toBe('"groups": "**"')
+    await loadWithoutWarnings(pair({ policy: 'more' }, { policy: 'less' }, { less, more }))
+  })
 
   test.each([
     [{}, { role: 'metrics' }],
     [{ admin: { role: 'read' } }, { role: 'write' }],
     [{ admin: { role: 'publish', addresses: 'a.example/a/b' } }, { role: 'publish', addresses: 'a.example/a/*' }],
-  ])('a missing claim causes a warning if it raises %j to the role %j, but not the reverse', async (less, admin) => {
+  ])('a missing claim is an error if it raises %j to the role %j, but not the reverse', async (less, admin) => {
     expect(await suggestionFor(pair(less, { admin, claims: { team: 'b' } }))).toBe('"groups": "**"')
-    await loadStrictly(pair({ admin }, { ...less, claims: { team: 'b' } }))
+    await loadWithoutWarnings(pair({ admin }, { ...less, claims: { team: 'b' } }))
+  })
+
+  test.each([
+    ['https://agent.buildkite.com', { organization_slug: 'a' }, { pipeline_slug: 'b' }, { build_tag: 'v*' }],
+    ['https://gitlab.example', { namespace_id: 1 }, { project_path: 'a/b' }, { environment: 'test' }],
+    ['https://token.actions.githubusercontent.com', { repository_id: 1 }, { event_name: 'push' }, { environment: 'a' }],
+  ])('at %s, only a claim that a job can lack is an error', async (issuer, owner, always, optional) => {
+    const narrowBy = (claims: object) =>
+      pair(
+        { issuer, claims: { ...owner, ...claims }, policy: 'TEAM' },
+        { issuer, claims: owner, policy: 'ALL' },
+        { TEAM, ALL },
+      )
+    await loadWithoutWarnings(narrowBy(always))
+    await suggestionFor(narrowBy(optional))
   })
 
   test.each([{ audience: 'b' }, { issuer: 'https://b.example' }, { claims: { repository_id: 2 } }])(
     'a missing claim causes no warning if the later identity has %j',
     async (other) => {
       const first = { claims: { repository_id: 1, environment: 'test' }, policy: 'TEAM' }
-      await expect(loadStrictly(pair(first, { ...other, policy: 'ALL' }, { TEAM, ALL }))).resolves.toBeDefined()
+      await loadWithoutWarnings(pair(first, { ...other, policy: 'ALL' }, { TEAM, ALL }))
     },
   )
 })
@@ -147,7 +219,7 @@ const listKeySources = (name: string): object[] => [
 const SOURCES = ['a', 'b'].flatMap(listKeySources)
 
 test.each([{}, ...listKeySources('a'), ...repetitions(...listKeySources('b'))])(
-  'a blocking identity with the key source %j causes a warning if a wider one has another',
+  'a blocking identity with the key source %j is an error if a wider one has another',
   async (own) => {
     const before = (first: object, later: object) => ({
       auth: { identities: identities({ claims: { sub: 'a' }, policy: 'none', ...first }, later) },
@@ -156,7 +228,7 @@ test.each([{}, ...listKeySources('a'), ...repetitions(...listKeySources('b'))])(
     for (const other of [{}, ...SOURCES].filter((each) => JSON.stringify(each) !== JSON.stringify(own))) {
       const suggested = parse(await suggestionFor(before(own, other)))
       expect([own, other]).toContainEqual(suggested)
-      await loadStrictly(before(suggested, suggested))
+      await loadWithoutWarnings(before(suggested, suggested))
     }
   },
 )
@@ -168,9 +240,10 @@ describe('a missing claim that leads to the anonymous policy', () => {
     policies: { TEAM, ALL },
   })
 
-  test('falling back to a wider anonymous policy causes a warning, except with strictAccess', async () => {
-    expect((await load(open(team))).accessWarnings).toEqual([expect.stringMatching(/"groups".*`strictAccess: true`/)])
-    await loadStrictly(open(team))
+  test('falling back to a wider anonymous policy causes a warning only with strictAccess: false', async () => {
+    const { accessWarnings } = await loadLeniently(open(team))
+    expect(accessWarnings).toEqual([expect.stringMatching(/"groups".*remove `strictAccess: false`/)])
+    await loadWithoutWarnings(open(team))
   })
 
   test.each([
@@ -178,7 +251,7 @@ describe('a missing claim that leads to the anonymous policy', () => {
     ['every token has the claim', [{ ...team, claims: { sub: 'a' } }]],
     ['another identity takes the token', [team, { ...team, claims: { sub: '*' } }]],
   ])('there is no warning about falling back to anonymous if %s', async (_, entries) => {
-    expect((await load(open(...entries))).accessWarnings).toEqual([])
+    expect((await loadLeniently(open(...entries))).accessWarnings).toEqual([])
   })
 })
 
@@ -187,8 +260,8 @@ test.each(['repo:acme/**', 'repo:acme/a*:ref:refs/heads/main'])(
   async (sub) => {
     const issuer = 'https://token.actions.githubusercontent.com'
     const withClaims = (claims: object) => ({ auth: { identities: identities({ issuer, claims }) } })
-    const claims = parse(`{ ${await suggestionFor(withClaims({ sub }))} }`)
-    await loadStrictly(withClaims(claims))
+    const claims = parse(`{ ${await suggestionFor(withClaims({ sub }), 'warning')} }`)
+    await loadWithoutWarnings(withClaims(claims))
     expect(claims.repository_owner).toBe('acme')
     for (const name of ['acme/app', 'acme@1/app@2'])
       expect(matchesGlob(claims.sub, `repo:${name}:ref:refs/heads/main`)).toBe(true)
@@ -205,14 +278,14 @@ describe('an identity that blocks one person or repository', () => {
     ['has another audience', [{ ...block, audience: 'b' }, staff], 'blocks no token'],
     ['has a misspelled issuer', [{ ...block, issuer: 'https://sso.example/' }, staff], 'blocks no token'],
   ])('a blocking identity is reported as ineffective if it %s', async (_, entries, text) => {
-    await expect(loadStrictly(inOrder(...entries))).rejects.toThrow(text)
+    await expect(load(inOrder(...entries))).rejects.toThrow(text)
   })
 
   test.each([{}, { sub: '*' }, { groups: 'admins' }])(
     'a blocking identity is reported as incomplete if a second audience accepts %j',
     async (claims) => {
       const entries = [block, staff, { audience: 'b', claims }]
-      await loadStrictly(inOrder({ ...block, ...parse(await suggestionFor(inOrder(...entries))) }, ...entries))
+      await loadWithoutWarnings(inOrder({ ...block, ...parse(await suggestionFor(inOrder(...entries))) }, ...entries))
     },
   )
 
@@ -222,13 +295,13 @@ describe('an identity that blocks one person or repository', () => {
     ['other subjects', { claims: { sub: 'job:*' } }],
     ['the same person, as an exception', { claims: block.claims }],
   ])('a blocking identity need not cover an audience that is for %s', async (_, other) => {
-    await loadStrictly(inOrder(block, staff, { ...other, audience: 'b' }))
+    await loadWithoutWarnings(inOrder(block, staff, { ...other, audience: 'b' }))
   })
 
   test('at Entra ID, blocking identities may have a different sub for each audience', async () => {
     const entries = [block, { ...block, audience: 'b', claims: { sub: 'kim-b' } }, staff, { ...staff, audience: 'b' }]
-    await expect(loadStrictly(inOrder(...entries))).rejects.toThrow('only for its own audience')
-    await loadStrictly(
+    await expect(load(inOrder(...entries))).rejects.toThrow('only for its own audience')
+    await loadWithoutWarnings(
       inOrder(...entries.map((each) => ({ ...each, issuer: 'https://login.microsoftonline.com/a/v2.0' }))),
     )
   })
@@ -239,7 +312,7 @@ describe('an identity that blocks one person or repository', () => {
       { issuer, claims: { repository_id: 7 }, policy: 'none' },
       { issuer, claims: { repository_owner_id: 1 } },
     ]
-    const { auth } = await loadStrictly(inOrder(...entries))
+    const { auth } = await loadWithoutWarnings(inOrder(...entries))
     const lacking = { iss: issuer, aud: 'a', repository_owner_id: '1' }
     expect(auth?.identities.map((each) => matchClaims(each, lacking, true).result)).toEqual(['undecided', 'yes'])
   })
@@ -251,13 +324,13 @@ describe('an identity that blocks a group', () => {
 
   async function warningsFor(entries: object[]): Promise<string[]> {
     const warnings: string[] = []
-    const adjust = () => ({ strictAccess: true, auth: { identities: identities(...entries) }, policies: { none: {} } })
+    const adjust = () => ({ auth: { identities: identities(...entries) }, policies: { none: {} } })
     await loadConfig({ skipsFile: true, adjust, set: [], cwd: '/', env: {}, onWarning: (text) => warnings.push(text) })
     return warnings
   }
 
   test.each([staff.claims, block.claims, {}, { groups: '**' }, { email: '*@acme.example' }])(
-    'an earlier identity with the claims %j causes a warning, which is no error with strictAccess',
+    'an earlier identity with the claims %j causes a warning, but no error',
     async (claims) => {
       expect(await warningsFor([{ claims }, block])).toEqual([expect.stringMatching(/id1 does not block.*above id0/)])
     },
@@ -275,7 +348,7 @@ describe('an identity that blocks a group', () => {
   })
 })
 
-test("minimumAge in a sidecar's policy causes a warning", async () => {
+test("minimumAge in a sidecar's policy is an error", async () => {
   const settings = { parent: { url: 'https://mirror.example/' }, policy: { minimumAge: '3d' } }
-  await expect(loadStrictly(settings)).rejects.toThrow('misses new modules')
+  await expect(load(settings)).rejects.toThrow('misses new modules')
 })

@@ -8,6 +8,7 @@ import { TempSourceDirectory } from '../fixtures/temp-source-directory.ts'
 const sha256 = 'a'.repeat(64)
 const GITHUB = 'https://token.actions.githubusercontent.com'
 const GOOGLE = 'https://accounts.google.com'
+const UUID = '0184990a-4782-42b5-afc1-16715b10b8ff'
 const PLAIN = { host: '0.0.0.0', tls: 'off' }
 const identity = (issuer: string, claims: object | null) => ({
   auth: { identities: [{ name: 'ci', issuer, audience: 'a', claims }] },
@@ -66,6 +67,7 @@ test.each([
   identity(GITHUB, { repository_owner_id: 1234567 }),
   identity(GITHUB, { repository: 'acme/*' }),
   identity('https://gitlab.com', { project_path: 'acme/**' }),
+  identity(`https://oidc.circleci.com/org/${UUID}`, {}),
   identity('https://gitlab.com', { groups_direct: 'acme/**' }),
   atGoogle({ hd: 'acme.example' }),
   atGoogle({ email: '*@acme.iam.gserviceaccount.com' }),
@@ -78,6 +80,20 @@ test.each([GOOGLE, 'accounts.google.com'])('an identity that any account at %s m
     const loading = load({ auth: { identities: [{ name: 'a', issuer, audience: 'a', keysUrl: GOOGLE, claims }] } })
     await expect(loading).rejects.toThrow(/auth\.identities\[0\]\.claims: anyone can get a token.*hd: example\.com/)
   }
+})
+
+test.each([
+  ['https://agent.buildkite.com', { pipeline_slug: 'deploy' }, { organization_slug: 'acme' }],
+  ['https://agent.buildkite.com', { organization_slug: 'acme*' }, { pipeline_id: UUID }],
+  ['https://agent.buildkite.com', { sub: 'organization:acme**' }, { sub: 'organization:acme:**' }],
+  ['https://agent.buildkite.com', { queue_key: 'default' }, { sub: UUID }],
+  ['https://oidc.circleci.com', { 'oidc.circleci.com/vcs-ref': 'refs/heads/main' }, { sub: `org/${UUID}/**` }],
+  ['https://app.terraform.io', { terraform_workspace_name: 'prod' }, { terraform_organization_name: 'acme' }],
+  ['https://app.eu.terraform.io', { sub: 'organization:**' }, { terraform_workspace_id: 'ws-1' }],
+  ['https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0', { sub: '*' }, { oid: UUID }],
+])('at %s, any customer matches %j, so even strictAccess: false requires a claim like %j', async (issuer, any, own) => {
+  await expect(load({ ...identity(issuer, any), strictAccess: false })).rejects.toThrow(/claims: anyone can get/)
+  await expect(load(identity(issuer, own))).resolves.toBeDefined()
 })
 
 test('a reload cannot enable auth while the running listener still has TLS off', async () => {
@@ -102,10 +118,10 @@ test('parsing an address pattern is idempotent, and the pattern matches its own 
   fc.assert(property, { seed: 16, numRuns: 2_000 })
 })
 
-test('a rule for a host that is not served causes a warning', async () => {
+test('an include for a host that is not served causes a warning', async () => {
   const warnings: string[] = []
   await load(
-    { origins: ['*.a.example'], policy: { providers: { exclude: ['acme/s', '*/a/b', 'b.a.example/a/b'] } } },
+    { origins: ['*.a.example'], policy: { providers: { include: ['acme/s', '*/a/b', 'b.a.example/a/b'] } } },
     warnings,
   )
   expect(warnings).toEqual([expect.stringContaining('policy.providers: registry.terraform.io/acme/s matches nothing')])

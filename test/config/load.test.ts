@@ -47,7 +47,7 @@ describe('defaults', () => {
         trustedProxies: [],
       },
       policies: {},
-      strictAccess: false,
+      strictAccess: true,
       seedInPlace: false,
       sessionLifetime: 12 * 3_600_000,
       accessWarnings: [],

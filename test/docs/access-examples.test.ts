@@ -45,7 +45,7 @@ test.each(examples)(
   },
 )
 
-test.each(examples)('with strictAccess, a person can be blocked in example $index of $page', async ({ settings }) => {
+test.each(examples)('a person can be blocked in example $index of $page', async ({ settings }) => {
   const block = parse(readDocsCodeBlocks('access.md', 'yaml', 'Identities').join(''))
   const { auth, policies } = settings
   const [{ issuer, audience, keys }] = auth?.identities ?? block.auth.identities
@@ -53,11 +53,12 @@ test.each(examples)('with strictAccess, a person can be blocked in example $inde
   const first = { ...block.auth.identities[0], name: 'first', issuer, audience, claims, ...(keys && { keys }) }
   const identities = [first, ...(auth?.identities ?? [])]
   const blocked = { auth: { ...auth, identities }, policies: { ...policies, ...block.policies } }
-  await expect(load({ ...settings, ...blocked, strictAccess: true })).resolves.toBeDefined()
+  expect((await load({ ...settings, ...blocked })).accessWarnings).toEqual([])
 })
 
-test.each([...new Set(examples.map(({ page }) => page))])('the access examples of %s enable strictAccess', (page) => {
-  expect(readDocsCodeBlocks(page, 'yaml').join('')).toMatch(/^ *strictAccess: true/m)
+test('no example sets strictAccess', () => {
+  for (const page of pages.filter((name) => name.endsWith('.md')))
+    expect(readDocsCodeBlocks(page, 'yaml').join(''), page).not.toContain('strictAccess')
 })
 
 test('every page that offers a token in a path warns that errors reveal it', () => {

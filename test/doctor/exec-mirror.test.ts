@@ -123,7 +123,7 @@ test.each([401, 403])("doctor and login attribute a reverse proxy's %i to its si
   vi.unstubAllEnvs()
 })
 
-test('doctor warns about a token that the mirror ignores', async () => {
+test('doctor reports a token that the mirror ignores', async () => {
   const config = {
     auth: { anonymous: 'all', tokens: { red: createTokenConfig('red', { policy: 'all' }) } },
     policies: { all: { providers: {} } },
@@ -132,9 +132,8 @@ test('doctor warns about a token that the mirror ignores', async () => {
   const env = { TERRAMIRROR_URL: open.url, TERRAMIRROR_CA_FILE: join(open.dataDir, 'trust', 'ca.pem') }
   const findings = await doctor({ ...env, TERRAMIRROR_TOKEN: getTestToken('unknown') })
   expect(findings.warningsAndProblems).toEqual([
-    expect.stringMatching(/^warning credentials: .*matches no identity or token/),
+    expect.stringMatching(/^problem credentials: .*matches no identity or token.*Correct the token/),
   ])
-  expect(findings.linesStartingWith('ok caller')).toContain('an anonymous client')
 })
 
 test('doctor reports the built-in mirror without starting it, and still checks the server defaults', async () => {

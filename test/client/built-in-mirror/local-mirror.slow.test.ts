@@ -106,6 +106,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(origin.requests.map(({ headers }) => headers.authorization)).not.toContain(`Basic ${btoa('ci:password')}`)
   })
 
+  test('accepts a ban at a registry that only a TF_TOKEN variable adds', async () => {
+    await using laptop = await TestLaptop.create(first)
+    await laptop.configureBuiltIn(testbed.origin, { policy: { providers: { exclude: ['tf.example.test/acme/old'] } } })
+    expect(await laptop.exec(init, { cwd: await laptop.project(WIDGET) })).toMatchObject({ code: 0 })
+  })
+
   test('is shared by 8 concurrent runs, which cause only one download', async () => {
     await using laptop = await configured()
     // Each git module costs a run several more processes.

@@ -30,9 +30,9 @@ describe('terramirror config', () => {
       prefetch: {}
       auth:
         tokens: { ci: { sha256: ${'9f2c'.repeat(16)}, expires: 2030-06-30, policy: team } }
-        identities: [{ name: staff, issuer: "https://sso.example", audience: mirror }]
+        identities: [{ name: staff, issuer: "https://sso.example", audience: mirror, policy: team }]
         login: { identity: staff, clientId: mirror }
-      policy: { versions: { hashicorp/aws: ">= 5.0, != 5.90.0" }, signers: { "hashicorp/*": [34365D9472D7468F] } }
+      policy: { versions: { "*/hashicorp/aws": ">= 5.0, != 5.90.0" }, signers: { "*/hashicorp/*": [34365D9472D7468F] } }
       policies: { team: { providers: { include: [hashicorp/*] }, minimumAge: 36h, minimumAgeFor: { "hashicorp/aws 5.90.1": 0s, "acme/*": 1d } } }`
     await writeFile(file, yaml)
     const load = () => loadConfig({ file, set: [], cwd: tempDir.path, env: {} })

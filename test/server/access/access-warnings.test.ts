@@ -1,3 +1,4 @@
+import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { getClientCommandName, TestLaptop } from '../../client/laptop.ts'
@@ -5,6 +6,7 @@ import { findClients } from '../../clients.ts'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { runCommand } from '../../fixtures/run-command.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { signInToConsole } from '../ui/console-client.ts'
 import { createIdentityConfig, TestJwtSigningKey } from './issuer.ts'
@@ -58,11 +60,19 @@ test('the console shows a reload that strictAccess rejected, followed by the cur
   await configure([{}, { policy: undefined }])
   const { open } = await signInToConsole(mirror, getTestToken('oncall'))
   await configure([{ policy: undefined }, {}], true)
-  expect((await open('')).text).toMatch(/was rejected.*id0 has no policy.*no change.*id1 has no policy/s)
+  expect((await open('')).text).toMatch(/was rejected.*id0 has no policy.*id1 has no policy/s)
   expect(mirror.logText).toContain('new bans and revocations are not in effect')
   await configure([{}], true)
   expect((await open('')).text).not.toContain('has no policy')
   expect(mirror.logText).not.toContain('accessWarnings')
+})
+
+test.each(['healthcheck', 'client-config'])('%s works after a reload rejected an unsafe rule', async (command) => {
+  await configure([{ policy: undefined }, {}], true)
+  const file = join(mirror.directory, 'config.yaml')
+  const port = `listen.port=${new URL(mirror.url).port}`
+  expect(await runCommand(['config', '--config', file])).toMatchObject({ code: 1 })
+  expect(await runCommand([command, '--config', file, '--set', port])).toMatchObject({ code: 0 })
 })
 
 test.runIf(hasPrograms('terraform')).each([

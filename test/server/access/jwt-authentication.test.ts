@@ -100,7 +100,8 @@ describe('JWT authentication of CI jobs', () => {
   })
 
   test('uses the first identity that a JWT matches, or else anonymous access if that is allowed', async () => {
-    const rest = createIdentityConfig(origin, { name: 'rest', claims: { groups: 'dev', id: 7 }, policy: 'blue' })
+    const claims = { groups: 'dev', id: 7, repository: '**', ref: '**' }
+    const rest = createIdentityConfig(origin, { name: 'rest', claims, policy: 'blue' })
     await using own = await start({ identities: [createIdentityConfig(origin), rest], anonymous: 'public' })
     const sees = (claims: object) =>
       Promise.all(
@@ -110,8 +111,8 @@ describe('JWT authentication of CI jobs', () => {
       )
     expect(await sees({ groups: ['ops', 'dev'], id: '7' })).toEqual([true, false, true])
     expect(await sees({ groups: ['ops', 'dev'], id: '7', ref: 'tag' })).toEqual([false, true, true])
-    expect(await sees({ aud: 'the origin' })).toEqual([false, false, true])
-    expect(own.logText).toContain('it was issued for another audience')
+    expect(await sees({ iss: 'https://origin.example', aud: 'the origin' })).toEqual([false, false, true])
+    expect(own.logText).toContain('its client is treated as anonymous')
     expect(keyRequests()).toHaveLength(1)
   })
 
@@ -123,7 +124,9 @@ describe('JWT authentication of CI jobs', () => {
     for (const jwt of [rotated.jwt(), rotated.jwt({}, { kid: undefined }), key.jwt({ nbf: inSeconds(300) })])
       expect(await requestIndex(own, jwt, 'acme/widget')).toBe('401 TOKEN_REFUSED')
     for (const claims of [{ aud: 'the origin' }, { iss: `${TEST_ISSUER_URL}/other` }])
-      expect(await requestIndex(own, rotated.jwt(claims), 'acme/widget')).toBe('200')
+      expect(await requestIndex(own, rotated.jwt(claims), 'acme/widget')).toBe('401 TOKEN_REFUSED')
+    const foreign = rotated.jwt({ aud: 'the origin', iss: `${TEST_ISSUER_URL}/other` })
+    expect(await requestIndex(own, foreign, 'acme/widget')).toBe('200')
   })
 })
 

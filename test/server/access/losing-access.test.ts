@@ -141,7 +141,7 @@ interface Case {
 }
 
 const [HIDDEN, HIDDEN_FILE] = ['404 PROVIDER_NOT_FOUND', '404 VERSION_NOT_FOUND']
-const [INVALID_LINK, SIGNED_OUT] = ['403 LINK_INVALID', '401 CREDENTIALS_MISSING']
+const [INVALID_LINK, SIGNED_OUT] = ['403 LINK_INVALID', '401 TOKEN_EXPIRED']
 const TOKEN_IS_UNKNOWN = { token: '401 TOKEN_UNKNOWN', pathToken: '401 TOKEN_UNKNOWN', tokenLink: INVALID_LINK }
 const TOKEN_SEES_LESS = { token: HIDDEN, pathToken: HIDDEN, tokenLink: HIDDEN_FILE }
 const IDENTITY_SEES_LESS = { jwt: HIDDEN, catalog: HIDDEN, identityLink: HIDDEN_FILE }
@@ -310,8 +310,8 @@ test.for(CASES)('exactly the affected sessions and links lose access when $event
   expect(await useEverything(held)).toEqual({ ...working, ...lost })
 })
 
-test('with strictAccess, a browser whose session has ended is rejected instead of becoming anonymous', async () => {
-  await reload({ auth: { anonymous: 'public' }, settings: { strictAccess: true } })
+test('a browser whose session has ended is rejected instead of becoming anonymous', async () => {
+  await reload({ auth: { anonymous: 'public' } })
   const headers = { cookie: (await signInEverywhere()).catalogCookie }
   expect(await getStatusAndErrorCode(mirror.request(index, { headers }))).toBe('200')
   await mirror.request('/sign-out', { headers })
@@ -347,7 +347,7 @@ test('a cached JWT is rejected if its client expects an earlier identity, which 
 })
 
 test.for([
-  ['refuse', SIGNED_OUT],
+  ['refuse', '401 CREDENTIALS_MISSING'],
   ['public', HIDDEN],
 ])('an anonymous client loses a repeated response when auth.anonymous becomes %s', async ([anonymous, result]) => {
   await reload({ auth: { anonymous: 'red' } })

@@ -150,7 +150,7 @@ describe('signed download links', () => {
   test.each([
     ['is revoked', createTokenConfig('red', { revoked: true }), '401 TOKEN_REVOKED'],
     ['is removed', undefined, '403 LINK_INVALID'],
-    ['is replaced under the same name', createTokenConfig('new'), '403 LINK_INVALID'],
+    ['is replaced under the same name', createTokenConfig('new', { policy: 'red' }), '403 LINK_INVALID'],
     ['gets another policy', createTokenConfig('red', { policy: 'blue' }), '404 VERSION_NOT_FOUND'],
   ])('a signed link stops working when its token %s', async (_, red, result) => {
     await mirror.reload(twoTeamsConfig({ tokens: { red } }))

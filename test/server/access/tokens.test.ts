@@ -94,7 +94,7 @@ describe('a mirror with auth', () => {
 
   test('rejects a token once it expires, even for cached metadata and signed links', async () => {
     const clock = new TestClock()
-    const red = createTokenConfig('red', { expires: new Date(Date.now() + 240_000).toISOString() })
+    const red = createTokenConfig('red', { policy: 'red', expires: new Date(Date.now() + 240_000).toISOString() })
     await using own = await startMirror({ origin, now: clock.now, config: twoTeamsConfig({ tokens: { red } }) })
     const { archive } = await fetchDownloadLinks(own, `${SHARED_REGISTRY_HOST}/red`, withTestToken('red'))
     for (let round = 0; round < 3; round++)

@@ -25,9 +25,10 @@ const OPERATORS = { name: 'operators', claims: { groups: 'platform' }, admin: { 
 const JOBS = { name: 'jobs', claims: { repository: 'acme/*' } }
 const ADA = { sub: '00u8f3kq2LmXw7', email: 'ada@acme.example', groups: ['platform'], repository: undefined }
 
-async function openMirror(identities: object[] = [PUBLISHER, OPERATORS, JOBS]) {
+async function openMirror(identities: object[] = [OPERATORS, PUBLISHER, JOBS], settings = {}) {
   const keys = join(await tempDirectoryWithFiles({ 'keys.json': JSON.stringify(key.keySet) }), 'keys.json')
   const configOf = (entries: object[]) => ({
+    ...settings,
     policies: { open: { modules: {} } },
     auth: {
       anonymous: 'open',
@@ -178,7 +179,7 @@ test.for([
 })
 
 test('console search finds a CI job by project even if a mismatched claim made it anonymous', async () => {
-  const { mirror } = await openMirror()
+  const { mirror } = await openMirror([PUBLISHER, JOBS], { strictAccess: false })
   const headers = { authorization: `Bearer ${key.jwt({ repository: 'acme-labs/billing' })}` }
   expect((await mirror.request(`/providers/${IN_HOUSE_HOST}/team/tool/index.json`, { headers })).status).toBe(404)
   const { text } = await (await signInToConsole(mirror, await readAdminToken(mirror))).open(

@@ -20,7 +20,6 @@ let site: TestReleaseSite
 let reader: Awaited<ReturnType<typeof signInToConsole>>
 
 const configWith = (more: object = {}) => ({
-  strictAccess: true,
   programs: site.programs,
   auth: { tokens: { team: createTokenConfig('team', { policy: 'team' }) } },
   policies: { team: { providers: {}, modules: {}, programs: {} } },
