@@ -226,7 +226,7 @@ describe('login', () => {
   test.each([
     ['the user declines', undefined, {}, 'access_denied'],
     ['the mirror rejects the user', 'bob', {}, 'its claims match no identity'],
-    ['the mirror takes the user for a guest', 'bob', { auth: { anonymous: 'guests' } }, 'does not accept bob'],
+    ['the mirror admits guests, but not the user', 'bob', { auth: { anonymous: 'guests' } }, 'match no identity'],
     ['no token has the audience', 'alice', { identity: { audience: 'other' } }, 'no JWT for the audience other'],
     ['the mirror has no login', 'alice', { auth: { login: undefined } }, 'offers no login'],
   ])('no login is stored if %s', async (_, user, settings, reason) => {

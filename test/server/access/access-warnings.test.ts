@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { runHealthcheck } from '../../../src/healthcheck.ts'
 import { getClientCommandName, TestLaptop } from '../../client/laptop.ts'
 import { findClients } from '../../clients.ts'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
@@ -67,12 +68,14 @@ test('the console shows a reload that strictAccess rejected, followed by the cur
   expect(mirror.logText).not.toContain('accessWarnings')
 })
 
-test.each(['healthcheck', 'client-config'])('%s works after a reload rejected an unsafe rule', async (command) => {
+test('healthcheck and client-config work after a reload rejected an unsafe rule', async () => {
   await configure([{ policy: undefined }, {}], true)
   const file = join(mirror.directory, 'config.yaml')
   const port = `listen.port=${new URL(mirror.url).port}`
   expect(await runCommand(['config', '--config', file])).toMatchObject({ code: 1 })
-  expect(await runCommand([command, '--config', file, '--set', port])).toMatchObject({ code: 0 })
+  expect(await runCommand(['client-config', '--config', file, '--set', port])).toMatchObject({ code: 0 })
+  await runHealthcheck({ config: file, set: [port] })
+  expect(process.exitCode).toBeFalsy()
 })
 
 test.runIf(hasPrograms('terraform')).each([

@@ -243,7 +243,11 @@ const CASES: Case[] = [
     cause: () => reload({ identity: { admin: undefined } }),
     lost: { ssoConsole: '401', apiJwt: '401' },
   },
-  { event: 'single sign-on is turned off', cause: () => reload({ auth: { login: undefined } }), lost: SSO_ENDS },
+  {
+    event: 'single sign-on is turned off',
+    cause: () => reload({ auth: { login: undefined } }),
+    lost: { ...SSO_ENDS, catalog: '401 CREDENTIALS_MISSING' },
+  },
   {
     event: "the issuer's key file gets another key",
     cause: async () => {

@@ -229,7 +229,7 @@ describe('an in-house origin signed by the mirror', () => {
     }
     await using mirror = await startMirror({
       origin: NO_UPSTREAM_ORIGIN,
-      config: { ...config, origins: { 'a.example': {} } },
+      config: { mode: 'sealed', origins: { 'a.example': {} } },
     })
     const signWith = (file: string) =>
       mirror.reload({ ...config, origins: { [IN_HOUSE_HOST]: { filesystem: root, signingKeyFile: join(root, file) } } })
