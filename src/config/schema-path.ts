@@ -6,7 +6,7 @@ export type SettingPath = readonly PropertyKey[]
 /** Reports a problem with the setting at `path`. */
 export type ReportConfigProblem = (path: SettingPath, message: string) => void
 
-/** Reports an access rule that is valid, but probably a mistake. It `isUnsafe` if it can give more access than meant. */
+/** Reports an access rule that is valid, but probably a mistake. It `isUnsafe` if it can give more access. */
 export type ReportAccessMistake = (path: SettingPath, message: string, isUnsafe: boolean) => void
 
 /** `origins["registry.acme.example"].token`, with quotes only where a key needs them. */
