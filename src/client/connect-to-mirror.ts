@@ -171,8 +171,12 @@ async function openWithCredentials(
       ? openWithLogin(endpoint, identity)
       : fetchProfileAndFinishConnecting(new MirrorConnection(endpoint), false),
   )
-  if (mirror.profile.ignoresToken)
-    continueAnonymously(mirror, warn, `The token from ${source} matches no identity or token of ${url.host}`)
+  if (mirror.profile.ignoresToken) {
+    const mismatch = `matches no identity or token of ${url.host}`
+    // The password may be meant for a reverse proxy that passes it on.
+    if (source === undefined) warn(`The password in the mirror's URL ${mismatch}. Continuing as an anonymous client.`)
+    else continueAnonymously(mirror, warn, `The token from ${source} ${mismatch}`)
+  }
   const hasPrivateCa = (ca ?? readInstallSourceMirrorCa(url.hostname)) !== undefined
   return { ...mirror, hasPrivateCa, hasCredentials: getToken !== undefined, tokenSource: source }
 }

@@ -138,7 +138,7 @@ describe('lock', () => {
       registry: [entry('elsewhere.example/acme/widget', []), '--skip-unavailable'],
       version: [entry('widget', []).replace('1.0.0', '9.0.0'), 'VERSION_NOT_FOUND'],
       conflict: [`<<<<<<< HEAD\n${entry('widget', [])}`, `conflict/${LOCK_FILE}`],
-      page: ['<!doctype html>', 'is a web page'],
+      page: ['<!doctype html>', `page/${LOCK_FILE}`],
     }
     const files = Object.entries(cases).map(([name, [text]]) => [`${name}/${LOCK_FILE}`, text])
     const cwd = await laptop.project({ ...Object.fromEntries(files), [LOCK_FILE]: entry('widget', []) })

@@ -360,6 +360,7 @@ describe('value validation', () => {
     const yaml = `
 listen: { host: "[::1]", port: "9443", tls: { certFile: a, keyFile: b } }
 publicUrl: https://mirror.example/base
+auth: off
 origins:
   a.example:
     address: "[fd00::1]:8443"

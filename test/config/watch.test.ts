@@ -50,7 +50,7 @@ test.each<[string, Files[], string[]]>([
   ['another file does not apply an empty configuration', [{ 'config.yaml': '', a: 'a2' }], ['mount a2-b1']],
   [
     'a bad file is tried once, until it changes',
-    [{ a: '<html>' }, {}, {}, {}, { a: 'a2' }],
+    [{ a: 'not\0text' }, {}, {}, {}, { a: 'a2' }],
     ['mount failed', 'mount a2-b1'],
   ],
   [

@@ -61,7 +61,7 @@ export async function createDoctorFixture(
     defaultOrigin: host,
     origins: { [host]: { address: origin.address, caFile: './origin-ca.pem' } },
   }
-  await write('config.yaml', stringify({ ...base, ...overrides }))
+  await write('config.yaml', stringify({ ...base, auth: 'off', ...overrides }))
   return {
     directory,
     write,

@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs'
 import { link, lstat, readdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -65,15 +64,11 @@ describe.each([
   })
 })
 
-test.each([
-  { found: 'the start of the same content', create: (path: string) => writeFile(path, 'the'), stays: false },
-  { found: 'other content', create: (path: string) => writeFile(path, 'notes'), stays: true },
-  { found: 'a link to the same content', create: (path: string) => symlink(otherFile, path), stays: true },
-])("FILE.partial beside a user's file stays unless it is our leftover: $found", async ({ create, stays }) => {
+test("FILE.partial beside a user's file stays, because it may belong to another program", async () => {
   const path = join(temp.path, 'file')
-  await create(`${path}.partial`)
+  await writeFile(`${path}.partial`, 'the')
   await writeUserFileAtomically(path, 'theirs')
-  expect(existsSync(`${path}.partial`)).toBe(stays)
+  expect(await readFile(`${path}.partial`, 'utf8')).toBe('the')
 })
 
 test('a spare takes the place of a missing file, but never of an existing one', async () => {

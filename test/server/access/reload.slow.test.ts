@@ -88,7 +88,7 @@ describe('the server process', () => {
     const open = { listen: { port }, publicUrl: `https://mirror.example.test:${port}/` }
     await using mirror = await spawnMirror({ origin, config: { ...twoTeamsConfig(), ...open } })
     const { directory } = mirror
-    await prepareMirrorDirectory({ origin, directory, config: open })
+    await prepareMirrorDirectory({ origin, directory, config: { ...open, auth: undefined } })
     mirror.child.kill('SIGHUP')
     await expect.poll(() => mirror.logText).toContain('other machines can reach this mirror')
     expect((await mirror.request(index)).status).toBe(401)

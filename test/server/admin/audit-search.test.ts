@@ -220,7 +220,7 @@ test.each<[Partial<AuditLogLine>, string]>([
     { action: 'export', target: '1 items with scope=fleet&prefix=&pins=infra' },
     'Exported 1 item, from the set [infra]',
   ],
-  [{ action: 'purgeUnpinned', target: 'unpinned items: 1 item, 2000 bytes' }, 'Purged unpinned items (1 item, 2.0 kB)'],
+  [{ action: 'purgeUnpinned', target: 'unpinned items: 1 item, 2000 bytes' }, 'Purged unpinned items (1 item, 2 kB)'],
   [
     { action: 'unpublish', target: 'a.example/b/c 1.0.0 with forget' },
     'Unpublished [a.example/b/c 1.0.0], including the checksums',

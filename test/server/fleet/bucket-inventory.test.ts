@@ -217,7 +217,7 @@ describe('bucket cleanup', () => {
       }
       await verify(cleaner)
       expect(await imported).toMatchObject({ code: 0 })
-      expect(await fleet.objects('blobs/')).toEqual([...blobs, `${blobs[0]}.1`])
+      expect(await fleet.objects('blobs/')).toEqual([`${blobs[0]}.1`])
     },
   )
 

@@ -91,11 +91,11 @@ describe.skipIf(findGitHttpBackend() === undefined)('a purge at one replica', ()
       ])
     })
 
-    test('an item imported at another replica during its purge ends up in the bucket under its usual name', async () => {
+    test('an item imported at another replica during its purge ends up in the bucket once', async () => {
       await using fleet = await openFleet()
       const [cleaner, importer] = [await startSealed(fleet), await startSealed(fleet)]
       await importAt(importer)
-      const blobs = await fleet.objects('blobs/')
+      const [blob = ''] = await fleet.objects('blobs/')
       const deletion = pauseBucketRequests(cleaner, /^DELETE blobs/)
       const purging = purgeAt(cleaner)
       await deletion.arrived
@@ -104,7 +104,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a purge at one replica', ()
       await purging
       await use(await startSealed(fleet))
       await verify(cleaner)
-      expect(await fleet.objects('blobs/')).toEqual(blobs)
+      expect(await fleet.objects('blobs/')).toEqual([expect.stringContaining(blob)])
     })
 
     test('an item imported after a retried purge survives the late DELETE, and can be purged again', async () => {

@@ -84,7 +84,7 @@ const OTHER_PATHS = ['dataDir', 'stateDir', 'clientConfigDir', 'admin.listen.soc
 beforeAll(async () => {
   const { cert, key } = await ca.issue(['localhost', ...origin.hosts])
   const jwks = JSON.stringify({ keys: [createPublicKey(key).export({ format: 'jwk' })] })
-  for (const [file, text] of Object.entries({ [CERT]: cert, [KEY]: key, [JWKS]: jwks, [GARBAGE]: '<html> Not found' }))
+  for (const [file, text] of Object.entries({ [CERT]: cert, [KEY]: key, [JWKS]: jwks, [GARBAGE]: '\0garbage' }))
     await writeFile(file, text, { mode: 0o600 })
   running = opened.use(await startMirror({ origin, config: PLAIN }))
 })

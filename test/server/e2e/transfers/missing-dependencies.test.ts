@@ -152,7 +152,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
   }
 
   test("a call by the mirror's own host name is checked at the default origin, as warm and clients resolve it", async () => {
-    const config = { defaultOrigin: REGISTRY_HOST, publicUrl: 'https://mirror.example.test', auth: 'off' }
+    const config = { defaultOrigin: REGISTRY_HOST, publicUrl: 'https://mirror.example.test' }
     await using online = await airGap.testbed.start(config)
     await using sealed = await airGap.testbed.start({ ...config, mode: 'sealed' })
     const text = call('mirror.example.test/acme/inner/aws', '1.0.0')
@@ -182,7 +182,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
     await runAdminCommand(online, 'warm', '--no-follow-modules', ...warmed)
     const exportAll = async () => (await runAdminCommand(online, 'export', airGap.testbed.newPath())).stderr
     expect(await exportAll()).toContain('renamed.example.test')
-    const renamed = airGap.testbed.options({ ...config, publicUrl: 'https://renamed.example.test', auth: 'off' })
+    const renamed = airGap.testbed.options({ ...config, publicUrl: 'https://renamed.example.test' })
     await prepareMirrorDirectory({ ...renamed, directory: online.directory })
     await online.restart()
     expect(await exportAll()).not.toContain('gap')

@@ -45,6 +45,7 @@ describe('error codes', () => {
       'PLATFORM_NOT_FOUND',
       'PROVIDER_NOT_FOUND',
       'ROUTE_NOT_FOUND',
+      'SIGNATURE_NOT_FOUND',
       'VERSION_NOT_FOUND',
     ])
     for (const code of CODES) expect(mapsToHttp404(createError(code))).toBe(absent.includes(code))
