@@ -12,4 +12,25 @@ export interface BreakingChange {
 }
 
 /** Each has a step in `docs/upgrade.md`. An entry that matches no difference fails its script. */
-export const BREAKING_CHANGES: readonly BreakingChange[] = []
+export const BREAKING_CHANGES: readonly BreakingChange[] = [
+  {
+    script: 'settings',
+    difference: /--config open\.yaml --quiet: exit code 0 → 1$/,
+    reason: 'A mirror gives private items to its whole network only if its operator says so.',
+  },
+  {
+    script: 'settings',
+    difference: /--config no-policy\.yaml --quiet: exit code 0 → 1$/,
+    reason: "A forgotten policy no longer gives a token every team's items.",
+  },
+  {
+    script: 'settings',
+    difference: /--config (?:google|buildkite)\.yaml --quiet: exit code 0 → 1$/,
+    reason: "A shared issuer's other customers cannot use the mirror.",
+  },
+  {
+    script: 'settings',
+    difference: /--door host: exit code 0 → 2$/,
+    reason: 'The option has one name, --protocol.',
+  },
+]
