@@ -59,11 +59,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       publicUrl: `https://localhost:${port}/`,
       auth: {
         tokens: {
-          platform: { sha256: hash('sha256', TOKEN) },
+          platform: { sha256: hash('sha256', TOKEN), policy: 'all' },
           payments: { sha256: hash('sha256', PAYMENTS_TOKEN), policy: 'payments' },
         },
       },
       policies: {
+        all: { providers: {}, modules: {}, git: {}, programs: {} },
         payments: {
           providers: { include: [`${REGISTRY_HOST}/acme/*`] },
           git: { include: [`${REGISTRY_HOST}/git/acme/plain`] },
@@ -251,11 +252,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       (await mirror.request('/v1/client', { headers: { authorization: `Bearer ${token}` } })).json()
     expect(await profile(TOKEN)).toEqual({
       caller: expect.any(String),
+      strictAccess: true,
       origins: testbed.origin.hosts,
       git: { [REGISTRY_HOST]: { include: ['git/acme/*'], aliases: [] } },
     })
     expect(await profile(PAYMENTS_TOKEN)).toEqual({
       caller: 'payments',
+      strictAccess: true,
       origins: [REGISTRY_HOST],
       git: { [REGISTRY_HOST]: { include: ['git/acme/plain'], aliases: [] } },
     })
