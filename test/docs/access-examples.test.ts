@@ -47,7 +47,8 @@ test.each(examples)(
 
 test.each(examples)('a person can be blocked in example $index of $page', async ({ settings }) => {
   const block = parse(readDocsCodeBlocks('access.md', 'yaml', 'Identities').join(''))
-  const { auth, policies } = settings
+  const { policies } = settings
+  const auth = settings.auth === 'off' ? undefined : settings.auth
   const [{ issuer, audience, keys }] = auth?.identities ?? block.auth.identities
   const claims = { sub: 'repo:acme/app:ref:refs/heads/main' }
   const first = { ...block.auth.identities[0], name: 'first', issuer, audience, claims, ...(keys && { keys }) }
