@@ -38,7 +38,7 @@ export async function runHealthcheck(options: ConfigCliOptions): Promise<void> {
 async function findProblem(options: ConfigCliOptions): Promise<string | undefined> {
   const files: string[] = []
   const load = (set: readonly string[]) =>
-    loadConfigFromOptions({ ...options, set }, { allowsOpenAccess: true, onFile: ({ path }) => files.push(path) })
+    loadConfigFromOptions({ ...options, set }, { skipsAccessChecks: true, onFile: ({ path }) => files.push(path) })
   const config = await load(options.set)
   // A pipe cannot be read a second time.
   const isPipe = options.config !== undefined && files.length === 0

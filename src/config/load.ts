@@ -49,7 +49,7 @@ export interface LoadConfigOptions {
    * For a command that only needs to find a mirror. That mirror may have been given its `auth` with `--set`, or have
    * rejected a reload with unsafe access rules.
    */
-  readonly allowsOpenAccess?: boolean
+  readonly skipsAccessChecks?: boolean
   /** Changes the settings of the file before anything else looks at them. */
   readonly adjust?: (settings: Readonly<Record<string, unknown>>) => unknown
   /** True if the caller adds origins to the result, so that a policy may name a registry that is not in `origins`. */
@@ -98,11 +98,11 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
     assertNoProblems(zodIssuesToConfigProblems(sections, parsed.error.issues), locate)
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
-  if (!options.allowsOpenAccess) validateOpenAccess(parsed.data, report)
+  if (!options.skipsAccessChecks) validateOpenAccess(parsed.data, report)
   assertNoProblems(problems, locate)
   for (const path of listSettingsOverriddenByParent(parsed.data))
     warn(path, 'has no effect, because everything comes from the parent; set it there')
-  const isStrict = parsed.data.strictAccess && !options.allowsOpenAccess
+  const isStrict = parsed.data.strictAccess && !options.skipsAccessChecks
   const tolerated: ConfigProblem[] = []
   const reportMistake: ReportAccessMistake = (path, message, isUnsafe) =>
     (isUnsafe && isStrict ? problems : tolerated).push({ path, message, namesKey: false })
