@@ -60,9 +60,9 @@ describe('the bundled program', () => {
     expect(UNBUNDLED_PACKAGES).toEqual(expect.arrayContaining(foreign))
   })
 
-  test('loads only zod and semver for the exec shim, and no login code, server code or TLS', async () => {
+  test('loads only three libraries for the exec shim, and no login code, server code or TLS', async () => {
     const { sources, builtIns } = await traceLoading([main, 'exec-client', directory, 'terraform', 'init'])
-    expect(listLibraries(sources)).toEqual(new Set(['zod', 'semver']))
+    expect(listLibraries(sources)).toEqual(new Set(['zod', 'semver', '@exodus']))
     expect(sources).not.toMatch(/src\/(?:server|client\/login)/)
     expect(builtIns).toContain('http')
     expect(builtIns).not.toContain('tls')
@@ -70,7 +70,9 @@ describe('the bundled program', () => {
 
   test('loads only the command line for a simple command', async () => {
     const { sources } = await traceLoading([main, 'version'])
-    expect(listLibraries(sources)).toEqual(new Set(['zod', 'yaml', 'semver', 'fastest-levenshtein', 'commander']))
+    expect(listLibraries(sources)).toEqual(
+      new Set(['zod', 'yaml', 'semver', '@exodus', 'fastest-levenshtein', 'commander']),
+    )
     expect(sources).not.toMatch(/src\/server|zod\/v4\/locales\/(?!en)/)
   })
 
@@ -302,7 +304,7 @@ describe('healthcheck', () => {
     const settings = ['--set', 'listen.tls=off', '--set', `listen.port=${await freePort()}`]
     const { sources, stderr } = await traceLoading([main, 'healthcheck', ...settings])
     expect(stderr).toContain('does not respond: ECONNREFUSED')
-    expect(listLibraries(sources)).toEqual(new Set(['zod', 'yaml', 'semver', 'fastest-levenshtein']))
+    expect(listLibraries(sources)).toEqual(new Set(['zod', 'yaml', 'semver', '@exodus', 'fastest-levenshtein']))
     expect(sources.match(/src\/(?:server|client|operator|doctor|gateway)\/.*/g)?.sort()).toEqual([
       'src/server/startup/health-check.ts',
     ])
