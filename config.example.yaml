@@ -179,7 +179,7 @@ verification:
 # Client authentication: see docs/access.md. A mirror with private items that other machines can reach needs this
 # section, or "auth: off" if the network is trusted.
 #auth:
-  #anonymous: refuse # or the policy for clients without known credentials
+  #anonymous: refuse # or the policy for clients without credentials for this mirror
   #tokens: # "terramirror token NAME" creates one
     #payments: # the token's name in the log
       #sha256: 9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c # only the token's hash is stored

@@ -33,7 +33,9 @@ function authSectionSchema(path: FilePathSchema) {
   return z.strictObject({
     anonymous: tokenNameSchema()
       .prefault('refuse')
-      .describe('`refuse` denies clients without known credentials. Or name the policy that applies to them.'),
+      .describe(
+        '`refuse` denies clients without credentials for this mirror. Or name the policy that applies to them.',
+      ),
     tokens: nullAsEmptySchema(z.record(tokenNameSchema(), staticToken()))
       .prefault({})
       .describe('Tokens by name. `terramirror token NAME` creates one.'),

@@ -99,7 +99,6 @@ export async function loadConfig(options: LoadConfigOptions): Promise<Config> {
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
   if (!options.skipsAccessChecks) validateOpenAccess(parsed.data, report)
-  assertNoProblems(problems, locate)
   for (const path of listSettingsOverriddenByParent(parsed.data))
     warn(path, 'has no effect, because everything comes from the parent; set it there')
   const isStrict = parsed.data.strictAccess && !options.skipsAccessChecks

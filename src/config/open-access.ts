@@ -33,23 +33,31 @@ function findReachableSetting({ listen, transparent, publicUrl }: Config): strin
 }
 
 function listPrivateSources(config: Config): string[] {
-  const origins = Object.entries(config.origins).filter(([host, origin]) => isPrivateOrigin(host, origin))
+  const origins = Object.entries(config.origins).filter(([host, origin]) => isPrivateOrigin(host, origin, config))
   const gitHosts = Object.entries(config.git).filter(([host, settings]) => isPrivateGitHost(host, settings, config))
   return [...new Set([...origins, ...gitHosts].map(([host]) => host))]
 }
 
-function isPrivateOrigin(host: string, { filesystem, token, useHostCredentials }: OriginConfig): boolean {
+function isPrivateOrigin(host: string, origin: OriginConfig, config: Config): boolean {
+  const { filesystem, token, useHostCredentials, networkMirror, services } = origin
   const isPublicRegistry = findClientByDefaultRegistry(host as Hostname) !== undefined
-  return !isPublicRegistry || filesystem !== undefined || token !== undefined || useHostCredentials === true
+  if (!isPublicRegistry || filesystem !== undefined || token !== undefined || useHostCredentials === true) return true
+  // These servers get their credentials in `hosts` whatever `useHostCredentials` says.
+  const sources = [`https://${host}/`, networkMirror, ...Object.values(services)]
+  return sources.some((url) => url !== undefined && hasCredentials(url, config))
 }
 
-function isPrivateGitHost(host: string, settings: Config['git'][string], { parent, mode, hosts }: Config): boolean {
+function isPrivateGitHost(host: string, settings: Config['git'][string], config: Config): boolean {
   // Another mirror fetched the repositories, with credentials that this one cannot see.
-  if (parent !== undefined || mode === 'sealed') return true
+  if (config.parent !== undefined || config.mode === 'sealed') return true
   if (settings.allowPrivateAddresses || settings.address !== undefined) return true
-  const { hostname } = new URL(settings.url ?? `https://${host}/`)
-  return Object.entries(hosts).some(([name, { token, basic, sshKeyFile }]) => {
-    const hasCredentials = (token ?? basic ?? sshKeyFile) !== undefined
-    return hasCredentials && new URL(`https://${name}/`).hostname === hostname.toLowerCase()
-  })
+  return hasCredentials(settings.url ?? `https://${host}/`, config)
+}
+
+/** True if `hosts` has credentials for any port of the URL's host. */
+function hasCredentials(url: string, { hosts }: Config): boolean {
+  const hostname = new URL(url).hostname.toLowerCase()
+  return Object.entries(hosts)
+    .filter(([name]) => new URL(`https://${name}/`).hostname === hostname)
+    .some(([, { token, basic, sshKeyFile }]) => (token ?? basic ?? sshKeyFile) !== undefined)
 }

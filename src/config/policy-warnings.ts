@@ -168,10 +168,12 @@ function reviewMinimumAge(rules: PolicyRules, { policy, policies, parent }: Conf
     const isNeededElsewhere = [policy, ...Object.values(policies)].some((each) => each?.enforce && admitsUndated(each))
     report(['ageFromFirstSeen'], 'has no effect; set it in the policy that has the minimum age', isNeededElsewhere)
   }
-  if (parent && admitsUndated(rules))
+  const isModuleRule = ({ pattern }: { pattern: AddressPattern }) => pattern.split('/').length === 4
+  const forModules = { ...rules, minimumAgeFor: rules.minimumAgeFor.filter(isModuleRule) }
+  if (parent && admitsUndated(forModules))
     report(
       [],
-      "a minimum age misses new modules, because a parent does not pass on their dates; move it to the sidecar's policy at the parent",
+      "a minimum age misses new modules, because a parent does not pass on their dates; move it to the sidecar's policy at the parent, or add ageFromFirstSeen: true",
       true,
     )
 }

@@ -352,3 +352,10 @@ test("minimumAge in a sidecar's policy is an error", async () => {
   const settings = { parent: { url: 'https://mirror.example/' }, policy: { minimumAge: '3d' } }
   await expect(load(settings)).rejects.toThrow('misses new modules')
 })
+
+test("a minimum age in a sidecar's policy is no mistake if it applies only to providers", async () => {
+  const loadWithAgeFor = (pattern: string) =>
+    load({ parent: { url: 'https://mirror.example/' }, policy: { minimumAgeFor: { [pattern]: '3d' } } })
+  await loadWithAgeFor('*/hashicorp/aws')
+  await expect(loadWithAgeFor('*/acme/net/aws')).rejects.toThrow('misses new modules')
+})

@@ -11,6 +11,8 @@ const ON_NETWORK = { listen: { host: '0.0.0.0' } }
 const PRIVATE = { origins: ['registry.acme.example'] }
 const TOKENS = { auth: { tokens: { ci: { sha256: 'a'.repeat(64) } } } }
 const PARENT = { parent: { url: 'https://parent.example/' } }
+const FILES = 'https://files.acme.example/terraform/'
+const FILES_LOGIN = { hosts: { 'files.acme.example': { basic: 'user:secret' } } }
 const TRANSPARENT = { mode: 'sealed', transparent: { hosts: ['registry.acme.example'], listen: { host: '10.0.0.5' } } }
 const git = (settings = {}) => ({ git: { 'git.acme.example': { include: ['**'], ...settings } } })
 
@@ -31,6 +33,9 @@ describe('a mirror without auth that other machines can reach', () => {
     { origins: { [PUBLIC]: { filesystem: '/in-house' } } },
     { origins: { [PUBLIC]: { token: 'secret' } } },
     { origins: { [PUBLIC]: { useHostCredentials: true } } },
+    { hosts: { [PUBLIC]: { token: 'secret' } } },
+    { origins: { [PUBLIC]: { services: { 'modules.v1': FILES } } }, ...FILES_LOGIN },
+    { origins: { [PUBLIC]: { networkMirror: FILES, verification: { signatures: 'whenListed' } } }, ...FILES_LOGIN },
     { ...git(), hosts: { 'git.acme.example': { token: 'secret' } } },
     { ...git(), hosts: { 'git.acme.example': { basic: 'user:secret' } } },
     {
@@ -86,6 +91,11 @@ describe('a mirror without auth that other machines can reach', () => {
       const { stdout } = await runCommand(['config', '--config', await writeConfig(`${text}${remedy}`)])
       expect(parse(stdout)).toMatchObject(parse(remedy ?? ''))
     }
+  })
+
+  test('reports its mistakes in access rules at the same time', async () => {
+    const policy = { providers: { exclude: ['typo.example/acme/old'] } }
+    await expect(load({ ...ON_NETWORK, ...PRIVATE, policy })).rejects.toThrow(/auth: off.*\n.*typo\.example/)
   })
 
   test('is only offered "auth: off" if it serves real names', async () => {

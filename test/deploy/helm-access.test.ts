@@ -26,6 +26,8 @@ const placeholder = (name: keyof typeof ENV) => `\${env:${name}}`
 const origins = ['registry.acme.example']
 const token = { token: 'a' }
 const publicRegistry = (settings: object) => ({ origins: { 'registry.terraform.io': settings } })
+const otherServices = { services: { 'modules.v1': 'https://other.example/modules/' } }
+const otherNetworkMirror = { networkMirror: 'https://other.example/', verification: { signatures: 'whenListed' } }
 const gitHost = (settings?: object) => ({ git: { 'git.example': { include: ['acme/*'], ...settings } } })
 const local = (host: string, publicUrl: string) => ({ origins, listen: { host }, publicUrl })
 const mutualTls = { certFile: '/tls.crt', keyFile: '/tls.key', clientCaFile: '/ca.pem' }
@@ -43,6 +45,10 @@ const ROWS: Row[] = [
   ['reject', publicRegistry(token)],
   ['reject', publicRegistry({ filesystem: '/in-house' })],
   ['reject', publicRegistry({ useHostCredentials: 'Yes' })],
+  ['accept', { ...publicRegistry(otherServices), hosts: { 'git.example': token } }],
+  ['reject', { ...publicRegistry(otherServices), hosts: { 'other.example': token } }],
+  ['reject', { ...publicRegistry(otherNetworkMirror), hosts: { 'other.example': token } }],
+  ['reject', { hosts: { 'registry.opentofu.org': token } }],
 
   ['accept', { ...gitHost(), hosts: { 'git.example': { caFile: '/ca.pem' }, 'other.example': token } }],
   ['accept', { ...gitHost({ url: 'https://other.example/' }), hosts: { 'git.example': token } }],

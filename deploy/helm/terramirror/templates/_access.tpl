@@ -18,16 +18,19 @@ unless it says otherwise. Only the mirror can resolve a placeholder, so the char
 {{/* The origins and git hosts that may have private items, as a JSON list. */}}
 {{- define "terramirror.privateSources" -}}
 {{- $sources := list }}
-{{- range $host, $origin := include "terramirror.hostMap" .origins | fromJson }}
-  {{- $isPublic := regexMatch "^registry[.](terraform[.]io|opentofu[.]org)[.]?(:443)?/?$" (lower $host) }}
-  {{- if or (not $isPublic) $origin.filesystem $origin.token (include "terramirror.isTrue" $origin.useHostCredentials) }}
-    {{- $sources = append $sources $host }}
-  {{- end }}
-{{- end }}
 {{- $withCredentials := list }}
 {{- range $host, $entry := include "terramirror.hostMap" .hosts | fromJson }}
   {{- if or $entry.token $entry.basic $entry.sshKeyFile }}
     {{- $withCredentials = append $withCredentials (include "terramirror.hostname" $host) }}
+  {{- end }}
+{{- end }}
+{{- range $host, $origin := include "terramirror.hostMap" (.origins | default (list "registry.terraform.io" "registry.opentofu.org")) | fromJson }}
+  {{- $isPublic := regexMatch "^registry[.](terraform[.]io|opentofu[.]org)[.]?(:443)?/?$" (lower $host) }}
+  {{- if or (not $isPublic) $origin.filesystem $origin.token (include "terramirror.isTrue" $origin.useHostCredentials) }}
+    {{- $sources = append $sources $host }}
+  {{- end }}
+  {{- range compact (concat (list $host $origin.networkMirror) (values ($origin.services | default dict))) }}
+    {{- if has (include "terramirror.hostname" .) $withCredentials }}{{ $sources = append $sources $host }}{{ end }}
   {{- end }}
 {{- end }}
 {{- $isCopy := or .parent .seed (eq (toString .mode | lower) "sealed") }}
