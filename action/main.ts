@@ -23,10 +23,9 @@ async function run(): Promise<void> {
   const url = readUrl()
   rejectOtherVersionInputs()
   const requested = PROGRAMS.flatMap(readRequestedProgram)
-  const ca = await loadUserSpecifiedCa(url, {
-    caFile: readInput('ca-file') ?? (env.TERRAMIRROR_CA_FILE || undefined),
-    caFingerprint: readInput('ca-fingerprint') ?? (env.TERRAMIRROR_CA_FINGERPRINT || undefined),
-  })
+  const caFile = readInput('ca-file') ?? (env.TERRAMIRROR_CA_FILE || undefined)
+  const caFingerprint = readInput('ca-fingerprint') ?? (env.TERRAMIRROR_CA_FINGERPRINT || undefined)
+  const ca = await loadUserSpecifiedCa(url, { caFile, caFingerprint }, String)
   // A job may set this for other tools. Node.js would then ignore the CA.
   if (ca !== undefined) delete env.NODE_TLS_REJECT_UNAUTHORIZED
   const { archive, sha256 } = await downloadCommandPackage(url, { ca, pin: readPin() })

@@ -1,4 +1,5 @@
 import { hasErrorCode, MirrorError } from '../base/errors.ts'
+import { decodeText } from '../base/files/text-file.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { stripUrlLogin } from '../base/net/basic-auth.ts'
 import { listDefaultRootCas } from '../base/net/ca-certificates.ts'
@@ -52,7 +53,7 @@ export async function connectToMirror(
     throw new MirrorError('CONFIGURATION', message, {})
   }
   if (credentials !== undefined) assertSecureTokenTransport(url)
-  const ca = (await loadUserSpecifiedCa(urlWithLogin, options)) ?? login?.ca
+  const ca = (await loadUserSpecifiedCa(urlWithLogin, options, decodeText)) ?? login?.ca
   const endpoint = { url: urlWithLogin, ca }
   // A job may have the OIDC permission only for its cloud provider, and the mirror may not need a token.
   const missing = await credentials?.getToken().then(

@@ -21,11 +21,12 @@ export interface MirrorCaCliOptions {
 export async function loadUserSpecifiedCa(
   mirror: URL,
   { caFile, caFingerprint }: MirrorCaCliOptions,
+  decode: (bytes: Buffer) => string,
 ): Promise<string[] | undefined> {
   if (mirror.protocol === 'http:') return undefined
   if (caFile === undefined && caFingerprint === undefined) return undefined
   const expected = caFingerprint === undefined ? undefined : parseFingerprint(caFingerprint)
-  const offered = caFile === undefined ? await fetchCertificates(mirror) : await readCaFile(caFile)
+  const offered = caFile === undefined ? await fetchCertificates(mirror) : await readCaFile(caFile, decode)
   const trusted = offered.filter(
     (each) => expected === undefined || each.fingerprint256.replaceAll(':', '') === expected,
   )

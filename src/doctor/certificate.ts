@@ -3,9 +3,9 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { getErrorMessage, isMirrorError } from '../base/errors.ts'
 import { fallbackIfFileMissing } from '../base/files/storage-error.ts'
-import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
+import { parseCertificates } from '../base/net/ca-certificates.ts'
 import { readCaNameConstraints } from '../base/tls/certificate-extensions.ts'
-import { readTlsFiles, type TlsFiles } from '../base/tls/certificate-files.ts'
+import { readCertificates, readTlsFiles, type TlsFiles } from '../base/tls/certificate-files.ts'
 import {
   isNamePermittedByCa,
   listRequiredCertificateNames,

@@ -2,13 +2,13 @@ import { X509Certificate } from 'node:crypto'
 import type { IncomingHttpHeaders } from 'node:http'
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
 import { urlToHttpOptions } from 'node:url'
-import { readCertificates } from '../base/net/ca-certificates.ts'
 import {
   createEnvProxyHttpAgent,
   getProxyEnvForUrl,
   readResponseBody,
   sendHttpRequest,
 } from '../base/net/http-transport.ts'
+import { readCertificates } from '../base/tls/certificate-files.ts'
 import { findMirrorCaFile } from '../config/ca-files.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../terraform/protocol/diagnostic-request.ts'
 import type { DoctorContext } from './doctor-context.ts'

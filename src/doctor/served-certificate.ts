@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
-import { readCertificates } from '../base/net/ca-certificates.ts'
+import { readCertificates } from '../base/tls/certificate-files.ts'
 import { toLocalConnectAddress } from '../config/address-schemas.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'

@@ -1,7 +1,7 @@
 import { lookup } from 'node:dns/promises'
 import { networkInterfaces } from 'node:os'
 import { awaitUnlessAborted } from '../base/concurrency/await-unless-aborted.ts'
-import { readCertificates } from '../base/net/ca-certificates.ts'
+import { readCertificates } from '../base/tls/certificate-files.ts'
 import { isWildcardBindAddress } from '../base/tls/certificate-names.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding } from './finding.ts'

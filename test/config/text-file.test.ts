@@ -4,8 +4,14 @@ import { join } from 'node:path'
 import { rootCertificates } from 'node:tls'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { decodeTextFileOrProblem, isUnfinishedFile, readSettingText } from '../../src/base/files/text-file.ts'
-import { readCaFile, readCertificates } from '../../src/base/net/ca-certificates.ts'
+import {
+  decodeText,
+  decodeTextFileOrProblem,
+  isUnfinishedFile,
+  readSettingText,
+} from '../../src/base/files/text-file.ts'
+import { readCaFile } from '../../src/base/net/ca-certificates.ts'
+import { readCertificates } from '../../src/base/tls/certificate-files.ts'
 import { readTextFileOrStdin } from '../../src/command-line/text-files.ts'
 import { readPemCertificateFile } from '../../src/config/ca-files.ts'
 import { readParentToken } from '../../src/server/upstream/parent/token-file.ts'
@@ -38,7 +44,7 @@ test.each<[string, string, (file: string) => Promise<unknown>]>([
   ['the file of a setting', 'token\n', (file) => readSettingText(file, 'key')],
   ['the file of an option', 'acme/widget\n', readTextFileOrStdin],
   ['the CA file of a setting', CERTIFICATE, (file) => readPemCertificateFile(file, 'key')],
-  ['the CA file of an option', CERTIFICATE, readCaFile],
+  ['the CA file of an option', CERTIFICATE, (file) => readCaFile(file, decodeText)],
   ['a certificate chain', CERTIFICATE, readCertificates],
 ])('%s may come from Windows PowerShell', async (_, text, read) => {
   await using directory = await createTempDirectory()

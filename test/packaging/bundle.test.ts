@@ -60,9 +60,9 @@ describe('the bundled program', () => {
     expect(UNBUNDLED_PACKAGES).toEqual(expect.arrayContaining(foreign))
   })
 
-  test('loads only three libraries for the exec shim, and no login code, server code or TLS', async () => {
+  test('loads only zod and semver for the exec shim, and no login code, server code or TLS', async () => {
     const { sources, builtIns } = await traceLoading([main, 'exec-client', directory, 'terraform', 'init'])
-    expect(listLibraries(sources)).toEqual(new Set(['zod', 'semver', '@exodus']))
+    expect(listLibraries(sources)).toEqual(new Set(['zod', 'semver']))
     expect(sources).not.toMatch(/src\/(?:server|client\/login)/)
     expect(builtIns).toContain('http')
     expect(builtIns).not.toContain('tls')

@@ -4,7 +4,6 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { MirrorError, tryOrUndefined } from '../errors.ts'
 import { getErrnoCode } from '../files/storage-error.ts'
-import { decodeText, readTextFile } from '../files/text-file.ts'
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 
@@ -76,26 +75,25 @@ export function listSystemCas(): string[] {
 
 /**
  * The certificates in a file in PEM or DER format; at least one. Expired ones are treated as in `dropExpiredCas`.
+ * The caller supplies `decode`, because the GitHub action loads this file without any library.
  * @throws MirrorError `CONFIGURATION`
  */
-export async function readCaFile(file: string): Promise<X509Certificate[]> {
+export async function readCaFile(file: string, decode: (bytes: Buffer) => string): Promise<X509Certificate[]> {
   const bytes = await readFile(file).catch((error: unknown) => {
     throw new MirrorError('CONFIGURATION', `cannot read the CA file ${file} (${getErrnoCode(error)})`, {}, error)
   })
-  const certificates = parseCertificates(bytes)
+  const certificates = parseCertificates(bytes, decode)
   const current = certificates.filter((each) => !hasExpired(each))
   if (certificates.length > 0) return current.length > 0 ? current : certificates
   throw new MirrorError('CONFIGURATION', `the CA file ${file} contains no certificate in PEM or DER format`, {})
 }
 
 /** All valid certificates in PEM format. Bytes may also be one certificate in DER format. */
-export function parseCertificates(content: Buffer | string): X509Certificate[] {
-  const text = typeof content === 'string' ? content : decodeText(content)
+export function parseCertificates(
+  content: Buffer | string,
+  decode: (bytes: Buffer) => string = String,
+): X509Certificate[] {
+  const text = typeof content === 'string' ? content : decode(content)
   const encoded = text.match(PEM_CERTIFICATE) ?? (typeof content === 'string' ? [] : [content])
   return encoded.flatMap((each) => tryOrUndefined(() => new X509Certificate(each)) ?? [])
-}
-
-/** The certificates in a PEM file. None if it cannot be read. */
-export async function readCertificates(file: string): Promise<X509Certificate[]> {
-  return parseCertificates(await readTextFile(file).catch(() => ''))
 }

@@ -4,6 +4,7 @@ import { MirrorError, tryOrUndefined } from '../errors.ts'
 import { getErrnoCodeOrUnknown } from '../files/storage-error.ts'
 import { readTextFile } from '../files/text-file.ts'
 import type { Log } from '../log.ts'
+import { parseCertificates } from '../net/ca-certificates.ts'
 
 /** The operator's own certificate, as PEM files. */
 export interface TlsFiles {
@@ -176,4 +177,9 @@ function findClientCaProblem(ca: string | undefined, file: string): string | und
   const isValid =
     blocks.length > 0 && blocks.every((block) => tryOrUndefined(() => new X509Certificate(block)) !== undefined)
   return isValid ? undefined : `${file} is not a list of certificates in PEM`
+}
+
+/** The certificates in a PEM file. None if it cannot be read. */
+export async function readCertificates(file: string): Promise<X509Certificate[]> {
+  return parseCertificates(await readTextFile(file).catch(() => ''))
 }

@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
 import { type ConnectionOptions, checkServerIdentity, type PeerCertificate } from 'node:tls'
-import { readTextFile } from '../../base/files/text-file.ts'
+import { decodeText, readTextFile } from '../../base/files/text-file.ts'
 import { listDefaultRootCas, readCaFile } from '../../base/net/ca-certificates.ts'
 import { readInstallSourceMirrorCa } from '../../base/runtime/install-source-mirror.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
@@ -33,7 +33,9 @@ export async function loadAdminTlsTrust(
   const given =
     caFile === undefined
       ? []
-      : await readCaFile(caFile).catch((error: Error) => Promise.reject(cliUsageError(`--ca-file: ${error.message}`)))
+      : await readCaFile(caFile, decodeText).catch((error: Error) =>
+          Promise.reject(cliUsageError(`--ca-file: ${error.message}`)),
+        )
   if (!address.isSecure) return { trusted: '', options: {} }
   // The variable is meant for the clients' listener, so it only adds to what is trusted.
   const variable =
@@ -41,7 +43,7 @@ export async function loadAdminTlsTrust(
   const extra =
     variable === undefined
       ? []
-      : await readCaFile(variable).catch(
+      : await readCaFile(variable, decodeText).catch(
           (error: Error) => void printNotice(`ignoring TERRAMIRROR_CA_FILE: ${error.message}`),
         )
   const certFile = address.isConfigured && typeof tls === 'object' && 'certFile' in tls ? tls.certFile : undefined

@@ -42,7 +42,7 @@ describe.runIf(process.platform === 'linux').each([
   ['caFile', "serverTrust(fs.readFileSync('ca.pem', 'utf8'))", {}],
   ['caFile for git', "await gitTrust([fs.readFileSync('ca.pem', 'utf8')])", {}],
   ["a git host's caFile", "await gitTrust([], [['localhost', { ca: fs.readFileSync('ca.pem', 'utf8') }]])", {}],
-  ['--ca-file', "{ ca: (await readCaFile('ca.pem')).map(String) }", {}],
+  ['--ca-file', "{ ca: (await readCaFile('ca.pem', String)).map(String) }", {}],
 ])('an expired intermediate CA that %s has', (_, options, env) => {
   test('does not hide its renewal', async () => {
     expect(await connectWith(`${rootPem}\n${expiredPem}`, options, env)).toBe('trusted')

@@ -94,7 +94,9 @@ test('the fingerprint of every earlier CA certificate still works after a reissu
   await using server = await serve(['a.test', 'b.test'])
   for (const ca of [...earlier, server.ca]) {
     const caFingerprint = new X509Certificate(ca).fingerprint256
-    expect(await loadUserSpecifiedCa(new URL(`https://127.0.0.1:${server.port}/`), { caFingerprint })).toContain(ca)
+    expect(
+      await loadUserSpecifiedCa(new URL(`https://127.0.0.1:${server.port}/`), { caFingerprint }, String),
+    ).toContain(ca)
   }
 })
 
